@@ -21,7 +21,7 @@ pub use signs::is_web_page;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Meaning {
-    /// The request took effect. For a lookup: it has found that effect.
+    /// The server has processed the request, and this is its response. For a lookup: the record exists.
     Done,
     /// It had no effect, and would get the same answer again. For a lookup: there is no such effect.
     Refused,
@@ -35,8 +35,8 @@ pub enum Meaning {
 pub enum Asked<'a> {
     /// A webhook. Its receiver only says that it has it, in whatever words.
     Event,
-    /// A request to do something, at this path, and its body if that is JSON.
-    Call { path: &'a str, json: Option<&'a [u8]> },
+    /// A request to do something, at this path.
+    Call { path: &'a str, is_json: bool },
     /// The question whether an earlier request took effect.
     Lookup,
 }
@@ -172,38 +172,44 @@ fn by_whom(heard: &Heard<'_>) -> (Meaning, Option<&'static str>) {
     }
 }
 
-/// What a 2xx proves.
+/// Classifies a 2xx. If it is complete and comes from the application, it is final whatever its body says.
 fn success(asked: Asked<'_>, heard: &Heard<'_>) -> (Meaning, Option<&'static str>) {
-    let json = signs::json(heard);
-    if results::is_partial(heard.status, json.as_ref()) || json.is_none() && signs::begins_partial(heard) {
-        return (Meaning::Unknown, Some("with a list of results that are not all successes"));
-    }
     if signs::is_login_page(heard.body) {
         return (Meaning::Unknown, Some("with a login page"));
     }
     if signs::has_error_header(heard.headers) {
         return (Meaning::Unknown, Some("with a header that tells of an error or a firewall's challenge"));
     }
-    let has_failed = |json: &serde_json::Value| match asked {
-        Asked::Call { json: Some(sent), .. } => results::reports_own_failure(json, sent),
-        _ => results::reports_failure(json),
+
+    // A webhook's receiver only has to acknowledge it, so an unexpected body is reported but not retried.
+    let if_unexpected = if asked == Asked::Event { Meaning::Done } else { Meaning::Unknown };
+    let json = signs::json(heard);
+    let is_cut_off = heard.extent == Extent::Cut || json.is_none() && signs::ends_early(heard);
+    let has_failed_items = match &json {
+        Some(json) => results::has_failed_items(heard.status, json),
+        None => signs::begins_partial(heard) || heard.status == 207 && is_cut_off,
     };
-    let needs_all = asked != Asked::Event || signs::is_of_kind(heard, "json");
-    let why = if needs_all && (heard.extent == Extent::Cut || json.is_none() && signs::ends_early(heard)) {
-        Some("but its body broke off or did not end")
-    } else if !matches!(asked, Asked::Call { json: None, .. }) && signs::is_web_page(heard.body) {
-        Some("with a web page")
-    } else if json.as_ref().map_or_else(|| signs::tells_of_an_error(heard), has_failed) {
-        Some("with an error in its body")
-    } else if asked == Asked::Lookup
-        && (heard.extent != Extent::Whole || !results::is_a_find(heard.body, json.as_ref()))
+
+    // Webhooks are safe to send again, and the failed events of a batch would otherwise be lost.
+    if asked == Asked::Event && has_failed_items {
+        return (Meaning::Unknown, Some("with a list of results that are not all successes"));
+    }
+    if is_cut_off && (asked != Asked::Event || signs::is_of_kind(heard, "json")) {
+        return (if_unexpected, Some("but its body broke off or did not end"));
+    }
+    // A login page that JavaScript renders has no password field.
+    if !matches!(asked, Asked::Call { is_json: false, .. }) && signs::is_web_page(heard.body) {
+        return (if_unexpected, Some("with a web page"));
+    }
+
+    let has_error = has_failed_items || json.as_ref().is_some_and(results::is_error);
+    let why = has_error.then_some("with an error in its body");
+    if asked == Asked::Lookup
+        && (has_error || heard.extent != Extent::Whole || !results::has_record(heard.body, json.as_ref()))
     {
-        Some("with a result that is empty or can't be read")
-    } else {
-        None
-    };
-    // Receivers of webhooks answer so on purpose, to stop the retries of an event that they ignore.
-    (if why.is_none() || asked == Asked::Event { Meaning::Done } else { Meaning::Unknown }, why)
+        return (Meaning::Unknown, why.or(Some("with a result that is empty or can't be read")));
+    }
+    (Meaning::Done, why)
 }
 
 #[cfg(test)]

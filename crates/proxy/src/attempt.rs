@@ -223,12 +223,7 @@ impl Attempt<'_> {
     fn judge_call(&self, head: &http::response::Parts, body: &[u8], extent: Extent) -> Verdict {
         let kind = self.parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         let path = &[self.proxy.settings.to.path().trim_end_matches('/'), self.parts.uri.path()].concat();
-        self.judge(
-            Asked::Call { path, json: kind.is_some_and(|kind| kind.contains("json")).then_some(&self.body) },
-            head,
-            body,
-            extent,
-        )
+        self.judge(Asked::Call { path, is_json: kind.is_some_and(|kind| kind.contains("json")) }, head, body, extent)
     }
 
     /// Reads the response to its end, whatever the caller does, and ends the claim.

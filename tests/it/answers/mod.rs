@@ -45,7 +45,8 @@ impl Process {
         let [proxy, operator] = free.map(|it| it.local_addr().unwrap());
         let mut file = format!(
             "[server]\ningest = '127.0.0.1:0'\noperator = '{operator}'\n[database]\nurl = {{ env = 'DATABASE_URL' }}\n\
-             [proxy.bank]\nlisten = '{proxy}'\nto = 'http://{api}'\ntimeout = '1s'\n"
+             [proxy.bank]\nlisten = '{proxy}'\nto = 'http://{api}'\ntimeout = '1s'\n\
+             answers = [{{ when = {{ json = '/ok', equals = false }}, means = 'unknown' }}]\n"
         );
         let lookup = "lookup = '/charges/{json:/order}'\nlookup_wait = '2s'";
         for (name, more) in [("charges", lookup), ("refunds", ""), ("payouts", "hold_when = 'always'")] {

@@ -41,7 +41,7 @@ pub(super) fn may_follow_work(path: &str, headers: &HeaderMap) -> bool {
     let is_list = path.to_ascii_lowercase().trim_end_matches('/').starts_with(&format!("{there}/"))
         || target.path() == path && target.query().is_some();
     (is_list || !are_namesakes(path, &there) && (is_result || is_of_a_login(&there)))
-        && meaning(Asked::Call { path, json: None }, headers).0 != Meaning::NotNow
+        && meaning(Asked::Call { path, is_json: false }, headers).0 != Meaning::NotNow
 }
 
 /// Whether two paths end in the same segment.

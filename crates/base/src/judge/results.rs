@@ -1,105 +1,37 @@
-//! Reads the JSON of a 2xx: whether it tells of a failure, and whether a lookup has found something.
-
-use std::collections::HashSet;
+//! Reads the body of a 2xx: whether a lookup has found a record, and whether part of a batch has failed.
 
 use serde_json::{Map, Value};
 
-/// A 207 (RFC 4918, section 11.1) or a bulk answer like Elasticsearch's, unless each result is a success.
+/// Whether a 207 (RFC 4918, section 11.1), or a bulk response like Elasticsearch's, lists a failure.
 /// <https://www.elastic.co/docs/api/doc/elasticsearch/operation/operation-bulk>
-pub(super) fn is_partial(status: u16, json: Option<&Value>) -> bool {
-    fn statuses(value: &Value, found: &mut Vec<u64>) {
-        match value {
-            Value::Array(items) => items.iter().for_each(|item| statuses(item, found)),
-            Value::Object(members) => {
-                found.extend(code(members));
-                members.values().for_each(|member| statuses(member, found));
-            }
-            _ => {}
-        }
-    }
-    let mut found = Vec::new();
-    json.filter(|_| status == 207).into_iter().for_each(|json| statuses(json, &mut found));
-    let is_proved = !found.is_empty() && found.iter().all(|status| (200..300).contains(status));
-    status == 207 && (!is_proved || json.is_some_and(reports_failure))
-        || json.is_some_and(|json| json["errors"] == true)
+pub(super) fn has_failed_items(status: u16, json: &Value) -> bool {
+    json["errors"] == true || status == 207 && contains_error(json)
 }
 
-/// A member that holds a status of HTTP.
-fn code(members: &Map<String, Value>) -> Option<u64> {
-    let mut named = ["status", "statusCode", "status_code", "code"].into_iter().filter_map(|name| members.get(name));
-    named.find_map(Value::as_u64).filter(|code| (100..600).contains(code))
-}
-
-/// Slack's `"ok": false`, GraphQL's `errors`, JSend's `"status": "fail"`, Lambda's `errorMessage`, a list with one of
-/// Salesforce's `"success": false`, and the like.
-/// A thing with an id speaks for itself, and anything else may be an envelope.
-pub(super) fn reports_failure(json: &Value) -> bool {
-    let tells = |(name, value): (&String, &Value)| {
-        let name = plain(name);
-        let is_opened = match name.as_str() {
-            "data" | "result" | "response" => true,
-            "metadata" | "input" | "request" => false,
-            _ => !has_id(json),
-        };
-        is_a_failure(&name, value) || is_opened && !value.is_boolean() && reports_failure(value)
-    };
+fn contains_error(json: &Value) -> bool {
     match json {
-        Value::Object(members) => members.iter().any(tells) || !has_id(json) && is_error_code(json),
-        Value::Array(items) => {
-            items.iter().any(|item| is_error_code(item) || item.is_object() && reports_failure(item))
+        Value::Array(items) => items.iter().any(contains_error),
+        Value::Object(fields) => {
+            let is_failed = json["status"] == "failed" || !has_nothing(&json["numErrors"]);
+            is_failed || has_error_status(json) || is_error(json) || fields.values().any(contains_error)
         }
-        _ => json == false,
+        _ => false,
     }
 }
 
-/// Like [`reports_failure`], without the members that the request has `sent` itself, as in a commit's `"state": "failure"`.
-pub(super) fn reports_own_failure(json: &Value, sent: &[u8]) -> bool {
-    fn gather<'a>(value: &'a Value, all: &mut HashSet<(&'a String, &'a Value)>) {
-        value.as_array().into_iter().flatten().for_each(|item| gather(item, all));
-        for member in value.as_object().into_iter().flatten() {
-            all.insert(member);
-            gather(member.1, all);
-        }
-    }
-    fn without(value: &Value, echoes: &HashSet<(&String, &Value)>) -> Value {
-        match value {
-            Value::Array(items) => items.iter().map(|item| without(item, echoes)).collect(),
-            Value::Object(members) => {
-                let own = members.iter().filter(|member| member.0 == "id" || !echoes.contains(member));
-                own.map(|(name, value)| (name.clone(), without(value, echoes))).collect()
-            }
-            other => other.clone(),
-        }
-    }
-    if !reports_failure(json) {
-        return false;
-    }
-    let sent: Value = serde_json::from_slice(sent).unwrap_or_default();
-    let mut echoes = HashSet::new();
-    gather(&sent, &mut echoes);
-    reports_failure(&without(json, &echoes))
+fn has_error_status(json: &Value) -> bool {
+    let is_error_code = |name: &&str| matches!(json[name].as_u64(), Some(400..600));
+    ["status", "statusCode", "status_code", "code"].iter().any(is_error_code)
+        || matches!(json["status"].as_str(), Some("error" | "fail"))
 }
 
-fn is_error_code(json: &Value) -> bool {
-    json.as_object().and_then(code).is_some_and(|code| code >= 400)
-}
-
-/// Whether one member says so. `name` is [`plain`].
-fn is_a_failure(name: &str, value: &Value) -> bool {
-    const FAILED: [&str; 8] = ["error", "fail", "failed", "failure", "declined", "refused", "rejected", "denied"];
-    const OF_ERRORS: [&str; 8] =
-        ["error", "errors", "errormessage", "errorcode", "errcode", "failures", "failurecode", "failedrecordcount"];
-    let is_among =
-        |words: &[&str]| value.as_str().is_some_and(|word| words.iter().any(|it| word.eq_ignore_ascii_case(it)));
-    let is_set = || !has_nothing(value) && !is_among(&["0", "false", "none", "ok"]);
-    match name {
-        "ok" | "success" | "issuccess" | "succeeded" => value == false || value == 0 || is_among(&["false", "0"]),
-        "status" | "result" | "resultcode" => value == false || is_among(&FAILED),
-        "state" | "type" | "outcome" => is_among(&FAILED),
-        "error" | "errors" | "failed" | "iserror" | "haserror" | "haserrors" => is_set(),
-        // A flag such as `stop_on_error` is a setting.
-        _ => OF_ERRORS.iter().any(|end| name.ends_with(end)) && !value.is_boolean() && is_set(),
-    }
+/// Whether the body is an error instead of a result, as with Slack's `"ok": false` or GraphQL's `errors`. A record with
+/// a status of its own, such as a declined payment, is a result.
+pub(super) fn is_error(json: &Value) -> bool {
+    let is_negative = ["ok", "success", "status"].iter().any(|name| json[name] == false);
+    let has_message = ["error", "errors", "errorMessage"].iter().any(|name| !has_nothing(&json[name]));
+    let has_own_status = json["status"].is_string() || json["state"].is_string();
+    is_negative || has_message && !has_own_status || has_error_status(json) && !has_id(json)
 }
 
 /// Whether it has an id, or wraps a thing that has one.
@@ -112,21 +44,29 @@ fn plain(text: &str) -> String {
     text.to_ascii_lowercase().replace(['_', '-', ' '], "")
 }
 
-/// Whether a lookup's 2xx looks like a thing: not blank, no empty search result, and no mere message. What is no JSON
-/// must be an id.
-pub(super) fn is_a_find(body: &[u8], json: Option<&Value>) -> bool {
-    let is_id = |text: &[u8]| {
-        text.iter().any(u8::is_ascii_digit) && text.iter().all(|it| it.is_ascii_alphanumeric() || b"_-".contains(it))
-    };
+/// Whether a lookup's 2xx has a result, as opposed to a blank body, an empty list or a "not found" message.
+pub(super) fn has_record(body: &[u8], json: Option<&Value>) -> bool {
     match json {
-        None => is_id(body.trim_ascii()),
-        Some(Value::String(text)) => is_id(text.as_bytes()),
-        Some(json) if json["found"] == false || json["exists"] == false || json["total"] == 0 => false,
+        None => !is_empty_text(&String::from_utf8_lossy(body)),
+        Some(Value::String(text)) => !is_empty_text(text),
+        Some(json) if json["found"] == false || json["exists"] == false => false,
+        // FHIR gives an id even to an empty search result.
+        Some(json) if json["resourceType"] == "Bundle" && json["total"] == 0 => false,
         Some(json) if json.get("id").is_some_and(has_nothing) => false,
         Some(Value::Object(members)) if is_a_record(members) => true,
         Some(json @ Value::Object(members)) if !has_id(json) => !has_nothing(json) && !is_empty_envelope(members),
         Some(json) => !has_nothing(json),
     }
+}
+
+fn is_empty_text(text: &str) -> bool {
+    let text = text.trim_start_matches('\u{feff}').trim();
+    let is_empty_xml = text.starts_with('<')
+        && !text.contains(" id=")
+        && text.split('<').skip(1).all(|tag| tag.trim_end().ends_with('>'));
+    let is_csv_header = text.contains(',') && text.chars().all(|it| it.is_alphabetic() || ",_\"".contains(it));
+    let is_negative = matches!(plain(text).as_str(), "" | "no" | "none" | "null" | "false");
+    is_negative || is_empty_xml || is_csv_header || denies(text) || plain(text).starts_with("error")
 }
 
 /// Whether it has an id under a name such as `refund_id`, and more than an envelope repeats of the question.
@@ -154,8 +94,9 @@ fn is_a_record(members: &Map<String, Value>) -> bool {
 }
 
 fn denies(text: &str) -> bool {
-    let text = plain(text);
-    ["notfound", "nosuch", "notexist", "norecord", "noresult", "unknown"].iter().any(|words| text.contains(words))
+    const PHRASES: [&str; 7] = ["notfound", "nosuch", "notexist", "norecord", "noresult", "nothing", "unknown"];
+    let words = plain(text);
+    text.to_ascii_lowercase().starts_with("no ") || words == "missing" || PHRASES.iter().any(|it| words.contains(it))
 }
 
 fn has_id(json: &Value) -> bool {
@@ -170,7 +111,7 @@ fn is_empty_envelope(members: &Map<String, Value>) -> bool {
     let is_thing = |value: &Value| has_id(value) || value.as_array().is_some_and(|items| !items.is_empty());
     let is_vacant = |value: &Value| (value.is_null() || value.is_object() || value.is_array()) && has_nothing(value);
     members.values().filter_map(Value::as_str).any(denies)
-        || content().next().is_none()
+        || members.values().any(is_error)
         || content().any(|(name, value)| COUNTS.contains(&plain(name).as_str()) && has_nothing(value))
         || content().any(|(name, value)| is_vacant(value) && !EXTRAS.contains(&plain(name).as_str()))
             && !content().any(|(_, value)| is_thing(value))

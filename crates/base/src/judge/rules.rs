@@ -145,12 +145,14 @@ impl Rule {
         }
     }
 
-    /// A web page lacks every member too, and an error lacks those of a result.
+    /// Whether a rule may match because a field is absent. A web page has no fields at all, and a lookup that has failed
+    /// does not show that the record is missing.
     fn absence_counts(&self, heard: &Heard<'_>) -> bool {
         let (body, is_all) = unpack::start(heard.headers, heard.body);
-        let is_of_a_failure = heard.status >= 300 || matches!(self.written.means, Means::Refused | Means::NotNow);
+        let allows_resend = self.written.means == Means::Missing && heard.status < 300;
         match signs::json(&Heard { body: &body, ..*heard }) {
-            Some(json) => is_of_a_failure || !results::reports_failure(&json),
+            Some(json) if allows_resend => !results::is_error(&json) && json["status"] != "failed",
+            Some(_) => true,
             None if !is_all => body.starts_with(b"{"),
             None => body.is_empty() && self.written.means == Means::Done,
         }

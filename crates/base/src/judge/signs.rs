@@ -6,7 +6,7 @@ use http::HeaderMap;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{Extent, Heard, results};
+use super::{Extent, Heard};
 
 /// How much of a body that is no JSON is searched for words.
 const SEARCHED: usize = 16 * 1024;
@@ -147,35 +147,6 @@ pub(super) fn ends_early(heard: &Heard<'_>) -> bool {
         && !heard.body.trim_ascii().is_empty()
         && (is_of_kind(heard, "json") && is_open()
             || is_of_kind(heard, "event-stream") && !matches!(heard.body.last(), Some(b'\n' | b'\r')))
-}
-
-/// An error in text or XML, at the start of JSON that is too long to read, in the last of its lines, or among events:
-/// <https://docs.claude.com/en/api/messages-streaming#error-events>
-pub(super) fn tells_of_an_error(heard: &Heard<'_>) -> bool {
-    let lines = || heard.body.trim_ascii().split(|byte| *byte == b'\n');
-    if is_of_kind(heard, "event-stream") {
-        let last = lines().rev().find_map(|line| serde_json::from_slice(line.strip_prefix(b"data:")?).ok());
-        return lines()
-            .filter_map(|line| line.strip_prefix(b"event:"))
-            .any(|name| name.trim_ascii() == b"error" || name.trim_ascii().ends_with(b"failed"))
-            || last.is_some_and(|json| results::reports_failure(&json));
-    }
-    let first = || start(&heard.body[..heard.body.len().min(40)]).split_whitespace().collect::<String>();
-    let beginnings = [r#"{"ok":false"#, r#"{"success":false"#, r#"{"error":""#, r#"{"error":{"#, r#"{"errors":[{"#];
-    let last = lines().next_back().and_then(|line| serde_json::from_slice(line).ok());
-    heard.extent != Extent::Whole && beginnings.iter().any(|beginning| first().starts_with(beginning))
-        || last.is_some_and(|json| results::reports_failure(&json))
-        || is_an_error_in_words(&start(heard.body))
-}
-
-fn is_an_error_in_words(text: &str) -> bool {
-    const OF_XML: [&str; 7] = ["<error>", "<error ", "<errorresponse", ":fault", "<fault", ">error<", ">fail"];
-    let is_bad = |word: &str| ["err", "error", "fail", "failed", "failure", "declined", "denied"].contains(&word);
-    if text.starts_with('<') {
-        return !is_web_page(text.as_bytes()) && OF_XML.iter().any(|it| text.replace("<error></", "").contains(it));
-    }
-    text.split([' ', ':', '\n']).next().is_some_and(is_bad)
-        || text.split('&').filter_map(|pair| pair.split_once('=')).any(|(_, value)| is_bad(value))
 }
 
 /// Elasticsearch says at the start of a long bulk answer that a part has failed.

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::Meaning::{Done, NotNow, Refused, Unknown};
 use super::*;
 
-const CALL: Asked<'_> = Asked::Call { path: "/orders", json: Some(b"{}") };
+const CALL: Asked<'_> = Asked::Call { path: "/orders", is_json: true };
 
 /// `answer` is a status, and then a body or one header.
 fn judged(asked: Asked<'_>, answer: &str, extent: Extent, rules: &AnswerRules) -> Meaning {
@@ -41,7 +41,7 @@ fn the_manuals_table_is_what_the_judge_does() {
 }
 
 #[test]
-fn a_lookup_finds_only_what_looks_like_a_thing() {
+fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
     for nothing in [
         "",
         "[]",
@@ -57,8 +57,6 @@ fn a_lookup_finds_only_what_looks_like_a_thing() {
         r#"{"found":false,"key":"k"}"#,
         r#"{"status":"NOT_FOUND"}"#,
         r#"{"code":404,"ref":"a"}"#,
-        r#"{"message":"ok"}"#,
-        r#"{"id":7,"status":"failed"}"#,
         r#"{"data":{"order":null}}"#,
         "\u{feff}<!DOCTYPE html>",
         r#"{"status":"success","order":null}"#,
@@ -66,18 +64,33 @@ fn a_lookup_finds_only_what_looks_like_a_thing() {
         r#"{"QueryResponse":{},"time":"12:00"}"#,
         "<orders></orders>",
         "id,amount",
+        "None",
+        r#"{"message":"No order with this key"}"#,
+        r#"{"id":1,"error":{"code":-32000}}"#,
+        r#"{"data":{"error":"timeout"}}"#,
         r#"{"_id":"1","found":false}"#,
-        "OK",
         r#"{"id":"","amount":0,"created":"0001-01-01T00:00:00Z"}"#,
         r#"{"resourceType":"Bundle","id":"b1","total":0}"#,
-        r#"{"data":[{"id":"c1","status":"failed"}]}"#,
-        r#"{"id":"c1","state":"failed"}"#,
-        r#"{"id":"pi_1","last_payment_error":{"code":"card_declined"}}"#,
     ] {
         assert_eq!(by_default(Asked::Lookup, &format!("200 {nothing}")), Unknown, "{nothing}");
     }
-    for thing in [r#"{"id":7,"error":null,"refunds":[]}"#, r#"{"data":[{"id":1}],"total":1}"#, r#"[{"id":1}]"#, "ch_1"]
-    {
+    for thing in [
+        r#"{"id":7,"error":null,"refunds":[]}"#,
+        r#"{"data":[{"id":1}],"total":1}"#,
+        r#"[{"id":1}]"#,
+        "ch_1",
+        r#"{"message":"ok"}"#,
+        r#"{"id":7,"status":"failed"}"#,
+        "OK",
+        r#"{"data":[{"id":"c1","status":"failed"}]}"#,
+        r#"{"id":"c1","state":"failed"}"#,
+        r#"{"id":"pi_1","last_payment_error":{"code":"card_declined"}}"#,
+        r#"{"ok":true}"#,
+        r#"{"status":"failed"}"#,
+        r#"{"id":7,"total":0}"#,
+        r#"{"order":"A","status":"failed","error":"card declined"}"#,
+        "<order><status>failed</status></order>",
+    ] {
         assert_eq!(by_default(Asked::Lookup, &format!("200 {thing}")), Done, "{thing}");
     }
 }
@@ -85,12 +98,10 @@ fn a_lookup_finds_only_what_looks_like_a_thing() {
 #[test]
 fn errors_and_routers_are_known_in_other_words_and_encodings() {
     for (asked, answer, meaning) in [
-        (CALL, r#"200 {"Success":"false"}"#, Unknown),
-        (CALL, r#"200 [{"success":false}]"#, Unknown),
-        (CALL, r#"200 {"errorMessage":"timed out"}"#, Unknown),
         (CALL, r#"200 {"errcode":0,"errmsg":"ok"}"#, Done),
         (CALL, "200 <br /><b>Fatal error</b>", Unknown),
-        (CALL, r#"200 {"items":[{"status":201},{"status":503}]}"#, Unknown),
+        (CALL, "200 x-amzn-waf-action: challenge", Unknown),
+        (Asked::Event, "207 accepted", Done),
         (Asked::Event, r#"207 {"results":[{"status":201}],"numErrors":1}"#, Unknown),
         (CALL, r#"409 {"error":"already refunded"}"#, Refused),
         (CALL, r#"409 {"error":"already in progress"}"#, NotNow),
@@ -103,49 +114,39 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
     }
     // One stored block of deflate.
     let packed = [b"\x01\x0c\0\xf3\xff", &br#"{"ok":false}"#[..]].concat();
-    for (status, (name, value), body) in [
-        (200, ("content-encoding", "deflate"), &packed[..]),
-        (200, ("content-type", "application/json"), b"{\"error\":\"ung\xfcltig\"}"),
-        (200, ("content-type", "text/event-stream"), b"event: error\ndata: {}\n\n"),
-        (202, ("content-type", "text/event-stream"), b"data: {\"te"),
-        (200, ("content-type", "application/json"), b"{\"id\":1,\"ok\":fa"),
-        (503, ("retry-after", "5"), b"<h1>Error 503 Backend fetch failed</h1>"),
+    for (status, (name, value), body, meaning) in [
+        (200, ("content-encoding", "deflate"), &packed[..], Done),
+        (200, ("content-type", "application/json"), b"{\"error\":\"ung\xfcltig\"}", Done),
+        (202, ("content-type", "text/event-stream"), b"data: {\"te", Unknown),
+        (200, ("content-type", "application/json"), b"{\"id\":1,\"ok\":fa", Unknown),
+        (503, ("retry-after", "5"), b"<h1>Error 503 Backend fetch failed</h1>", Unknown),
     ] {
         let headers = &HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
         let heard = Heard { status, headers, body, extent: Extent::Whole, may_be_a_proxys: false };
-        assert_eq!(judge(CALL, &heard, AnswerRules::NONE).meaning, Unknown, "{value}");
+        assert_eq!(judge(CALL, &heard, AnswerRules::NONE).meaning, meaning, "{value}");
         assert_eq!(judge(Asked::Event, &heard, AnswerRules::NONE).is_doubted_success(), status == 200, "{value}");
     }
 }
 
 #[test]
-fn a_failure_is_seen_inside_envelopes_and_in_other_formats() {
-    let failures = [
-        r#"{"data":{"refundCreate":{"refund":null,"userErrors":[{"message":"no"}]}}}"#,
-        r#"{"messages":{"resultCode":"Error"}}"#,
-        r#"{"id":1,"status":"rejected"}"#,
-        r#"{"id":1,"result":{"isError":true}}"#,
-        r#"{"type":"error"}"#,
-        r#"{"success":0}"#,
-        "false",
-        "<Error><Code>InternalError</Code></Error>",
-        "<s:Envelope><s:Body><s:Fault/></s:Body></s:Envelope>",
-        "TOKEN=1&ACK=Failure",
-        "ERROR - no funds",
-        "{\"step\":1}\n{\"error\":\"x\"}\n",
-        "x-amzn-waf-action: challenge",
-        "grpc-status: 7",
-    ];
-    let successes = [
-        r#"{"data":{"refundCreate":{"refund":{"id":1},"userErrors":[]}}}"#,
-        r#"{"id":"in_1","status":"paid","attempts":[{"status":"failed"}],"last_payment_error":null}"#,
-        r#"{"ok":true,"metadata":{"error":"the user's own text"},"stop_on_error":true}"#,
-        "<Result><Errors/><Id>1</Id></Result>",
-        "grpc-status: 0",
-    ];
-    for (bodies, meaning) in [(&failures[..], Unknown), (&successes[..], Done)] {
-        let wrong: Vec<_> = bodies.iter().filter(|it| by_default(CALL, &format!("200 {it}")) != meaning).collect();
-        assert!(wrong.is_empty(), "{wrong:#?}");
+fn a_complete_2xx_is_final_and_only_an_explicit_error_is_reported() {
+    for (body, is_reported) in [
+        (r#"{"id":"pay_2","status":"declined","error":"no funds"}"#, false),
+        (r#"{"status":"rejected"}"#, false),
+        (r#"{"id":7,"state":"queued","last_error":"timeout"}"#, false),
+        (r#"{"id":8,"imported":98,"failed":2}"#, false),
+        (r#"{"data":{"refundCreate":{"refund":null,"userErrors":[{"message":"no"}]}}}"#, false),
+        ("<s:Envelope><s:Body><s:Fault/></s:Body></s:Envelope>", false),
+        ("TOKEN=1&ACK=Failure", false),
+        ("false", false),
+        (r#"{"ok":false}"#, true),
+        (r#"{"errors":true,"items":[]}"#, true),
+    ] {
+        let headers = &HeaderMap::new();
+        let heard =
+            Heard { status: 201, headers, body: body.as_bytes(), extent: Extent::Whole, may_be_a_proxys: false };
+        let verdict = judge(CALL, &heard, AnswerRules::NONE);
+        assert_eq!((verdict.meaning, verdict.is_doubted_success()), (Done, is_reported), "{body}");
     }
 }
 
@@ -223,6 +224,7 @@ fn what_a_page_or_an_error_lacks_proves_nothing() {
     for (asked, means, answer, meaning) in [
         (CALL, "done", "200 <html>", Unknown),
         (CALL, "done", "204", Done),
+        (CALL, "done", r#"200 {"ok":false}"#, Done),
         (CALL, "refused", "204", Unknown),
         (CALL, "refused", r#"200 {"ok":false}"#, Refused),
         (Asked::Lookup, "missing", r#"200 {"ok":false}"#, Unknown),
@@ -234,9 +236,6 @@ fn what_a_page_or_an_error_lacks_proves_nothing() {
 
 #[test]
 fn ordinary_things_need_no_person() {
-    let asked = Asked::Call { path: "/statuses", json: Some(br#"{"state":"failure"}"#) };
-    assert_eq!(by_default(asked, r#"201 {"id":1,"state":"failure"}"#), Done);
-    assert_eq!(by_default(asked, r#"201 {"id":1,"state":"failure","error":"no"}"#), Unknown);
     assert_eq!(by_default(Asked::Lookup, r#"200 {"refund_id":"re_1","order":"A","amount":9,"note":null}"#), Done);
     assert_eq!(by_default(Asked::Lookup, r#"200 {"order_id":"A","status":"ok","refund":null}"#), Unknown);
 }

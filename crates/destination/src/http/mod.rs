@@ -54,14 +54,12 @@ impl Destination for Http {
         let url = target::url(&self.forward.to, key, &route);
         let called = delivery.is_command().then(|| Url::parse(&url).ok()).flatten();
         let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.to_str().is_ok_and(|it| it.contains("json")));
-        let asked = called
-            .as_ref()
-            .map_or(Asked::Event, |url| Asked::Call { path: url.path(), json: is_json.then_some(&body) });
-        let response = self.request(method, url, &mut headers, body.clone(), deadline).await?;
+        let asked = called.as_ref().map_or(Asked::Event, |url| Asked::Call { path: url.path(), is_json });
+        let response = self.request(method, url, &mut headers, body, deadline).await?;
         let read = Read::of(response, wants_answer, self.rules(), deadline).await;
         let verdict = self.judge(asked, &read);
         if verdict.meaning != Meaning::Done {
-            return Err(Failure::Refused(self.refusal(&read, verdict, &headers)));
+            return Err(Failure::Refused(self.refusal(asked, &read, verdict, &headers)));
         }
         self.credentials.accepted();
         if !read.is_empty() {
@@ -89,7 +87,7 @@ impl Destination for Http {
         if verdict.meaning == Meaning::Refused {
             return Ok(Looked::Missing(status.as_u16()));
         }
-        let mut refusal = Refusal { proves_no_effect: true, ..self.refusal(&read, verdict, &headers) };
+        let mut refusal = Refusal { proves_no_effect: true, ..self.refusal(Asked::Lookup, &read, verdict, &headers) };
         if !status.is_success() && status != StatusCode::NOT_FOUND {
             return Err(Failure::Refused(refusal));
         }
@@ -128,15 +126,16 @@ impl Http {
 
     /// Quotes an answer that is no success, without the secrets among the headers that were `sent`. By default even a
     /// refusal for good is retried, because a faulty deploy refuses valid events.
-    fn refusal(&self, read: &Read, verdict: Verdict, sent: &HeaderMap) -> Refusal {
+    fn refusal(&self, asked: Asked<'_>, read: &Read, verdict: Verdict, sent: &HeaderMap) -> Refusal {
         let (status, headers) = (read.head.status, &read.head.headers);
         let excerpt = read.excerpt(&self.endpoint.secrets(&self.forward, sent));
         let advice = self.credentials.refused(status, &excerpt.text(), sent);
-        let is_doubted = verdict.why.is_some() && status == StatusCode::NOT_FOUND;
+        // `permanent = [404]` is about the event. It must not end a job whose lookup only reached a router.
+        let is_unclear_lookup = asked == Asked::Lookup && status == StatusCode::NOT_FOUND;
         let stated = verdict.stated(headers);
         let may_pass = stated.is_some()
             || advice.is_some()
-            || is_doubted
+            || is_unclear_lookup
             || verdict.is_by_rule
             || self.endpoint.may_be_a_proxys(status);
         let permanent = if may_pass { &Permanent::default() } else { &self.forward.permanent };

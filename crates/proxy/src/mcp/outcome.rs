@@ -64,9 +64,16 @@ impl ToolResult {
     /// `same` says what makes the tool's key.
     fn message(&self, same: &str) -> String {
         let said = match self.state {
+            // A 2xx can describe a declined payment, so only the response says whether the action succeeded.
+            State::Completed if self.result.is_some() && self.is_repeated => {
+                "Already sent. An earlier call had these arguments, and nothing was sent again. The result is the \
+                 API's response to that first call. Read it to see what the outcome was."
+            }
+            State::Completed if self.result.is_some() => {
+                "The API responded. Read the result to see what the outcome was."
+            }
             State::Completed if self.is_repeated => {
-                "Already done. An earlier call with these arguments was carried out, and nothing was done again. This \
-                 is the result of that first call."
+                "Already done. An earlier call with these arguments was carried out, and nothing was done again."
             }
             State::Completed => "Done.",
             State::Pending => {

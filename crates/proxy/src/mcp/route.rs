@@ -105,9 +105,9 @@ impl Proxy {
         let meaning = parts.extensions.get().map(Judged::meaning).unwrap_or_else(|| {
             let status = parts.status.as_u16();
             let heard = Heard { status, headers: &parts.headers, body: &body, extent, may_be_a_proxys: false };
-            // A read that shows a failed charge has not failed.
+            // A read has no effect that could be uncertain.
             let only_shows = route.only_reads() && parts.status.is_success() && extent != Extent::Cut;
-            let asked = if only_shows { Asked::Event } else { Asked::Call { path: &path, json: None } };
+            let asked = if only_shows { Asked::Event } else { Asked::Call { path: &path, is_json: false } };
             judge(asked, &heard, &route.answers).meaning
         });
         let mut outcome = read(proxied, parts.status, meaning, (extent == Extent::Whole).then(|| body.into()));

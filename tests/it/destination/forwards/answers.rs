@@ -70,3 +70,19 @@ async fn a_conflict_that_counts_as_done_is_so_only_for_one_event_of_a_batch() {
         assert_eq!(serde_json::from_slice::<Vec<serde_json::Value>>(&api.next().await.body).unwrap().len(), events);
     }
 }
+
+#[tokio::test]
+async fn a_permanent_status_ends_the_job_whatever_the_body_is() {
+    let api = Wire::doing(&[
+        Does::AnswerAndClose("HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n<html><h1>Not Found</h1>"),
+        Does::AnswerAndClose("HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{\"error\":\"no such app\"}"),
+        Does::AnswerAndClose("HTTP/1.1 404 Not Found\r\ncontent-length: 99\r\n\r\ncut off"),
+    ])
+    .await;
+    let options = format!("to = 'http://{}'\nsign = 'none'\npermanent = [404]", api.addr);
+    let gateway = OneForward::start(&options, &[]).await;
+    for n in 0..3 {
+        assert_eq!(gateway.attempt(event(n)).await.outcome, "permanent", "response {n}");
+    }
+    gateway.running.shutdown().await;
+}

@@ -60,15 +60,19 @@ async fn a_refusal_that_passes_leaves_the_key_free() {
 }
 
 #[tokio::test]
-async fn an_error_in_a_success_is_unknown_until_a_rule_says_what_it_means() {
+async fn a_2xx_is_stored_as_the_response_unless_a_rule_says_otherwise() {
     let rig = Rig::start(&format!("{ROUTE}{TOOL}")).await;
     rig.sent(rig.charge("k"), 200, r#"{"ok":false}"#).await;
-    rig.unsent(rig.charge("k")).await.assert_problem(409, "uncertain");
+    assert_eq!(rig.unsent(rig.charge("k")).await.said(), (200, r#"{"ok":false}"#));
     let rule = "answers = [{ when = { json = '/ok', equals = false }, means = 'refused' }]\nto =";
     rig.change("to =", rule).await.unwrap();
     assert_eq!(state(&rig.sent(call(&rig, 900), 200, r#"{"ok":false}"#).await), "failed");
     assert_eq!(state(&rig.unsent(call(&rig, 900)).await), "failed");
-    assert_eq!(state(&rig.sent(call(&rig, 90), 200, r#"{"ok":true}"#).await), "completed");
+
+    let declined = rig.sent(call(&rig, 90), 201, r#"{"status":"declined"}"#).await;
+    assert_eq!(state(&declined), "completed");
+    assert!(declined.said().1.contains("The API responded."), "{declined:?}");
+    assert!(rig.unsent(call(&rig, 90)).await.said().1.contains("Already sent."));
 }
 
 #[tokio::test]
@@ -200,7 +204,7 @@ async fn where_it_is_unclear_whether_two_callers_are_one_nothing_is_sent_or_show
     let rig = Rig::start("credentials = ['header:authorization']").await;
     let uuid = "6f1c0a52-7d0e-4c55-9a41-0b7c1d2e3f40";
     for (key, name, first, second) in [
-        ("1", "authorization", "Bearer old", "Bearer new"),
+        ("0b7c1d2e-7d0e-4c55-9a41-6f1c0a523f40", "authorization", "Bearer old", "Bearer new"),
         ("2", "stripe-account", "north", "south"),
         ("3", "x-store-id", "north", "south"),
         ("4", "x-forwarded-host", "north.test", "10.0.0.1"),
@@ -268,14 +272,14 @@ async fn the_breaker_keeps_a_failing_api_from_making_every_request_uncertain() {
 }
 
 #[tokio::test]
-async fn an_error_at_the_end_of_a_long_stream_is_no_success() {
+async fn a_long_stream_is_uncertain_only_if_it_is_cut_off() {
     let rig = Rig::start("max_response = '1kB'").await;
     for (key, last, repeat) in [
         ("1", "data: [DONE]\n\n", 410),
-        ("2", "event: error\ndata: {}\n\n", 409),
-        ("4", "data: {\"response\":{\"status\":\"failed\"}}\n\n", 409),
+        ("2", "event: error\ndata: {}\n\n", 410),
+        ("4", "data: {\"response\":{\"status\":\"failed\"}}\n\n", 410),
         ("5", "data: {\"cut", 409),
-        ("3", "data: {\"error\":{\"code\":1}}\n\n", 409),
+        ("3", "data: {\"error\":{\"code\":1}}\n\n", 410),
     ] {
         let pieces = std::iter::repeat_n("data: {\"error\":null}\n\n", 2000).chain([last]).map(Ok::<_, std::io::Error>);
         let events = with(200, ("content-type", "text/event-stream"), Body::from_stream(stream::iter(pieces)));

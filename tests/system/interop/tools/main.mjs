@@ -108,7 +108,7 @@ async function story({ language, era, transport, server }, { binary, url, api, o
   await that('after a broken stream and a restart, the agent gets the first result', async () => {
     const { isError, content, structuredContent } = again;
     assert.deepEqual([isError, structuredContent.repeated, structuredContent.result.amount], [false, true, 100]);
-    assert.match(content[0].text, /^Already done/);
+    assert.match(content[0].text, /^Already sent/);
     assert.equal(api.effects(broken), 1);
     assert.ok((await logged('first')).includes(acted), 'the call that acted is not listed');
   });
