@@ -113,6 +113,11 @@ impl Failure {
         self.type_error().is_some_and(|message| phrases.iter().any(|phrase| message.contains(phrase)))
     }
 
+    /// Whether a BigInt was used where JavaScript accepts only a number.
+    pub(super) fn is_about_bigint(&self) -> bool {
+        self.type_error().is_some_and(|message| message.to_ascii_lowercase().contains("bigint"))
+    }
+
     fn type_error(&self) -> Option<&str> {
         match self {
             Self::Thrown { message, .. } => message.strip_prefix("TypeError: "),

@@ -9,7 +9,8 @@ macro_rules! modules {
 }
 
 /// Each imports only those before it.
-const SHARED: &[(&str, &str)] = modules!["freeze", "runtime", "globals", "numbers", "event", "svix", "result"];
+const SHARED: &[(&str, &str)] =
+    modules!["freeze", "runtime", "globals", "arithmetic", "numbers", "event", "svix", "result"];
 /// These import only shared ones, and are not even parsed until they are needed.
 const ON_DEMAND: &[(&str, &str)] = modules!["main", "clone", "collation", "dates", "encoding", "locale", "url"];
 

@@ -59,11 +59,15 @@ impl Realm {
         let begin = |lines| self.host.0.replace(Current { input: Some(input.clone()), drawn: 0, lines });
         let output = self.timed(|main| {
             call::<()>(main, "reset", ())?;
-            begin(lines.as_ref().map(|_| Vec::new()));
-            let result = settled(main, &facts);
-            *lines = begin(None).lines;
-            let result = result?;
-            call::<()>(main, "repeatRefusal", ())?;
+            let result = loop {
+                begin(lines.as_ref().map(|_| Vec::new()));
+                let result = settled(main, &facts);
+                *lines = begin(None).lines;
+                match result.and_then(|value| call::<()>(main, "repeatRefusal", ()).map(|()| value)) {
+                    Err(failure) if failure.is_about_bigint() && call::<bool>(main, "prepareRounding", ())? => {}
+                    result => break result?,
+                }
+            };
             if result.is_null() {
                 return Ok(None);
             }

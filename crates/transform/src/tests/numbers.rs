@@ -45,7 +45,7 @@ fn a_number_behaves_as_a_number_however_it_is_spelled() {
 }
 
 #[test]
-fn big_integers_compare_exactly_and_are_rounded_only_on_request() {
+fn big_integers_compare_exactly_and_never_lose_digits_that_matter() {
     assert_eq!(
         value("[b.id === b.next, b.id < b.next, b.id > 0, b.id + 1n === b.next, '#' + b.id]", EVENT),
         r##"[false,true,true,true,"#1234567890123456789"]"##
@@ -55,20 +55,45 @@ fn big_integers_compare_exactly_and_are_rounded_only_on_request() {
         r##"["2023-11-14T22:13:20.123Z",1700000000123456789,"#1700000000123456789"]"##
     );
     for (code, advice) in [
-        ("b.id + 1", "write 1n in place of 1"),
-        ("b.id / 1e6", "Number(value)"),
-        ("Math.max(b.id)", "Number(value)"),
-        ("new Date(b.id)", "Number(value)"),
+        ("b.id % 10", "write 1n in place of 1"),
+        ("['’’’’’’’’', b.id / 1e6, b.id % b.plain]", "write 1n in place of 1"),
+        ("b.id >> 22", "write 1n in place of 1"),
+        ("b.id & 15", "write 1n in place of 1"),
+        ("(b.next - b.id) / 2", "two integers of this event equal"),
+        ("[b.id / 1e6, b.id === 1234567890123456789n]", "Number(value)"),
         ("['1234567890123456790', b.id === 1234567890123456789]", "write 1234567890123456789n"),
     ] {
         let error =
             wait(script(&format!("({{ body: b }}) => ({{ body: {code} }})")).run(json(EVENT))).unwrap_err().text;
         assert!(error.contains("line 1: ") && error.contains(advice), "{error}");
     }
+    for code in ["e => ({ body: [e.body.id + 1] })", "e => ({ key: Math.max(e.body.id) })"] {
+        let error = wait(script(code).run(json(EVENT))).unwrap_err().text;
+        assert!(error.contains("last digits were lost"), "{error}");
+    }
     let exact = "[b.id == '1234567890123456789', b.id === 1234567890123456789n, b.id < 9223372036854775807]";
     assert_eq!(value(exact, EVENT), "[true,true,true]");
     let input = || Input { metadata: Some(serde_json::json!({"id": 1234567890123456789_u64})), ..json("{}") };
     assert_eq!(sent(&script("e => ({ ...e, body: e.metadata.id })"), input()), "1234567890123456789");
+}
+
+#[test]
+fn a_calculation_with_a_big_integer_rounds_nothing_else() {
+    let event = r#"{"ns":1700000000123456789,"id":1234567890123456789,"next":1234567890123456790,"price":1.10}"#;
+    for (code, expected) in [
+        ("new Date(b.ns / 1e6)", r#""2023-11-14T22:13:20.123Z""#),
+        ("new Date((b.ns + 1e9) / 1e6), '#' + b.ns", r##""2023-11-14T22:13:21.123Z","#1700000000123456789""##),
+        ("Math.floor(b.ns * 1e-9) % 60, b.ns && +b.ns / 1e9 | 0", "20,1700000000"),
+        ("(() => { try { return Math.round(b.ns / 1e9) } catch { return 0 } })()", "1700000000"),
+        ("b.ns / 1e9 | 0, b.id === b.next, String(b.id) === '1234567890123456789'", "1700000000,false,true"),
+        ("b.ns / 1e9 | 0, b.id % 10n, structuredClone(b)", &format!("1700000000,9,{event}")),
+    ] {
+        assert_eq!(value(&format!("[{code}]"), event), format!("[{expected}]"), "{code}");
+    }
+
+    let reused = script("({ body: b }) => ({ body: [b.ns ? b.ns / 1e9 | 0 : typeof b.id] })");
+    assert_eq!(sent(&reused, json(event)), "[1700000000]");
+    assert_eq!(sent(&reused, json(EVENT)), r#"["bigint"]"#);
 }
 
 #[test]

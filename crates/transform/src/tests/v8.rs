@@ -27,11 +27,10 @@ fn what_the_engine_lacks_fails_even_inside_try() {
         ("1.5.toLocaleString('en-US', { style: 'currency', currency: 'USD' })", "use toFixed"),
         ("[1n].toLocaleString('de')", "no Intl"),
         ("'a'.localeCompare('ä', 'sv')", "no Intl"),
-        ("'日'.localeCompare('本')", "compare with <"),
         ("'i'.toLocaleUpperCase('tr')", "use toUpperCase"),
         ("/(a)/.test('a') && RegExp.$1", "`match` or `exec`"),
         ("new Intl.NumberFormat()", "no locales"),
-        ("JSON.parse('1234567890123456789') / 1e6", "Number(value)"),
+        ("JSON.parse('1234567890123456789') % 10", "Number(value)"),
         ("[3, NaN, 2, 1].sort((a, b) => a - b)", "gave NaN"),
         ("new Date().getYear()", "getFullYear"),
     ] {

@@ -2,7 +2,9 @@
 
 import { refuse, withoutIntl } from './runtime.js';
 
-const OF_DATES = { timeZone: /^(Etc\/)?(UTC|GMT)$/i };
+const OF_DATES = { timeZone: /^(Etc\/)?(UTC|GMT)$/i, hour12: /^true$/ };
+/** Locales that write numbers as American English does. */
+const SAME_NUMBERS = /^(en-(AU|CA|GB|IE|NZ)|ja(-JP)?|ko(-KR)?|zh(-CN)?)$/i;
 const DIGITS = /^(1?\d|20)$/;
 const OF_NUMBERS = { minimumFractionDigits: DIGITS, maximumFractionDigits: DIGITS, useGrouping: /^(true|false)$/ };
 
@@ -10,7 +12,8 @@ const OF_NUMBERS = { minimumFractionDigits: DIGITS, maximumFractionDigits: DIGIT
 
 /** @type {Method} */
 export function number(self, method, locales, options) {
-  const chosen = withoutIntl(method, locales, options, OF_NUMBERS, 'use toFixed, and add the unit yourself');
+  const locale = SAME_NUMBERS.test(String(locales)) ? 'en' : locales;
+  const chosen = withoutIntl(method, locale, options, OF_NUMBERS, 'use toFixed, and add the unit yourself');
   const least = Number(chosen.minimumFractionDigits ?? 0);
   const most = Number(chosen.maximumFractionDigits ?? Math.max(least, 3));
   if (most < least) throw new RangeError('maximumFractionDigits value is out of range.');
@@ -30,7 +33,9 @@ export function number(self, method, locales, options) {
 /** @type {Method} */
 export function date(self, method, locales, options) {
   if (Number.isNaN(self.getTime())) return 'Invalid Date';
-  withoutIntl(method, locales, options, OF_DATES, 'use toISOString, or getUTCDate and the like');
+  const spellsOutDefaults = method === 'toLocaleDateString' && options?.year && options.month && options.day;
+  const known = spellsOutDefaults ? { ...OF_DATES, year: /^numeric$/, month: /^numeric$/, day: /^numeric$/ } : OF_DATES;
+  withoutIntl(method, locales, options, known, 'use toISOString, or getUTCDate and the like');
   const [year, hour] = [self.getUTCFullYear(), self.getUTCHours()];
   const day = `${self.getUTCMonth() + 1}/${self.getUTCDate()}/${year > 0 ? year : 1 - year}`;
   const time = `${hour % 12 || 12}${self.toUTCString().slice(-10, -4)} ${hour < 12 ? 'AM' : 'PM'}`;

@@ -1,5 +1,6 @@
 // What ../realm.rs calls. For each event: `reset`, `call`, perhaps `call` again for the twin, `finish`, and `end`.
 
+import { allowMoreRounding, installArithmetic, resetArithmetic } from './arithmetic.js';
 import { PARTS, Received } from './event.js';
 import { freezeAll } from './freeze.js';
 import { installGlobals } from './globals.js';
@@ -16,6 +17,7 @@ import { ALIASES, FOR_HANDLER, compareWithSvix } from './svix.js';
 export default function install(host, topLevel, isShared) {
   installRuntime(host, isShared);
   installGlobals();
+  installArithmetic(String(topLevel));
   refuseOpaqueObjects();
   const readJson = installNumbers();
   const setStackHook = Object.getOwnPropertyDescriptor(Error, 'prepareStackTrace')?.set?.bind(Error);
@@ -27,6 +29,11 @@ export default function install(host, topLevel, isShared) {
   let lastThrow = '';
 
   function reset() {
+    resetArithmetic();
+    forgetRun();
+  }
+
+  function forgetRun() {
     received = undefined;
     resetNumbers();
     forgetRefusal();
@@ -47,6 +54,12 @@ export default function install(host, topLevel, isShared) {
 
     reset,
     repeatRefusal,
+
+    /** Returns whether to call the script again after it has mixed a BigInt with a number. */
+    prepareRounding() {
+      forgetRun();
+      return allowMoreRounding();
+    },
 
     /** @param {string} json The event's small fields, and `env`. */
     call(json) {

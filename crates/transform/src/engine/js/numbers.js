@@ -5,6 +5,7 @@
 // wrong. But a plain number does not tell where it came from. So the script runs a second time, with a marker in the
 // place of each odd number. That run's result, the *twin*, only says how the numbers of the first result are spelled.
 
+import { hasRounded, isWrapper, largeInteger, rejectIfInexact } from './arithmetic.js';
 import { define } from './globals.js';
 import { host, refuse } from './runtime.js';
 
@@ -117,7 +118,7 @@ function revive(key, value, context) {
   if (typeof value !== 'number') return value;
   const text = context.source ?? String(value);
   const isWhole = Number.isSafeInteger(value);
-  if (isBig(value, text)) return BigInt(text);
+  if (isBig(value, text)) return largeInteger(text);
   if (String(value) === text) {
     if (!isMarking) seen.plain.push(value, this, key);
     return value;
@@ -126,7 +127,7 @@ function revive(key, value, context) {
   if (isMarking && hasRivals && significant(text) === significant(String(value))) return value;
   // An id that a sender writes with `.0` must not be rounded either.
   const digits = text.replace(/\.0+$/, '');
-  const id = isBig(value, digits) && significant(text) !== significant(String(value)) ? BigInt(digits) : undefined;
+  const id = isBig(value, digits) && significant(text) !== significant(String(value)) ? largeInteger(digits) : undefined;
   if (isMarking) return id ?? marker(value, text);
   odd ??= { places: new WeakMap(), values: new Map(), texts: new Set(), lengths: new Set() };
   odd.places.set(this, (odd.places.get(this) ?? new Map()).set(key, text));
@@ -156,7 +157,7 @@ function isBig(value, text) {
  */
 export function parseIntegers(json) {
   /** @type {(key: string, value: unknown, context?: { source?: string }) => unknown} */
-  const reviver = (_, value, { source = '' } = {}) => (isBig(value, source) ? BigInt(source) : value);
+  const reviver = (_, value, { source = '' } = {}) => (isBig(value, source) ? largeInteger(source) : value);
   return parse(json, host.hasOddNumber(json) ? reviver : undefined);
 }
 
@@ -168,7 +169,7 @@ export function copySpellings(original, copy) {
 
 /** @param {object} value */
 export function isMarker(value) {
-  return Object.getPrototypeOf(value) === MARKER;
+  return Object.getPrototypeOf(value) === MARKER || isWrapper(value);
 }
 
 const MARKER = {
@@ -211,7 +212,7 @@ function marker(value, text) {
  * @returns {string | undefined}
  */
 export function write(root, rootTwin, asText) {
-  return odd || asText ? stringify(root, speller(rootTwin, asText)) : stringify(root);
+  return odd || asText || hasRounded() ? stringify(root, speller(rootTwin, asText)) : stringify(root);
 }
 
 /**
@@ -226,6 +227,7 @@ function speller(rootTwin, asText) {
     const twin = twins.size === 0 ? rootTwin : twins.get(this)?.[key];
     if (typeof value === 'number') {
       const text = spelling(value, twin, this, key);
+      if (!text) rejectIfInexact(value);
       return asText ? (text ?? String(value)) : text ? rawJSON(text) : value;
     }
     if (typeof value === 'string') return respelled(value, twin);
