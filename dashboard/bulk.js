@@ -11,10 +11,10 @@ import { to } from './route.js';
 import { instant } from './selection.js';
 
 /**
- * @typedef {{filter: Record<string, unknown>, force?: boolean}} Request
+ * @typedef {{filter: Record<string, unknown>, force?: boolean, run_filtered?: boolean}} Request
  * @typedef {{deliveries: number, done: number, unguarded: number, oldest: string, newest: string, seconds: number,
  *   cancelled?: number, uncertain: number, uncertain_ids?: string[],
- *   handlers: {handler: string, state: string, deliveries: number, replayed: boolean}[]}} Plan
+ *   handlers: {handler: string, state: string, deliveries: number, replayed: boolean, excluded?: boolean}[]}} Plan
  */
 
 /**
@@ -65,25 +65,32 @@ function offer(request, plan, started) {
     }`;
   const uncertain =
     plan.uncertain > 0 &&
-    `${many(plan.uncertain, 'delivery has', 'deliveries have')} a dead job that may have had its effect. Such jobs stay: check each, and replay it from its page.`;
+    `${many(plan.uncertain, 'delivery has', 'deliveries have')} a dead job that may have taken effect. These jobs are skipped: check each, and replay it from its page.`;
   const selected = h('p', { class: 'value' }, h('b', null, 'Selected: '), inWords(request.filter), '.');
-  /** @param {{target: HTMLInputElement}} event */
-  const onchange = ({ target }) => {
-    target.closest('dialog')?.close();
-    planReplay({ ...request, force: target.checked }, started);
+  /** A checkbox that plans the replay again. @type {(name: 'force' | 'run_filtered', label: string) => HTMLElement} */
+  const option = (name, label) => {
+    /** @param {{target: HTMLInputElement}} event */
+    const onchange = ({ target }) => {
+      target.closest('dialog')?.close();
+      planReplay({ ...request, [name]: target.checked }, started);
+    };
+    return h('label', null, h('input', { type: 'checkbox', checked: request[name], onchange }), label);
   };
   const force =
-    (request.force || plan.handlers.some(({ replayed }) => !replayed)) &&
-    h('label', null, h('input', { type: 'checkbox', checked: request.force, onchange }), 'Also run finished handlers again');
+    (request.force || plan.handlers.some(({ replayed, excluded }) => !replayed && !excluded)) &&
+    option('force', 'Also run finished handlers again');
+  const runFiltered =
+    (request.run_filtered || plan.handlers.some(({ excluded }) => excluded)) &&
+    option('run_filtered', 'Also run events that do not match the handler’s condition');
   if (plan.deliveries === 0) {
-    inform('Nothing to replay', selected, h('p', null, uncertain || unguarded || 'No delivery has anything to run again.'), force);
+    inform('Nothing to replay', selected, h('p', null, uncertain || unguarded || 'No delivery has anything to run again.'), force, runFiltered);
     return;
   }
-  const rows = plan.handlers.map(({ handler, state, deliveries, replayed }) => [
+  const rows = plan.handlers.map(({ handler, state, deliveries, replayed, excluded }) => [
     handler,
     badge(state),
     count(deliveries),
-    replayed ? 'runs' : 'stays',
+    replayed ? 'runs' : `skipped${excluded ? ': the condition does not match' : ''}`,
   ]);
   const [first, last] = [when(plan.oldest), when(plan.newest)];
   const span = first === last ? `at ${first}` : `from ${first} to ${last}`;
@@ -97,7 +104,7 @@ function offer(request, plan, started) {
       ` again, received ${span}. It takes about ${duration(plan.seconds)}.`,
     ),
     request.force && h('p', null, 'Handlers that have finished run again too.'),
-    plan.cancelled && h('p', { class: 'error' }, `Jobs that were cancelled run too, in ${many(plan.cancelled, 'delivery', 'deliveries')}.`),
+    plan.cancelled && h('p', { class: 'error' }, `This includes cancelled jobs in ${many(plan.cancelled, 'delivery', 'deliveries')}.`),
     unguarded && h('p', null, unguarded),
     uncertain && h('p', null, uncertain),
     uncertain &&
@@ -108,6 +115,7 @@ function offer(request, plan, started) {
       ),
     table('Plan', ['Handler', 'Now', '>Deliveries', 'In the replay'], rows),
     force,
+    runFiltered,
     labelled('Reason', h('input', { name: 'reason', maxlength: 500, placeholder: 'optional, for the audit trail' })),
     h(
       'label',

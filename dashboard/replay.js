@@ -7,12 +7,12 @@ import { refresh } from './refresh.js';
 
 const PLANS = {
   dead: 'runs again, with all its attempts',
-  ready: 'is queued already',
+  ready: 'is already queued; any delay ends now',
   running: 'is running',
   waiting: 'is tried now, without waiting for its next attempt',
-  held: 'waits for a person, and stays so: decide on the page Held',
-  done: 'is done, and stays so',
-  filtered: 'is excluded by its conditions',
+  held: 'is held for review: decide on the Held page',
+  done: 'is finished, and is skipped',
+  filtered: 'was excluded by its condition; select it to run it anyway',
   skipped: 'was skipped by its script',
 };
 
@@ -27,7 +27,7 @@ function askTenant({ id }) {
     notify(said(await post(`deliveries/${id}/replay`)));
     await refresh();
   };
-  confirm({ title: 'Replay this delivery', content: h('p', null, 'What has failed runs again. What is done stays so.'), words: 'Replay', run });
+  confirm({ title: 'Replay this delivery', content: h('p', null, 'Failed jobs run again. Finished jobs are skipped.'), words: 'Replay', run });
 }
 
 function ask({ id, jobs, attempts, unguarded }) {
@@ -37,8 +37,10 @@ function ask({ id, jobs, attempts, unguarded }) {
   const isOver = latest.length > 0 && finished.length === latest.length;
   const mayHaveRun = (job) => ['poison', 'transaction_escaped'].includes(job.reason) || wasCutOff(job, attempts);
   const isUncertain = (handler) => jobs.some((job) => job.handler === handler && job.state === 'dead' && mayHaveRun(job));
+  const isFiltered = (handler) => jobs.every((job) => job.handler !== handler || job.state === 'filtered');
   const plan = (handler, state) => {
-    if (isUncertain(handler)) return 'may have had its effect, which running it again can repeat';
+    if (isUncertain(handler)) return 'may have taken effect, which running it again can repeat';
+    if (isFiltered(handler)) return PLANS.filtered;
     return isOver ? 'is finished, and runs again' : (PLANS[state] ?? `ended as ${state}`);
   };
   const content = [
@@ -53,7 +55,7 @@ function ask({ id, jobs, attempts, unguarded }) {
               h(
                 'label',
                 null,
-                h('input', { type: 'checkbox', name: 'handler', value: handler, checked: true }),
+                h('input', { type: 'checkbox', name: 'handler', value: handler, checked: !isFiltered(handler) }),
                 h('b', null, handler),
                 h('span', { class: 'faint' }, plan(handler, state)),
               ),
@@ -76,7 +78,7 @@ function ask({ id, jobs, attempts, unguarded }) {
     run: async (form) => {
       const chosen = form.getAll('handler');
       if (latest.length > 0 && chosen.length === 0) throw new Error('Choose at least one handler.');
-      const handlers = chosen.length < latest.length ? chosen : undefined;
+      const handlers = chosen.length < latest.length || chosen.some(isFiltered) ? chosen : undefined;
       notify(said(await post(`deliveries/${id}/replay`, { handlers, force: isOver || form.has('force') })));
       await refresh();
     },
@@ -85,10 +87,10 @@ function ask({ id, jobs, attempts, unguarded }) {
 
 function said({ queued, redriven, hastened, skipped }) {
   const names = [...new Set([...queued, ...redriven, ...hastened])];
-  const held = skipped.find(({ why }) => why.startsWith('waits for a person'));
-  if (held && names.length === 0) return `${held.handler} waits for a person: decide on the page Held.`;
-  const uncertain = skipped.find(({ why }) => why.includes('may have had its effect'));
-  const left = uncertain ? `${uncertain.handler} is left alone: ${uncertain.why}.` : '';
+  const held = skipped.find(({ why }) => why.startsWith('held for review'));
+  if (held && names.length === 0) return `${held.handler} is held for review: decide on the Held page.`;
+  const uncertain = skipped.find(({ why }) => why.includes('may have taken effect'));
+  const left = uncertain ? `${uncertain.handler} was skipped: ${uncertain.why}.` : '';
   if (names.length > 0) return `Running again: ${names.join(', ')}${left && `. ${left}`}`;
   if (left) return left;
   return `Nothing was left to run.${session.tenant ? '' : ' Choose to run finished handlers again.'}`;

@@ -44,7 +44,7 @@ async fn many_deliveries_are_counted_and_then_replayed_by_one_command() {
 
     let replayed = served.run(many).await;
     assert!(
-        out(&replayed).contains("2 deliveries; 0 jobs are new, 2 were dead"),
+        out(&replayed).contains("2 deliveries; 0 jobs created, 2 dead jobs requeued"),
         "{}{}",
         out(&replayed),
         err(&replayed)
@@ -65,7 +65,7 @@ async fn a_replay_of_what_no_handler_takes_says_so() {
     let served = Served::start(&database, "").await;
     assert_eq!(code(&served.run("send github release.published --id gh-1").await), 0);
     let replayed = served.run("replay gh-1").await;
-    assert!(out(&replayed).contains("no handler takes this event"), "{}{}", out(&replayed), err(&replayed));
+    assert!(out(&replayed).contains("no handler subscribes to this event"), "{}{}", out(&replayed), err(&replayed));
     served.running.shutdown().await;
 }
 

@@ -206,7 +206,8 @@ async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Re
         return Ok(DuplicateAction::Noted);
     }
     let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
-    let made_due = waiting::run_now(&mut *tx, &[(delivery, event)], None, Requester::Sender).await?.len();
+    let made_due =
+        waiting::run_now(&mut *tx, &[(delivery, event)], None, Requester::Sender, waiting::Delays::Keep).await?.len();
     let act = match (redriven.is_empty(), made_due) {
         (false, _) => DuplicateAction::Requeued,
         (true, 1..) => DuplicateAction::MadeDue,

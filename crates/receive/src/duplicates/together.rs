@@ -183,7 +183,7 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         let events: HashSet<i32> = events.into_iter().collect();
         requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
     }
-    let made_due = waiting::run_now(conn, &events, None, Requester::Sender).await?;
+    let made_due = waiting::run_now(conn, &events, None, Requester::Sender, waiting::Delays::Keep).await?;
     let made_due: HashSet<_> = made_due.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
     for copy in came {
         copy.act = match (requeued.remove(&copy.event), made_due.contains(&copy.event)) {

@@ -128,6 +128,41 @@ async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
 }
 
 #[tokio::test]
+async fn a_replay_ends_a_delay_but_a_bulk_replay_only_shortens_it_unless_asked() {
+    use serde_json::json;
+    for order in [Order::None, Order::Lane] {
+        let mut scene = Scene::new(|handler| handler.order(order).delay(5 * HOUR)).await;
+        let first = scene.send("evt_1", "a", 1).await;
+        let second = scene.send("evt_2", "a", 2).await;
+        scene.post(&format!("deliveries/{first}/replay"), json!({})).await;
+        scene.runs(first).await;
+        scene.rests(1).await;
+
+        scene.post("replays", json!({"filter": {"ids": [second]}})).await;
+        assert_eq!(number(&scene.pool, "select expected from hookgate.bulk_replays").await, 0);
+
+        execute(&scene.pool, "update hookgate.subscriptions set routing = routing || '{\"delay_ms\": 3600000}'").await;
+        scene.post("replays", json!({"filter": {"state": "pending"}})).await;
+        let shortened = "select count(*) from hookgate.jobs where due = waits_since + interval '1 hour'";
+        eventually("the corrected delay applies", 1, async || number(&scene.pool, shortened).await).await;
+        scene.rests(1).await;
+
+        scene.post("replays", json!({"filter": {"state": "pending"}, "only": "unfinished"})).await;
+        scene.runs(second).await;
+        scene.all_done().await;
+    }
+}
+
+#[tokio::test]
+async fn a_replay_ends_a_debounce() {
+    let mut scene = Scene::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
+    let first = scene.send("evt_1", "a", 1).await;
+    scene.send("evt_2", "a", 2).await;
+    scene.post(&format!("deliveries/{first}/replay"), serde_json::json!({})).await;
+    scene.runs(first).await;
+}
+
+#[tokio::test]
 async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
     let mut scene = Scene::new(|handler| handler.delay(HOUR)).await;
     let sent = scene.send("evt_1", "a", 1).await;

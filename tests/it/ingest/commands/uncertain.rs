@@ -231,7 +231,7 @@ async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
     let gateway = start(&database, &format!("[[forward]]\nname = 'new'\n{options}"), vec![]).await;
     let plain = replay(&gateway, sent.id()).await;
     assert_eq!(plain["queued"], json!([]), "{plain}");
-    assert!(plain["skipped"].to_string().contains("may have had its effect"), "{plain}");
+    assert!(plain["skipped"].to_string().contains("may have taken effect"), "{plain}");
     let asked = json!({"filter": {"source": "stripe"}, "only": "unhandled", "plan": true});
     assert_eq!(operate(&gateway, "replays", asked).await["deliveries"], 0);
     let named = operate(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"handlers": ["new"]})).await;

@@ -1,6 +1,6 @@
 //! Events that a condition filtered out can be seen, counted and replayed.
 
-use hookgate::{Condition, Running, on};
+use hookgate::{Condition, Context, HandlerError, Raw, Running, on};
 use serde_json::{Value, json};
 
 use crate::support::batch::{Batching, observer};
@@ -9,7 +9,7 @@ use crate::support::gateway::{Signed, client, start};
 use crate::support::metric::{counter, counting};
 use crate::support::postgres::database;
 use crate::support::witness::witness;
-use crate::support::work::unfinished;
+use crate::support::work::{execute, number, unfinished};
 
 async fn ask(gateway: &Running, path: &str) -> Value {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
@@ -57,7 +57,7 @@ async fn what_was_kept_back_is_shown_counted_and_runs_when_an_operator_names_it(
     // A replay skips handlers whose condition filtered the event out, unless the replay request names those handlers.
     let mended = replay(&gateway, answer.id(), json!({})).await;
     assert_eq!(mended["queued"], json!([]), "{mended}");
-    assert!(mended["skipped"].to_string().contains("name the handler to run it"), "{mended}");
+    assert!(mended["skipped"].to_string().contains("use --handler to run it"), "{mended}");
     let named = replay(&gateway, answer.id(), json!({"handlers": ["shut_out"]})).await;
     assert_eq!(named["queued"], json!(["shut_out"]), "{named}");
     assert_eq!(shut_runs.next().await, answer.id());
@@ -119,5 +119,88 @@ async fn of_a_batch_each_event_that_was_kept_back_is_shown_and_replayed_by_itsel
     assert_eq!(ran, [0, 2]);
     eventually("all ran", 0, async || unfinished(&pool).await).await;
     assert!(jobs(&ask(&gateway, &path).await).iter().all(|(_, _, state)| state == "done"));
+    gateway.shutdown().await;
+}
+
+/// Runs a bulk replay and its jobs, and checks that it did what its plan said. Returns the numbers of deliveries, new
+/// jobs and requeued jobs.
+async fn bulk_replay(gateway: &Running, pool: &sqlx::PgPool, request: Value) -> [i64; 3] {
+    let url = format!("http://{}/api/v1/replays", gateway.operator_addr().unwrap());
+    let started: Value = client().post(url).json(&request).send().await.unwrap().json().await.unwrap();
+    assert!(started["id"].is_number(), "{started}");
+    let path = format!("replays/{}", started["id"]);
+    eventually("the replay ends", json!("done"), async || ask(gateway, &path).await["state"].clone()).await;
+    eventually("all ran", 0, async || unfinished(pool).await).await;
+    let replay = ask(gateway, &path).await;
+    assert_eq!(replay["replayed"], replay["expected"], "{replay}");
+    ["replayed", "queued", "redriven"].map(|name| replay[name].as_i64().unwrap())
+}
+
+async fn change_condition(pool: &sqlx::PgPool, when: Value) {
+    let routing = json!({"when": [when]});
+    execute(
+        pool,
+        &format!("update hookgate.subscriptions set routing = routing || '{routing}' where routing ? 'when'"),
+    )
+    .await;
+}
+
+async fn fail(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
+    Err(HandlerError::because("down").permanent())
+}
+
+#[tokio::test]
+async fn a_bulk_replay_uses_the_handlers_own_state_and_current_condition() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let billing = on("stripe", &["*"]).name("billing").when(Condition::json("/id").equals("evt_live")).run(fail);
+    let gateway = start(&database, "", vec![billing, on("stripe", &["*"]).name("log").run(fail)]).await;
+    for id in ["evt_test", "evt_live", "evt_other"] {
+        Signed::stripe_event(id, "a.b", id).send(gateway.ingest_addr().unwrap()).await;
+    }
+    eventually("all ran", 0, async || unfinished(&pool).await).await;
+    let run = async |request: Value| bulk_replay(&gateway, &pool, request).await;
+
+    let dead = json!({"filter": {"state": "dead"}, "handlers": ["billing"], "run_filtered": true});
+    assert_eq!(run(dead).await, [1, 0, 1], "the other dead jobs belong to `log`");
+    let forced = json!({"filter": {"source": "stripe"}, "handlers": ["billing"], "force": true, "count": 1});
+    assert_eq!(run(forced).await, [1, 0, 1]);
+
+    change_condition(&pool, json!({"json": "/id", "equals": "evt_other"})).await;
+    let corrected = json!({"filter": {"source": "stripe"}, "handlers": ["billing"]});
+    assert_eq!(run(corrected).await, [1, 1, 0], "the dead job no longer matches");
+    let overridden =
+        json!({"filter": {"state": "filtered", "pointer": "/id"}, "handlers": ["billing"], "run_filtered": true});
+    assert_eq!(run(overridden).await, [1, 1, 0]);
+    gateway.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_backfill_applies_the_condition_to_each_event_of_a_batch() {
+    let database = database().await;
+    let pool = database.pool().await;
+    let gateway = start(&database, &GOCARDLESS.source(""), vec![]).await;
+    let payment =
+        |n: u32| json!({"id": format!("EV{n}"), "resource_type": "payments", "action": "confirmed"}).to_string();
+    GOCARDLESS.send(&gateway, &[0, 1, 2].map(payment)).await;
+    let unwanted = GOCARDLESS.send(&gateway, &[payment(3)]).await;
+    gateway.shutdown().await;
+
+    let added = on("batch", &["*"]).name("added").when(Condition::json("/id").equals("EV1")).run(fail);
+    let gateway = start(&database, &GOCARDLESS.source(""), vec![added]).await;
+    let run =
+        async |only: &str| bulk_replay(&gateway, &pool, json!({"filter": {"source": "batch"}, "only": only})).await;
+    assert_eq!(replay(&gateway, unwanted.id(), json!({})).await["queued"], json!([]));
+    assert_eq!(run("all").await, [1, 1, 0]);
+    assert_eq!(run("unhandled").await, [0, 0, 0]);
+
+    change_condition(&pool, json!({"json": "/id", "equals": "EV2"})).await;
+    assert_eq!(run("failed").await, [0, 0, 0]);
+    assert_eq!(run("unhandled").await, [1, 1, 0]);
+    assert_eq!(run("failed").await, [1, 0, 1]);
+    for (event, attempts) in [(0, 0), (1, 1), (2, 2)] {
+        let query = format!("select count(*) from hookgate.attempts where event = {event}");
+        assert_eq!(number(&pool, &query).await, attempts, "event {event}");
+    }
     gateway.shutdown().await;
 }

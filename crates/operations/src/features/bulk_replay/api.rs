@@ -20,15 +20,18 @@ pub(super) struct BulkReplayRequest {
     pub(super) filter: DeliveryFilter,
     /// Selects the jobs to run by their state.
     pub(super) only: Only,
-    /// Only these handlers run.
+    /// Run only these handlers. Unless `filter.handler` is set, `filter.state` applies to each handler's own jobs.
     pub(super) handlers: Option<Vec<String>>,
     /// Also run the handlers that have already finished a delivery, and restored deliveries whose guards have expired.
     /// This option requires `count`.
     pub(super) force: bool,
-    /// Also run the dead jobs that may have had their effect, which the plan calls `uncertain`. This option requires
+    /// Also run the dead jobs that may have taken effect, which the plan calls `uncertain`. This option requires
     /// `count`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) run_uncertain: bool,
+    /// Also run events that do not match a handler's current `when` condition.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) run_filtered: bool,
     /// Text for the audit trail, at most 500 characters.
     pub(super) reason: Option<String>,
     /// The number of deliveries to replay per second, from 1 to 1,000. The default is 50.
@@ -62,7 +65,7 @@ pub(super) struct ReplayPlan {
     /// their effects, so they are replayed, and counted in `deliveries`, only with `force`.
     #[serde(default)]
     pub(super) unguarded: i64,
-    /// The number of deliveries with a dead job that may have had its effect: it is `transaction_escaped` or `poison`,
+    /// The number of deliveries with a dead job that may have taken effect: it is `transaction_escaped` or `poison`,
     /// was cancelled while it ran or after a lost run, or is a local command that timed out or was ended by a signal. Such
     /// jobs run only with `run_uncertain`.
     #[serde(default)]
@@ -86,6 +89,9 @@ pub(super) struct ReplayPart {
     /// Whether these are restored deliveries whose guards have expired. Left out if they are not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) unguarded: bool,
+    /// Whether these deliveries are skipped because they do not match the handler's current condition. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) excluded: bool,
 }
 
 /// A bulk replay as the API shows it.
@@ -106,14 +112,14 @@ pub(super) struct BulkReplay {
     /// The number of deliveries that were replayed so far.
     pub(super) replayed: i64,
     /// The number of jobs created so far. `redriven` counts requeued dead jobs, and `hastened` counts waiting jobs
-    /// whose retry delay was cut short.
+    /// whose wait was cut short.
     pub(super) queued: i64,
     pub(super) redriven: i64,
     pub(super) hastened: i64,
-    /// The plan's `unguarded` when the replay started. Without `force`, these deliveries are left alone.
+    /// The plan's `unguarded` when the replay started. Without `force`, these deliveries are skipped.
     #[serde(default)]
     pub(super) unguarded: i64,
-    /// The plan's `uncertain` when the replay started. Without `run_uncertain`, these jobs are left alone.
+    /// The plan's `uncertain` when the replay started. Without `run_uncertain`, these jobs are skipped.
     #[serde(default)]
     pub(super) uncertain: i64,
     pub(super) ended_at: Option<Stamp>,

@@ -17,7 +17,7 @@ use crate::features::replay::api::{Only, ReplayRequest};
 use crate::terminal::format::{query, text};
 use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr};
 
-/// See bulk replays, and pause, resume or cancel one
+/// List, pause, resume or cancel bulk replays
 #[derive(Debug, clap::Parser)]
 #[command(name = "replays", hide = true)]
 pub(super) struct Plural {
@@ -33,13 +33,13 @@ impl Run for Plural {
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// List the newest replays of many deliveries, with their progress
+    /// List recent bulk replays and their progress
     List,
-    /// Pause a replay; jobs that it queued already still run
+    /// Pause a replay; jobs that it has already queued still run
     Pause(ReplayArgs),
-    /// Continue a paused replay
+    /// Resume a paused replay
     Resume(ReplayArgs),
-    /// End a replay; jobs that it queued already still run
+    /// Cancel a replay; jobs that it has already queued still run
     Cancel(ReplayArgs),
 }
 
@@ -66,33 +66,36 @@ fn table(replays: &[BulkReplay]) -> Table {
         .column("REPLAY", |replay| text(&replay.id))
         .column("STATE", |replay| text(&replay.state))
         .column("DELIVERIES", |replay| text(&replay.replayed))
-        .column("OF", |replay| text(&replay.expected))
+        .column("TOTAL", |replay| text(&replay.expected))
         .column("RATE", |replay| text(&replay.rate))
-        .column("ASKED AT", |replay| text(&replay.asked_at))
+        .column("STARTED", |replay| text(&replay.asked_at))
         .column("BY", |replay| text(&replay.asked_by))
         .column("REASON", |replay| text(&replay.reason))
         .table()
 }
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Many deliveries")]
+#[command(next_help_heading = "Bulk replay")]
 pub(crate) struct StartArgs {
     #[command(flatten)]
     filter: DeliveryArgs,
-    /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead and waiting jobs; "unhandled" creates jobs
-    /// for handlers that never got the event
+    /// Which jobs to run: "failed" runs dead jobs; "unfinished" runs dead, retrying and delayed jobs; "unhandled" creates jobs
+    /// for handlers that never received the event
     #[arg(long, value_parser = only(), conflicts_with = "id")]
     only: Option<Only>,
-    /// Also run dead jobs that may have had their effect, which --plan names; this can repeat the effect
+    /// Also run dead jobs that may already have taken effect (--plan lists them); this can repeat side effects
     #[arg(long, conflicts_with = "id")]
     run_uncertain: bool,
+    /// Also run events that do not match a handler's current `when` condition
+    #[arg(long, conflicts_with = "id")]
+    run_filtered: bool,
     /// How many deliveries to replay per second [default: 50]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "id")]
     rate: Option<i32>,
-    /// The reason, shown with the replay
+    /// A note for the audit log and the list of replays
     #[arg(long, value_name = "TEXT", conflicts_with = "id")]
     reason: Option<String>,
-    /// Only count what would be done
+    /// Show what would be replayed, without changing anything
     #[arg(long, alias = "dry-run")]
     pub(crate) plan: bool,
     /// The number of deliveries that you expect; required with --force or --run-uncertain, or if more than 1,000 match
@@ -113,6 +116,7 @@ impl StartArgs {
             handlers: each.handlers,
             force: each.force,
             run_uncertain: self.run_uncertain,
+            run_filtered: self.run_filtered,
             reason: self.reason.clone(),
             rate: self.rate,
             plan: self.plan,
@@ -127,16 +131,15 @@ impl StartArgs {
         }
         let which = counted(deliveries, "delivery has", "deliveries have");
         let what = if self.run_uncertain {
-            "Running such a job again can repeat its effect."
+            "Running these jobs again can repeat their side effects."
         } else {
-            "Such jobs are left alone. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
+            "These jobs are skipped. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
              ID`, or all with --run-uncertain."
         };
         let ids: String = plan.uncertain_ids.iter().map(|id| format!("\n  {id}")).collect();
-        let more =
-            if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 { "\n  and later ones" } else { "" };
+        let more = if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 { "\n  and more" } else { "" };
         format!(
-            "\n{which} a dead job that may have had its effect (its last run was cut off, or ended its transaction). \
+            "\n{which} a dead job that may have taken effect (its last run was interrupted, or ended its own transaction). \
              {what}{ids}{more}"
         )
     }
@@ -146,32 +149,36 @@ impl StartArgs {
         let request = self.request(each);
         let DeliveryFilter { source, after, before, .. } = request.filter.clone();
         if let Some(start) = after.as_ref().filter(|_| self.filter.filter(|_| None).after.is_none() && !screen.json) {
-            print_stderr(format!("note: --since begins at a whole minute, {start}; --after takes an exact time"));
+            print_stderr(format!("note: --since was rounded down to {start}; use --after for an exact time"));
         }
         archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
         if self.plan {
             let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;
             screen.table(&plan_table(&plan));
             let summary = summary(&plan, request.force || self.run_uncertain);
-            screen.line(summary + &unguarded(plan.unguarded, request.force) + &self.uncertain(plan.uncertain, &plan));
+            screen.line(
+                summary
+                    + excluded(&plan)
+                    + &unguarded(plan.unguarded, request.force)
+                    + &self.uncertain(plan.uncertain, &plan),
+            );
             if let Some(cancelled) = plan.cancelled {
-                screen.line(format!(
-                    "Jobs that were cancelled run too, in {}.",
-                    counted(cancelled, "delivery", "deliveries")
-                ));
+                screen
+                    .line(format!("This includes cancelled jobs in {}.", counted(cancelled, "delivery", "deliveries")));
             }
             return Ok(screen.done(&plan));
         }
         let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;
         screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
-        let named = if replay.uncertain > 0 && !self.run_uncertain {
-            // The replay leaves them as they are, so its plan still names them. Without the ids, the number is enough.
-            let request = BulkReplayRequest { plan: true, count: None, force: false, ..request.clone() };
+        let named = if replay.expected == 0 || replay.uncertain > 0 && !self.run_uncertain {
+            // The replay does not change the jobs that it skips, so a new plan still shows them and the reason.
+            let request = BulkReplayRequest { plan: true, count: None, ..request.clone() };
             client.post::<ReplayPlan>(BulkReplay::PATH, &request).await.ok()
         } else {
             None
         };
         let uncertain = self.uncertain(replay.uncertain, named.as_deref().unwrap_or(&ReplayPlan::default()));
+        let excluded = named.as_deref().map_or("", excluded);
         let draws = !screen.json && io::stderr().is_terminal();
         let replay = bulk::until_stopped(client, replay, |replay| {
             let is_last = replay.state != BulkState::Running;
@@ -180,7 +187,7 @@ impl StartArgs {
                 let _ = write!(io::stderr(), "\r{}{end}", bulk::bar(replay.replayed, replay.expected));
             }
             if is_last {
-                screen.line(result(replay) + &unguarded(replay.unguarded, request.force) + &uncertain);
+                screen.line(result(replay) + excluded + &unguarded(replay.unguarded, request.force) + &uncertain);
             }
         })
         .await?;
@@ -200,17 +207,25 @@ fn result(replay: &BulkReplay) -> String {
     let is_as_counted = replay.state != BulkState::Done || replay.replayed == replay.expected;
     let drift = match is_as_counted {
         true => String::new(),
-        false => format!(" It had counted {}, but jobs have changed since.", replay.expected),
+        false => format!(" The plan had {}, but some jobs have changed state since then.", replay.expected),
     };
     format!(
-        "Replay {} is {}: {}; {} new, {} dead, {} waiting.{drift}",
+        "Replay {} is {}: {}; {} created, {} requeued, {} rescheduled.{drift}",
         replay.id,
         text(&replay.state),
         counted(replay.replayed, "delivery", "deliveries"),
-        counted(replay.queued, "job is", "jobs are"),
-        counted(replay.redriven, "was", "were"),
-        counted(replay.hastened, "was", "were")
+        counted(replay.queued, "job", "jobs"),
+        counted(replay.redriven, "dead job", "dead jobs"),
+        counted(replay.hastened, "waiting job", "waiting jobs")
     )
+}
+
+fn excluded(plan: &ReplayPlan) -> &'static str {
+    if plan.handlers.iter().any(|part| part.excluded) {
+        " Events that do not match their handler's condition are skipped; use --run-filtered to include them."
+    } else {
+        ""
+    }
 }
 
 /// Warns of restored deliveries whose guards have expired.
@@ -218,19 +233,25 @@ fn unguarded(deliveries: i64, force: bool) -> String {
     let which = counted(deliveries, "restored delivery", "restored deliveries");
     match (deliveries, force) {
         (0, _) => String::new(),
-        (_, true) => format!(" The guards of {which} have expired, so handlers may repeat their effects."),
+        (_, true) => format!(" The idempotency guards of {which} have expired, so handlers may repeat side effects."),
         (_, false) => format!(
-            " The guards of {which} have expired, so handlers may repeat their effects: only --force replays these. \
-             Add --only failed to leave finished handlers alone."
+            " The idempotency guards of {which} have expired, so handlers may repeat side effects. Use --force to replay them. \
+             Add --only failed to skip finished jobs."
         ),
     }
 }
 
 fn plan_table(plan: &ReplayPlan) -> Table {
-    let mut table = Table::new(["HANDLER", "STATE", "DELIVERIES", "WHAT"]);
+    let mut table = Table::new(["HANDLER", "STATE", "DELIVERIES", "ACTION"]);
     for part in &plan.handlers {
-        let what = if part.replayed { "replayed" } else { "left alone" };
-        let why = if part.unguarded { " (guards expired)" } else { "" };
+        let what = if part.replayed { "replay" } else { "skip" };
+        let why = if part.excluded {
+            " (condition does not match)"
+        } else if part.unguarded {
+            " (guards expired)"
+        } else {
+            ""
+        };
         table.row([text(&part.handler), text(&part.state), text(&part.deliveries), format!("{what}{why}")]);
     }
     table
@@ -243,7 +264,7 @@ fn summary(plan: &ReplayPlan, force: bool) -> String {
         _ => "without".to_owned(),
     };
     format!(
-        "\n{} from {} to {}, in about {} s. Run it {how} --plan.",
+        "\n{} from {} to {} would be replayed, in about {} s. To start, run this command {how} --plan.",
         counted(plan.deliveries, "delivery", "deliveries"),
         text(&plan.oldest),
         text(&plan.newest),

@@ -8,6 +8,7 @@
 
 mod api;
 pub(super) mod cli;
+mod conditions;
 mod plan;
 mod routes;
 mod sql;
@@ -70,6 +71,8 @@ struct ReplaySelection {
     force: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     run_uncertain: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    run_filtered: bool,
 }
 
 impl ReplaySelection {
@@ -82,7 +85,7 @@ impl ReplaySelection {
     /// Refuses the first unknown name of a source or handler.
     async fn check_names(&self, conn: &mut PgConnection) -> Result<(), ApiError> {
         let unknown = |field: &str, name: &str| {
-            ApiError::Invalid(format!("{field}: no handler of this name takes events: '{}'", name.escape_debug()))
+            ApiError::Invalid(format!("{field}: no subscribed handler has this name: '{}'", name.escape_debug()))
         };
         self.filter.source_id(conn).await?;
         if let Some(name) = &self.filter.handler
@@ -115,7 +118,13 @@ impl ReplaySelection {
             Some(name) => Some(scope::source_id(conn, name, None).await?.unwrap_or(0)),
             None => None,
         };
-        let search = match filter.is_a_search().then(|| Filter::of(filter)) {
+        // A handler's job can be done while the delivery as a whole is not, so the search must not check that state.
+        // A dead job always makes its delivery dead, and that state has an index.
+        let mut searched = filter.clone();
+        if of.is_none() && self.handlers.is_some() && filter.state != Some(DeliveryState::Dead) {
+            searched.state = None;
+        }
+        let search = match filter.is_a_search().then(|| Filter::of(&searched)) {
             Some(search) => {
                 let mut search = search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
                 search.as_of = counted.map(|counted| counted.asked_at);
@@ -126,6 +135,8 @@ impl ReplaySelection {
         Ok(Criteria {
             search,
             among: None,
+            delays: self.only.delays(),
+            conditions: conditions::ConditionResults::default(),
             counted,
             source,
             tenant: filter.tenant.clone(),
@@ -174,11 +185,16 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
         serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
     let range = Range { after: running.cursor, last: running.last };
     let mut criteria = selection.criteria(&mut *single(pool).await?, Some(running.counted)).await?;
-    let (found, end) = search(pool, keys, &mut criteria, range, limit).await?;
+    let (found, end) = search(pool, keys, &selection, &mut criteria, range, limit).await?;
     let ids: Vec<_> = found.iter().map(|one| (one.id, one.events)).collect();
     let among: Matches =
         found.into_iter().flat_map(|one| one.handlers.into_iter().map(move |name| (one.id, name))).collect();
-    let bulk = Bulk { only: selection.only, among: &among, counted_at: running.counted.asked_at };
+    let bulk = Bulk {
+        only: selection.only,
+        run_filtered: selection.run_filtered,
+        among: &among,
+        counted_at: running.counted.asked_at,
+    };
     let request = selection.of_each();
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
@@ -220,6 +236,7 @@ fn batches(deliveries: &[(Uuid, i32)]) -> Vec<Vec<Uuid>> {
 async fn search(
     pool: &PgPool,
     keys: &DataKeys,
+    selection: &ReplaySelection,
     criteria: &mut Criteria,
     range: Range,
     limit: i64,
@@ -228,9 +245,10 @@ async fn search(
     let mut found = (Vec::new(), None);
     for most in [limit, EXAMINED] {
         let mut tx = begin(pool).await?;
-        let window = criteria.window(&mut tx, keys, range, most).await?;
+        let mut window = criteria.window(&mut tx, keys, range, most).await?;
         // Only now, because these settings rule out the index of terms.
         session::plan_by_index(&mut tx).await?;
+        criteria.conditions = conditions::check(&mut tx, keys, selection, criteria, &mut window, limit).await?;
         found = (sql::next(&mut tx, &window, criteria, limit).await?, window.end);
         if found.0.len() as i64 == limit || window.end.is_none() {
             break;

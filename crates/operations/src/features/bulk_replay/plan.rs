@@ -9,7 +9,7 @@ use hookgate_store::sql::search::scan::Range;
 use sqlx::PgConnection;
 
 use super::api::{ReplayPart, ReplayPlan};
-use super::{ReplaySelection, sql};
+use super::{ReplaySelection, conditions, sql};
 use crate::features::bulk::EXAMINED;
 use crate::features::filter::COUNTING;
 use crate::features::replay::PartState;
@@ -29,14 +29,17 @@ pub(super) async fn plan(
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
-        let window = criteria.window(&mut *conn, keys, range, EXAMINED).await?;
+        let mut window = criteria.window(&mut *conn, keys, range, EXAMINED).await?;
+        criteria.conditions = conditions::check(&mut *conn, keys, selection, &criteria, &mut window, EXAMINED).await?;
         for count in sql::count(&mut *conn, &window, &criteria).await? {
             match (count.handler, count.state) {
                 (Some(handler), Some(state)) => {
                     let unguarded = count.is_unguarded.unwrap_or_default();
-                    let part = parts
-                        .entry((handler.clone(), state.to_string(), unguarded))
-                        .or_insert_with(|| ReplayPart { handler, state, deliveries: 0, replayed: false, unguarded });
+                    let excluded = count.is_excluded.unwrap_or_default();
+                    let part =
+                        parts.entry((handler.clone(), state.to_string(), unguarded, excluded)).or_insert_with(|| {
+                            ReplayPart { handler, state, deliveries: 0, replayed: false, unguarded, excluded }
+                        });
                     part.deliveries += count.deliveries;
                     part.replayed |= count.replayed > 0;
                 }

@@ -46,9 +46,9 @@ async fn start(
     let reason = reason(asked.reason.as_deref())?;
     let rate = asked.rate.unwrap_or(RATE);
     let key = key.0.as_deref();
-    let BulkReplayRequest { mut filter, only, handlers, force, run_uncertain, .. } = asked;
+    let BulkReplayRequest { mut filter, only, handlers, force, run_uncertain, run_filtered, .. } = asked;
     filter.ordering_key = stored_key(filter.ordering_key.as_deref())?;
-    let selection = ReplaySelection { filter, only, handlers, force, run_uncertain };
+    let selection = ReplaySelection { filter, only, handlers, force, run_uncertain, run_filtered };
     let request = json!(selection);
 
     let mut reading = operator.read().await?;
@@ -90,7 +90,7 @@ async fn start(
         // A concurrent request has just started the same replay.
         None => {
             let there = sql::same(&mut *operator.read().await?, key, request).await?;
-            let ended = ApiError::Conflict("the same replay has just ended: ask again".to_owned());
+            let ended = ApiError::Conflict("the same replay has just ended: try again".to_owned());
             existing_replay(there.ok_or(ended)?, request)
         }
     }
@@ -158,9 +158,9 @@ fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiErro
     if is_confirmed(expected, count) || (expected <= UNCONFIRMED && !force) {
         return Ok(());
     }
-    let what = if force { "is forced and may repeat effects" } else { "is large" };
+    let what = if force { " and may repeat side effects" } else { "" };
     Err(ApiError::Conflict(format!(
-        "this replay {what}, on {expected} deliveries: confirm it with \"count\": {expected} (--count {expected})"
+        "this replay covers {expected} deliveries{what}: confirm it with \"count\": {expected} (--count {expected})"
     )))
 }
 

@@ -15,12 +15,14 @@ use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Order, Range, Window, takes};
 use hookgate_store::sql::search::{Stamp, like_stored, state};
 use hookgate_store::sql::tenants::OF_DELIVERY;
+use hookgate_store::sql::waiting::Delays;
 use hookgate_store::sql::{Statement, sql};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
 use super::api::BulkReplay;
+use super::conditions::ConditionResults;
 use crate::api::ApiError;
 use crate::features::bulk;
 use crate::features::deliveries::Filter;
@@ -30,7 +32,7 @@ use crate::features::replay::PartState;
 use crate::features::replay::api::Replayed;
 
 /// How long errors and bodies are read for one window.
-const READING: Duration = Duration::from_millis(500);
+pub(super) const READING: Duration = Duration::from_millis(500);
 
 const COLUMNS: &str =
     "id, state, asked_at, asked_by, reason, request, rate, expected, replayed, queued, redriven, hastened,
@@ -160,7 +162,7 @@ pub(super) struct Criteria {
     pub(super) states: Option<Vec<String>>,
     /// If set, only this handler's jobs are considered when a delivery's state is compared with `states`.
     pub(super) of: Option<String>,
-    /// The handlers that run, or `None` for all.
+    /// The handlers that run, or `None` for all. Unless `of` is set, each one's own jobs are compared with `states`.
     pub(super) handlers: Option<Vec<String>>,
     /// The job states to replay. A delivery is replayed to a handler if that handler's job has one of these states.
     pub(super) replayed: Vec<String>,
@@ -172,6 +174,9 @@ pub(super) struct Criteria {
     pub(super) among: Option<Matches>,
     /// For a running replay. What came to match after its plan is left out.
     pub(super) counted: Option<Counted>,
+    pub(super) delays: Delays,
+    /// The results for the latest window.
+    pub(super) conditions: ConditionResults,
 }
 
 impl Criteria {
@@ -216,8 +221,14 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     let is_uncertain = is_uncertain("x");
     let orphaned_call = orphaned_call();
     let pattern = like_stored("n.pattern");
-    let state = state(criteria.of.as_ref().map(|_| of));
-    let counts = criteria.of.as_ref().map_or("true".to_owned(), |_| format!("x.subscription = any({of})"));
+    let of = match (&criteria.of, &criteria.handlers) {
+        (Some(_), _) => Some(of),
+        (None, Some(_)) => Some("array[w.subscription]"),
+        (None, None) => None,
+    };
+    let state = state(of);
+    let counts = of.map_or("true".to_owned(), |of| format!("x.subscription = any({of})"));
+    let is_waiting = criteria.delays.is_waiting();
     let was_in_state = match criteria.states.as_deref() {
         Some([only]) if only == "dead" => format!(
             "exists (select from {dead} x where x.delivery = d.id and x.redriven_to is null and x.died_at <= $16 and {counts})"
@@ -231,11 +242,11 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
     format!(
         "from ({rows}) d
          cross join lateral (
-               select t.handler, t.subscription, t.active, z.has_uncertain, z.has_cancelled, z.died_at,
+               select t.handler, t.subscription, t.active, t.patterns, t.condition, z.has_uncertain, z.has_cancelled, z.died_at,
                       case when z.has_certain then 'dead'
-                           when exists (select from hookgate.jobs x
-                                         where x.delivery = d.id and x.subscription = t.subscription
-                                           and x.state = 'waiting') then 'waiting'
+                           when exists (select from hookgate.jobs j
+                                         where j.delivery = d.id and j.subscription = t.subscription
+                                           and {is_waiting}) then 'waiting'
                            when z.has_uncertain then 'uncertain'
                            when exists (select from hookgate.jobs x
                                          where x.delivery = d.id and x.subscription = t.subscription) then 'queued'
@@ -257,7 +268,6 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                            when d.own is not null and d.batch is not null
                             and not exists (select from unnest(d.own) as o(event), unnest(t.patterns) as n(pattern)
                                              where coalesce(d.batch -> o.event::int ->> 'type', '') like {pattern}) then null
-                           when t.subscription = any(d.filtered) then 'filtered'
                            -- The delivery is a command (a request to an `api` source) that another handler has already
                            -- received.
                            when d.source in (select id from hookgate.sources where provider = 'api')
@@ -265,9 +275,10 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
                                  or exists (select from hookgate.attempts x
                                              where x.retention = d.retention and x.delivery = d.id)) then 'taken'
                            when {orphaned_call} then 'taken'
+                           when t.subscription = any(d.filtered) then 'filtered'
                            else 'unhandled' end as state
                  -- An endpoint has no subscription to a handler that came later, until the first job needs one.
-                 from (select p.handler, p.active, p.patterns,
+                 from (select p.handler, p.active, p.patterns, p.routing -> 'when' as condition,
                               case when p.source = d.source then p.id
                                    else coalesce((select u.id from hookgate.subscriptions u
                                                    where (u.source, u.handler) = (d.source, p.handler)), 0) end as subscription
@@ -312,6 +323,8 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
 fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
     let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force, .. } = criteria;
     let (deliveries, names): (Vec<_>, Vec<_>) = criteria.among.iter().flatten().cloned().unzip();
+    let excluded: (Vec<_>, Vec<_>) = criteria.conditions.excluded.iter().copied().unzip();
+    let admitted: (Vec<_>, Vec<_>) = criteria.conditions.admitted.iter().copied().unzip();
     sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
         .bind(handlers)
         .bind(replayed)
@@ -321,6 +334,56 @@ fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
         .bind(names)
         .bind(criteria.counted.map(|counted| counted.asked_at))
         .bind(criteria.counted.and_then(|counted| counted.last_subscription))
+        .bind(excluded.0)
+        .bind(excluded.1)
+        .bind(admitted.0)
+        .bind(admitted.1)
+}
+
+/// SQL conditions for the two lists of [`ConditionResults`].
+const EXCLUDED: &str = "(((d.id, w.handler) in (select * from unnest($18::uuid[], $19::int[]))) is true)";
+const ADMITTED: &str = "(((d.id, w.handler) in (select * from unnest($20::uuid[], $21::int[]))) is true)";
+
+/// SQL condition: the replay has something to run for the handler `w`.
+fn has_work() -> String {
+    format!("(w.state = any($11::text[]) and not {EXCLUDED} or {ADMITTED})")
+}
+
+/// A delivery and a handler for which only the payload shows whether anything runs.
+#[derive(Debug, FromRow)]
+pub(super) struct Candidate {
+    pub(super) id: Uuid,
+    pub(super) size: i32,
+    pub(super) events: i32,
+    /// The events that are not duplicates, or `None` for all.
+    pub(super) own: Option<Vec<i32>>,
+    pub(super) handler: i32,
+    pub(super) subscription: i32,
+    pub(super) patterns: Vec<String>,
+    pub(super) condition: Option<Value>,
+    /// Whether the state of its jobs is one that the replay runs.
+    pub(super) is_selected: bool,
+}
+
+/// Returns the window's candidates, oldest first.
+pub(super) async fn candidates(
+    conn: &mut PgConnection,
+    window: &Window,
+    criteria: &Criteria,
+) -> sqlx::Result<Vec<Candidate>> {
+    let query = format!(
+        "select d.id, d.size, d.events, d.own, w.handler, w.subscription, w.patterns, w.condition,
+                w.state = any($11::text[]) as is_selected {}
+            -- Without any conditions, this rules a delivery out before its jobs are looked up.
+            and (d.events > 1 or exists (select from hookgate.subscriptions where parent is null and routing ? 'when'))
+            and case when w.state = any($11::text[]) then w.condition is not null
+                     else d.events > 1 and w.active and 'filtered' = any($11::text[])
+                          and w.state not in ('taken', 'conflict')
+                          and (w.condition is not null or w.subscription = any(d.filtered)) end
+          order by d.id",
+        matching(window, criteria)
+    );
+    search(query, window, criteria).all(conn).await
 }
 
 /// A delivery that needs a replay.
@@ -341,9 +404,9 @@ pub(super) async fn next(
 ) -> sqlx::Result<Vec<Found>> {
     let query = format!(
         "select d.id, max(d.events) as events, array_agg((select name from hookgate.handlers where id = w.handler)) as handlers
-             {} and w.state = any($11::text[]) and ($12 or not {UNGUARDED})
-          group by d.id order by d.id limit $18",
-        matching(window, criteria)
+             {} and {} and ($12 or not {UNGUARDED})
+          group by d.id order by d.id limit $22",
+        matching(window, criteria), has_work()
     );
     search(query, window, criteria).bind(limit).all(conn).await
 }
@@ -351,7 +414,7 @@ pub(super) async fn next(
 /// The columns of `deliveries` that the search reads. Headers and bodies are left out.
 const SEARCHED: &str =
     "id, retention, source, received_at, event_type, ordering_key, events, batch, filtered, conflict_with, erased_at,
-     handler_keys, restored_at, own";
+     handler_keys, restored_at, own, coalesce(octet_length(body), 0) as size";
 
 /// A row of the result of `count`. It covers either one handler and state, or the total.
 #[derive(Debug, Clone, PartialEq, FromRow)]
@@ -361,6 +424,8 @@ pub(super) struct Count {
     pub(super) state: Option<PartState>,
     /// Whether this row counts restored deliveries whose guards have expired. `None` in the total.
     pub(super) is_unguarded: Option<bool>,
+    /// Whether this row counts deliveries that the handler's condition excludes. `None` in the total.
+    pub(super) is_excluded: Option<bool>,
     /// The number of matching deliveries.
     pub(super) deliveries: i64,
     /// How many of the matching deliveries would be replayed.
@@ -383,19 +448,20 @@ pub(super) const NAMED: usize = 20;
 /// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
 pub(super) async fn count(conn: &mut PgConnection, window: &Window, criteria: &Criteria) -> sqlx::Result<Vec<Count>> {
     let query = format!(
-        "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded,
+        "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded, is_excluded,
                 count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,
                 (array_agg(distinct id order by id) filter (where has_uncertain))[1:{NAMED}] as uncertain_ids,
                 count(distinct id) filter (where runs) as replayed,
                 count(distinct id) filter (where runs and has_cancelled) as cancelled,
                 count(distinct id) filter (where is_due and is_unguarded) as unguarded,
                 min(received_at) filter (where runs) as oldest, max(received_at) filter (where runs) as newest
-           from (select d.id, d.received_at, w.handler, w.state, w.has_uncertain, w.has_cancelled,
-                        w.state = any($11::text[]) as is_due,
+           from (select d.id, d.received_at, w.handler, w.has_uncertain, w.has_cancelled and not {ADMITTED} as has_cancelled,
+                        case when {ADMITTED} then 'filtered' else w.state end as state,
+                        {} as is_due, {EXCLUDED} as is_excluded,
                         {UNGUARDED} as is_unguarded {}) f
           cross join lateral (select is_due and ($12 or not is_unguarded) as runs) r
-          group by grouping sets ((f.handler, state, is_unguarded), ())",
-        matching(window, criteria)
+          group by grouping sets ((f.handler, state, is_unguarded, is_excluded), ())",
+ has_work(),        matching(window, criteria)
     );
     search(query, window, criteria).all(conn).await
 }

@@ -253,7 +253,7 @@ impl RedriveStep<'_> {
         }
         let delivery = deliveries.get(&job.delivery)?;
         let subscription = new.get(&delivery.source)?;
-        let taken = |event: &i32| wants(subscription, facts(delivery, *event).0.as_deref());
+        let taken = |event: &i32| wants(&subscription.patterns, facts(delivery, *event).0.as_deref());
         let events = job.events();
         // Move the job only if the new handler accepts all of the job's events. Otherwise the events that it does not
         // accept would never be processed.

@@ -9,7 +9,7 @@ use crate::api::RequestBody;
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayRequest {
-    /// Run only these handlers. A handler named here runs even if its condition filtered the event out, or its script
+    /// Run only these handlers. A handler named here runs even if the event does not match its condition, or its script
     /// skipped it.
     pub handlers: Option<Vec<String>>,
     /// Also run the handlers that have already finished this delivery.
@@ -32,7 +32,7 @@ impl RequestBody for ReplayRequest {
 pub(crate) enum Only {
     /// Dead jobs are queued again.
     Failed,
-    /// Dead jobs are queued again, and waiting jobs become due.
+    /// Dead jobs are queued again, and jobs that wait for a retry, `delay` or `debounce` run now.
     Unfinished,
     /// Jobs are created for handlers that never received the event.
     Unhandled,
@@ -49,7 +49,7 @@ pub struct Replayed {
     pub queued: Vec<String>,
     /// Handlers whose dead job was queued again.
     pub redriven: Vec<String>,
-    /// Those of `redriven` whose job may have had its effect already, so that this run may repeat it.
+    /// Those of `redriven` whose job may already have taken effect, so that this run may repeat it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uncertain: Vec<String>,
     /// Handlers whose waiting job was rescheduled to run now.

@@ -1,27 +1,28 @@
 //! Decides what a replay acts on, and applies it to locked deliveries: creates jobs, requeues dead jobs, and makes
 //! waiting jobs due now. A bulk replay's plan and search follow the same rules, through [`states_to_run`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use hookgate_base::states;
 use hookgate_store::sql::dead::{self, Requester};
 use hookgate_store::sql::replays::{self, Queued, WorkState};
+use hookgate_store::sql::waiting::Delays;
 use hookgate_store::sql::{holds, lanes, restored, waiting};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::api::{Only, ReplayRequest, Replayed};
-use super::{Bulk, Part};
+use super::{Bulk, DONE, Part, QUEUED};
 use crate::sql::missed;
 
 /// The reason shown when a replay skips a held job. Whoever replays a delivery was not shown why the job is held.
-const HELD: &str = "waits for a person, and a replay decides nothing: see `hookgate held list`";
+const HELD: &str = "held for review; approve or reject it, see `hookgate held list`";
 
 /// The reason shown when a replay leaves a job alone that its script skipped.
-const SKIPPED: &str = "its script skipped this event; name the handler to run the script again";
+const SKIPPED: &str = "its script skipped this event; use --handler to run the script again";
 
 /// The reason shown when a replay leaves an uncertain dead job alone.
-const UNCERTAIN: &str = "it is dead, but may have had its effect: only an operator can run it again";
+const UNCERTAIN: &str = "the job is dead but may have taken effect, so only an operator can run it again";
 
 /// The action that a replay takes for one handler and event, depending on the job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +45,7 @@ impl Action {
             Some(WorkState::Uncertain) if request.leaves_uncertain => Self::Leave,
             Some(WorkState::Dead | WorkState::Uncertain) => Self::Redrive,
             Some(WorkState::Unfinished) => Self::RunNow,
-            Some(WorkState::Skipped) if request.runs_filtered() => Self::Repeat,
+            Some(WorkState::Skipped) if request.runs_skipped() => Self::Repeat,
             Some(WorkState::Ended) if request.force => Self::Repeat,
             Some(WorkState::Skipped | WorkState::Ended) => Self::Leave,
         }
@@ -52,6 +53,11 @@ impl Action {
 }
 
 impl Only {
+    /// A replay that is meant for dead jobs, or a backfill, must not end the delays that the configuration asks for.
+    pub(crate) fn delays(self) -> Delays {
+        if self == Self::Unfinished { Delays::End } else { Delays::Shorten }
+    }
+
     fn allows(self, action: Action) -> bool {
         match self {
             Self::Failed => action == Action::Redrive,
@@ -63,8 +69,8 @@ impl Only {
 }
 
 impl ReplayRequest {
-    /// Whether a handler runs although its condition filtered the event out, or its script skipped it.
-    pub(super) fn runs_filtered(&self) -> bool {
+    /// Whether a job runs again although its script skipped the event.
+    fn runs_skipped(&self) -> bool {
         self.force || self.handlers.is_some()
     }
 
@@ -95,7 +101,13 @@ states! {
     }
 }
 
-/// Returns the states in which a bulk replay runs a handler.
+/// Whether a bulk replay acts on a job in this state. `job` is `None` if the handler never received the event.
+pub(crate) fn runs_job(job: Option<WorkState>, request: &ReplayRequest, only: Only) -> bool {
+    let action = Action::on(job, request);
+    action != Action::Leave && only.allows(action)
+}
+
+/// Returns the states in which a bulk replay runs a handler, provided that its current condition matches.
 pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts: bool) -> Vec<PartState> {
     let states = [
         (PartState::Dead, Some(WorkState::Dead), true),
@@ -105,11 +117,10 @@ pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts:
         (PartState::Skipped, Some(WorkState::Skipped), true),
         (PartState::Unhandled, None, true),
         (PartState::Taken, None, request.runs_taken()),
-        (PartState::Filtered, None, request.runs_filtered()),
+        (PartState::Filtered, None, true),
         (PartState::Conflict, None, runs_conflicts),
     ];
-    let runs = |action| action != Action::Leave && only.allows(action);
-    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs(Action::on(*job, request)));
+    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs_job(*job, request, only));
     states.map(|(state, ..)| state).collect()
 }
 
@@ -128,6 +139,8 @@ pub(super) async fn apply(
     let mut unfinished = Vec::new();
     let mut numbered = None;
     let mut dead: BTreeMap<i32, Vec<Uuid>> = BTreeMap::new();
+    // By subscription and delivery, the dead jobs to requeue if other jobs of that delivery must stay dead.
+    let mut dead_events: BTreeMap<(i32, Uuid), Vec<i32>> = BTreeMap::new();
     for part in parts {
         let state = part.existing.map(|existing| existing.state);
         let action = Action::on(state, request);
@@ -142,10 +155,13 @@ pub(super) async fn apply(
         match action {
             Action::Leave if state == Some(WorkState::Skipped) => done.skip(&handler, SKIPPED),
             Action::Leave if state == Some(WorkState::Uncertain) => done.skip(&handler, UNCERTAIN),
-            Action::Leave => done.skip(&handler, "done"),
+            Action::Leave => done.skip(&handler, DONE),
             Action::RunNow => unfinished.push((job, handler)),
             Action::Redrive => {
                 dead.entry(job.subscription).or_default().push(job.delivery);
+                if part.has_excluded_events {
+                    dead_events.entry((job.subscription, job.delivery)).or_default().push(job.event);
+                }
                 done.uncertain.extend((state == Some(WorkState::Uncertain)).then(|| handler.clone()));
                 done.redriven.push(handler);
             }
@@ -179,11 +195,22 @@ pub(super) async fn apply(
     let asking = Requester::Operator { bulk: bulk.map(|bulk| bulk.counted_at), runs_uncertain };
     for (subscription, mut deliveries) in dead {
         deliveries.dedup();
+        deliveries.retain(|delivery| !dead_events.contains_key(&(subscription, *delivery)));
         dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
     }
-    let (events, subscriptions): (Vec<_>, BTreeSet<_>) =
+    for ((subscription, delivery), events) in dead_events {
+        dead::redrive(&mut *tx, &[delivery], Some(&events), Some(&[subscription]), asking).await?;
+    }
+
+    let delays = match bulk {
+        Some(bulk) => bulk.only.delays(),
+        // The caller is a tenant, who may not override the configuration.
+        None if request.leaves_uncertain => Delays::Shorten,
+        None => Delays::End,
+    };
+    let (events, subscriptions): (Vec<_>, Vec<_>) =
         unfinished.iter().map(|(job, _)| ((job.delivery, job.event), job.subscription)).unzip();
-    let hastened = waiting::run_now(&mut *tx, &events, Some(&Vec::from_iter(subscriptions)), asking).await?;
+    let hastened = waiting::run_now(&mut *tx, &events, Some(&subscriptions), asking, delays).await?;
     for (job, handler) in unfinished {
         let key = (job.delivery, job.event, job.subscription);
         if hastened.contains(&key) {
@@ -191,7 +218,7 @@ pub(super) async fn apply(
         } else if bulk.is_none() && holds::is_waiting(&mut *tx, key).await? {
             done.skip(&handler, HELD);
         } else {
-            done.skip(&handler, "queued already");
+            done.skip(&handler, QUEUED);
         }
     }
     replays::queue(tx, &queued).await?;
@@ -214,7 +241,7 @@ mod tests {
         assert_eq!(runs(&named, Only::Failed, true), "dead");
         assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
         assert_eq!(runs(&named, Only::Unhandled, true), "unhandled taken filtered conflict");
-        assert_eq!(runs(&plain, Only::All, false), "dead waiting unhandled");
+        assert_eq!(runs(&plain, Only::All, false), "dead waiting unhandled filtered");
         assert_eq!(runs(&forced, Only::All, false), "dead waiting done skipped unhandled filtered");
     }
 }

@@ -6,8 +6,8 @@ use hookgate_store::sql::pauses::PauseRow;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::OTHER_TYPE;
 use super::api::{ReplayRequest, Replayed};
+use super::{DONE, OTHER_TYPE, QUEUED};
 use crate::features::breakers::api::{Breaker, BreakerState};
 use crate::features::bulk_replay::cli::{Command, StartArgs};
 use crate::features::deliveries::api::{DeliverySummary, Job};
@@ -16,7 +16,7 @@ use crate::features::handlers::api::Handler;
 use crate::terminal::format::text;
 use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Table, print_stderr};
 
-/// Run the handlers of one delivery again, or of many
+/// Replay one delivery, or all deliveries that match a filter
 #[derive(Debug, clap::Parser)]
 #[command(
     name = "replay",
@@ -25,17 +25,19 @@ use crate::terminal::{ApiResponse, Client, Context, Exit, Failure, Id, Run, Tabl
     subcommand_negates_reqs = true,
     disable_help_subcommand = true,
     override_usage = "hookgate replay [OPTIONS] <ID|FILTERS>\n       hookgate replay <COMMAND>",
-    after_help = "By default, only unfinished handlers run. Finished handlers run again only with --force. Events \
-                  that a condition filtered out or a script skipped run with --handler or --force. Deliveries that \
-                  were restored from the archive after their guards expired run only with --force."
+    after_help = "A replay runs dead jobs, waiting jobs, and handlers that never received the event. Finished jobs run \
+                  again only with --force, and so do deliveries that were restored from the archive after their \
+                  idempotency guards expired. Events that a script skipped run with --handler or --force.\n\n\
+                  Each handler's current `when` condition applies. To override it, use --handler or --force for one \
+                  delivery, or --run-filtered for a bulk replay."
 )]
 pub(super) struct Args {
     #[command(subcommand)]
     command: Option<Command>,
-    /// The delivery's id, or the provider's id of the event
+    /// A delivery id, or the provider's event id
     #[arg(conflicts_with_all = DeliveryArgs::ids())]
     id: Option<Id>,
-    /// Only this handler; may be given several times
+    /// Run only this handler, and apply --state to its jobs; can be repeated
     #[arg(long = "handler", value_name = "HANDLER")]
     handlers: Vec<String>,
     /// Also run finished handlers again; this repeats their side effects, unless they use a guard such as cx.once or
@@ -76,7 +78,7 @@ impl Run for Args {
             return self.many.run(screen, client, request).await;
         };
         if self.many.plan {
-            return Err(Failure::usage("--plan needs a filter").advise("write `hookgate replay --id ID --plan`"));
+            return Err(Failure::usage("--plan needs a filter").advise("use `hookgate replay --id ID --plan`"));
         }
         let id = named.delivery(client).await?;
         // The replay says best why a delivery's events can't be read.
@@ -103,8 +105,7 @@ async fn is_an_id(client: &Client, text: &str) -> bool {
     found.is_ok_and(|(found, _)| !found.is_empty())
 }
 
-const NOBODY: &str =
-    "Nothing was queued: no handler takes this event. Add one whose source and events match, then replay it again.";
+const NOBODY: &str = "Nothing was queued: no handler subscribes to this event. Add one whose source and events match, then replay it again.";
 
 /// The handlers that the replay runs.
 fn to_run(done: &Replayed) -> Vec<&str> {
@@ -172,7 +173,7 @@ fn breaker_warning(breaker: &Breaker, queued: &[&str]) -> Option<String> {
         format!(
             "The job can't start yet: the destination of {forward} is failing and gets no calls until \
              {}. `hookgate breakers close \
-             '{name}'` tries it at once.",
+             '{name}'` retries immediately.",
             text(&breaker.open_until)
         )
     })
@@ -184,17 +185,23 @@ fn unserved(name: &str, live_workers: i64, queued: &[&str]) -> Option<String> {
 }
 
 fn table(done: &Replayed) -> Table {
-    let mut table = Table::new(["HANDLER", "WHAT"]);
+    let mut table = Table::new(["HANDLER", "RESULT"]);
     for (handlers, what) in
-        [(&done.queued, "queued"), (&done.redriven, "was dead, queued again"), (&done.hastened, "was waiting, due now")]
+        [(&done.queued, "queued"), (&done.redriven, "dead job requeued"), (&done.hastened, "waiting job will run now")]
     {
         for handler in handlers {
-            let doubt = if done.uncertain.contains(handler) { "; an earlier run may have had its effect" } else { "" };
+            let doubt = if done.uncertain.contains(handler) { "; an earlier run may have taken effect" } else { "" };
             table.row([text(handler), format!("{what}{doubt}")]);
         }
     }
     for skipped in &done.skipped {
-        table.row([text(&skipped.handler), format!("left alone: {}", text(&skipped.why))]);
+        let reason = match skipped.why.as_str() {
+            DONE => "already finished; use --force to run it again",
+            QUEUED => "already queued or running",
+            OTHER_TYPE => "not subscribed to this event type",
+            other => other.strip_prefix("filtered: ").unwrap_or(other),
+        };
+        table.row([text(&skipped.handler), format!("skipped: {}", text(&reason))]);
     }
     table
 }
@@ -214,11 +221,11 @@ mod tests {
         assert_eq!(
             table(&from_value(done).unwrap()).lines(None),
             [
-                "HANDLER  WHAT",
+                "HANDLER  RESULT",
                 "a        queued",
-                "b        was dead, queued again",
-                "c        was waiting, due now",
-                "d        left alone: done",
+                "b        dead job requeued",
+                "c        waiting job will run now",
+                "d        skipped: already finished; use --force to run it again",
             ]
         );
     }

@@ -9,15 +9,16 @@
 //! If a handler has already received a command (`provider = "api"`), other handlers get that command only if the replay
 //! request names them. A delivery that was restored after its guards had expired runs only with `force`.
 //!
-//! A replay mends failures, so it leaves out a handler whose condition filtered the event out, unless it is forced or
-//! names that handler.
+//! A handler gets a new job only if the event matches its current condition. A bulk replay also applies that condition to
+//! existing jobs. To override it, a single replay names the handler or is forced, and a bulk replay sets `run_filtered`.
 
 pub mod api;
 mod apply;
 mod cli;
+pub(super) mod conditions;
 mod routes;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use chrono::{DateTime, Utc};
 use serde_json::json;
@@ -27,7 +28,7 @@ use uuid::Uuid;
 use super::deliveries::Matches;
 use super::{Command, Feature};
 use api::{Only, ReplayRequest, Replayed};
-pub(super) use apply::{PartState, states_to_run};
+pub(super) use apply::{PartState, runs_job, states_to_run};
 use hookgate_base::condition::Pattern;
 use hookgate_base::sealing::DataKeys;
 use hookgate_receive::sql::commands;
@@ -56,27 +57,30 @@ pub enum ReplayError {
     Erased(DateTime<Utc>),
     #[error("no handler named {0:?} is subscribed to this delivery's source")]
     UnknownHandler(String),
-    #[error("the database did not answer")]
+    #[error("the database is unavailable")]
     Database(#[from] sqlx::Error),
 }
 
 const OTHER_TYPE: &str = "does not take this event type";
 
-/// The reason shown when a replay skips a handler whose condition filtered the event out. Such a handler runs only with
-/// `force`, or if the request names the handler.
-const FILTERED: &str = "filtered: its condition did not match; name the handler to run it anyway";
+/// The reasons for skipping a finished job, and one that is queued or running. Clients compare these values.
+const DONE: &str = "done";
+const QUEUED: &str = "queued already";
+
+/// The reason shown when the event does not match the handler's current condition.
+const FILTERED: &str = "filtered: the event does not match the handler's condition; use --handler to run it anyway";
 
 /// The reason shown when a replay skips a handler because another handler already received the command. The skipped
 /// handler may be that same handler under a new name, so running it could execute the command twice.
-const TAKEN: &str = "another handler had this command; name this handler only if the command had no effect there";
+const TAKEN: &str = "another handler received this command; if it had no effect there, run this one with --handler";
 
 /// The reason shown when a replay skips a handler that may be the new name of a handler with an undecided call.
-const UNDECIDED: &str = "a call of a handler that no longer runs may have had its effect (see `hookgate held list`, and \
-                         the dead jobs); name this handler with --handler only if it can't repeat that effect";
+const UNDECIDED: &str = "a handler that no longer runs made a call that may have taken effect (see `hookgate held list` \
+                         and the dead jobs); use --handler only if this handler can't repeat that effect";
 
 /// The reason shown when a replay skips a restored delivery whose guards have expired.
-const UNGUARDED: &str = "restored after its guards (receipt, cx.step, cx.once) expired, so a run may repeat effects; \
-                         --force runs it anyway";
+const UNGUARDED: &str = "the delivery was restored after its idempotency guards (receipt, cx.step, cx.once) expired, so \
+                         running it may repeat side effects; use --force to run it anyway";
 
 /// A handler's work on one event, or on several events of a delivery if they share a job.
 struct Part<'a> {
@@ -84,11 +88,25 @@ struct Part<'a> {
     existing: Option<&'a ExistingJob>,
     job: NewJob,
     received_at: DateTime<Utc>,
+    /// Whether the handler's condition excludes some event of the delivery.
+    has_excluded_events: bool,
+}
+
+/// For each subscription, the events of one delivery that its condition excludes.
+type Excluded = HashMap<i32, HashSet<i32>>;
+
+impl Part<'_> {
+    /// A job for several events runs if any of them matches the condition.
+    fn is_excluded(&self, excluded: &Excluded) -> bool {
+        let events = self.job.elements.as_deref().unwrap_or(std::slice::from_ref(&self.job.event));
+        excluded.get(&self.subscription.id).is_some_and(|excluded| events.iter().all(|event| excluded.contains(event)))
+    }
 }
 
 /// What narrows a batch of a bulk replay.
 pub(super) struct Bulk<'a> {
     pub(super) only: Only,
+    pub(super) run_filtered: bool,
     /// The handlers that run, for each delivery.
     pub(super) among: &'a Matches,
     /// A job that has ended since this time was not in the plan.
@@ -144,6 +162,7 @@ pub(super) async fn replay_in_transaction(
     let subscriptions = registry::subscriptions_on(&mut *tx, &sources, &|s| s.active || is_named).await?;
     let jobs = replays::existing_jobs(&mut *tx, ids).await?;
 
+    let ignores_conditions = bulk.map_or(is_named || request.force, |bulk| bulk.run_filtered);
     let mut done = Replayed::default();
     let mut all = Vec::new();
     for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
@@ -156,13 +175,26 @@ pub(super) async fn replay_in_transaction(
 
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
         let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
-        let stored = if looked_into {
+        let has_conditions =
+            !ignores_conditions && chosen.iter().any(|subscription| subscription.routing.when.is_some());
+        let stored = if looked_into || has_conditions {
             deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
         } else {
             None
         };
 
-        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &jobs, request, &mut done);
+        let mut excluded = Excluded::new();
+        if let Some(stored) = stored.as_ref().filter(|_| has_conditions) {
+            for subscription in &chosen {
+                let events = conditions::excluded_events(stored, locked.events, subscription.routing.when.as_ref());
+                excluded.insert(subscription.id, events);
+            }
+        }
+
+        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &jobs, &excluded, request, &mut done);
+        if bulk.is_some() {
+            parts.retain(|part| !part.is_excluded(&excluded));
+        }
         if !request.runs_taken() && !jobs.is_empty() && parts.iter().any(|part| part.existing.is_none()) {
             let why = if commands::come_from(&mut *tx, locked.source).await? {
                 Some(TAKEN)
@@ -200,6 +232,7 @@ fn select_parts<'a>(
     stored: Option<&Stored>,
     chosen: &[&'a SubscriptionRow],
     jobs: &[&'a ExistingJob],
+    excluded: &Excluded,
     request: &ReplayRequest,
     done: &mut Replayed,
 ) -> Vec<Part<'a>> {
@@ -214,13 +247,13 @@ fn select_parts<'a>(
                 continue;
             }
             let is_given = event_type.is_none() && request.runs_untyped();
-            if !is_given && !wants(subscription, event_type.as_deref()) {
+            if !is_given && !wants(&subscription.patterns, event_type.as_deref()) {
                 done.skip(&subscription.handler, OTHER_TYPE);
                 continue;
             }
             let existing = by_place.get(&(event, subscription.id)).copied();
-            // Use the filter result stored when the event arrived. A changed condition applies to new events only.
-            if existing.is_none() && !request.runs_filtered() && is_filtered(locked, event, subscription.id) {
+            let excluded = excluded.get(&subscription.id).filter(|events| !events.is_empty());
+            if existing.is_none() && excluded.is_some_and(|events| events.contains(&event)) {
                 done.skip(&subscription.handler, FILTERED);
                 continue;
             }
@@ -236,7 +269,13 @@ fn select_parts<'a>(
             }
             let elements = whole.then(|| vec![event]);
             let job = NewJob { event: named.unwrap_or(event), elements, ..job(stored, locked, event, subscription) };
-            parts.push(Part { subscription, existing, job, received_at: locked.received_at });
+            parts.push(Part {
+                subscription,
+                existing,
+                job,
+                received_at: locked.received_at,
+                has_excluded_events: excluded.is_some(),
+            });
         }
     }
     parts
@@ -290,18 +329,8 @@ pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscrip
     )
 }
 
-/// Whether a condition filtered the event out for this subscription when it arrived.
-fn is_filtered(locked: &Locked, event: i32, subscription: i32) -> bool {
-    let Some(kept_from) = &locked.filtered else { return false };
-    match request_events::nth(locked.batch.as_ref(), event) {
-        None => kept_from.contains(&subscription),
-        Some(element) => element.filtered.contains(&subscription),
-    }
-}
-
-pub(super) fn wants(subscription: &SubscriptionRow, event_type: Option<&str>) -> bool {
-    subscription
-        .patterns
+pub(super) fn wants(patterns: &[String], event_type: Option<&str>) -> bool {
+    patterns
         .iter()
         .filter_map(|pattern| pattern.parse::<Pattern>().ok())
         .any(|pattern| pattern.matches(event_type.unwrap_or_default()))
