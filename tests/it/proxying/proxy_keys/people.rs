@@ -8,6 +8,9 @@ use crate::support::gateway::client;
 use crate::support::rows::count;
 use crate::support::work::execute;
 
+/// With a key that two callers could both choose, another token and another body would count as another caller.
+const RANDOM_KEY: &str = "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2";
+
 fn refund() -> Value {
     json!({"amount": 900, "customer": "cus_1"})
 }
@@ -56,16 +59,16 @@ async fn a_renewed_token_gets_around_no_hold_and_uses_one_approval() {
     let front = scene.gateway("").await;
     let renewed = async |body: &Value| {
         let request = client().post(format!("{}/refunds", front.proxy)).bearer_auth("the-renewed-token");
-        Got::of(request.header("idempotency-key", "k").json(body)).await.said()
+        Got::of(request.header("idempotency-key", RANDOM_KEY).json(body)).await.said()
     };
-    front.send("/refunds", "k", &refund()).await;
+    front.send("/refunds", RANDOM_KEY, &refund()).await;
     assert_eq!([renewed(&json!({"amount": 400})).await, renewed(&refund()).await], ["422 key-reused", "409 held"]);
     for _ in 0..2 {
         assert!(scene.calls().is_empty());
         front.decide(&front.waiting().await, "approve").await;
         renewed(&refund()).await;
     }
-    assert_eq!(front.send("/refunds", "k", &refund()).await.said(), "409 other-caller");
+    assert_eq!(front.send("/refunds", RANDOM_KEY, &refund()).await.said(), "409 other-caller");
     assert_eq!(scene.calls().len(), 1);
 }
 
@@ -190,14 +193,14 @@ async fn the_holds_of_one_request_under_two_tokens_end_together() {
         assert!(front.command("held list").await.contains("approved with other credentials"));
     };
     let less = json!({"amount": 400});
-    hold_twice("expires").await;
+    hold_twice(RANDOM_KEY).await;
     scene.let_pass("2 hours").await;
     let _expiring = scene.gateway("").await;
     eventually("it expires", 0, async || front.held("").await.len()).await;
-    assert_eq!(renewed("expires", &refund()).await, "409 other-caller");
-    assert_eq!(renewed("expires", &less).await, "422 key-reused");
-    assert_eq!(front.send("/refunds", "expires", &refund()).await.said(), "201 fresh");
-    assert_eq!([renewed("expires", &refund()).await, renewed("expires", &less).await], ["409 other-caller"; 2]);
+    assert_eq!(renewed(RANDOM_KEY, &refund()).await, "409 other-caller");
+    assert_eq!(renewed(RANDOM_KEY, &less).await, "422 key-reused");
+    assert_eq!(front.send("/refunds", RANDOM_KEY, &refund()).await.said(), "201 fresh");
+    assert_eq!([renewed(RANDOM_KEY, &refund()).await, renewed(RANDOM_KEY, &less).await], ["409 other-caller"; 2]);
 
     hold_twice("rejected").await;
     front.decide(&front.waiting().await, "reject").await;
