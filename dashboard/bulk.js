@@ -67,7 +67,7 @@ function offer(request, plan, started) {
     plan.uncertain > 0 &&
     `${many(plan.uncertain, 'delivery has', 'deliveries have')} a dead job that may have taken effect. These jobs are skipped: check each, and replay it from its page.`;
   const selected = h('p', { class: 'value' }, h('b', null, 'Selected: '), inWords(request.filter), '.');
-  /** A checkbox that plans the replay again. @type {(name: 'force' | 'run_filtered', label: string) => HTMLElement} */
+  /** A checkbox that plans the replay again. @type {(name: 'force' | 'run_filtered', label: string) => Element} */
   const option = (name, label) => {
     /** @param {{target: HTMLInputElement}} event */
     const onchange = ({ target }) => {

@@ -91,11 +91,11 @@ const WRAPPER = Object.freeze({
     const isNumeric = hint === 'number' || additions.has(lastPosition);
     return isNumeric ? toNumber(this.exact) : this.exact;
   },
-  /** @param {number} [radix] */
+  /** @type {(this: { exact: bigint }, radix?: number) => string} */
   toString(radix) {
     return this.exact.toString(radix);
   },
-  /** @param {string} [locales] @param {object} [options] */
+  /** @type {(this: { exact: bigint }, locales?: string, options?: object) => string} */
   toLocaleString(locales, options) {
     return this.exact.toLocaleString(locales, options);
   },
