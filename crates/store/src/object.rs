@@ -15,43 +15,89 @@ pub const WHOLE_LANE: ObjectKey = 0;
 /// The job is compared with no other, and always runs.
 pub const UNKNOWN: ObjectKey = 1;
 
+/// A lower version is a counter or a status, which means nothing beside another object's. As seconds, this is in 1973.
+const MIN_TIMESTAMP: i64 = 100_000_000;
+
 /// What a source's settings say about an event's object. The intake log stores this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventObject {
     pub key: ObjectKey,
     pub version: Option<i64>,
     pub owns_ordering_key: bool,
+    /// The hash of [`Object::short_id`], which shows whether a handler's own ordering key names this object.
+    id_hash: Option<i64>,
 }
 
 impl EventObject {
     pub fn of(object: Option<&Object>) -> Self {
-        let Some(object) = object.filter(|object| !object.kind.is_empty()) else {
-            return Self::of_ordering_key(object.is_some());
-        };
-
-        let hash = short_hash(&[b"object key", object.key().as_bytes()]);
-        Self {
-            key: i64::from_be_bytes(std::array::from_fn(|n| hash[n])) | i64::MIN,
-            version: object.version,
-            owns_ordering_key: object.owns_ordering_key,
+        match object {
+            None => Self::of_ordering_key(false),
+            Some(object) if object.kind.is_empty() => Self { version: object.version, ..Self::of_ordering_key(true) },
+            Some(object) => Self {
+                key: hash(&object.key()),
+                version: object.version,
+                owns_ordering_key: object.owns_ordering_key,
+                id_hash: Some(hash(object.short_id())),
+            },
         }
     }
 
     /// For an event whose ordering key the user chose. Without a key, its object is unknown.
     pub fn of_ordering_key(has_key: bool) -> Self {
-        Self { key: if has_key { WHOLE_LANE } else { UNKNOWN }, version: None, owns_ordering_key: has_key }
+        let key = if has_key { WHOLE_LANE } else { UNKNOWN };
+        Self { key, version: None, owns_ordering_key: has_key, id_hash: None }
     }
 
     /// The object and version of a handler's job. `own` is what the handler's own options found, and `event_version`
     /// is the version that goes with the ordering key.
     pub fn for_job(self, own: &Placed, event_version: Option<i64>, is_latest: bool) -> (ObjectKey, Option<i64>) {
-        let key = if own.ordering_key.is_some() { WHOLE_LANE } else { self.key };
-        let version = match key {
-            WHOLE_LANE | UNKNOWN => event_version,
-            _ if is_latest => self.version,
-            // Sorting compares all events of a lane, so the version of a child object is of no use.
-            _ => event_version.or(self.version.filter(|_| self.owns_ordering_key)),
+        let (key, is_alone_in_lane) = match &own.ordering_key {
+            Some(own_key) => (WHOLE_LANE, own_key.split('|').any(|part| self.id_hash == Some(hash(part)))),
+            None => (self.key, self.owns_ordering_key),
+        };
+
+        let version = if is_latest && key < WHOLE_LANE {
+            self.version
+        } else if is_alone_in_lane {
+            event_version.or(self.version)
+        } else if is_latest {
+            event_version
+        } else {
+            // Sorting compares the events of all objects in the lane, and drops none.
+            event_version.or(self.version.filter(|version| *version >= MIN_TIMESTAMP))
         };
         (key, own.version.or(version))
+    }
+}
+
+/// The result is negative.
+fn hash(text: &str) -> i64 {
+    let hash = short_hash(&[b"object key", text.as_bytes()]);
+    i64::from_be_bytes(std::array::from_fn(|n| hash[n])) | i64::MIN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIME: i64 = 1_800_000_000;
+
+    fn version_of_child(version: i64, own_key: Option<&str>, is_latest: bool) -> Option<i64> {
+        let child = EventObject { key: -1, version: Some(version), owns_ordering_key: false, id_hash: Some(hash("7")) };
+        let own = Placed { ordering_key: own_key.map(str::to_owned), version: None };
+        child.for_job(&own, None, is_latest).1
+    }
+
+    #[test]
+    fn a_handlers_key_gets_the_version_only_of_the_object_that_it_names() {
+        assert_eq!(version_of_child(TIME, Some("7"), true), Some(TIME));
+        assert_eq!(version_of_child(2, Some("parent|7"), true), Some(2));
+        assert_eq!(version_of_child(TIME, Some("parent"), true), None);
+    }
+
+    #[test]
+    fn siblings_are_sorted_by_their_timestamps_but_not_by_their_statuses() {
+        assert_eq!(version_of_child(TIME, None, false), Some(TIME));
+        assert_eq!(version_of_child(2, None, false), None);
     }
 }

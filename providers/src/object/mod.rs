@@ -62,6 +62,19 @@ impl Object {
         Some(Self { version: newest.version.filter(|_| all_have_versions), ..newest.clone() })
     }
 
+    /// The first part of the id, which is what a user's ordering key for this object would contain.
+    #[doc(hidden)]
+    pub fn short_id(&self) -> &str {
+        self.id.split_once(':').map_or(&self.id, |(first, _)| first)
+    }
+
+    /// The object's version, if a user's ordering key names this object. A key that names a parent covers several
+    /// objects, whose versions may not be comparable.
+    #[doc(hidden)]
+    pub fn version_under(&self, ordering_key: &str) -> Option<i64> {
+        self.version.filter(|_| ordering_key.split('|').any(|part| part == self.short_id()))
+    }
+
     fn identity(&self) -> (Option<&str>, &str, &str) {
         (self.account.as_deref(), &self.kind, &self.id)
     }

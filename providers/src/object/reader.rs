@@ -11,8 +11,9 @@ const MAX_SECONDS: i64 = 100_000_000_000;
 
 /// The catalogue's rules for a provider, as far as its configuration leaves them in force.
 pub(crate) struct Reader {
-    /// `None` if the ordering key is the object.
-    rules: Option<&'static [Rule]>,
+    rules: &'static [Rule],
+    /// Whether the ordering key is the object. The rules then only supply versions.
+    has_own_key: bool,
     /// The provider's own event type. Rules refer to it even if a source configures another.
     event_type: &'static [Locate],
     /// The provider's name, unless its version was replaced.
@@ -24,33 +25,34 @@ impl Reader {
         let built_in = find(provider.name);
         let with_default_key = built_in.filter(|it| is_default(provider.ordering_key, it.ordering_key));
         let with_default_version = built_in.filter(|it| is_default(provider.version, it.version));
-        let rules = match with_default_key {
-            Some(built_in) => Some(catalogue::rules(built_in.name)),
-            None if provider.ordering_key.is_empty() => Some(&[][..]),
-            None => None,
-        };
+        let has_own_key = with_default_key.is_none() && !provider.ordering_key.is_empty();
+        let with_rules = if has_own_key { built_in } else { with_default_key };
         Self {
-            rules,
-            event_type: with_default_key.map_or(&[], |it| it.event_type),
+            rules: with_rules.map_or(&[], |it| catalogue::rules(it.name)),
+            has_own_key,
+            event_type: with_rules.map_or(&[], |it| it.event_type),
             default_version_of: with_default_version.map(|it| it.name),
         }
     }
 
     pub(super) fn objects(&self) -> Objects {
         match self.rules {
-            None => Objects::OrderingKey,
-            Some([]) => Objects::Unknown,
-            Some(_) => Objects::Defined,
+            _ if self.has_own_key => Objects::OrderingKey,
+            [] => Objects::Unknown,
+            _ => Objects::Defined,
         }
     }
 
     pub(super) fn describe(&self) -> Vec<String> {
-        self.rules.unwrap_or_default().iter().map(ToString::to_string).collect()
+        if self.has_own_key {
+            return Vec::new();
+        }
+        self.rules.iter().map(ToString::to_string).collect()
     }
 
     /// Every location that [`Reader::read`] needs.
     pub(crate) fn locations(&self) -> Vec<Locate> {
-        let of_rules = self.rules.unwrap_or_default().iter().flat_map(Rule::locations);
+        let of_rules = self.rules.iter().flat_map(Rule::locations);
         of_rules.chain(self.event_type.iter().copied()).collect()
     }
 
@@ -67,13 +69,16 @@ impl Reader {
 
     /// The object of `event`, whose other fields have been read from `values`.
     pub(crate) fn read(&self, event: &Event, values: &Values<'_>) -> Result<Option<Object>, Repeated> {
-        let Some(rules) = self.rules else { return Ok(self.of_ordering_key(event)) };
-        if rules.is_empty() {
+        if self.has_own_key { Ok(self.of_ordering_key(event, values)) } else { self.by_rules(event, values) }
+    }
+
+    fn by_rules(&self, event: &Event, values: &Values<'_>) -> Result<Option<Object>, Repeated> {
+        if self.rules.is_empty() {
             return Ok(None);
         }
 
         let event_type = values.first(self.event_type)?.unwrap_or_default();
-        for rule in rules.iter().filter(|rule| rule.applies_to(&event_type)) {
+        for rule in self.rules.iter().filter(|rule| rule.applies_to(&event_type)) {
             let Some(id) = values.text(&rule.id)? else { continue };
             let Some(kind) = values.text(&rule.kind)? else { continue };
             if values.first(rule.unless)?.is_some() {
@@ -101,12 +106,18 @@ impl Reader {
         Ok(None)
     }
 
-    fn of_ordering_key(&self, event: &Event) -> Option<Object> {
+    fn of_ordering_key(&self, event: &Event, values: &Values<'_>) -> Option<Object> {
+        let key = event.ordering_key.clone()?;
+        let version = match event.version {
+            Some(version) => Some(self.comparable(version)),
+            None => self.by_rules(event, values).unwrap_or_default().and_then(|object| object.version_under(&key)),
+        };
+
         Some(Object {
             kind: String::new(),
-            id: event.ordering_key.clone()?,
+            id: key,
             account: None,
-            version: event.version.map(|version| self.comparable(version)),
+            version,
             rank: None,
             owns_ordering_key: true,
             state_pointer: "",

@@ -167,6 +167,19 @@ fn a_slack_organization_is_found_only_if_it_installed_the_app() {
 }
 
 #[test]
+fn a_sources_key_gets_the_version_only_of_the_object_that_it_names() {
+    let body = whatsapp("statuses", json!([{"id": "m", "recipient_id": "1", "timestamp": "1800000000"}]));
+    for (field, version) in [("id", object("meta", &[], &body).unwrap().version), ("recipient_id", None)] {
+        let key = OneOrMore::One(format!("json:/changes/0/value/statuses/0/{field}"));
+        let provider =
+            find("meta").unwrap().with(&Overrides { ordering_key: Some(key), ..Overrides::default() }).unwrap();
+
+        let found = with_request(&[], &body, |request| provider.claimed_events(request)).remove(0).object.unwrap();
+        assert_eq!((found.version, found.version.is_some()), (version, field == "id"));
+    }
+}
+
+#[test]
 fn a_key_that_the_user_chose_is_the_object_even_if_it_repeats_the_default() {
     let one = |location: &str| Some(OneOrMore::One(location.into()));
     let overrides = Overrides { ordering_key: one("json:/shop_id"), version: one("json:/n"), ..Overrides::default() };

@@ -72,18 +72,21 @@ async fn load(tx: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<
 
 /// What the job would have got if its request arrived now.
 fn object_and_version(unread: &Unread, stored: &Stored) -> (ObjectKey, Option<i64>) {
-    let (pointer, has_key, event_version) = match request_events::nth(stored.batch.as_ref(), unread.job.event) {
-        Some(event) => (event.pointer.as_deref(), event.key.is_some(), event.version),
-        None => (None, stored.ordering_key.is_some(), stored.version),
+    let (pointer, key, event_version) = match request_events::nth(stored.batch.as_ref(), unread.job.event) {
+        Some(event) => (event.pointer.as_deref(), event.key.as_deref(), event.version),
+        None => (None, stored.ordering_key.as_deref(), stored.version),
     };
     let request = RequestParts::of(stored);
 
-    let mut object = match find(&stored.provider) {
-        Some(provider) if !unread.source_sets_key && !provider.takes_commands() => {
-            EventObject::of(request.object(provider, pointer).as_ref())
+    let mut object = EventObject::of_ordering_key(key.is_some());
+    if let Some(provider) = find(&stored.provider).filter(|provider| !provider.takes_commands()) {
+        let defined = request.object(provider, pointer);
+        if unread.source_sets_key {
+            object.version = defined.zip(key).and_then(|(defined, key)| defined.version_under(key));
+        } else {
+            object = EventObject::of(defined.as_ref());
         }
-        _ => EventObject::of_ordering_key(has_key),
-    };
+    }
     if unread.source_sets_version {
         object.version = event_version;
     }

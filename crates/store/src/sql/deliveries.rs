@@ -333,7 +333,7 @@ pub async fn erased_at(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option
 /// Locks the deliveries, oldest first, so that two replays of a delivery can't run at once. Skips purged deliveries.
 pub async fn lock(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<Locked>> {
     let query = format!(
-        "select id, source, retention, event_type, ordering_key, version, events, batch, own, filtered, erased_at, received_at,
+        "select id, source, retention, event_type, ordering_key, version, events, batch, own, erased_at, received_at,
                 {UNGUARDED} as is_unguarded
            from hookgate.deliveries d where id = any($1) order by id for no key update"
     );
@@ -355,9 +355,6 @@ pub struct Locked {
     /// The indexes of the request's events that belong to this delivery, which excludes duplicates of earlier events.
     /// `None` means all of the request's events.
     pub own: Option<Vec<i32>>,
-    /// The subscriptions whose filter condition rejected an event. If the delivery has several events, the `batch`
-    /// field records which of them were rejected.
-    pub filtered: Option<Vec<i32>>,
     /// When an operator erased the content. No job can run for an erased delivery.
     pub erased_at: Option<DateTime<Utc>>,
     /// Whether the delivery is restored, and its guards have expired.
