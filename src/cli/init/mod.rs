@@ -16,7 +16,7 @@ use clap::ArgMatches;
 use hookgate_base::git_ignore;
 use hookgate_config::Name;
 use hookgate_operations::terminal::{Exit, Failure, Invocation, local_url};
-use hookgate_providers::find;
+use hookgate_providers::{Scheme, find};
 use serde_json::json;
 
 use super::{providers, send};
@@ -151,7 +151,9 @@ fn print_next_steps(invocation: &Invocation, existing: &Existing, name: &str, pr
     }
     let options = run_options(invocation, env_file);
     screen.line(format!("\nThen\n  hookgate dev{options}"));
-    if let Some(sample) = find(provider).and_then(|provider| provider.samples.first()) {
+    // Only Apple can sign an App Store notification.
+    let signable = find(provider).filter(|provider| !matches!(provider.scheme, Scheme::AppStore));
+    if let Some(sample) = signable.and_then(|provider| provider.samples.first()) {
         screen.line(format!("  hookgate send {name} {}{options}", sample.event));
     }
     if existing.has_sources() {

@@ -37,7 +37,16 @@ pub(super) fn known(name: &str) -> Result<&'static Provider, Failure> {
 }
 
 pub(super) fn unknown(name: &str) -> Failure {
-    let near: Vec<&str> = ALL.iter().map(|provider| provider.name).filter(|known| alike(name, known)).collect();
+    let similar_names = ALL.iter().filter(|provider| alike(name, provider.name));
+    let mut near: Vec<&str> = similar_names.map(|provider| provider.name).collect();
+    // A title also names the provider's products, such as Meta's WhatsApp.
+    for provider in ALL {
+        let mut words = provider.title.split(|letter: char| !letter.is_alphanumeric());
+        if words.any(|word| word.eq_ignore_ascii_case(name)) && !near.contains(&provider.name) {
+            near.push(provider.name);
+        }
+    }
+
     let failure = Failure::new(Exit::NotFound, format!("no provider is called \"{name}\""));
     match near.as_slice() {
         [] => failure
