@@ -227,7 +227,8 @@ async fn of_two_gateways_one_job_tries_it() {
     // These polls must not start a second probe.
     execute(&pool, "create table looked as select clock_timestamp() as at").await;
     for n in 6..200 {
-        send(&second, n..n + 1, "in_1").await;
+        // A gateway prefers to run the events that it has received itself.
+        send([&first, &second][n % 2], n..n + 1, "in_1").await;
         other.next().await;
         let workers = "select count(distinct a.worker) from hookgate.attempts a join looked on a.started_at > looked.at
                         where a.outcome = 'ok'";

@@ -11,6 +11,7 @@ use super::{Scene, outcomes};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start};
+use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::puppet;
 use crate::support::work::{execute, unfinished};
 
@@ -143,6 +144,7 @@ async fn only_different_states_of_one_object_tie_in_a_sorted_lane() {
 
 #[tokio::test]
 async fn queued_jobs_and_stored_versions_survive_the_migration() {
+    use_fresh_databases();
     let mut scene = Scene::new(latest).await;
     scene.handle([snapshot("a", "x", 5), thin("a", "thin"), snapshot("a", "expired", 5)]).await;
     let queued = [

@@ -98,12 +98,12 @@ pub(super) async fn archived(days: u32) -> (TestDatabase, PgPool, S3, Running) {
     (database, pool, s3, gateway)
 }
 
-/// Every row that a restore brings back.
+/// Every row that a restore brings back. A job's object is not archived, because a replay reads it from the request.
 async fn rows(pool: &PgPool, dead: &str) -> Vec<Value> {
     let query = format!(
         "select j from (select to_jsonb(d) - 'restored_at' as j from hookgate.deliveries d
                         union all select to_jsonb(a) from hookgate.attempts a union all select to_jsonb(c) from hookgate.copies c
-                        union all select to_jsonb(x) from hookgate.{dead} x) r order by j::text"
+                        union all select to_jsonb(x) - 'object' from hookgate.{dead} x) r order by j::text"
     );
     sqlx::query_scalar(sqlx::AssertSqlSafe(query)).fetch_all(pool).await.unwrap()
 }
