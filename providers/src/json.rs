@@ -239,7 +239,7 @@ impl<'w, 'de> Walk<'w, 'de> {
     /// Takes `text` as the value of this node, and finds the wanted values inside it.
     fn enter<E: Error>(self, text: &'de str) -> Result<(), E> {
         self.node.slots.iter().for_each(|slot| self.found[*slot] = Some(text));
-        if self.node.children.is_empty() || text.starts_with('"') {
+        if self.node.children.is_empty() || !text.starts_with(['{', '[']) {
             return Ok(());
         }
         // At least one wanted value is nested inside `text`, so parse `text` a second time to find it. This happens at
