@@ -24,6 +24,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, OnceLock};
 
 use hookgate_embedded::{Embedded, Options};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions, PgSslMode};
 use sqlx::{AssertSqlSafe, ConnectOptions, Executor, PgPool};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
@@ -32,6 +33,7 @@ use tokio_util::either::Either;
 use self::baseline::Baseline;
 
 const TEMPLATE: &str = "hookgate_template";
+const OPEN_FILES: u64 = 8192;
 
 /// The settings of the shared cluster.
 const SETTINGS: &[&str] = &[
@@ -39,7 +41,7 @@ const SETTINGS: &[&str] = &[
     // Autovacuum would only cost time: no database lives for long.
     "autovacuum = off",
     // Reused databases keep their idle sessions.
-    "max_connections = 600",
+    "max_connections = 800",
 ];
 
 /// A migrated database for one test. It is reused or dropped after the test's thread has ended.
@@ -271,6 +273,11 @@ fn cluster() -> &'static Cluster {
 
 #[tokio::main(flavor = "current_thread")]
 async fn start() -> Cluster {
+    // Idle sessions could exceed the usual soft limit of 1,024 open files. If it can't be raised, it may still suffice.
+    let limit = getrlimit(Resource::Nofile);
+    let raised = limit.maximum.unwrap_or(OPEN_FILES).min(OPEN_FILES);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.current.map(|current| current.max(raised)), ..limit });
+
     let folder = volatile_folder();
     let watchdog = Watchdog::over(&folder);
     let embedded = options_for(&folder).without_durability();

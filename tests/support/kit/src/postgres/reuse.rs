@@ -3,14 +3,22 @@
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use sqlx::ConnectOptions;
+use sqlx::{ConnectOptions, PgConnection};
 
 use super::session_pool::{Listener, SessionPool};
 use super::{TestDatabase, cluster, copy_template, drop_later};
 
 /// The settings of the session that cleans a database. A replica runs no triggers, and checks no foreign keys.
 const CLEANING: [(&str, &str); 3] = [("session_replication_role", "replica"), ("lock_timeout", "1s"), ("jit", "off")];
+
+/// Some tests use many databases at once. Those above this number are dropped afterwards, because their idle sessions
+/// take memory and count against `max_connections`.
+const MAX_DATABASES: usize = 10;
+
+/// How many databases are held or returned.
+static DATABASES: AtomicUsize = AtomicUsize::new(0);
 
 /// The leases of finished tests.
 static RETURNED: Mutex<Vec<Lease>> = Mutex::new(Vec::new());
@@ -37,10 +45,13 @@ struct Lease {
 
 /// Returns a database with the schema and rows of a newly migrated one.
 pub async fn database() -> TestDatabase {
+    drop_surplus();
+
     let lease = loop {
         let returned = RETURNED.lock().expect("no thread panicked").pop();
         let Some(returned) = returned else {
             let server_folder = cluster().server.connect_options().get_socket().expect("a socket").clone();
+            DATABASES.fetch_add(1, Ordering::Relaxed);
             break Lease::new(&copy_template().await, SessionPool::new(server_folder.join(socket_name())));
         };
 
@@ -56,6 +67,20 @@ pub async fn database() -> TestDatabase {
 pub async fn renew_last() -> Option<TestDatabase> {
     let lease = HELD.with_borrow_mut(|held| held.0.pop()).expect("the test has a database");
     lease.renew().await.map(hold)
+}
+
+fn drop_surplus() {
+    let mut returned = RETURNED.lock().expect("no thread panicked");
+    while DATABASES.load(Ordering::Relaxed) > MAX_DATABASES && returned.len() > 1 {
+        let lease = returned.remove(0);
+        lease.listener.close();
+        discard(lease.database);
+    }
+}
+
+fn discard(database: TestDatabase) {
+    DATABASES.fetch_sub(1, Ordering::Relaxed);
+    drop_later(database.name);
 }
 
 fn hold(lease: Lease) -> TestDatabase {
@@ -85,18 +110,27 @@ impl Lease {
             next.listener.close();
         }
 
-        drop_later(self.database.name);
+        discard(self.database);
         None
+    }
+
+    /// Whether a client has bypassed the pool, and might still write. A closed session takes a moment to disappear.
+    async fn has_other_clients(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
+        let query = "select count(*) - 1 from pg_stat_activity where datname = current_database()";
+        for _ in 0..40 {
+            let sessions: i64 = sqlx::query_scalar(query).fetch_one(&mut *connection).await?;
+            if usize::try_from(sessions) == Ok(self.sessions.idle_sessions()) {
+                return Ok(false);
+            }
+            tokio::time::sleep(Duration::from_millis(25)).await;
+        }
+        Ok(true)
     }
 
     async fn clean(&self) -> sqlx::Result<bool> {
         let mut connection = self.database.options().options(CLEANING).connect().await?;
 
-        // A client that has bypassed the pool might still write.
-        let others =
-            "select count(*) from pg_stat_activity where datname = current_database() and pid <> pg_backend_pid()";
-        let others: i64 = sqlx::query_scalar(others).fetch_one(&mut connection).await?;
-        if usize::try_from(others) != Ok(self.sessions.idle_sessions()) {
+        if self.has_other_clients(&mut connection).await? {
             return Ok(false);
         }
 
@@ -105,6 +139,7 @@ impl Lease {
         if !dropped.is_empty() {
             self.sessions.forget_statements_on(&dropped);
         }
+        self.sessions.shrink();
         baseline.restore_rows(&mut connection).await
     }
 }

@@ -4,6 +4,7 @@
 //! much as the rest of a short test. PgBouncer can't save this work: it shares prepared statements only in transaction
 //! mode, and it rejects the settings with which a gateway opens its sessions.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::Shutdown;
@@ -20,6 +21,8 @@ use super::session::Session;
 const TLS_REQUEST: [u8; 4] = 80_877_103_u32.to_be_bytes();
 /// How long the statements of disconnected clients get to finish.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many sessions with the same settings are passed on to the next test.
+const MAX_IDLE: usize = 6;
 
 #[derive(Debug)]
 pub(super) struct SessionPool {
@@ -57,6 +60,14 @@ impl SessionPool {
 
     pub(super) fn idle_sessions(&self) -> usize {
         self.idle().values().flatten().filter(|session| session.is_open()).count()
+    }
+
+    /// Closes the least used sessions, if a test has opened many.
+    pub(super) fn shrink(&self) {
+        for sessions in self.idle().values_mut() {
+            sessions.sort_by_key(|session| Reverse(session.prepared_statements()));
+            sessions.truncate(MAX_IDLE);
+        }
     }
 
     /// See [`Session::forget_statements_on`].
