@@ -9,7 +9,7 @@ use crate::{Event, Locate, Provider, Repeated, find, intern};
 /// As seconds, this is in the year 5138. As milliseconds or microseconds, it is no later than 1973.
 const MAX_SECONDS: i64 = 100_000_000_000;
 
-/// The catalogue's rules for a provider, as far as its configuration leaves them in force.
+/// The catalogue's rules for a provider, unless its configuration overrides them.
 pub(crate) struct Reader {
     rules: &'static [Rule],
     /// Whether the ordering key is the object. The rules then only supply versions.
