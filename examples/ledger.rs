@@ -78,7 +78,12 @@ impl Drill {
             .execute(pool)
             .await?;
         let gate = "select exists (select from drill_gate where payment = $1 and step = $2)";
-        while !sqlx::query_scalar(gate).bind(payment).bind(step).fetch_one(pool).await? {
+        while !sqlx::query_scalar(gate)
+            .bind(payment)
+            .bind(step)
+            .fetch_one(pool)
+            .await?
+        {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(())
@@ -90,7 +95,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let file = std::env::args_os().nth(1).map(PathBuf::from);
     let config = Config::load(&LoadOptions::of_process(file, Mode::Dev))?;
     hookgate::telemetry::init(hookgate::telemetry::Format::Text, &config.log.level)?;
-    let url = config.database.url.as_ref().ok_or("the ledger needs a database.url")?;
+    let url = config
+        .database
+        .url
+        .as_ref()
+        .ok_or("the ledger needs a database.url")?;
     let pool = PgPool::connect_lazy(url.expose())?;
     sqlx::raw_sql(
         "create table if not exists ledger (payment text not null, amount bigint not null, attempt int not null);
@@ -100,10 +109,27 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     .execute(&pool)
     .await?;
 
-    let ledger = on("stripe", &["payment_intent.succeeded"]).name("ledger").order(Order::Lane).concurrency(4).run(book);
-    let loose = on("stripe", &["charge.succeeded"]).name("loose_ledger").run(book);
-    let gateway = Gateway::builder().config(config).state(pool).handler(ledger).handler(loose).start().await?;
-    println!("ready: {}", gateway.ingest_addr().map_or("runs handlers only".to_owned(), |addr| addr.to_string()));
+    let ledger = on("stripe", &["payment_intent.succeeded"])
+        .name("ledger")
+        .order(Order::Lane)
+        .concurrency(4)
+        .run(book);
+    let loose = on("stripe", &["charge.succeeded"])
+        .name("loose_ledger")
+        .run(book);
+    let gateway = Gateway::builder()
+        .config(config)
+        .state(pool)
+        .handler(ledger)
+        .handler(loose)
+        .start()
+        .await?;
+    println!(
+        "ready: {}",
+        gateway
+            .ingest_addr()
+            .map_or("runs handlers only".to_owned(), |addr| addr.to_string())
+    );
     signal(SignalKind::terminate())?.recv().await;
     gateway.shutdown().await;
     Ok(())

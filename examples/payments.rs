@@ -33,24 +33,38 @@ struct Bank {
 
 impl Bank {
     async fn charge(&self, key: &str, cents: i64) -> reqwest::Result<Charge> {
-        let request = self.client.post(&self.url).header("idempotency-key", key).json(&json!({ "cents": cents }));
+        let request = self
+            .client
+            .post(&self.url)
+            .header("idempotency-key", key)
+            .json(&json!({ "cents": cents }));
         request.send().await?.error_for_status()?.json().await
     }
 
     async fn refund(&self, key: &str, charge: &str) -> reqwest::Result<()> {
-        let request = self.client.post(format!("{}/{charge}/refund", self.url)).header("idempotency-key", key);
+        let request = self
+            .client
+            .post(format!("{}/{charge}/refund", self.url))
+            .header("idempotency-key", key);
         request.send().await?.error_for_status().map(|_| ())
     }
 }
 
-async fn pay(Placed { data: Purchase { order, cents } }: Placed, cx: &mut Context) -> Result<(), HandlerError> {
+async fn pay(
+    Placed {
+        data: Purchase { order, cents },
+    }: Placed,
+    cx: &mut Context,
+) -> Result<(), HandlerError> {
     // Call the bank first, so that no transaction is open during the call. The step's result is stored under the
     // order's id, so a retry or another event for the same order does not charge again. If this job fails permanently,
     // the handler `refund` undoes the charge.
     //
     // An event with another amount for the same order fails. After a refund, a new event pays the order again.
     let charge: Charge = cx
-        .step("charge", async |key| Ok(cx.state::<Bank>()?.charge(&key, cents).await?))
+        .step("charge", async |key| {
+            Ok(cx.state::<Bank>()?.charge(&key, cents).await?)
+        })
         .for_key("order", &order)
         .input(cents)
         .compensate("refund", &order)
@@ -60,7 +74,9 @@ async fn pay(Placed { data: Purchase { order, cents } }: Placed, cx: &mut Contex
     if !cx.once("payment", &order).await? {
         return Ok(());
     }
-    let taken = sqlx::query("update stock set pieces = pieces - 1 where pieces > 0").execute(cx.tx().await?).await?;
+    let taken = sqlx::query("update stock set pieces = pieces - 1 where pieces > 0")
+        .execute(cx.tx().await?)
+        .await?;
     if taken.rows_affected() == 0 {
         return Err(format!("order {order} is sold out").permanent());
     }
@@ -69,11 +85,16 @@ async fn pay(Placed { data: Purchase { order, cents } }: Placed, cx: &mut Contex
         .bind(&charge.id)
         .execute(cx.tx().await?)
         .await?;
-    cx.publish("order.paid", json!({ "order": order })).key(&order).await
+    cx.publish("order.paid", json!({ "order": order }))
+        .key(&order)
+        .await
 }
 
 async fn refund(undo: Compensation<String, Charge>, cx: &mut Context) -> Result<(), HandlerError> {
-    Ok(cx.state::<Bank>()?.refund(cx.idempotency_key(), &undo.result.id).await?)
+    Ok(cx
+        .state::<Bank>()?
+        .refund(cx.idempotency_key(), &undo.result.id)
+        .await?)
 }
 
 #[derive(Deserialize)]
@@ -82,18 +103,30 @@ struct Paid {
 }
 
 async fn ship(paid: Paid, cx: &mut Context) -> Result<(), HandlerError> {
-    sqlx::query("insert into shipment (order_id) values ($1)").bind(&paid.order).execute(cx.tx().await?).await?;
+    sqlx::query("insert into shipment (order_id) values ($1)")
+        .bind(&paid.order)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
 fn main() -> std::process::ExitCode {
     // reqwest is built without a TLS crypto provider, so install one before creating a client.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let url = std::env::var("BANK_URL").unwrap_or_else(|_| "http://127.0.0.1:9000/charges".to_owned());
+    let url =
+        std::env::var("BANK_URL").unwrap_or_else(|_| "http://127.0.0.1:9000/charges".to_owned());
     Gateway::builder()
-        .state(Bank { url, client: reqwest::Client::new() })
+        .state(Bank {
+            url,
+            client: reqwest::Client::new(),
+        })
         .handler(on("shop", &["order.placed"]).name("pay").run(pay))
         .handler(compensation("refund").hold().run(refund))
-        .handler(on("@outbox", &["order.paid"]).name("ship").order(Order::Lane).run(ship))
+        .handler(
+            on("@outbox", &["order.paid"])
+                .name("ship")
+                .order(Order::Lane)
+                .run(ship),
+        )
         .run_cli()
 }

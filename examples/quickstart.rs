@@ -24,6 +24,9 @@ async fn credit(event: InvoicePaid, cx: &mut Context) -> Result<(), HandlerError
 }
 
 fn main() -> std::process::ExitCode {
-    let credit = on("stripe", &["invoice.paid"]).name("credit").order(Order::Lane).run(credit);
+    let credit = on("stripe", &["invoice.paid"])
+        .name("credit")
+        .order(Order::Lane)
+        .run(credit);
     Gateway::builder().handler(credit).run_cli()
 }

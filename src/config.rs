@@ -12,11 +12,12 @@ mod settings;
 #[doc(hidden)]
 pub use hookgate_config::reference;
 pub use hookgate_config::{
-    Breaker, Config, ConfigError, Connection, DEFAULT_TOML, Database, DatabaseUrl, Forward, ForwardTls, HandlerPolicy,
-    Http2, Intake, IntakeLog, LoadOptions, Log, LogFormat, Method, Mode, Name, Network, OnConflict, OnFailure,
-    Operator, Order, Outbound, Pattern, PemFile, Permanent, Problem, ProcessRole, Pull, Quarantine, Rate, Recorder,
-    Reference, Registry, Repeats, ReplayGuard, Reply, Retention, RetentionClass, Secret, Secrets, Server, ServerTls,
-    Severity, Shares, Signing, Source, StaticHeader, Token, TokenRole, Traces, Worker, parse_duration, parse_size,
-    show_duration, show_size,
+    Breaker, Config, ConfigError, Connection, DEFAULT_TOML, Database, DatabaseUrl, Forward,
+    ForwardTls, HandlerPolicy, Http2, Intake, IntakeLog, LoadOptions, Log, LogFormat, Method, Mode,
+    Name, Network, OnConflict, OnFailure, Operator, Order, Outbound, Pattern, PemFile, Permanent,
+    Problem, ProcessRole, Pull, Quarantine, Rate, Recorder, Reference, Registry, Repeats,
+    ReplayGuard, Reply, Retention, RetentionClass, Secret, Secrets, Server, ServerTls, Severity,
+    Shares, Signing, Source, StaticHeader, Token, TokenRole, Traces, Worker, parse_duration,
+    parse_size, show_duration, show_size,
 };
 pub use settings::Settings;

@@ -12,7 +12,8 @@ use hookgate_base::headers;
 use hookgate_deliver as deliver;
 use hookgate_deliver::handler::{Context, FromDelivery, Handler, Raw, on};
 use hookgate_providers::{
-    ALL, Coding, Headers, Provider, Request, Secret, SignedForm, Unsigned, Verdict, Verified, find, sign, verify,
+    ALL, Coding, Headers, Provider, Request, Secret, SignedForm, Unsigned, Verdict, Verified, find,
+    sign, verify,
 };
 use hookgate_receive::arrival::{Arrival, RawRequest, Verification};
 use hookgate_store::registry::RoutingTable;
@@ -44,14 +45,30 @@ impl<'i> Input<'i> {
         let mut lines = bytes[..blank].split(|byte| *byte == b'\n');
         let order = String::from_utf8_lossy(lines.next()?);
         let says = |word: &str| order.split(' ').any(|other| other == word);
-        let any = order.bytes().fold(0, |sum, byte| sum * 31 % ALL.len() + usize::from(byte)) % ALL.len();
+        let any = order
+            .bytes()
+            .fold(0, |sum, byte| sum * 31 % ALL.len() + usize::from(byte))
+            % ALL.len();
         let provider = *order.split(' ').next().and_then(find).unwrap_or(ALL[any]);
-        let signed = if says("decoded") { SignedForm::Decoded } else { provider.signed };
+        let signed = if says("decoded") {
+            SignedForm::Decoded
+        } else {
+            provider.signed
+        };
         let target = String::from_utf8_lossy(lines.next()?).into_owned();
-        let pairs = lines.filter_map(|line| line.split_at_checked(line.iter().position(|byte| *byte == b':')?));
-        let headers = pairs.map(|(name, value)| (String::from_utf8_lossy(name), value[1..].trim_ascii())).collect();
+        let pairs = lines
+            .filter_map(|line| line.split_at_checked(line.iter().position(|byte| *byte == b':')?));
+        let headers = pairs
+            .map(|(name, value)| (String::from_utf8_lossy(name), value[1..].trim_ascii()))
+            .collect();
         let provider = Provider { signed, ..provider };
-        Some(Self { provider, is_signed: says("signed"), target, headers, body: &bytes[blank + 2..] })
+        Some(Self {
+            provider,
+            is_signed: says("signed"),
+            target,
+            headers,
+            body: &bytes[blank + 2..],
+        })
     }
 
     fn verified(&mut self) -> Option<Verified> {
@@ -60,11 +77,23 @@ impl<'i> Input<'i> {
         if self.is_signed {
             let headers = &self.headers;
             let body = self.body;
-            let unsigned = Unsigned { method: "POST", url: &url, headers, body, id: "id-1", now: NOW };
+            let unsigned = Unsigned {
+                method: "POST",
+                url: &url,
+                headers,
+                body,
+                id: "id-1",
+                now: NOW,
+            };
             let added = sign(&self.provider, &unsigned, &secret).unwrap_or_default();
             self.headers.extend(added.iter());
         }
-        let request = Request { method: "POST", url: &url, headers: &self.headers, body: self.body };
+        let request = Request {
+            method: "POST",
+            url: &url,
+            headers: &self.headers,
+            body: self.body,
+        };
         match verify(&self.provider, &request, &[secret], NOW) {
             Ok(Verdict::Delivery(verified)) => Some(verified),
             _ => None,
@@ -79,8 +108,7 @@ fn routing_table() -> &'static RoutingTable {
             {"any": [{"json": "/id", "exists": true}, {"json": "/a/0/b~1c", "in": [1, "x", true]}, {"header": "x", "prefix": "y"}]},
             {"not": {"json": "/type", "equals": 1.5}},
         ]);
-        let own =
-            json!({"when": when, "ordering_key": ["json:/data/id", "form:id"], "version": ["json:/n", "query:n"]});
+        let own = json!({"when": when, "ordering_key": ["json:/data/id", "form:id"], "version": ["json:/n", "query:n"]});
         let subscription = |id, whole, routing: Value| SubscriptionRow {
             id,
             source: 1,
@@ -101,9 +129,15 @@ fn routing_table() -> &'static RoutingTable {
                 "standard".to_owned(),
                 "park".to_owned(),
                 None,
-                Some(sqlx::types::Json(vec!["tenant".into(), "json:/account".into()])),
+                Some(sqlx::types::Json(vec![
+                    "tenant".into(),
+                    "json:/account".into(),
+                ])),
             )],
-            subscriptions: vec![subscription(1, false, own), subscription(2, true, json!({}))],
+            subscriptions: vec![
+                subscription(1, false, own),
+                subscription(2, true, json!({})),
+            ],
         })
     });
     &TABLE
@@ -111,33 +145,75 @@ fn routing_table() -> &'static RoutingTable {
 
 fn handler() -> &'static Handler {
     static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
-        on("*", &["*"]).name("h1").ordering_key(&["json:/data/id"]).run(async |_: Raw, _: &mut Context| Ok(()))
+        on("*", &["*"])
+            .name("h1")
+            .ordering_key(&["json:/data/id"])
+            .run(async |_: Raw, _: &mut Context| Ok(()))
     });
     &HANDLER
 }
 
 /// Processes the bytes as a request. Returns whether it was authentic.
-#[cfg_attr(not(fuzzing), expect(unreachable_pub, reason = "the fuzzer's crate calls it"))]
+#[cfg_attr(
+    not(fuzzing),
+    expect(unreachable_pub, reason = "the fuzzer's crate calls it")
+)]
 pub fn receive_any(bytes: &[u8]) -> bool {
-    let Some(mut input) = Input::read(bytes) else { return false };
+    let Some(mut input) = Input::read(bytes) else {
+        return false;
+    };
     if Coding::of(&input.headers).is_none() {
         return false;
     }
-    let Some(verified) = input.verified() else { return false };
-    let wire = RawRequest::new("POST", &input.target, &input.headers, Bytes::copy_from_slice(input.body));
-    assert!(headers::decode(&wire.headers) == input.headers, "headers are kept otherwise");
-    let verification = Verification { provider: &input.provider, verified: &verified, secret: 0 };
-    let mut arrival = Arrival::new((Uuid::from_u128(7), DateTime::UNIX_EPOCH), "x".into(), wire, verification);
+    let Some(verified) = input.verified() else {
+        return false;
+    };
+    let wire = RawRequest::new(
+        "POST",
+        &input.target,
+        &input.headers,
+        Bytes::copy_from_slice(input.body),
+    );
+    assert!(
+        headers::decode(&wire.headers) == input.headers,
+        "headers are kept otherwise"
+    );
+    let verification = Verification {
+        provider: &input.provider,
+        verified: &verified,
+        secret: 0,
+    };
+    let mut arrival = Arrival::new(
+        (Uuid::from_u128(7), DateTime::UNIX_EPOCH),
+        "x".into(),
+        wire,
+        verification,
+    );
     let table = routing_table();
     arrival.find_custom_keys(table);
     arrival.apply_conditions(table);
-    let Some(source) = table.source("x") else { return false };
+    let Some(source) = table.source("x") else {
+        return false;
+    };
     arrival.push_into(&mut NewRows::default(), source, table);
 
     let row = arrival.row(source);
-    let texts = [Some(row.target), row.content_type, row.provider_id, row.event_type, row.ordering_key];
-    assert!(!texts.into_iter().flatten().any(|text| text.contains('\0')), "Postgres has no such text");
-    assert!(!row.batch.is_some_and(|batch| serde_json::json!(batch).to_string().contains("\\u0000")), "nor such JSON");
+    let texts = [
+        Some(row.target),
+        row.content_type,
+        row.provider_id,
+        row.event_type,
+        row.ordering_key,
+    ];
+    assert!(
+        !texts.into_iter().flatten().any(|text| text.contains('\0')),
+        "Postgres has no such text"
+    );
+    assert!(
+        !row.batch
+            .is_some_and(|batch| serde_json::json!(batch).to_string().contains("\\u0000")),
+        "nor such JSON"
+    );
     let stored = Stored {
         id: row.id,
         source: "x".to_owned(),
@@ -160,10 +236,23 @@ pub fn receive_any(bytes: &[u8]) -> bool {
         reused: None,
     };
     for new in arrival.jobs(source, table).take(4) {
-        let delivery = deliver::delivery(stored.clone(), &Job { seq: Some(1), ..new.first_attempt() }, handler());
+        let delivery = deliver::delivery(
+            stored.clone(),
+            &Job {
+                seq: Some(1),
+                ..new.first_attempt()
+            },
+            handler(),
+        );
         let raw = Raw::from_delivery(&delivery);
-        assert!(raw.is_ok() || delivery.event() > 0 || row.events > 0, "whatever came, its bytes can be had");
-        let _ = (Value::from_delivery(&delivery), Vec::<Arc<str>>::from_delivery(&delivery));
+        assert!(
+            raw.is_ok() || delivery.event() > 0 || row.events > 0,
+            "whatever came, its bytes can be had"
+        );
+        let _ = (
+            Value::from_delivery(&delivery),
+            Vec::<Arc<str>>::from_delivery(&delivery),
+        );
     }
     true
 }
@@ -181,16 +270,29 @@ mod tests {
 
     /// Each seed's path and bytes.
     static SEEDS: LazyLock<Vec<(String, Vec<u8>)>> = LazyLock::new(|| {
-        let folder =
-            std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/long/fuzz/seeds")).expect("the seeds");
+        let folder = std::fs::read_dir(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/long/fuzz/seeds"
+        ))
+        .expect("the seeds");
         let paths = folder.map(|seed| seed.expect("a seed").path());
-        paths.map(|path| (path.display().to_string(), std::fs::read(&path).expect("readable"))).collect()
+        paths
+            .map(|path| {
+                (
+                    path.display().to_string(),
+                    std::fs::read(&path).expect("readable"),
+                )
+            })
+            .collect()
     });
 
     #[test]
     fn the_fuzzers_seeds_pass_and_are_what_they_say() {
         for (name, seed) in SEEDS.iter() {
-            let is_signed = seed.split(|byte| *byte == b'\n').next().is_some_and(|line| line.ends_with(b"signed"));
+            let is_signed = seed
+                .split(|byte| *byte == b'\n')
+                .next()
+                .is_some_and(|line| line.ends_with(b"signed"));
             assert_eq!(receive_any(seed), is_signed, "{name}");
         }
     }

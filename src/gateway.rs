@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use hookgate_base::outbound::Names;
 use hookgate_base::sealing::DataKeys;
-use hookgate_config::{self as config, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity};
+use hookgate_config::{
+    self as config, Config, ConfigError, Mode, Problem, ProcessRole, Settings, Severity,
+};
 use hookgate_deliver::handler::{Handler, SharedState};
 use hookgate_embedded::{Embedded, Options};
 use hookgate_operations::maintenance::key_rotation::{self, Rewrapped};
@@ -115,7 +117,10 @@ impl Builder {
 
     /// Like [`Builder::reload_settings_with`], for a function that returns a [`Config`].
     #[must_use]
-    pub fn reload_with(self, read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static) -> Self {
+    pub fn reload_with(
+        self,
+        read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static,
+    ) -> Self {
         self.reload_settings_with(move || read()?.try_into())
     }
 
@@ -167,7 +172,10 @@ impl Builder {
 
     /// The warning that the environment names another database than the one that [`Builder::migrate`] uses.
     pub(crate) fn unused_database(&self) -> Option<Problem> {
-        self.program.provided.variables.unused(&self.complete_settings().ok()?.database)
+        self.program
+            .provided
+            .variables
+            .unused(&self.complete_settings().ok()?.database)
     }
 
     /// Adapts a configuration to the pool and server that the program provides, as a start does.
@@ -195,11 +203,17 @@ impl Builder {
     /// Brings the database's schema up to date. Safe to run while gateways of the previous release run.
     pub async fn migrate(&self) -> Result<(), Error> {
         let config = self.complete_settings()?;
-        for remark in config.database.url.iter().flat_map(|url| url.remarks(config.database.pooler)) {
+        for remark in config
+            .database
+            .url
+            .iter()
+            .flat_map(|url| url.remarks(config.database.pooler))
+        {
             tracing::warn!("config.problem: {remark}");
         }
         let database = self.program.provided.open(&config).await?;
-        let migrated = watching_standbys(&database.pools, database::migrate(&database.pools.operator)).await;
+        let migrated =
+            watching_standbys(&database.pools, database::migrate(&database.pools.operator)).await;
         database.close(config.server.shutdown_grace).await;
         migrated
     }
@@ -210,7 +224,9 @@ impl Builder {
     pub(crate) async fn rewrap(&self, forget: bool) -> Result<(Rewrapped, Resealed), Error> {
         let config = self.complete_settings()?;
         if config.secrets.sealing_key.is_none() {
-            return Err(Error::contradiction("there is no `secrets.sealing_key` to seal with"));
+            return Err(Error::contradiction(
+                "there is no `secrets.sealing_key` to seal with",
+            ));
         }
         let database = self.program.provided.open(&config).await?;
         let rewrapping = key_rotation::rewrap(&database.pools.operator, &config.secrets, forget);
@@ -223,18 +239,28 @@ impl Builder {
                 "the intake log is not sealed anew, so keep the old key and run this again: {why}"
             ))
         };
-        let Some(log) = log.map_err(|why| unsealed(&why))? else { return Ok((rewrapped, Resealed::default())) };
+        let Some(log) = log.map_err(|why| unsealed(&why))? else {
+            return Ok((rewrapped, Resealed::default()));
+        };
         let keys = DataKeys::new(config.secrets.keys().clone(), false);
-        Ok((rewrapped, reseal(log, keys).await.map_err(|why| unsealed(&why))?))
+        Ok((
+            rewrapped,
+            reseal(log, keys).await.map_err(|why| unsealed(&why))?,
+        ))
     }
 
     /// The names of the sources and handlers that the database holds. Changes nothing. `None` without a schema.
     pub(crate) async fn registered(&self) -> Result<Option<Vec<String>>, Error> {
         let config = self.complete_settings()?;
         let database = self.program.provided.open(&config).await?;
-        let names = async { registry::names(&mut *database::single(&database.pools.operator).await?).await }.await;
+        let names = async {
+            registry::names(&mut *database::single(&database.pools.operator).await?).await
+        }
+        .await;
         database.close(config.server.shutdown_grace).await;
-        names.map_err(Error::database("the database's sources and handlers can't be read"))
+        names.map_err(Error::database(
+            "the database's sources and handlers can't be read",
+        ))
     }
 
     /// Checks the configuration and the handlers as [`Builder::start`] does, but opens neither a port nor the database.
@@ -242,7 +268,10 @@ impl Builder {
     pub fn check(&self) -> Vec<Problem> {
         match or_defaults(self.settings.clone()) {
             Ok(config) => self.program.problems(config),
-            Err(error) => vec![Problem { severity: Severity::Error, sentence: error.to_string() }],
+            Err(error) => vec![Problem {
+                severity: Severity::Error,
+                sentence: error.to_string(),
+            }],
         }
     }
 
@@ -251,22 +280,47 @@ impl Builder {
     /// If the database is away, a gateway with an intake log starts without it, and any other fails. See
     /// [`Builder::wait_for_database`].
     pub async fn start(self) -> Result<Running, Error> {
-        let Self { settings, program, state, test_server } = self;
+        let Self {
+            settings,
+            program,
+            state,
+            test_server,
+        } = self;
         let accepted = program.accept(or_defaults(settings)?)?;
         accepted.log_remarks();
-        let AcceptedConfig { config, handlers, .. } = accepted;
+        let AcceptedConfig {
+            config, handlers, ..
+        } = accepted;
         // Bind the ports first, so that an address conflict is reported before anything else has started. A platform
         // also kills a process that binds late, as after a long migration. Connections wait for the start at first.
-        let mut listeners =
-            if program.provided.server { Listeners::default() } else { Listeners::bind(&config.server)? };
+        let mut listeners = if program.provided.server {
+            Listeners::default()
+        } else {
+            Listeners::bind(&config.server)?
+        };
         listeners.bind_proxies(&config)?;
-        let database = Box::pin(Database::prepare(&config.database, program.provided.pool.as_ref())).await?;
+        let database = Box::pin(Database::prepare(
+            &config.database,
+            program.provided.pool.as_ref(),
+        ))
+        .await?;
         // Boxed, because the caller's future would hold it, and unoptimized code copies that onto the stack many times.
-        Box::pin(parts::start(config, program, handlers, Arc::new(state), listeners, database, test_server)).await
+        Box::pin(parts::start(
+            config,
+            program,
+            handlers,
+            Arc::new(state),
+            listeners,
+            database,
+            test_server,
+        ))
+        .await
     }
 
     fn complete_settings(&self) -> Result<Settings, Error> {
-        self.program.provided.complete(or_defaults(self.settings.clone())?)
+        self.program
+            .provided
+            .complete(or_defaults(self.settings.clone())?)
     }
 }
 
@@ -285,8 +339,12 @@ fn or_defaults(supplied: Option<Result<Settings, String>>) -> Result<Settings, E
         "config.problem: the gateway has no configuration, so it has no sources and listens on loopback only: call \
          `Builder::config`, or start it with `Builder::run_cli`"
     );
-    let mut config = Settings::from_toml("", &BTreeMap::new(), Mode::Dev).map_err(Error::configuration)?;
-    config.server.ingest.set_ip(std::net::Ipv4Addr::LOCALHOST.into());
+    let mut config =
+        Settings::from_toml("", &BTreeMap::new(), Mode::Dev).map_err(Error::configuration)?;
+    config
+        .server
+        .ingest
+        .set_ip(std::net::Ipv4Addr::LOCALHOST.into());
     Ok(config)
 }
 
@@ -323,12 +381,19 @@ struct Database {
 
 impl Database {
     fn on(route: Route, settings: &config::DatabaseSettings, embedded: Option<Embedded>) -> Self {
-        Self { pools: Pools::on(&route, settings), route: Arc::new(route), embedded }
+        Self {
+            pools: Pools::on(&route, settings),
+            route: Arc::new(route),
+            embedded,
+        }
     }
 
     /// Prepares the way to the database of the program's pool, or else to `database.url`, or else starts a Postgres in the
     /// data folder. Connects to none of them.
-    async fn prepare(settings: &config::DatabaseSettings, pool: Option<&PgPool>) -> Result<Self, Error> {
+    async fn prepare(
+        settings: &config::DatabaseSettings,
+        pool: Option<&PgPool>,
+    ) -> Result<Self, Error> {
         let (route, embedded) = match (pool, &settings.url) {
             (Some(pool), _) => (Route::from(&*pool.connect_options()), None),
             (None, Some(url)) => (Route::to(url)?, None),
@@ -336,11 +401,17 @@ impl Database {
                 let mut options = Options::new(&settings.data);
                 options.pg_bin.clone_from(&settings.pg_bin);
                 let embedded = Embedded::start(&options).await.map_err(Error::embedded)?;
-                hookgate_base::git_ignore::folder(embedded.data_folder(), hookgate_base::git_ignore::DATA);
+                hookgate_base::git_ignore::folder(
+                    embedded.data_folder(),
+                    hookgate_base::git_ignore::DATA,
+                );
                 let mut route = Route::from(&embedded.connect_options());
-                let folder = std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
+                let folder =
+                    std::fs::canonicalize(&settings.data).unwrap_or_else(|_| settings.data.clone());
                 // As it is written, too, so that the working folder can be moved.
-                route.addresses = [&folder, &settings.data].map(|path| path.display().to_string()).into();
+                route.addresses = [&folder, &settings.data]
+                    .map(|path| path.display().to_string())
+                    .into();
                 route.addresses.dedup();
                 (route, Some(embedded))
             }
@@ -365,6 +436,9 @@ mod tests {
     #[test]
     fn a_gateway_without_a_configuration_listens_on_loopback_only() {
         let server = Gateway::builder().complete_settings().unwrap().server;
-        assert!(server.ingest.ip().is_loopback() && server.operator.ip().is_loopback(), "{server:?}");
+        assert!(
+            server.ingest.ip().is_loopback() && server.operator.ip().is_loopback(),
+            "{server:?}"
+        );
     }
 }

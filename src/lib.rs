@@ -53,11 +53,13 @@ pub use sqlx;
 #[doc(inline)]
 pub use hookgate_embedded as embedded;
 
-pub use gateway::{Builder, Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints, Gateway, Running};
+pub use gateway::{
+    Builder, Endpoint, EndpointError, EndpointFilter, EndpointSpec, Endpoints, Gateway, Running,
+};
 pub use hookgate_base::Error;
 pub use hookgate_base::condition::{About, Condition, Scalar};
 pub use hookgate_deliver::handler::{
-    Batch, BatchContext, BatchEvent, BatchFn, Compensation, Context, DefinitionError, Delivery, Dependency,
-    DependencyCall, Fail, FromDelivery, Handler, HandlerError, HandlerFn, Named, On, OnFailure, Order, Publish, Raw,
-    Step, compensation, on,
+    Batch, BatchContext, BatchEvent, BatchFn, Compensation, Context, DefinitionError, Delivery,
+    Dependency, DependencyCall, Fail, FromDelivery, Handler, HandlerError, HandlerFn, Named, On,
+    OnFailure, Order, Publish, Raw, Step, compensation, on,
 };

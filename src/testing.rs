@@ -38,7 +38,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hookgate_base::outbound::Names;
-use hookgate_deliver::handler::{Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState};
+use hookgate_deliver::handler::{
+    Context, ContextParts, Delivery, Handler, Journal, Rehearsal, SharedState,
+};
 use hookgate_deliver::internal::*;
 use hookgate_receive::keys::TestServer;
 use hookgate_store::database::begin_with;
@@ -89,7 +91,8 @@ impl Event {
     /// Sets the request's method, and its path after the source's name, such as `/refund`.
     pub fn request(mut self, method: &str, path: &str) -> Self {
         self.delivery.facts_mut().envelope.method = method.to_owned();
-        self.delivery.facts_mut().envelope.path = Some(path.to_owned()).filter(|path| !path.is_empty());
+        self.delivery.facts_mut().envelope.path =
+            Some(path.to_owned()).filter(|path| !path.is_empty());
         self
     }
 
@@ -165,13 +168,19 @@ impl Event {
 /// `at`. The test server must present a TLS certificate for the requested name, signed by `root_pem`.
 #[must_use]
 pub fn with_key_hosts(builder: Builder, at: SocketAddr, root_pem: &[u8]) -> Builder {
-    builder.test_server(TestServer { at, root: root_pem.to_vec() })
+    builder.test_server(TestServer {
+        at,
+        root: root_pem.to_vec(),
+    })
 }
 
 /// Resolves the host names of forwards' destinations with `lead` instead of the system's resolver. An empty list means
 /// that the name does not exist.
 #[must_use]
-pub fn with_names(builder: Builder, lead: impl Fn(&str) -> Vec<IpAddr> + Send + Sync + 'static) -> Builder {
+pub fn with_names(
+    builder: Builder,
+    lead: impl Fn(&str) -> Vec<IpAddr> + Send + Sync + 'static,
+) -> Builder {
     with_moving_names(builder, hookgate_base::outbound::RECHECK, lead)
 }
 
@@ -182,7 +191,10 @@ pub fn with_moving_names(
     recheck: std::time::Duration,
     lead: impl Fn(&str) -> Vec<IpAddr> + Send + Sync + 'static,
 ) -> Builder {
-    builder.names(Names { lead: Arc::new(lead), recheck })
+    builder.names(Names {
+        lead: Arc::new(lead),
+        recheck,
+    })
 }
 
 /// For hookgate's own tests, and not a stable API. Leaves out the work that most short-lived gateways don't need:
@@ -236,7 +248,11 @@ pub struct Answer {
 impl Message {
     fn of(message: outbox::Message) -> Self {
         let payload = serde_json::from_str(&message.payload).unwrap_or_default();
-        Self { topic: message.topic, key: message.ordering_key, payload }
+        Self {
+            topic: message.topic,
+            key: message.ordering_key,
+            payload,
+        }
     }
 }
 
@@ -245,7 +261,9 @@ impl Message {
 /// The handler's timeout applies, and a panic propagates to the test. The handler's patterns for source and event type
 /// are not checked. Returns `Err` only if the transaction can't be opened, checked or rolled back.
 pub async fn run(handler: &Handler, event: Event, pool: &PgPool) -> Result<Report, sqlx::Error> {
-    run_and_inspect(handler, event, pool, async |_: &mut PgConnection| ()).await.map(|(report, ())| report)
+    run_and_inspect(handler, event, pool, async |_: &mut PgConnection| ())
+        .await
+        .map(|(report, ())| report)
 }
 
 /// Like [`run`], but calls `inspect` before the rollback, so that a test can query the handler's writes.
@@ -259,11 +277,21 @@ pub async fn run_and_inspect<T>(
     inspect: impl AsyncFnOnce(&mut PgConnection) -> T,
 ) -> Result<(Report, T), sqlx::Error> {
     let rehearsal = Arc::new(Rehearsal::default());
-    let token = Token { worker: Uuid::now_v7(), n: 1 };
+    let token = Token {
+        worker: Uuid::now_v7(),
+        n: 1,
+    };
     let transaction = begin_with(pool, &handler_tx::mark(token, handler.timeout())).await?;
-    let trial = Trial { handler, delivery: event.delivery, state: Arc::new(event.state), pool };
-    let mut cx =
-        Context::within(trial.parts(&rehearsal, trial.delivery.is_replay(), event.attempt, token), transaction);
+    let trial = Trial {
+        handler,
+        delivery: event.delivery,
+        state: Arc::new(event.state),
+        pool,
+    };
+    let mut cx = Context::within(
+        trial.parts(&rehearsal, trial.delivery.is_replay(), event.attempt, token),
+        transaction,
+    );
     // The event's state is to be dropped with the context, before `inspect` runs.
     drop(trial);
     let ended = tokio::time::timeout(handler.timeout(), handler.runner().run(&mut cx)).await;
@@ -271,15 +299,34 @@ pub async fn run_and_inspect<T>(
     let (outcome, error) = match ended {
         Ok(Ok(())) => (Outcome::Ok, None),
         Ok(Err(error)) => (Outcome::of(&error.outcome()), Some(error.describe())),
-        Err(_) => (Outcome::Timeout, Some(format!("timed out after {:?}", handler.timeout()))),
+        Err(_) => (
+            Outcome::Timeout,
+            Some(format!("timed out after {:?}", handler.timeout())),
+        ),
     };
-    let mut report = Report { outcome, error, idempotency_key, answer: None, messages: Vec::new() };
-    report.answer = cx.notes_mut().answer.take().filter(|_| report.outcome == Outcome::Ok).map(|answer| Answer {
-        status: answer.status.as_u16(),
-        content_type: String::from_utf8_lossy(answer.headers.get(CONTENT_TYPE).map_or(b"", |text| text.as_bytes()))
+    let mut report = Report {
+        outcome,
+        error,
+        idempotency_key,
+        answer: None,
+        messages: Vec::new(),
+    };
+    report.answer = cx
+        .notes_mut()
+        .answer
+        .take()
+        .filter(|_| report.outcome == Outcome::Ok)
+        .map(|answer| Answer {
+            status: answer.status.as_u16(),
+            content_type: String::from_utf8_lossy(
+                answer
+                    .headers
+                    .get(CONTENT_TYPE)
+                    .map_or(b"", |text| text.as_bytes()),
+            )
             .into_owned(),
-        body: answer.body,
-    });
+            body: answer.body,
+        });
     let Some(mut transaction) = cx.into_transaction() else {
         unreachable!("a context keeps the transaction it was made with");
     };
@@ -306,13 +353,27 @@ struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    fn parts(&self, rehearsal: &Arc<Rehearsal>, replay: bool, attempt: u32, token: Token) -> ContextParts {
+    fn parts(
+        &self,
+        rehearsal: &Arc<Rehearsal>,
+        replay: bool,
+        attempt: u32,
+        token: Token,
+    ) -> ContextParts {
         ContextParts {
             continuity: None,
             pool: Some(self.pool.clone()),
             token,
-            job: JobKey { delivery: self.delivery.id(), event: 0, subscription: 0, run: i32::from(replay) },
-            delivery: Arc::new(Delivery::of(DeliveryFacts { replay, ..self.delivery.clone().into_facts() })),
+            job: JobKey {
+                delivery: self.delivery.id(),
+                event: 0,
+                subscription: 0,
+                run: i32::from(replay),
+            },
+            delivery: Arc::new(Delivery::of(DeliveryFacts {
+                replay,
+                ..self.delivery.clone().into_facts()
+            })),
             attempt,
             deadline: Instant::now() + self.handler.timeout(),
             handler: self.handler.name().into(),

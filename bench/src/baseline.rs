@@ -99,12 +99,20 @@ pub(crate) async fn prepare(pool: &PgPool, count: usize) -> Result<(), Failed> {
 }
 
 async fn templates(pool: &PgPool) -> Result<i64, Failed> {
-    Ok(sqlx::query_scalar("select count(*) from bench.rows").fetch_one(pool).await?)
+    Ok(sqlx::query_scalar("select count(*) from bench.rows")
+        .fetch_one(pool)
+        .await?)
 }
 
 /// Parses the number that follows the label `name` in pgbench's report.
 pub(crate) fn figure(report: &str, name: &str) -> Option<f64> {
-    report.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next()?.parse().ok())
+    report.lines().find_map(|line| {
+        line.strip_prefix(name)?
+            .split_ascii_whitespace()
+            .next()?
+            .parse()
+            .ok()
+    })
 }
 
 /// Runs pgbench for this many seconds. Each connection commits one row at a time.
@@ -119,27 +127,56 @@ pub(crate) async fn commit(
     std::fs::create_dir_all(&scratch)?;
     let script = scratch.join("one.sql");
     // `NEW` has no closing semicolon, so pgbench runs it and the appended SQL as one statement.
-    std::fs::write(&script, format!("{NEW}{}", if ordered { IN_LANES } else { UNORDERED }))?;
+    std::fs::write(
+        &script,
+        format!("{NEW}{}", if ordered { IN_LANES } else { UNORDERED }),
+    )?;
 
     let mut command = postgres.client("pgbench")?;
-    command.args(["-n", "-M", "prepared", "-c", &clients.to_string(), "-j", "2", "-T", &seconds.to_string()]);
-    command.args(["-D", &format!("templates={}", templates(&postgres.pool).await?)]);
+    command.args([
+        "-n",
+        "-M",
+        "prepared",
+        "-c",
+        &clients.to_string(),
+        "-j",
+        "2",
+        "-T",
+        &seconds.to_string(),
+    ]);
+    command.args([
+        "-D",
+        &format!("templates={}", templates(&postgres.pool).await?),
+    ]);
     // Log only 10% of the latencies. That is enough for a percentile and barely slows pgbench down.
-    command.args(["-l", "--sampling-rate", "0.1", "--log-prefix"]).arg(scratch.join("log"));
+    command
+        .args(["-l", "--sampling-rate", "0.1", "--log-prefix"])
+        .arg(scratch.join("log"));
     command.arg("-f").arg(&script).arg("hookgate");
     let output = command.output().await?;
     if !output.status.success() {
-        return Err(format!("pgbench failed: {}", String::from_utf8_lossy(&output.stderr)).into());
+        return Err(format!(
+            "pgbench failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        )
+        .into());
     }
     let said = String::from_utf8(output.stdout)?;
     let transactions = figure(&said, "number of transactions actually processed: ")
-        .ok_or("pgbench did not report how many transactions it processed")? as u64;
+        .ok_or("pgbench did not report how many transactions it processed")?
+        as u64;
     // Use the rate that pgbench reports, because it excludes the time to connect.
     let rate = figure(&said, "tps = ").ok_or("pgbench did not report its rate")?;
     let mut latencies = Vec::new();
-    for file in std::fs::read_dir(&scratch)?.filter_map(Result::ok).filter(|f| f.path() != script) {
+    for file in std::fs::read_dir(&scratch)?
+        .filter_map(Result::ok)
+        .filter(|f| f.path() != script)
+    {
         let log = std::fs::read_to_string(file.path())?;
-        latencies.extend(log.lines().filter_map(|line| line.split(' ').nth(2)?.parse::<u32>().ok()));
+        latencies.extend(
+            log.lines()
+                .filter_map(|line| line.split(' ').nth(2)?.parse::<u32>().ok()),
+        );
     }
     latencies.sort_unstable();
     let micros = |percent| Duration::from_micros(percentile(&latencies, percent).into());

@@ -52,7 +52,13 @@ impl Gateway {
 impl Cluster {
     /// Installs the programs that the machine lacks.
     pub(crate) async fn install(only_bucket: bool) -> Result<(), Failed> {
-        output_of(Command::new(RUN).arg("install").args(only_bucket.then_some("--only-bucket"))).await.map(drop)
+        output_of(
+            Command::new(RUN)
+                .arg("install")
+                .args(only_bucket.then_some("--only-bucket")),
+        )
+        .await
+        .map(drop)
     }
 
     /// Starts only the S3 server, with the bucket `hooks`.
@@ -62,17 +68,39 @@ impl Cluster {
 
     /// Starts a cluster in a new folder under `parent`, with these arguments of `run`. `sources` is appended to the
     /// gateways' configuration.
-    pub(crate) async fn start(parent: &Path, arguments: &[&OsStr], sources: &str) -> Result<Self, Failed> {
+    pub(crate) async fn start(
+        parent: &Path,
+        arguments: &[&OsStr],
+        sources: &str,
+    ) -> Result<Self, Failed> {
         let folder = parent.join(format!("hookgate-bench-cluster-{}", std::process::id()));
         let mut command = Command::new(RUN);
-        command.args(["--json", "--sources", "/dev/stdin", "--folder"]).arg(&folder).args(arguments);
-        command.env(SECRET, documents::SECRET).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        command
+            .args(["--json", "--sources", "/dev/stdin", "--folder"])
+            .arg(&folder)
+            .args(arguments);
+        command
+            .env(SECRET, documents::SECRET)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true);
         let mut run = command.spawn().map_err(not_run)?;
-        run.stdin.take().ok_or("the cluster has no input")?.write_all(sources.as_bytes()).await?;
+        run.stdin
+            .take()
+            .ok_or("the cluster has no input")?
+            .write_all(sources.as_bytes())
+            .await?;
         let mut line = String::new();
-        BufReader::new(run.stdout.as_mut().ok_or("the cluster has no output")?).read_line(&mut line).await?;
-        let started = serde_json::from_str(&line).map_err(|_| "the cluster did not start: see the error above")?;
-        Ok(Self { run, folder, started })
+        BufReader::new(run.stdout.as_mut().ok_or("the cluster has no output")?)
+            .read_line(&mut line)
+            .await?;
+        let started = serde_json::from_str(&line)
+            .map_err(|_| "the cluster did not start: see the error above")?;
+        Ok(Self {
+            run,
+            folder,
+            started,
+        })
     }
 
     /// The table `[s3]` of a gateway's configuration.
@@ -103,13 +131,24 @@ impl Cluster {
     }
 
     async fn ask<T: DeserializeOwned>(&self, words: &[&str]) -> Result<T, Failed> {
-        let output = output_of(Command::new(RUN).args(words).arg("--json").arg("--folder").arg(&self.folder)).await?;
+        let output = output_of(
+            Command::new(RUN)
+                .args(words)
+                .arg("--json")
+                .arg("--folder")
+                .arg(&self.folder),
+        )
+        .await?;
         Ok(serde_json::from_slice(&output)?)
     }
 
     /// Ends all servers and removes the folder.
     pub(crate) async fn stop(mut self) -> Result<(), Failed> {
-        if let Some(pid) = self.run.id().and_then(|pid| rustix::process::Pid::from_raw(pid.cast_signed())) {
+        if let Some(pid) = self
+            .run
+            .id()
+            .and_then(|pid| rustix::process::Pid::from_raw(pid.cast_signed()))
+        {
             rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
         }
         self.run.wait().await?;
@@ -125,13 +164,22 @@ pub(crate) struct Primary {
 }
 
 async fn output_of(command: &mut Command) -> Result<Vec<u8>, Failed> {
-    let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await.map_err(not_run)?;
+    let output = command
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await
+        .map_err(not_run)?;
     if output.status.success() {
         return Ok(output.stdout);
     }
-    Err(String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("error: ").into())
+    Err(String::from_utf8_lossy(&output.stderr)
+        .trim()
+        .trim_start_matches("error: ")
+        .into())
 }
 
 fn not_run(error: std::io::Error) -> Failed {
-    format!("{RUN} can't be run ({error}): the benchmark needs the checkout that it was built in").into()
+    format!("{RUN} can't be run ({error}): the benchmark needs the checkout that it was built in")
+        .into()
 }

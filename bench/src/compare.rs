@@ -92,15 +92,25 @@ pub(crate) struct Options {
 impl Options {
     /// The same options for the scenario `many` alone.
     pub(crate) fn of_many(self) -> Self {
-        Self { scenarios: vec![Scenario::Many], ..self }
+        Self {
+            scenarios: vec![Scenario::Many],
+            ..self
+        }
     }
 
     /// The same options for the scenarios that give the headline figures, unless they name others.
     pub(crate) fn of_headlines(mut self) -> Self {
         if self.scenarios.is_empty() {
-            let gives_one = |scenario: &Scenario| HEADLINES.iter().any(|headline| headline.scenario == scenario.name());
-            self.scenarios =
-                <Scenario as clap::ValueEnum>::value_variants().iter().copied().filter(gives_one).collect();
+            let gives_one = |scenario: &Scenario| {
+                HEADLINES
+                    .iter()
+                    .any(|headline| headline.scenario == scenario.name())
+            };
+            self.scenarios = <Scenario as clap::ValueEnum>::value_variants()
+                .iter()
+                .copied()
+                .filter(gives_one)
+                .collect();
         }
         self
     }
@@ -114,7 +124,8 @@ impl Options {
 
     /// Whether `idle` runs in the part of `backup` that is not measured. With other lengths it might not fit.
     fn idles_during_backup(&self) -> bool {
-        let has_both = self.chosen().contains(&Scenario::Idle) && self.chosen().contains(&Scenario::Backup);
+        let has_both =
+            self.chosen().contains(&Scenario::Idle) && self.chosen().contains(&Scenario::Backup);
         has_both && self.minutes.is_none() && self.baseline.is_none()
     }
 }
@@ -173,15 +184,25 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
 async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     let stage = Stage {
         postgres,
-        jobs: options.jobs.unwrap_or(if options.smoke { 100 } else { 40_000 }),
+        jobs: options
+            .jobs
+            .unwrap_or(if options.smoke { 100 } else { 40_000 }),
         places: options.places,
-        time_limits: TimeLimits { stalled: Duration::from_secs(20), longest: Duration::from_secs(300) },
-        peers: TimeLimits { stalled: Duration::from_secs(20), longest: Duration::from_secs(40) },
+        time_limits: TimeLimits {
+            stalled: Duration::from_secs(20),
+            longest: Duration::from_secs(300),
+        },
+        peers: TimeLimits {
+            stalled: Duration::from_secs(20),
+            longest: Duration::from_secs(40),
+        },
         smoke: options.smoke,
         without: &options.without,
     };
     let rounds = options.rounds.unwrap_or(if options.smoke { 1 } else { 3 });
-    let version: String = sqlx::query_scalar("show server_version").fetch_one(&postgres.pool).await?;
+    let version: String = sqlx::query_scalar("show server_version")
+        .fetch_one(&postgres.pool)
+        .await?;
     let disk = if options.smoke {
         "fsync off: figures mean nothing".to_owned()
     } else {
@@ -202,7 +223,10 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
             let disturbance = std::mem::replace(&mut watch, Watch::start()).end()?;
             for outcome in together {
                 // A smoke run measures nothing, and may run beside anything.
-                let outcome = Outcome { disturbance: (!stage.smoke).then_some(disturbance), ..outcome };
+                let outcome = Outcome {
+                    disturbance: (!stage.smoke).then_some(disturbance),
+                    ..outcome
+                };
                 print::text(&outcome);
                 outcomes.push(outcome);
             }
@@ -223,8 +247,16 @@ async fn compare(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         print::markdown(&machine, &outcomes);
     }
     let failed = |outcome: &&Outcome| outcome.checks.iter().any(|check| !check.ok);
-    let failed: Vec<&str> = outcomes.iter().filter(failed).map(|outcome| outcome.name).collect();
-    if failed.is_empty() { Ok(()) } else { Err(format!("checks failed in {}", failed.join(", ")).into()) }
+    let failed: Vec<&str> = outcomes
+        .iter()
+        .filter(failed)
+        .map(|outcome| outcome.name)
+        .collect();
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("checks failed in {}", failed.join(", ")).into())
+    }
 }
 
 /// Takes the outcomes that were measured together, as soon as they are known.
@@ -232,17 +264,28 @@ type Finish<'a> = &'a mut dyn FnMut(Vec<Outcome>) -> Result<(), Failed>;
 
 impl Scenario {
     fn name(self) -> String {
-        clap::ValueEnum::to_possible_value(&self).map(|value| value.get_name().to_owned()).unwrap_or_default()
+        clap::ValueEnum::to_possible_value(&self)
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
     }
 
     /// An error as a failed check, so that it does not cost the results of other scenarios.
     fn failed(self, error: &Failed) -> Outcome {
-        let mut outcome = Outcome { name: self.name().leak(), ..Outcome::default() };
+        let mut outcome = Outcome {
+            name: self.name().leak(),
+            ..Outcome::default()
+        };
         outcome.check("it runs to its end", false, error.to_string());
         outcome
     }
 
-    async fn run(self, stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {
+    async fn run(
+        self,
+        stage: &Stage<'_>,
+        rounds: usize,
+        options: &Options,
+        finish: Finish<'_>,
+    ) -> Result<(), Failed> {
         let outcome = match self {
             Self::Destinations => return to_each_kind(stage, rounds, options, finish).await,
             Self::Transform => race(stage, rounds, "transform", drains::transform(stage)).await,
@@ -251,16 +294,40 @@ impl Scenario {
             Self::Ingest => intake::run(stage, rounds, "ingest", Payloads::Generated).await,
             Self::IngestReal => intake::run(stage, rounds, "ingest-real", Payloads::Real).await,
             Self::Drain => race(stage, rounds, "drain", drains::plain(stage)).await,
-            Self::DrainLanes200 => race(stage, rounds, "drain-lanes-200", drains::lanes(stage, 200)).await,
-            Self::DrainLanes20k => race(stage, rounds, "drain-lanes-20k", drains::lanes(stage, 20_000)).await,
+            Self::DrainLanes200 => {
+                race(stage, rounds, "drain-lanes-200", drains::lanes(stage, 200)).await
+            }
+            Self::DrainLanes20k => {
+                race(
+                    stage,
+                    rounds,
+                    "drain-lanes-20k",
+                    drains::lanes(stage, 20_000),
+                )
+                .await
+            }
             Self::DrainBlocked => {
                 let blocked = if stage.smoke { 200 } else { 100_000 };
-                race(stage, rounds, "drain-blocked", drains::blocked(stage, blocked)).await
+                race(
+                    stage,
+                    rounds,
+                    "drain-blocked",
+                    drains::blocked(stage, blocked),
+                )
+                .await
             }
             Self::DrainForward => {
-                race(stage, rounds, "drain-forward", drains::forward(stage, options.baseline.as_deref())).await
+                race(
+                    stage,
+                    rounds,
+                    "drain-forward",
+                    drains::forward(stage, options.baseline.as_deref()),
+                )
+                .await
             }
-            Self::DrainRetries => race(stage, rounds, "drain-retries", drains::retries(stage)).await,
+            Self::DrainRetries => {
+                race(stage, rounds, "drain-retries", drains::retries(stage)).await
+            }
             Self::DrainTx => race(stage, rounds, "drain-tx", drains::transaction(stage)).await,
             Self::DrainBatch => race(stage, rounds, "drain-batch", drains::batches(stage)).await,
             Self::EndToEnd => end_to_end::run(stage, rounds).await,
@@ -270,7 +337,9 @@ impl Scenario {
             Self::Many => return finish(many::run(stage, &options.many).await?),
             Self::Proxy => return finish(proxy::run(stage, rounds).await?.into()),
             Self::Backup => {
-                let length = options.minutes.map(|minutes| Duration::from_secs(60 * minutes));
+                let length = options
+                    .minutes
+                    .map(|minutes| Duration::from_secs(60 * minutes));
                 let usual = Duration::from_secs(if stage.smoke { 2 } else { 600 });
                 if options.idles_during_backup() {
                     return finish(backup_and_idle(stage, usual).await.into());
@@ -282,7 +351,13 @@ impl Scenario {
             Self::Search => search::compared(stage, rounds).await,
             Self::BucketLog => bucket_log::run(stage, rounds, !options.scenarios.is_empty()).await,
             Self::Failover => {
-                failover::run(&options.failover, &options.folder, stage.smoke, !options.scenarios.is_empty()).await
+                failover::run(
+                    &options.failover,
+                    &options.folder,
+                    stage.smoke,
+                    !options.scenarios.is_empty(),
+                )
+                .await
             }
         };
         finish(vec![outcome?])
@@ -300,14 +375,22 @@ async fn backup_and_idle(stage: &Stage<'_>, length: Duration) -> [Outcome; 2] {
         .map(|(scenario, outcome)| outcome.unwrap_or_else(|error| scenario.failed(&error)))
 }
 
-async fn to_each_kind(stage: &Stage<'_>, rounds: usize, options: &Options, finish: Finish<'_>) -> Result<(), Failed> {
+async fn to_each_kind(
+    stage: &Stage<'_>,
+    rounds: usize,
+    options: &Options,
+    finish: Finish<'_>,
+) -> Result<(), Failed> {
     let kinds = match &options.kinds[..] {
         [] if stage.smoke && options.scenarios.is_empty() => &destinations::LIGHT[..],
         [] => <Kind as clap::ValueEnum>::value_variants(),
         named => named,
     };
     // Each kind drains the backlog twice a round, so it is shorter.
-    let stage = Stage { jobs: options.jobs.unwrap_or(stage.jobs.min(20_000)), ..*stage };
+    let stage = Stage {
+        jobs: options.jobs.unwrap_or(stage.jobs.min(20_000)),
+        ..*stage
+    };
     for kind in kinds {
         finish(vec![destinations::run(&stage, rounds, *kind).await?])?;
     }

@@ -55,7 +55,11 @@ pub(crate) async fn counters(pool: &PgPool) -> Result<Counters, Failed> {
 
 /// The number of stored deliveries.
 pub(crate) async fn stored(pool: &PgPool) -> Result<i64, Failed> {
-    Ok(sqlx::query_scalar("select count(*) from hookgate.deliveries").fetch_one(pool).await?)
+    Ok(
+        sqlx::query_scalar("select count(*) from hookgate.deliveries")
+            .fetch_one(pool)
+            .await?,
+    )
 }
 
 /// Returns the database work done since the counters `before` were read. The tables must have been empty at that time.
@@ -100,9 +104,12 @@ async fn index_entries(pool: &PgPool) -> Result<i64, Failed> {
     .await?;
     let mut entries = 0;
     for index in indexes {
-        let (name, predicate): (String, String) = (index.try_get("name")?, index.try_get("predicate")?);
+        let (name, predicate): (String, String) =
+            (index.try_get("name")?, index.try_get("predicate")?);
         let count = format!("select count(*) from {name} where {predicate}");
-        entries += sqlx::query_scalar::<_, i64>(AssertSqlSafe(count)).fetch_one(pool).await?;
+        entries += sqlx::query_scalar::<_, i64>(AssertSqlSafe(count))
+            .fetch_one(pool)
+            .await?;
     }
     Ok(entries)
 }

@@ -37,30 +37,55 @@ impl Disturbance {
     fn of(samples: &[Sample]) -> Self {
         // The sum falls when a process ends whose parent is not counted.
         let others = |span: &[Sample]| -> Duration {
-            span.windows(2).map(|pair| pair[1].others.saturating_sub(pair[0].others)).sum()
+            span.windows(2)
+                .map(|pair| pair[1].others.saturating_sub(pair[0].others))
+                .sum()
         };
-        let length = |span: &[Sample]| span[span.len() - 1].at.duration_since(span[0].at).max(SAMPLE);
+        let length = |span: &[Sample]| {
+            span[span.len() - 1]
+                .at
+                .duration_since(span[0].at)
+                .max(SAMPLE)
+        };
         let (first, last) = (&samples[0], &samples[samples.len() - 1]);
         // Programs in other containers show only in the machine's total.
         let busy = last.machine.programs.saturating_sub(first.machine.programs);
         let unseen = busy.saturating_sub(last.all.saturating_sub(first.all));
         let mean = (others(samples) + unseen).div_duration_f64(length(samples));
-        let bursts = samples.windows(BURST + 1).map(|span| others(span).div_duration_f64(length(span)));
+        let bursts = samples
+            .windows(BURST + 1)
+            .map(|span| others(span).div_duration_f64(length(span)));
         let worst = bursts.fold(mean, f64::max);
         Self {
             valid: mean <= QUIET && worst <= QUIET_IN_BURST,
             others: mean,
             others_in_worst_burst: worst,
-            stolen: last.machine.stolen.saturating_sub(first.machine.stolen).div_duration_f64(length(samples)),
+            stolen: last
+                .machine
+                .stolen
+                .saturating_sub(first.machine.stolen)
+                .div_duration_f64(length(samples)),
         }
     }
 }
 
 impl fmt::Display for Disturbance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { valid, others, others_in_worst_burst: worst, stolen } = self;
-        let (verdict, remedy) = if *valid { ("valid", "") } else { ("NOT VALID", ": stop them and run it again") };
-        write!(f, "{verdict:<12}other programs used {others:.2} CPUs, {worst:.2} in the worst {BURST} s{remedy}")?;
+        let Self {
+            valid,
+            others,
+            others_in_worst_burst: worst,
+            stolen,
+        } = self;
+        let (verdict, remedy) = if *valid {
+            ("valid", "")
+        } else {
+            ("NOT VALID", ": stop them and run it again")
+        };
+        write!(
+            f,
+            "{verdict:<12}other programs used {others:.2} CPUs, {worst:.2} in the worst {BURST} s{remedy}"
+        )?;
         write!(f, "; the hypervisor took {stolen:.2} CPUs")
     }
 }
@@ -91,12 +116,19 @@ impl Watch {
 
     pub(crate) fn end(self) -> Result<Disturbance, Failed> {
         drop(self.stop);
-        Ok(Disturbance::of(&self.sampling.join().map_err(|_| "the watch for other programs panicked")?))
+        Ok(Disturbance::of(
+            &self
+                .sampling
+                .join()
+                .map_err(|_| "the watch for other programs panicked")?,
+        ))
     }
 }
 
 /// Runs a measurement, and prints its disturbance below its results.
-pub(crate) async fn watched(measurement: impl Future<Output = Result<(), Failed>>) -> Result<(), Failed> {
+pub(crate) async fn watched(
+    measurement: impl Future<Output = Result<(), Failed>>,
+) -> Result<(), Failed> {
     let watch = Watch::start();
     let measured = measurement.await;
     println!("{}", watch.end()?);
@@ -120,7 +152,10 @@ impl Sample {
         Self {
             at: Instant::now(),
             machine: processor::of_machine(),
-            all: processes.values().map(|process| process.own + process.ended_children).sum(),
+            all: processes
+                .values()
+                .map(|process| process.own + process.ended_children)
+                .sum(),
             others: of_others(&processes, family, works_for_us),
         }
     }
@@ -130,8 +165,12 @@ impl Sample {
 /// Postgres server leaves its parent, but has the benchmark's folder among its arguments.
 fn works_for_us(pid: u32, process: &Process) -> bool {
     let ours = std::process::id();
-    let folders = [format!("/hookgate-bench-{ours}/"), format!("/hookgate-bench-cluster-{ours}/")];
-    let names_our_folder = |arguments: String| folders.iter().any(|folder| arguments.contains(folder));
+    let folders = [
+        format!("/hookgate-bench-{ours}/"),
+        format!("/hookgate-bench-cluster-{ours}/"),
+    ];
+    let names_our_folder =
+        |arguments: String| folders.iter().any(|folder| arguments.contains(folder));
     match process.name.as_str() {
         "kthreadd" => true,
         "postgres" => names_our_folder(processor::arguments_of(pid)),
@@ -151,7 +190,10 @@ struct Family {
 
 impl Family {
     fn of(processes: &BTreeMap<u32, Process>, us: u32) -> Self {
-        Self { ours: vec![us], ancestors: lineage(processes, us).chain([1]).collect() }
+        Self {
+            ours: vec![us],
+            ancestors: lineage(processes, us).chain([1]).collect(),
+        }
     }
 }
 
@@ -166,13 +208,36 @@ fn of_others(
     family: &mut Family,
     adopted: impl Fn(u32, &Process) -> bool,
 ) -> Duration {
-    let is_eldest = |process: &Process| processes.get(&process.parent).is_none_or(|parent| parent.name != process.name);
-    let roots = processes.iter().filter(|(pid, process)| is_eldest(process) && adopted(**pid, process));
-    let roots: Vec<u32> = roots.map(|(pid, _)| *pid).chain(family.ours.drain(..)).collect();
-    family.ours.extend(processes.keys().filter(|pid| lineage(processes, **pid).any(|pid| roots.contains(&pid))));
-    let others = processes.iter().filter(|(pid, _)| !family.ours.contains(pid));
+    let is_eldest = |process: &Process| {
+        processes
+            .get(&process.parent)
+            .is_none_or(|parent| parent.name != process.name)
+    };
+    let roots = processes
+        .iter()
+        .filter(|(pid, process)| is_eldest(process) && adopted(**pid, process));
+    let roots: Vec<u32> = roots
+        .map(|(pid, _)| *pid)
+        .chain(family.ours.drain(..))
+        .collect();
+    family.ours.extend(
+        processes
+            .keys()
+            .filter(|pid| lineage(processes, **pid).any(|pid| roots.contains(&pid))),
+    );
+    let others = processes
+        .iter()
+        .filter(|(pid, _)| !family.ours.contains(pid));
     // Our orphans end as children of an ancestor.
-    others.map(|(pid, it)| if family.ancestors.contains(pid) { it.own } else { it.own + it.ended_children }).sum()
+    others
+        .map(|(pid, it)| {
+            if family.ancestors.contains(pid) {
+                it.own
+            } else {
+                it.own + it.ended_children
+            }
+        })
+        .sum()
 }
 
 #[cfg(test)]
@@ -182,9 +247,17 @@ mod tests {
     /// A sample for each second, in which others, unseen programs and the hypervisor took these milliseconds.
     fn during(seconds: impl IntoIterator<Item = [u64; 3]>) -> Disturbance {
         let zero = Duration::ZERO;
-        let mut sample = Sample { at: Instant::now(), machine: Machine::default(), all: zero, others: zero };
+        let mut sample = Sample {
+            at: Instant::now(),
+            machine: Machine::default(),
+            all: zero,
+            others: zero,
+        };
         let mut samples = vec![sample];
-        for [others, unseen, stolen] in seconds.into_iter().map(|second| second.map(Duration::from_millis)) {
+        for [others, unseen, stolen] in seconds
+            .into_iter()
+            .map(|second| second.map(Duration::from_millis))
+        {
             sample.at += SAMPLE;
             sample.others += others;
             sample.all += SAMPLE + others;
@@ -211,7 +284,12 @@ mod tests {
 
     fn process(name: &str, parent: u32, own: u64, ended: u64) -> Process {
         let (own, ended_children) = (Duration::from_secs(own), Duration::from_secs(ended));
-        Process { name: name.to_owned(), parent, own, ended_children }
+        Process {
+            name: name.to_owned(),
+            parent,
+            own,
+            ended_children,
+        }
     }
 
     /// The benchmark has the pid 10.
@@ -222,9 +300,17 @@ mod tests {
 
     #[test]
     fn the_end_of_the_shell_that_started_us_is_no_work_of_others() {
-        let (init, terminal) = ((1, process("init", 0, 1, 0)), (5, process("terminal", 1, 2, 400)));
+        let (init, terminal) = (
+            (1, process("init", 0, 1, 0)),
+            (5, process("terminal", 1, 2, 400)),
+        );
         let shell = (6, process("sh", 5, 0, 0));
-        let before = BTreeMap::from([init.clone(), terminal.clone(), shell, (10, process("bench", 6, 9, 0))]);
+        let before = BTreeMap::from([
+            init.clone(),
+            terminal.clone(),
+            shell,
+            (10, process("bench", 6, 9, 0)),
+        ]);
         let after = BTreeMap::from([init, terminal, (10, process("bench", 1, 9, 0))]);
         assert_eq!(seconds_of_others([before, after]), [3, 3]);
     }
@@ -232,11 +318,27 @@ mod tests {
     #[test]
     fn a_worker_that_outlives_its_server_stays_ours_but_its_pid_does_not() {
         let with = |more: &[(u32, Process)]| {
-            [(1, process("init", 0, 1, 0)), (10, process("bench", 1, 9, 0))].iter().chain(more).cloned().collect()
+            [
+                (1, process("init", 0, 1, 0)),
+                (10, process("bench", 1, 9, 0)),
+            ]
+            .iter()
+            .chain(more)
+            .cloned()
+            .collect()
         };
-        let serving = with(&[(11, process("nginx", 10, 1, 0)), (12, process("nginx", 11, 20, 0))]);
-        let (orphaned, reused) = (with(&[(12, process("nginx", 1, 20, 0))]), with(&[(12, process("cargo", 1, 4, 0))]));
-        assert_eq!(seconds_of_others([serving, orphaned, with(&[]), reused]), [1, 1, 1, 5]);
+        let serving = with(&[
+            (11, process("nginx", 10, 1, 0)),
+            (12, process("nginx", 11, 20, 0)),
+        ]);
+        let (orphaned, reused) = (
+            with(&[(12, process("nginx", 1, 20, 0))]),
+            with(&[(12, process("cargo", 1, 4, 0))]),
+        );
+        assert_eq!(
+            seconds_of_others([serving, orphaned, with(&[]), reused]),
+            [1, 1, 1, 5]
+        );
     }
 
     #[test]
@@ -250,7 +352,9 @@ mod tests {
             (30, process("cargo", 1, 2, 4)),
             (31, process("rustc", 30, 8, 0)),
         ]);
-        let others = of_others(&processes, &mut Family::of(&processes, 10), |pid, _| pid == 20);
+        let others = of_others(&processes, &mut Family::of(&processes, 10), |pid, _| {
+            pid == 20
+        });
         assert_eq!(others, Duration::from_secs(15));
     }
 }

@@ -12,17 +12,20 @@ pub(crate) const COUNT: usize = 200;
 pub(crate) const SECRET: &str = "It's a Secret to Everybody";
 
 const WORDS: [&str; 64] = [
-    "after", "again", "alarm", "always", "backlog", "because", "before", "broken", "cache", "cannot", "claim",
-    "client", "close", "commit", "config", "crash", "deploy", "double", "empty", "error", "every", "expect", "fails",
-    "field", "first", "flaky", "handler", "header", "ignore", "index", "invoice", "later", "leak", "limit", "memory",
-    "missing", "nightly", "number", "order", "panic", "parse", "queue", "rarely", "release", "retry", "return",
-    "second", "secret", "server", "signal", "slow", "stale", "stream", "table", "thread", "timeout", "token", "twice",
+    "after", "again", "alarm", "always", "backlog", "because", "before", "broken", "cache",
+    "cannot", "claim", "client", "close", "commit", "config", "crash", "deploy", "double", "empty",
+    "error", "every", "expect", "fails", "field", "first", "flaky", "handler", "header", "ignore",
+    "index", "invoice", "later", "leak", "limit", "memory", "missing", "nightly", "number",
+    "order", "panic", "parse", "queue", "rarely", "release", "retry", "return", "second", "secret",
+    "server", "signal", "slow", "stale", "stream", "table", "thread", "timeout", "token", "twice",
     "unless", "update", "version", "waits", "while", "worker",
 ];
 
 /// Generates all sample payloads as JSON strings.
 pub(crate) fn all() -> Vec<String> {
-    (0..COUNT as u64).map(|n| issue(&mut Dice(0x9E37_79B9_7F4A_7C15 ^ (n + 1))).to_string()).collect()
+    (0..COUNT as u64)
+        .map(|n| issue(&mut Dice(0x9E37_79B9_7F4A_7C15 ^ (n + 1))).to_string())
+        .collect()
 }
 
 /// Generates a simplified GitHub `issues` event. The issue's author is also the event's `sender`.

@@ -53,7 +53,11 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     gateway::prepare(&postgres.url()?, "none").await?;
     let gateway = Measured::start(&postgres.url()?).await?;
     let (to, idle) = (gateway.address, gateway.memory().now);
-    println!("machine     {}, load average {:.2}", processor::machine(), processor::load_average());
+    println!(
+        "machine     {}, load average {:.2}",
+        processor::machine(),
+        processor::load_average()
+    );
     println!(
         "scenario    edge: {} unauthenticated bodies of {BODY} bytes and {} slow sockets at once, {} s",
         options.strangers, options.slow, options.seconds
@@ -74,7 +78,12 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     gateway.stop().await?;
 
     let ceiling = IN_FLIGHT + (options.slow + options.strangers) * CONNECTION + REST;
-    println!("memory      idle {} MB, peak {} MB, ceiling {} MB", idle >> 20, memory.peak >> 20, ceiling >> 20);
+    println!(
+        "memory      idle {} MB, peak {} MB, ceiling {} MB",
+        idle >> 20,
+        memory.peak >> 20,
+        ceiling >> 20
+    );
     println!(
         "signed      {} requests, {} acknowledged; p50 {} ms, max {} ms",
         answers.took.len(),
@@ -83,7 +92,10 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         answers.longest().as_millis()
     );
     if left as u64 != options.slow + options.strangers {
-        return Err(format!("only {left} hostile clients ran until the end: the results are invalid").into());
+        return Err(format!(
+            "only {left} hostile clients ran until the end: the results are invalid"
+        )
+        .into());
     }
     if memory.peak > ceiling {
         return Err("the gateway exceeded its memory limit".into());
@@ -105,7 +117,10 @@ async fn hold_slow_connection(to: SocketAddr, n: u64) -> std::io::Result<()> {
     // The gateway may close this connection at any time. The caller then opens the next one.
     let _ = stream.write_all(begun).await;
     let mut answer = [0; 1024];
-    while !matches!(timeout(Duration::from_secs(5), stream.read(&mut answer)).await, Ok(Ok(0) | Err(_))) {
+    while !matches!(
+        timeout(Duration::from_secs(5), stream.read(&mut answer)).await,
+        Ok(Ok(0) | Err(_))
+    ) {
         if !begun.is_empty() && stream.write_all(b"x").await.is_err() {
             break;
         }

@@ -56,7 +56,14 @@ pub(crate) struct Options {
 impl Feed {
     /// Creates a feed that sends this many events as fast as possible, without ordering keys.
     pub(crate) fn of(events: usize) -> Self {
-        Self { events, first: 0, keys: 0, rate: 0.0, blocked: false, connections: 100 }
+        Self {
+            events,
+            first: 0,
+            keys: 0,
+            rate: 0.0,
+            blocked: false,
+            connections: 100,
+        }
     }
 
     /// Sends the events from a separate process, and returns when all are acknowledged.
@@ -67,40 +74,82 @@ impl Feed {
     /// Sends the events from this process. Returns each event's acknowledgement latency in microseconds, ordered by
     /// event number.
     pub(crate) async fn timed(self, to: SocketAddr) -> Result<Vec<u32>, Failed> {
-        run(&Options { to, path: "/in/github".to_owned(), feed: self }).await
+        run(&Options {
+            to,
+            path: "/in/github".to_owned(),
+            feed: self,
+        })
+        .await
     }
 
     /// Sends the events from this process, spread evenly over these paths and not in their order.
     pub(crate) async fn spread(self, to: SocketAddr, paths: &[String]) -> Result<(), Failed> {
         // A prime step reaches every path before it repeats one.
-        let path = |event: usize| paths[(self.first + event) * 1_000_003 % paths.len()].parse::<Uri>();
-        send_all(to, self, (0..self.events).map(path).collect::<Result<_, _>>()?).await.map(drop)
+        let path =
+            |event: usize| paths[(self.first + event) * 1_000_003 % paths.len()].parse::<Uri>();
+        send_all(
+            to,
+            self,
+            (0..self.events).map(path).collect::<Result<_, _>>()?,
+        )
+        .await
+        .map(drop)
     }
 
     /// Works like [`Self::send`], but posts to `path`, for gateways other than hookgate.
     pub(crate) async fn send_to(self, to: SocketAddr, path: &str) -> Result<(), Failed> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["feed", "--to", &to.to_string(), "--path", path, "--events", &self.events.to_string()]);
+        command.args([
+            "feed",
+            "--to",
+            &to.to_string(),
+            "--path",
+            path,
+            "--events",
+            &self.events.to_string(),
+        ]);
         command.args(["--first", &self.first.to_string()]);
-        command.args(["--keys", &self.keys.to_string(), "--rate", &self.rate.to_string()]);
+        command.args([
+            "--keys",
+            &self.keys.to_string(),
+            "--rate",
+            &self.rate.to_string(),
+        ]);
         command.args(["--connections", &self.connections.to_string()]);
         if self.blocked {
             command.arg("--blocked");
         }
-        let status = command.stdin(Stdio::null()).kill_on_drop(true).status().await?;
-        if status.success() { Ok(()) } else { Err("an event was not acknowledged".into()) }
+        let status = command
+            .stdin(Stdio::null())
+            .kill_on_drop(true)
+            .status()
+            .await?;
+        if status.success() {
+            Ok(())
+        } else {
+            Err("an event was not acknowledged".into())
+        }
     }
 
     /// Returns the index of the connection that sends `event`. Events with the same ordering key use the same
     /// connection.
     fn connection(&self, event: usize) -> usize {
-        if self.keys == 0 { event % self.connections } else { event % self.keys % self.connections }
+        if self.keys == 0 {
+            event % self.connections
+        } else {
+            event % self.keys % self.connections
+        }
     }
 }
 
 /// Sends the events. Returns each event's acknowledgement latency in microseconds.
 pub(crate) async fn run(options: &Options) -> Result<Vec<u32>, Failed> {
-    send_all(options.to, options.feed, Arc::new([options.path.parse::<Uri>()?])).await
+    send_all(
+        options.to,
+        options.feed,
+        Arc::new([options.path.parse::<Uri>()?]),
+    )
+    .await
 }
 
 /// Posts each event to the next of `paths`.
@@ -113,7 +162,14 @@ async fn send_all(to: SocketAddr, feed: Feed, paths: Arc<[Uri]>) -> Result<Vec<u
     let started = Instant::now();
     let mut senders = JoinSet::new();
     for (number, connection) in connections.into_iter().enumerate() {
-        senders.spawn(sender(number, connection, feed, Arc::clone(&signed), Arc::clone(&paths), started));
+        senders.spawn(sender(
+            number,
+            connection,
+            feed,
+            Arc::clone(&signed),
+            Arc::clone(&paths),
+            started,
+        ));
     }
     let mut times = vec![0; feed.events];
     while let Some(sent) = senders.join_next().await {
@@ -172,7 +228,11 @@ mod tests {
 
     #[test]
     fn all_events_of_a_key_have_one_connection() {
-        let feed = Feed { keys: 30, connections: 7, ..Feed::of(900) };
+        let feed = Feed {
+            keys: 30,
+            connections: 7,
+            ..Feed::of(900)
+        };
         for event in 0..feed.events {
             assert_eq!(feed.connection(event), feed.connection(event % feed.keys));
         }

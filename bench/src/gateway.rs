@@ -41,8 +41,16 @@ pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), Failed> {
         "[[forward]]\nname = \"bench\"\nfrom = \"github\"\nto = \"http://127.0.0.1:9/\"\nsign = \"none\"\norder = \"{order}\"\n"
     );
     let config = config(database, r#"["ingest", "worker"]"#, &forward)?;
-    Gateway::builder().settings(config.clone()).migrate().await?;
-    Gateway::builder().settings(config).start().await?.shutdown().await;
+    Gateway::builder()
+        .settings(config.clone())
+        .migrate()
+        .await?;
+    Gateway::builder()
+        .settings(config)
+        .start()
+        .await?
+        .shutdown()
+        .await;
     Ok(())
 }
 
@@ -50,9 +58,16 @@ pub(crate) async fn prepare(database: &str, order: &str) -> Result<(), Failed> {
 /// the metrics.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let metrics = telemetry::metrics()?;
-    let running =
-        Gateway::builder().settings(config(&options.database, r#"["ingest"]"#, &options.more)?).start().await?;
-    println!("{}", running.ingest_addr().ok_or("the gateway has no ingest listener")?);
+    let running = Gateway::builder()
+        .settings(config(&options.database, r#"["ingest"]"#, &options.more)?)
+        .start()
+        .await?;
+    println!(
+        "{}",
+        running
+            .ingest_addr()
+            .ok_or("the gateway has no ingest listener")?
+    );
     tokio::io::stdin().read_to_end(&mut Vec::new()).await?;
     running.shutdown().await;
     print!("{}", metrics.render());
@@ -84,23 +99,37 @@ impl Measured {
     /// Starts a gateway whose configuration also has the tables in `more`.
     pub(crate) async fn start_with(database: &str, more: &str) -> Result<Self, Failed> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["gateway", "--database", database, "--more", more]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command
+            .args(["gateway", "--database", database, "--more", more])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut child = command.kill_on_drop(true).spawn()?;
         let mut output = BufReader::new(child.stdout.take().ok_or("the gateway has no output")?);
         let mut line = String::new();
         output.read_line(&mut line).await?;
-        let address = line.trim().parse().map_err(|_| "the gateway did not start")?;
-        Ok(Self { child, output, address })
+        let address = line
+            .trim()
+            .parse()
+            .map_err(|_| "the gateway did not start")?;
+        Ok(Self {
+            child,
+            output,
+            address,
+        })
     }
 
     /// Returns the CPU time that the gateway has used so far.
     pub(crate) fn used(&self) -> Duration {
-        self.child.id().map_or(Duration::ZERO, processor::of_process)
+        self.child
+            .id()
+            .map_or(Duration::ZERO, processor::of_process)
     }
 
     /// Returns the gateway's current and peak memory use.
     pub(crate) fn memory(&self) -> Memory {
-        self.child.id().map_or_else(Memory::default, processor::memory_of)
+        self.child
+            .id()
+            .map_or_else(Memory::default, processor::memory_of)
     }
 
     /// Stops the gateway gracefully. Call this before reading Postgres' statistics, which are complete only after the
@@ -115,10 +144,17 @@ impl Measured {
         let mean = |name: &str| {
             let value = |suffix: &str| -> f64 {
                 let prefix = format!("{name}_{suffix} ");
-                metrics.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok()).unwrap_or_default()
+                metrics
+                    .lines()
+                    .find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
+                    .unwrap_or_default()
             };
             let count = value("count");
-            if count > 0.0 { value("sum") / count } else { 0.0 }
+            if count > 0.0 {
+                value("sum") / count
+            } else {
+                0.0
+            }
         };
         Ok(Recorded {
             batch: mean(telemetry::RECORD_BATCH_SIZE),

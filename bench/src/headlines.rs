@@ -29,7 +29,13 @@ const fn row(
     place: &'static str,
     mark: Mark,
 ) -> Headline {
-    Headline { work, beside, scenario, place, mark }
+    Headline {
+        work,
+        beside,
+        scenario,
+        place,
+        mark,
+    }
 }
 
 #[rustfmt::skip]
@@ -71,21 +77,38 @@ impl Headline {
     }
 
     fn outcome<'a>(&self, report: &'a Value) -> Option<&'a Value> {
-        report["scenarios"].as_array()?.iter().rfind(|outcome| outcome["name"] == self.scenario)
+        report["scenarios"]
+            .as_array()?
+            .iter()
+            .rfind(|outcome| outcome["name"] == self.scenario)
     }
 
     pub(crate) fn in_report(&self, report: &Value) -> Option<Measured> {
         let outcome = self.outcome(report)?;
         let figure = outcome.pointer(self.place)?;
         let part = |name: &str| figure.get(name).unwrap_or(figure).as_f64();
-        let holds = outcome["checks"].as_array()?.iter().all(|check| check["ok"] == true);
+        let holds = outcome["checks"]
+            .as_array()?
+            .iter()
+            .all(|check| check["ok"] == true);
         let valid = holds && outcome["disturbance"]["valid"] == true;
-        Some(Measured { median: part("median")?, min: part("min")?, max: part("max")?, valid })
+        Some(Measured {
+            median: part("median")?,
+            min: part("min")?,
+            max: part("max")?,
+            valid,
+        })
     }
 
     fn line(&self, report: &Value) -> String {
         let Self { work, beside, .. } = self;
-        let Some(Measured { median, min, max, valid }) = self.in_report(report) else {
+        let Some(Measured {
+            median,
+            min,
+            max,
+            valid,
+        }) = self.in_report(report)
+        else {
             return format!("| {work} | not measured {beside} | | |");
         };
         let (mark, holds) = match self.mark {
@@ -105,7 +128,9 @@ impl Headline {
 
 /// A Markdown table of the headlines whose scenarios ran, if any did.
 pub(crate) fn table(report: &Value) -> Option<String> {
-    let ran = HEADLINES.iter().filter(|headline| headline.outcome(report).is_some());
+    let ran = HEADLINES
+        .iter()
+        .filter(|headline| headline.outcome(report).is_some());
     let lines: Vec<String> = ran.map(|headline| headline.line(report)).collect();
     let head = "| work | median (min–max) | mark | |\n| --- | --- | --- | --- |";
     (!lines.is_empty()).then(|| format!("{head}\n{}", lines.join("\n")))

@@ -92,11 +92,15 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
         for repeat in 0..options.repeats {
             // Alternate which system runs first, so that drift in the machine's speed favours neither.
             if repeat % 2 == 0 {
-                ours.push(ingest_of(postgres, options.payloads, "", connections, options.seconds).await?);
+                ours.push(
+                    ingest_of(postgres, options.payloads, "", connections, options.seconds).await?,
+                );
                 theirs.push(commit(postgres, connections, options.seconds, options.lanes).await?);
             } else {
                 theirs.push(commit(postgres, connections, options.seconds, options.lanes).await?);
-                ours.push(ingest_of(postgres, options.payloads, "", connections, options.seconds).await?);
+                ours.push(
+                    ingest_of(postgres, options.payloads, "", connections, options.seconds).await?,
+                );
             }
             report::pair(connections, repeat + 1, &ours[repeat], &theirs[repeat]);
         }
@@ -134,7 +138,11 @@ pub(crate) async fn prepare_for(
 }
 
 /// Runs the ingest benchmark once for hookgate.
-pub(crate) async fn ingest(postgres: &Postgres, connections: usize, seconds: u64) -> Result<Leg, Failed> {
+pub(crate) async fn ingest(
+    postgres: &Postgres,
+    connections: usize,
+    seconds: u64,
+) -> Result<Leg, Failed> {
     ingest_with(postgres, "", connections, seconds).await
 }
 
@@ -160,7 +168,14 @@ pub(crate) async fn ingest_of(
     let gateway = Measured::start_with(&postgres.url()?, more).await?;
     let before = cost::counters(&postgres.pool).await?;
     let (postgres_before, gateway_before) = (postgres.used().await?, gateway.used());
-    let sent = load::send_to(gateway.address, load::HOOKGATE, payloads, connections, seconds).await?;
+    let sent = load::send_to(
+        gateway.address,
+        load::HOOKGATE,
+        payloads,
+        connections,
+        seconds,
+    )
+    .await?;
     let gateway_used = gateway.used().saturating_sub(gateway_before);
     let recorded = gateway.stop().await?;
     let postgres_used = postgres.used().await?.saturating_sub(postgres_before);
@@ -177,32 +192,49 @@ pub(crate) async fn ingest_of(
         p50: sent.p50,
         p99: sent.p99,
         cost,
-        used: Used { postgres: postgres_used, gateway: gateway_used, clients: sent.used },
+        used: Used {
+            postgres: postgres_used,
+            gateway: gateway_used,
+            clients: sent.used,
+        },
         recorded,
     })
 }
 
 /// Runs the pgbench baseline once.
-pub(crate) async fn commit(postgres: &Postgres, connections: usize, seconds: u64, lanes: bool) -> Result<Leg, Failed> {
+pub(crate) async fn commit(
+    postgres: &Postgres,
+    connections: usize,
+    seconds: u64,
+    lanes: bool,
+) -> Result<Leg, Failed> {
     cost::reset(&postgres.pool).await?;
     let before = cost::counters(&postgres.pool).await?;
     let clients_used = || processor::of_ended_children(std::process::id());
     let (postgres_before, clients_before) = (postgres.used().await?, clients_used());
     let committed = baseline::commit(postgres, connections, seconds, lanes).await?;
-    let (postgres_used, clients_used) =
-        (postgres.used().await?.saturating_sub(postgres_before), clients_used() - clients_before);
+    let (postgres_used, clients_used) = (
+        postgres.used().await?.saturating_sub(postgres_before),
+        clients_used() - clients_before,
+    );
     let cost = cost::since(&postgres.pool, before).await?;
     if committed.transactions != cost.deliveries as u64 {
-        return Err(
-            format!("pgbench reports {} commits, but {} are stored", committed.transactions, cost.deliveries).into()
-        );
+        return Err(format!(
+            "pgbench reports {} commits, but {} are stored",
+            committed.transactions, cost.deliveries
+        )
+        .into());
     }
     Ok(Leg {
         elapsed: committed.elapsed,
         p50: committed.p50,
         p99: committed.p99,
         cost,
-        used: Used { postgres: postgres_used, gateway: Duration::ZERO, clients: clients_used },
+        used: Used {
+            postgres: postgres_used,
+            gateway: Duration::ZERO,
+            clients: clients_used,
+        },
         recorded: Recorded::default(),
     })
 }

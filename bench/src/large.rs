@@ -44,8 +44,15 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     gateway::prepare(&postgres.url()?, "none").await?;
     let gateway = Measured::start(&postgres.url()?).await?;
     let (to, length) = (gateway.address, Duration::from_secs(options.seconds));
-    println!("machine     {}, load average {:.2}", processor::machine(), processor::load_average());
-    println!("scenario    large: {} senders of signed {BODY}-byte events, {} s", options.senders, options.seconds);
+    println!(
+        "machine     {}, load average {:.2}",
+        processor::machine(),
+        processor::load_average()
+    );
+    println!(
+        "scenario    large: {} senders of signed {BODY}-byte events, {} s",
+        options.senders, options.seconds
+    );
     let alone = load::one_by_one(to, length).await?;
 
     let signed = Arc::new(Signed::of(vec![large()])?);
@@ -67,7 +74,11 @@ async fn measure(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
     // the network buffer. It writes only one large event at a time, so the memory limit adds `2 * BODY`.
     let ceiling = IN_FLIGHT + (options.senders + 1) * CONNECTION + REST + 2 * BODY as u64;
     println!("large       {recorded} recorded, {refused} refused with 503");
-    println!("memory      peak {} MB, ceiling {} MB", peak >> 20, ceiling >> 20);
+    println!(
+        "memory      peak {} MB, ceiling {} MB",
+        peak >> 20,
+        ceiling >> 20
+    );
     println!(
         "small       p99 {} ms alone, {} ms beside them ({:.1} times); {} of {} acknowledged",
         alone.p99().as_millis(),
@@ -97,11 +108,20 @@ fn large() -> String {
 }
 
 /// Sends events one after another. Returns how many were recorded and how many were refused.
-async fn send(to: SocketAddr, signed: Arc<Signed>, deadline: Instant) -> Result<(u64, u64), Failed> {
+async fn send(
+    to: SocketAddr,
+    signed: Arc<Signed>,
+    deadline: Instant,
+) -> Result<(u64, u64), Failed> {
     let (mut recorded, mut refused) = (0, 0);
     while Instant::now() < deadline {
         // The gateway may refuse the request and close the connection before the whole body is sent.
-        match load::connect(to).await?.send_request(signed.request(0)?).await.map(|answer| answer.status()) {
+        match load::connect(to)
+            .await?
+            .send_request(signed.request(0)?)
+            .await
+            .map(|answer| answer.status())
+        {
             Ok(StatusCode::ACCEPTED) => recorded += 1,
             Ok(StatusCode::SERVICE_UNAVAILABLE) | Err(_) => refused += 1,
             Ok(other) => return Err(format!("a large event was answered {other}").into()),

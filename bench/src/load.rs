@@ -70,20 +70,42 @@ pub(crate) async fn send_to(
     seconds: u64,
 ) -> Result<Sent, Failed> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["load", "--to", &to.to_string(), "--path", path, "--connections", &connections.to_string()]);
+    command.args([
+        "load",
+        "--to",
+        &to.to_string(),
+        "--path",
+        path,
+        "--connections",
+        &connections.to_string(),
+    ]);
     command.args(["--payloads", payloads.name()]);
-    command.args(["--seconds", &seconds.to_string()]).stdin(Stdio::null()).stderr(Stdio::inherit()).kill_on_drop(true);
+    command
+        .args(["--seconds", &seconds.to_string()])
+        .stdin(Stdio::null())
+        .stderr(Stdio::inherit())
+        .kill_on_drop(true);
     let output = command.output().await?;
     if !output.status.success() {
         return Err("the senders failed".into());
     }
     let numbers = String::from_utf8(output.stdout)?;
-    let numbers: Vec<u64> = numbers.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+    let numbers: Vec<u64> = numbers
+        .split_whitespace()
+        .map(str::parse)
+        .collect::<Result<_, _>>()?;
     let [acked, refused, elapsed, p50, p99, used] = numbers[..] else {
         return Err("the load generator did not print the expected six numbers".into());
     };
     let micros = Duration::from_micros;
-    Ok(Sent { acked, refused, elapsed: micros(elapsed), p50: micros(p50), p99: micros(p99), used: micros(used) })
+    Ok(Sent {
+        acked,
+        refused,
+        elapsed: micros(elapsed),
+        p50: micros(p50),
+        p99: micros(p99),
+        used: micros(used),
+    })
 }
 
 /// The entry point of the `load` subprocess. Sends requests for the given time, then prints the six fields of `Sent`,
@@ -100,7 +122,13 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
     let turn = Arc::new(AtomicUsize::new(0));
     let mut senders = JoinSet::new();
     for connection in connections {
-        senders.spawn(sender(connection, options.path.clone(), Arc::clone(&signed), Arc::clone(&turn), deadline));
+        senders.spawn(sender(
+            connection,
+            options.path.clone(),
+            Arc::clone(&signed),
+            Arc::clone(&turn),
+            deadline,
+        ));
     }
     let (mut latencies, mut refused) = (Vec::new(), 0);
     while let Some(sender) = senders.join_next().await {
@@ -161,12 +189,18 @@ pub(crate) struct Answers {
 
 impl Answers {
     pub(crate) fn median(&self) -> Duration {
-        self.took.get(self.took.len() / 2).copied().unwrap_or_default()
+        self.took
+            .get(self.took.len() / 2)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// The 99th percentile.
     pub(crate) fn p99(&self) -> Duration {
-        self.took.get((self.took.len() * 99).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
+        self.took
+            .get((self.took.len() * 99).div_ceil(100).saturating_sub(1))
+            .copied()
+            .unwrap_or_default()
     }
 
     pub(crate) fn longest(&self) -> Duration {
@@ -183,7 +217,10 @@ pub(crate) async fn one_by_one(to: SocketAddr, length: Duration) -> Result<Answe
     while Instant::now() < deadline {
         beat.tick().await;
         let started = Instant::now();
-        let answer = connect(to).await?.send_request(signed.request(answers.took.len())?).await?;
+        let answer = connect(to)
+            .await?
+            .send_request(signed.request(answers.took.len())?)
+            .await?;
         answers.took.push(started.elapsed());
         answers.acked += usize::from(answer.status() == StatusCode::ACCEPTED);
     }
@@ -245,10 +282,14 @@ impl Signed {
 
     pub(crate) fn request(&self, turn: usize) -> Result<Request<Full<Bytes>>, Failed> {
         let (body, headers) = &self.0[turn % self.0.len()];
-        let mut request = Request::post(HOOKGATE).header("host", "127.0.0.1").body(Full::new(body.clone()))?;
+        let mut request = Request::post(HOOKGATE)
+            .header("host", "127.0.0.1")
+            .body(Full::new(body.clone()))?;
         request.headers_mut().extend(headers.clone());
         let id = uuid::Uuid::new_v4().to_string();
-        request.headers_mut().insert("x-github-delivery", HeaderValue::from_str(&id)?);
+        request
+            .headers_mut()
+            .insert("x-github-delivery", HeaderValue::from_str(&id)?);
         Ok(request)
     }
 }
@@ -266,7 +307,10 @@ mod tests {
     #[test]
     fn percentiles_are_values_of_the_list() {
         let hundred: Vec<u32> = (1..=100).collect();
-        assert_eq!((percentile(&hundred, 50), percentile(&hundred, 99)), (50, 99));
+        assert_eq!(
+            (percentile(&hundred, 50), percentile(&hundred, 99)),
+            (50, 99)
+        );
         assert_eq!((percentile(&[7], 99), percentile(&[], 50)), (7, 0));
     }
 }

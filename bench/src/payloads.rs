@@ -28,7 +28,10 @@ pub(crate) struct Payload {
 
 impl Payload {
     pub(crate) fn of_issue(body: String) -> Self {
-        Self { event: "issues".to_owned(), body }
+        Self {
+            event: "issues".to_owned(),
+            body,
+        }
     }
 }
 
@@ -44,8 +47,13 @@ impl Payloads {
     /// Installs the bodies if they are missing. No two are equal.
     pub(crate) async fn all(self) -> Result<Vec<Payload>, Failed> {
         match self {
-            Self::Generated => Ok(documents::all().into_iter().map(Payload::of_issue).collect()),
-            Self::Real => examples(&std::fs::read_to_string(Peers::folder()?.examples().await?)?),
+            Self::Generated => Ok(documents::all()
+                .into_iter()
+                .map(Payload::of_issue)
+                .collect()),
+            Self::Real => examples(&std::fs::read_to_string(
+                Peers::folder()?.examples().await?,
+            )?),
         }
     }
 }
@@ -58,10 +66,21 @@ fn examples(index: &str) -> Result<Vec<Payload>, Failed> {
         examples: Vec<Value>,
     }
     let mut events = BTreeMap::new();
-    for webhook in serde_json::from_str::<Vec<Webhook>>(index)?.into_iter().filter(|webhook| webhook.name != "ping") {
-        events.extend(webhook.examples.iter().map(|example| (example.to_string(), webhook.name.clone())));
+    for webhook in serde_json::from_str::<Vec<Webhook>>(index)?
+        .into_iter()
+        .filter(|webhook| webhook.name != "ping")
+    {
+        events.extend(
+            webhook
+                .examples
+                .iter()
+                .map(|example| (example.to_string(), webhook.name.clone())),
+        );
     }
-    Ok(events.into_iter().map(|(body, event)| Payload { event, body }).collect())
+    Ok(events
+        .into_iter()
+        .map(|(body, event)| Payload { event, body })
+        .collect())
 }
 
 #[cfg(test)]
@@ -70,8 +89,13 @@ mod tests {
 
     #[test]
     fn examples_are_compact_distinct_and_no_pings() {
-        let index =
-            r#"[{"name": "ping", "examples": [{"zen": 1}]}, {"name": "push", "examples": [{"a": 1}, {"a": 1}]}]"#;
-        assert_eq!(examples(index).unwrap(), [Payload { event: "push".to_owned(), body: r#"{"a":1}"#.to_owned() }]);
+        let index = r#"[{"name": "ping", "examples": [{"zen": 1}]}, {"name": "push", "examples": [{"a": 1}, {"a": 1}]}]"#;
+        assert_eq!(
+            examples(index).unwrap(),
+            [Payload {
+                event: "push".to_owned(),
+                body: r#"{"a":1}"#.to_owned()
+            }]
+        );
     }
 }

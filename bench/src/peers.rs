@@ -10,8 +10,13 @@ use crate::Failed;
 use crate::documents;
 
 /// The npm packages, with their versions.
-const PACKAGES: [&str; 5] =
-    ["graphile-worker@0.18.0", "pg-boss@12.40.0", "express@5.3.0", "@octokit/webhooks@14.4.0", "pg@8.23.1"];
+const PACKAGES: [&str; 5] = [
+    "graphile-worker@0.18.0",
+    "pg-boss@12.40.0",
+    "express@5.3.0",
+    "@octokit/webhooks@14.4.0",
+    "pg@8.23.1",
+];
 const EXAMPLES: &str = "@octokit/webhooks-examples@7.6.1";
 const QHOOK: &str = "0.6.1";
 const SCRIPTS: [(&str, &str); 4] = [
@@ -37,7 +42,10 @@ impl Peers {
     /// Opens or creates the folder. It must belong to this user, because programs are run from it.
     pub(crate) fn folder() -> Result<Self, Failed> {
         let folder = std::env::temp_dir().join("hookgate-bench-peers");
-        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+        std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)?;
         if std::fs::symlink_metadata(&folder)?.uid() != rustix::process::getuid().as_raw() {
             return Err(format!("{} belongs to another user: remove it", folder.display()).into());
         }
@@ -67,7 +75,10 @@ impl Peers {
         for (name, script) in files {
             std::fs::write(folder.join(name), script)?;
         }
-        std::fs::write(folder.join("documents.json"), format!("[{}]", documents::all().join(",")))?;
+        std::fs::write(
+            folder.join("documents.json"),
+            format!("[{}]", documents::all().join(",")),
+        )?;
         Ok(folder)
     }
 
@@ -85,7 +96,17 @@ impl Peers {
         let program = folder.join("bin/qhook");
         if !program.exists() {
             let mut cargo = Command::new("cargo");
-            cargo.args(["install", "qhook", "--version", QHOOK, "--locked", "--quiet", "--root"]).arg(&folder);
+            cargo
+                .args([
+                    "install",
+                    "qhook",
+                    "--version",
+                    QHOOK,
+                    "--locked",
+                    "--quiet",
+                    "--root",
+                ])
+                .arg(&folder);
             install(cargo, &self.0).await?;
         }
         Ok(program)
@@ -97,7 +118,14 @@ async fn install_packages(packages: &[&str], folder: &Path) -> Result<(), Failed
     if std::fs::read_to_string(&installed).ok() != Some(packages.join(" ")) {
         std::fs::write(folder.join("package.json"), "{\"private\":true}")?;
         let mut npm = Command::new("npm");
-        npm.args(["install", "--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"]).args(packages);
+        npm.args([
+            "install",
+            "--no-audit",
+            "--no-fund",
+            "--ignore-scripts",
+            "--loglevel=error",
+        ])
+        .args(packages);
         install(npm, folder).await?;
         std::fs::write(installed, packages.join(" "))?;
     }
@@ -105,8 +133,14 @@ async fn install_packages(packages: &[&str], folder: &Path) -> Result<(), Failed
 }
 
 async fn install(mut command: Command, folder: &Path) -> Result<(), Failed> {
-    let done = command.current_dir(folder).stdin(Stdio::null()).kill_on_drop(true).output().await;
-    let done = done.map_err(|error| format!("{:?} can't be run: {error}", command.as_std().get_program()))?;
+    let done = command
+        .current_dir(folder)
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await;
+    let done = done
+        .map_err(|error| format!("{:?} can't be run: {error}", command.as_std().get_program()))?;
     if done.status.success() {
         return Ok(());
     }

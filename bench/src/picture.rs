@@ -31,16 +31,28 @@ const STYLE: &str = "svg{font:14px system-ui,sans-serif}.back,.gap{fill:#fff}.ba
 
 pub(crate) fn run(options: &Options) -> Result<(), Failed> {
     let file = options.result.display();
-    let text = std::fs::read_to_string(&options.result).map_err(|error| format!("{file} can't be read: {error}"))?;
-    let report = serde_json::from_str(&text).map_err(|error| format!("{file} is not what --json writes: {error}"))?;
-    println!("{}", draw(&report).ok_or_else(|| format!("{file} has no headline rate: run `headlines --json FILE`"))?);
+    let text = std::fs::read_to_string(&options.result)
+        .map_err(|error| format!("{file} can't be read: {error}"))?;
+    let report = serde_json::from_str(&text)
+        .map_err(|error| format!("{file} is not what --json writes: {error}"))?;
+    println!(
+        "{}",
+        draw(&report)
+            .ok_or_else(|| format!("{file} has no headline rate: run `headlines --json FILE`"))?
+    );
     Ok(())
 }
 
 fn draw(report: &Value) -> Option<String> {
     let rates = HEADLINES.iter().filter(|headline| headline.is_rate());
-    let rows: Vec<(&Headline, Measured)> = rates.filter_map(|it| Some((it, it.in_report(report)?))).collect();
-    let most = rows.iter().map(|(_, measured)| measured.max).reduce(f64::max)?.clamp(1.0, LARGEST);
+    let rows: Vec<(&Headline, Measured)> = rates
+        .filter_map(|it| Some((it, it.in_report(report)?)))
+        .collect();
+    let most = rows
+        .iter()
+        .map(|(_, measured)| measured.max)
+        .reduce(f64::max)?
+        .clamp(1.0, LARGEST);
     let x = |ratio: f64| LEFT + LONGEST * ratio.min(most) / most;
     let bottom = TOP + ROW * rows.len();
     let title = if rows.iter().all(|(_, measured)| measured.valid) {
@@ -49,7 +61,9 @@ fn draw(report: &Value) -> Option<String> {
         "NOT VALID: a smoke run, a disturbed run or a failed check"
     };
     // The disk's speed would not fit into the line.
-    let machine = report["machine"].as_str().and_then(|machine| machine.split("; fdatasync").next());
+    let machine = report["machine"]
+        .as_str()
+        .and_then(|machine| machine.split("; fdatasync").next());
     let machine = escaped(machine.unwrap_or_default());
     let height = bottom + 32;
     let mut parts = vec![
@@ -57,7 +71,11 @@ fn draw(report: &Value) -> Option<String> {
             r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img">"#
         ),
         format!("<title>{title}</title>\n<style>{STYLE}</style>"),
-        format!(r#"<rect class="back" x="0.5" y="0.5" width="{}" height="{}" rx="6"/>"#, WIDTH - 1, height - 1),
+        format!(
+            r#"<rect class="back" x="0.5" y="0.5" width="{}" height="{}" rx="6"/>"#,
+            WIDTH - 1,
+            height - 1
+        ),
         format!(r#"<text x="16" y="28" font-weight="600">{title}</text>"#),
         format!(r#"<text class="small" x="16" y="46">{machine}</text>"#),
     ];
@@ -67,18 +85,32 @@ fn draw(report: &Value) -> Option<String> {
         let label = to.max(x(1.0)) + 8.0;
         parts.extend([
             format!(r#"<text x="16" y="{}">{}</text>"#, y - 2, headline.work),
-            format!(r#"<text class="small" x="16" y="{}">{}</text>"#, y + 13, headline.beside),
-            format!(r#"<rect class="bar" x="{LEFT}" y="{}" width="{length:.1}" height="22"/>"#, y - 11),
+            format!(
+                r#"<text class="small" x="16" y="{}">{}</text>"#,
+                y + 13,
+                headline.beside
+            ),
+            format!(
+                r#"<rect class="bar" x="{LEFT}" y="{}" width="{length:.1}" height="22"/>"#,
+                y - 11
+            ),
             format!(r#"<line x1="{from:.1}" x2="{to:.1}" y1="{y}" y2="{y}"/>"#),
-            format!(r#"<text x="{label:.1}" y="{}" font-weight="600">{median:.2} ×</text>"#, y + 5),
+            format!(
+                r#"<text x="{label:.1}" y="{}" font-weight="600">{median:.2} ×</text>"#,
+                y + 5
+            ),
         ]);
         if median > most {
-            parts.push(format!(r#"<path class="gap" d="M{to:.1} {y}m-30 12l8 -24h6l-8 24z"/>"#));
+            parts.push(format!(
+                r#"<path class="gap" d="M{to:.1} {y}m-30 12l8 -24h6l-8 24z"/>"#
+            ));
         }
     }
     let (one, below) = (x(1.0), bottom + 18);
     parts.extend([
-        format!(r#"<line x1="{one:.1}" x2="{one:.1}" y1="{TOP}" y2="{bottom}" stroke-dasharray="3 3"/>"#),
+        format!(
+            r#"<line x1="{one:.1}" x2="{one:.1}" y1="{TOP}" y2="{bottom}" stroke-dasharray="3 3"/>"#
+        ),
         format!(r#"<text class="small" x="{one:.1}" y="{below}" text-anchor="middle">1 ×</text>"#),
         format!(r#"<text class="small" x="16" y="{below}">Bar: median. Line: min to max.</text>"#),
         "</svg>".to_owned(),
@@ -87,7 +119,9 @@ fn draw(report: &Value) -> Option<String> {
 }
 
 fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
 }
 
 #[cfg(test)]

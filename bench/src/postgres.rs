@@ -44,11 +44,22 @@ impl Postgres {
         let password = uuid::Uuid::new_v4().simple().to_string();
         open_to_tcp(Embedded::start(&options).await?, &password).await?;
         let server = Embedded::start(&options).await?;
-        let pool = PgPoolOptions::new().max_connections(2).connect_with(server.connect_options()).await?;
+        let pool = PgPoolOptions::new()
+            .max_connections(2)
+            .connect_with(server.connect_options())
+            .await?;
         // Use the programs installed with the server, so that pgbench has the same version.
         let programs: String =
-            sqlx::query_scalar("select setting from pg_config where name = 'BINDIR'").fetch_one(&pool).await?;
-        Ok(Self { server, folder, pool, programs: programs.into(), password })
+            sqlx::query_scalar("select setting from pg_config where name = 'BINDIR'")
+                .fetch_one(&pool)
+                .await?;
+        Ok(Self {
+            server,
+            folder,
+            pool,
+            programs: programs.into(),
+            password,
+        })
     }
 
     /// The folder for scratch files. It is removed with the server.
@@ -63,7 +74,11 @@ impl Postgres {
 
     /// Returns the URL of the named database on this server.
     pub(crate) fn url_of(&self, database: &str) -> Result<String, Failed> {
-        Ok(format!("postgres://hookgate:{}@127.0.0.1:{}/{database}?sslmode=disable", self.password, self.port()))
+        Ok(format!(
+            "postgres://hookgate:{}@127.0.0.1:{}/{database}?sslmode=disable",
+            self.password,
+            self.port()
+        ))
     }
 
     /// Builds a command that runs the Postgres client program `name` against this server.
@@ -75,8 +90,14 @@ impl Postgres {
 
     /// Sets libpq's variables, which the peers' drivers read too.
     pub(crate) fn lead_here(&self, command: &mut Command) {
-        command.envs([("PGHOST", "127.0.0.1"), ("PGUSER", "hookgate"), ("PGSSLMODE", "disable")]);
-        command.env("PGPORT", self.port().to_string()).env("PGPASSWORD", &self.password);
+        command.envs([
+            ("PGHOST", "127.0.0.1"),
+            ("PGUSER", "hookgate"),
+            ("PGSSLMODE", "disable"),
+        ]);
+        command
+            .env("PGPORT", self.port().to_string())
+            .env("PGPASSWORD", &self.password);
     }
 
     fn port(&self) -> u16 {
@@ -86,16 +107,25 @@ impl Postgres {
     fn program(&self, name: &str) -> Result<Command, Failed> {
         let path = self.programs.join(name);
         if !path.exists() {
-            return Err(format!("{} is missing: install Postgres' client and contrib programs", path.display()).into());
+            return Err(format!(
+                "{} is missing: install Postgres' client and contrib programs",
+                path.display()
+            )
+            .into());
         }
         let mut command = Command::new(path);
-        command.kill_on_drop(true).current_dir(&self.folder).stdin(Stdio::null());
+        command
+            .kill_on_drop(true)
+            .current_dir(&self.folder)
+            .stdin(Stdio::null());
         Ok(command)
     }
 
     /// Returns the CPU time of all server processes so far. The total is complete once all clients have disconnected.
     pub(crate) async fn used(&self) -> Result<Duration, Failed> {
-        let file: String = sqlx::query_scalar("select pg_read_file('postmaster.pid')").fetch_one(&self.pool).await?;
+        let file: String = sqlx::query_scalar("select pg_read_file('postmaster.pid')")
+            .fetch_one(&self.pool)
+            .await?;
         let pid = file.lines().next().unwrap_or_default().parse()?;
         Ok(processor::of_family(pid))
     }
@@ -103,9 +133,14 @@ impl Postgres {
     /// The speed of fdatasync on this disk, as pg_test_fsync prints it: "1234.5 ops/sec 810 usecs/op".
     pub(crate) async fn fdatasync(&self) -> Result<String, Failed> {
         let mut command = self.program("pg_test_fsync")?;
-        command.args(["-s", "1", "-f"]).arg(self.folder.join("fsync")).stdout(Stdio::piped()).stderr(Stdio::null());
+        command
+            .args(["-s", "1", "-f"])
+            .arg(self.folder.join("fsync"))
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
         let mut child = command.spawn()?;
-        let mut lines = BufReader::new(child.stdout.take().ok_or("pg_test_fsync has no output")?).lines();
+        let mut lines =
+            BufReader::new(child.stdout.take().ok_or("pg_test_fsync has no output")?).lines();
         let mut figure = String::from("not measured");
         while let Some(line) = lines.next_line().await? {
             // Use the first `fdatasync` result in the output. It measures a single 8 kB write, which resembles a
@@ -132,17 +167,26 @@ impl Postgres {
 
 /// Stops the server, and lets its next start listen on a free port of the loopback address.
 async fn open_to_tcp(server: Embedded, password: &str) -> Result<(), Failed> {
-    let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let port = std::net::TcpListener::bind("127.0.0.1:0")?
+        .local_addr()?
+        .port();
     let mut conn = server.connect_options().connect().await?;
     for statement in [
         "alter system set listen_addresses = '127.0.0.1'".to_owned(),
         format!("alter system set port = {port}"),
         format!("alter role hookgate password '{password}'"),
     ] {
-        sqlx::query(AssertSqlSafe(statement)).execute(&mut conn).await?;
+        sqlx::query(AssertSqlSafe(statement))
+            .execute(&mut conn)
+            .await?;
     }
-    let rules: String = sqlx::query_scalar("show hba_file").fetch_one(&mut conn).await?;
-    std::fs::write(rules, "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n")?;
+    let rules: String = sqlx::query_scalar("show hba_file")
+        .fetch_one(&mut conn)
+        .await?;
+    std::fs::write(
+        rules,
+        "local all all trust\nhost all all 127.0.0.1/32 scram-sha-256\n",
+    )?;
     drop(conn);
     Ok(server.stop().await?)
 }

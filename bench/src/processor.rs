@@ -24,20 +24,30 @@ impl Process {
         let (name, rest) = stat.split_once('(')?.1.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
         let parent = fields.get(1)?.parse().ok()?;
-        Some(Self { name: name.to_owned(), parent, own: ticks(&fields, 11, 2), ended_children: ticks(&fields, 13, 2) })
+        Some(Self {
+            name: name.to_owned(),
+            parent,
+            own: ticks(&fields, 11, 2),
+            ended_children: ticks(&fields, 13, 2),
+        })
     }
 }
 
 /// All processes by their ids.
 pub(crate) fn processes() -> BTreeMap<u32, Process> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().filter_map(Result::ok);
+    let entries = std::fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .filter_map(Result::ok);
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    pids.filter_map(|pid| Some((pid, Process::of(pid)?))).collect()
+    pids.filter_map(|pid| Some((pid, Process::of(pid)?)))
+        .collect()
 }
 
 /// A process's command line, with a NUL after each argument.
 pub(crate) fn arguments_of(pid: u32) -> String {
-    String::from_utf8_lossy(&std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(&std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default())
+        .into_owned()
 }
 
 /// The processor time of a process with all its threads so far, or zero if the kernel does not report it.
@@ -56,7 +66,11 @@ pub(crate) fn of_family(pid: u32) -> Duration {
     // A child that ends during the listing would be counted twice or not at all.
     loop {
         let ended = of_ended_children(pid);
-        let living: Duration = processes().values().filter(|it| it.parent == pid).map(|it| it.own).sum();
+        let living: Duration = processes()
+            .values()
+            .filter(|it| it.parent == pid)
+            .map(|it| it.own)
+            .sum();
         if of_ended_children(pid) == ended {
             return of_process(pid) + ended + living;
         }
@@ -76,10 +90,21 @@ pub(crate) struct Memory {
 pub(crate) fn memory_of(pid: u32) -> Memory {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let bytes = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-        line.split_ascii_whitespace().next().and_then(|kb| kb.parse::<u64>().ok()).unwrap_or_default() << 10
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap_or_default();
+        line.split_ascii_whitespace()
+            .next()
+            .and_then(|kb| kb.parse::<u64>().ok())
+            .unwrap_or_default()
+            << 10
     };
-    Memory { now: bytes("VmRSS:"), peak: bytes("VmHWM:"), anonymous: bytes("RssAnon:") }
+    Memory {
+        now: bytes("VmRSS:"),
+        peak: bytes("VmHWM:"),
+        anonymous: bytes("RssAnon:"),
+    }
 }
 
 /// The number of a process's threads, or zero if the kernel does not report it.
@@ -99,26 +124,45 @@ pub(crate) struct Machine {
 pub(crate) fn of_machine() -> Machine {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     // The fields are cpu, user, nice, system, idle, iowait, irq, softirq and steal.
-    let fields: Vec<&str> = stat.lines().next().unwrap_or_default().split_ascii_whitespace().collect();
-    Machine { programs: ticks(&fields, 1, 3), stolen: ticks(&fields, 8, 1) }
+    let fields: Vec<&str> = stat
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .split_ascii_whitespace()
+        .collect();
+    Machine {
+        programs: ticks(&fields, 1, 3),
+        stolen: ticks(&fields, 8, 1),
+    }
 }
 
 /// The load average of the last minute, which shows whether other programs are running.
 pub(crate) fn load_average() -> f64 {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    text.split_ascii_whitespace().next().and_then(|first| first.parse().ok()).unwrap_or(0.0)
+    text.split_ascii_whitespace()
+        .next()
+        .and_then(|first| first.parse().ok())
+        .unwrap_or(0.0)
 }
 
 /// The number of processors and their model.
 pub(crate) fn machine() -> String {
     let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let model = info.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or(": unknown processor");
+    let model = info
+        .lines()
+        .find_map(|line| line.strip_prefix("model name"))
+        .unwrap_or(": unknown processor");
     let count = std::thread::available_parallelism().map_or(1, usize::from);
     format!("{count} × {}", model.trim_start_matches([' ', '\t', ':']))
 }
 
 /// Returns the sum of `count` fields, of which the first is `at`.
 fn ticks(fields: &[&str], at: usize, count: usize) -> Duration {
-    let ticks: u64 = fields.iter().skip(at).take(count).filter_map(|field| field.parse::<u64>().ok()).sum();
+    let ticks: u64 = fields
+        .iter()
+        .skip(at)
+        .take(count)
+        .filter_map(|field| field.parse::<u64>().ok())
+        .sum();
     TICK.mul_f64(ticks as f64)
 }

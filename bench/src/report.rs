@@ -8,14 +8,26 @@ use crate::{Failed, processor};
 
 /// Prints the report's header, which describes the machine, the disk, the Postgres server and the method.
 pub(crate) async fn head(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
-    let version: String = sqlx::query_scalar("show server_version").fetch_one(&postgres.pool).await?;
+    let version: String = sqlx::query_scalar("show server_version")
+        .fetch_one(&postgres.pool)
+        .await?;
     let load = processor::load_average();
-    println!("machine     {}, load average {load:.2}", processor::machine());
-    println!("Postgres    {version}, fsync on, synchronous_commit on; fdatasync {}", postgres.fdatasync().await?);
+    println!(
+        "machine     {}, load average {load:.2}",
+        processor::machine()
+    );
+    println!(
+        "Postgres    {version}, fsync on, synchronous_commit on; fdatasync {}",
+        postgres.fdatasync().await?
+    );
     println!(
         "scenario    ingest of {} payloads, {}: hookgate and pgbench in turn, {} × {} s each, tables emptied and a checkpoint before every run",
         options.payloads.name(),
-        if options.lanes { "one lane per ordering key" } else { "unordered jobs" },
+        if options.lanes {
+            "one lane per ordering key"
+        } else {
+            "unordered jobs"
+        },
         options.repeats,
         options.seconds,
     );
@@ -37,12 +49,26 @@ pub(crate) fn pair(connections: usize, repeat: usize, ours: &Leg, theirs: &Leg) 
 
 /// Prints the summary of all rounds.
 pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
-    let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(a, b)| a.rate() / b.rate()).collect();
+    let ratios: Vec<f64> = ours
+        .iter()
+        .zip(theirs)
+        .map(|(a, b)| a.rate() / b.rate())
+        .collect();
     println!("{connections:>4} conn    ratio    {}", spread(ratios, 2));
-    println!("{:<24}{:>28}{:>28}", "median (min–max)", "hookgate", "pgbench");
+    println!(
+        "{:<24}{:>28}{:>28}",
+        "median (min–max)", "hookgate", "pgbench"
+    );
     let row = |what: &str, digits: usize, of: &dyn Fn(&Leg) -> f64| {
-        let (a, b) = (ours.iter().map(of).collect(), theirs.iter().map(of).collect());
-        println!("{what:<24}{:>28}{:>28}", spread(a, digits), spread(b, digits));
+        let (a, b) = (
+            ours.iter().map(of).collect(),
+            theirs.iter().map(of).collect(),
+        );
+        println!(
+            "{what:<24}{:>28}{:>28}",
+            spread(a, digits),
+            spread(b, digits)
+        );
     };
     row("durable deliveries/s", 0, &Leg::rate);
     row("p50 ms", 1, &|leg| millis(leg.p50));
@@ -53,10 +79,14 @@ pub(crate) fn summary(connections: usize, ours: &[Leg], theirs: &[Leg]) {
     row("index entries/delivery", 2, &|leg| leg.cost.index_entries);
     row("commits/delivery", 3, &|leg| leg.cost.commits);
     row("body lz4 ratio", 2, &|leg| leg.cost.compression);
-    row("CPU µs/delivery", 0, &|leg| micros_each(leg.used.total(), leg));
+    row("CPU µs/delivery", 0, &|leg| {
+        micros_each(leg.used.total(), leg)
+    });
     row("  Postgres", 0, &|leg| micros_each(leg.used.postgres, leg));
     row("  gateway", 0, &|leg| micros_each(leg.used.gateway, leg));
-    row("  senders or pgbench", 0, &|leg| micros_each(leg.used.clients, leg));
+    row("  senders or pgbench", 0, &|leg| {
+        micros_each(leg.used.clients, leg)
+    });
     row("deliveries/batch", 1, &|leg| leg.recorded.batch);
     row("record ms", 1, &|leg| millis(leg.recorded.record));
 }
@@ -66,12 +96,19 @@ fn spread(mut values: Vec<f64>, digits: usize) -> String {
     let (Some(least), Some(most)) = (values.first(), values.last()) else {
         return String::new();
     };
-    format!("{:.digits$} ({least:.digits$}–{most:.digits$})", median(&values))
+    format!(
+        "{:.digits$} ({least:.digits$}–{most:.digits$})",
+        median(&values)
+    )
 }
 
 fn median(sorted: &[f64]) -> f64 {
     let half = sorted.len() / 2;
-    if sorted.len() % 2 == 1 { sorted[half] } else { f64::midpoint(sorted[half - 1], sorted[half]) }
+    if sorted.len() % 2 == 1 {
+        sorted[half]
+    } else {
+        f64::midpoint(sorted[half - 1], sorted[half])
+    }
 }
 
 fn millis(duration: Duration) -> f64 {

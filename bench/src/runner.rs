@@ -47,7 +47,10 @@ pub(crate) struct TimeLimits {
 impl TimeLimits {
     /// Returns zero timeouts, so that the caller does not wait.
     pub(crate) fn over(self) -> Self {
-        Self { stalled: Duration::ZERO, longest: Duration::ZERO }
+        Self {
+            stalled: Duration::ZERO,
+            longest: Duration::ZERO,
+        }
     }
 }
 
@@ -56,7 +59,10 @@ impl Runner {
     /// last lines.
     pub(crate) fn start(mut command: Command, folder: &Path) -> Result<Self, Failed> {
         let log = folder.join(format!("{}.log", uuid::Uuid::new_v4()));
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(std::fs::File::create(&log)?);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(std::fs::File::create(&log)?);
         let mut child = command.kill_on_drop(true).spawn()?;
         let output = BufReader::new(child.stdout.take().ok_or("the process has no output")?);
         Ok(Self { child, output, log })
@@ -73,7 +79,11 @@ impl Runner {
         timeout(TIME_LIMIT, self.output.read_line(&mut line))
             .await
             .map_err(|_| self.failed("did not start in time"))??;
-        if line.is_empty() { Err(self.failed("did not start")) } else { Ok(line.trim().to_owned()) }
+        if line.is_empty() {
+            Err(self.failed("did not start"))
+        } else {
+            Ok(line.trim().to_owned())
+        }
     }
 
     /// Reads a JSON value from the process's output. The value may span several lines.
@@ -94,7 +104,12 @@ impl Runner {
         loop {
             let left = time_limits.longest.saturating_sub(began.elapsed());
             let mut line = String::new();
-            let Ok(read) = timeout(left.min(time_limits.stalled), self.output.read_line(&mut line)).await else {
+            let Ok(read) = timeout(
+                left.min(time_limits.stalled),
+                self.output.read_line(&mut line),
+            )
+            .await
+            else {
                 return Ok(progress);
             };
             if read? == 0 {
@@ -103,7 +118,12 @@ impl Runner {
             let words: Vec<&str> = line.split_ascii_whitespace().collect();
             match words[..] {
                 ["ran", _, first] => progress.first = first.parse()?,
-                ["all", first, _] => return Ok(Progress { first: first.parse()?, all: true }),
+                ["all", first, _] => {
+                    return Ok(Progress {
+                        first: first.parse()?,
+                        all: true,
+                    });
+                }
                 _ => {}
             }
         }
@@ -111,14 +131,22 @@ impl Runner {
 
     /// Sends SIGTERM, waits for the process to exit, and returns the last line that it printed.
     async fn end(mut self) -> Result<String, Failed> {
-        let pid = self.child.id().and_then(|pid| rustix::process::Pid::from_raw(pid.cast_signed()));
-        rustix::process::kill_process(pid.ok_or("the process has ended")?, rustix::process::Signal::TERM)?;
+        let pid = self
+            .child
+            .id()
+            .and_then(|pid| rustix::process::Pid::from_raw(pid.cast_signed()));
+        rustix::process::kill_process(
+            pid.ok_or("the process has ended")?,
+            rustix::process::Signal::TERM,
+        )?;
         let mut rest = String::new();
         let ended = timeout(TIME_LIMIT, async {
             self.output.read_to_string(&mut rest).await?;
             self.child.wait().await
         });
-        ended.await.map_err(|_| self.failed("did not end in time"))??;
+        ended
+            .await
+            .map_err(|_| self.failed("did not end in time"))??;
         Ok(rest.lines().last().unwrap_or_default().to_owned())
     }
 
@@ -153,5 +181,9 @@ impl Runner {
 fn failed(what: &str, log: &Path) -> Failed {
     let log = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = log.lines().collect();
-    format!("a process {what}: {}", lines[lines.len().saturating_sub(5)..].join(" | ")).into()
+    format!(
+        "a process {what}: {}",
+        lines[lines.len().saturating_sub(5)..].join(" | ")
+    )
+    .into()
 }

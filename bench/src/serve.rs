@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hookgate::config::{LoadOptions, Mode, Settings};
-use hookgate::{Batch, BatchContext, BatchEvent, Context, Gateway, Handler, HandlerError, Order, Raw, on, telemetry};
+use hookgate::{
+    Batch, BatchContext, BatchEvent, Context, Gateway, Handler, HandlerError, Order, Raw, on,
+    telemetry,
+};
 use serde_json::json;
 
 use crate::Failed;
@@ -46,16 +49,25 @@ pub(crate) enum Work {
 /// The entry point of the `serve` subprocess. Prints the listening addresses as JSON, then the handler's progress. On
 /// SIGTERM, prints the job statistics.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let settings = Settings::load(&LoadOptions::of_process(Some(options.config.clone()), Mode::Serve))?;
+    let settings = Settings::load(&LoadOptions::of_process(
+        Some(options.config.clone()),
+        Mode::Serve,
+    ))?;
     telemetry::init(telemetry::Format::Text, "warn")?;
     let tally = Arc::new(Tally::new(options.expected));
-    let mut gateway = Gateway::builder().settings(settings).state(Arc::clone(&tally));
+    let mut gateway = Gateway::builder()
+        .settings(settings)
+        .state(Arc::clone(&tally));
     if let Some(work) = options.handler {
         gateway = gateway.handler(handler(work, options));
     }
     let running = gateway.start().await?;
-    let url = |address: Option<std::net::SocketAddr>| address.map(|address| format!("http://{address}/"));
-    println!("{}", json!({"ingest": url(running.ingest_addr()), "operator": url(running.operator_addr())}));
+    let url =
+        |address: Option<std::net::SocketAddr>| address.map(|address| format!("http://{address}/"));
+    println!(
+        "{}",
+        json!({"ingest": url(running.ingest_addr()), "operator": url(running.operator_addr())})
+    );
     tally.report().await?;
     running.shutdown().await;
     println!("{}", serde_json::to_string(&tally.books())?);
@@ -64,10 +76,16 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
 
 fn handler(work: Work, options: &Options) -> Handler {
     let hours = |hours: u64| Duration::from_secs(hours * 3600);
-    let named = on("github", &["*"]).name("bench").concurrency(options.places);
+    let named = on("github", &["*"])
+        .name("bench")
+        .concurrency(options.places);
     let named = if options.lanes {
         // Use a retry delay longer than any benchmark, so that a failed job blocks its lane throughout.
-        named.order(Order::Lane).ordering_key(&[format!("header:{KEY}")]).retry(&[hours(2)]).block_for(hours(8))
+        named
+            .order(Order::Lane)
+            .ordering_key(&[format!("header:{KEY}")])
+            .retry(&[hours(2)])
+            .block_for(hours(8))
     } else {
         named
     };
@@ -89,20 +107,31 @@ async fn do_nothing(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 async fn fail_once(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    if cx.attempt() == 1 { Err(HandlerError::because("not yet")) } else { do_nothing(raw, cx).await }
+    if cx.attempt() == 1 {
+        Err(HandlerError::because("not yet"))
+    } else {
+        do_nothing(raw, cx).await
+    }
 }
 
 async fn insert(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     cx.state::<Arc<Tally>>()?.starts(0, cx.delivery().headers());
     let id = cx.delivery().id();
-    sqlx::query("insert into public.bench_done (id) values ($1)").bind(id).execute(cx.tx().await?).await?;
+    sqlx::query("insert into public.bench_done (id) values ($1)")
+        .bind(id)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
-async fn insert_many(events: &[BatchEvent<Raw>], cx: &mut BatchContext) -> Result<(), HandlerError> {
+async fn insert_many(
+    events: &[BatchEvent<Raw>],
+    cx: &mut BatchContext,
+) -> Result<(), HandlerError> {
     let mut ids = Vec::with_capacity(events.len());
     for event in events {
-        cx.state::<Arc<Tally>>()?.starts(0, event.delivery().headers());
+        cx.state::<Arc<Tally>>()?
+            .starts(0, event.delivery().headers());
         ids.push(event.delivery().id());
     }
     sqlx::query("insert into public.bench_done (id) select unnest($1::uuid[])")

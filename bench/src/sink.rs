@@ -23,7 +23,9 @@ pub(crate) async fn run(expected: &Expected) -> Result<(), Failed> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{}", listener.local_addr()?);
     let shared = Arc::clone(&tally);
-    let serving = tokio::spawn(serve(listener, move |handler, headers: &HeaderMap| shared.starts(handler, headers)));
+    let serving = tokio::spawn(serve(listener, move |handler, headers: &HeaderMap| {
+        shared.starts(handler, headers)
+    }));
     tally.report().await?;
     serving.abort();
     println!("{}", serde_json::to_string(&tally.books())?);
@@ -31,7 +33,10 @@ pub(crate) async fn run(expected: &Expected) -> Result<(), Failed> {
 }
 
 /// Calls `count` with the handler's number and the headers of each request.
-pub(crate) async fn serve(listener: TcpListener, count: impl Fn(usize, &HeaderMap) + Clone + Send + 'static) {
+pub(crate) async fn serve(
+    listener: TcpListener,
+    count: impl Fn(usize, &HeaderMap) + Clone + Send + 'static,
+) {
     while let Ok((stream, _)) = listener.accept().await {
         let _ = stream.set_nodelay(true);
         let count = count.clone();
@@ -44,7 +49,12 @@ async fn answer(
     request: Request<Incoming>,
     count: impl Fn(usize, &HeaderMap),
 ) -> Result<Response<Empty<Bytes>>, Infallible> {
-    let handler = request.uri().path().trim_start_matches('/').parse().unwrap_or_default();
+    let handler = request
+        .uri()
+        .path()
+        .trim_start_matches('/')
+        .parse()
+        .unwrap_or_default();
     let (head, body) = request.into_parts();
     // Reads the whole body before counting the request, as every server would.
     let read = body.collect().await.is_ok();
@@ -52,6 +62,10 @@ async fn answer(
         count(handler, &head.headers);
     }
     let mut response = Response::new(Empty::new());
-    *response.status_mut() = if read { StatusCode::NO_CONTENT } else { StatusCode::BAD_REQUEST };
+    *response.status_mut() = if read {
+        StatusCode::NO_CONTENT
+    } else {
+        StatusCode::BAD_REQUEST
+    };
     Ok(response)
 }

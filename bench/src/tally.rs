@@ -98,8 +98,12 @@ impl Tally {
         if let Some(event) = number(headers, EVENT) {
             let sent = number(headers, SENT).unwrap_or(now);
             let waited = u32::try_from(now.saturating_sub(sent)).unwrap_or(u32::MAX - 1) + 1;
-            let place = self.waited.get(handler * self.expected.events + event as usize);
-            if place.is_none_or(|place| place.compare_exchange(0, waited, Relaxed, Relaxed).is_err()) {
+            let place = self
+                .waited
+                .get(handler * self.expected.events + event as usize);
+            if place
+                .is_none_or(|place| place.compare_exchange(0, waited, Relaxed, Relaxed).is_err())
+            {
                 self.repeated.fetch_add(1, Relaxed);
             }
             if let Some(key) = number(headers, KEY)
@@ -136,13 +140,20 @@ impl Tally {
     }
 
     pub(crate) fn books(&self) -> Books {
-        let waited: Vec<u32> = self.waited.iter().map(|waited| waited.load(Relaxed)).collect();
+        let waited: Vec<u32> = self
+            .waited
+            .iter()
+            .map(|waited| waited.load(Relaxed))
+            .collect();
         Books {
             ran: self.ran.load(Relaxed),
             missing: waited.iter().filter(|waited| **waited == 0).count() as u64,
             repeated: self.repeated.load(Relaxed),
             disordered: self.disordered.load(Relaxed),
-            waited: waited.into_iter().map(|waited| waited.saturating_sub(1)).collect(),
+            waited: waited
+                .into_iter()
+                .map(|waited| waited.saturating_sub(1))
+                .collect(),
         }
     }
 
@@ -153,7 +164,9 @@ impl Tally {
 
 /// Microseconds since 1970. All processes of the machine share this clock.
 pub(crate) fn micros() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_micros() as u64)
 }
 
 pub(crate) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
@@ -173,17 +186,30 @@ mod tests {
 
     #[test]
     fn a_missing_a_repeated_and_an_overtaken_event_are_told_apart() {
-        let tally = Tally::new(Expected { events: 4, keys: 2, handlers: 1, ordered: 1 });
+        let tally = Tally::new(Expected {
+            events: 4,
+            keys: 2,
+            handlers: 1,
+            ordered: 1,
+        });
         for (number, key) in [(2, 0), (0, 0), (1, 1), (1, 1)] {
             tally.starts(0, &event(number, key));
         }
         let books = tally.books();
-        assert_eq!((books.ran, books.missing, books.repeated, books.disordered), (4, 1, 1, 2));
+        assert_eq!(
+            (books.ran, books.missing, books.repeated, books.disordered),
+            (4, 1, 1, 2)
+        );
     }
 
     #[test]
     fn events_of_several_keys_may_overtake_each_other() {
-        let tally = Tally::new(Expected { events: 3, keys: 2, handlers: 1, ordered: 1 });
+        let tally = Tally::new(Expected {
+            events: 3,
+            keys: 2,
+            handlers: 1,
+            ordered: 1,
+        });
         for (number, key) in [(1, 1), (0, 0), (2, 0)] {
             tally.starts(0, &event(number, key));
         }

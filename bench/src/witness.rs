@@ -10,7 +10,8 @@ use crate::Failed;
 use crate::tally::KEY;
 
 /// The table that the handler writes to.
-pub(crate) const RUNS: &str = "create table public.bench_runs (position bigserial primary key, event text)";
+pub(crate) const RUNS: &str =
+    "create table public.bench_runs (position bigserial primary key, event text)";
 
 /// The arguments of the `witness` process, which are those that the cluster gives to `hookgate`.
 #[derive(Debug, clap::Args)]
@@ -29,19 +30,37 @@ enum Task {
 
 /// The entry point of the `witness` subprocess. It serves until it is killed.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let settings = Settings::load(&LoadOptions::of_process(Some(options.config.clone()), Mode::Serve))?;
+    let settings = Settings::load(&LoadOptions::of_process(
+        Some(options.config.clone()),
+        Mode::Serve,
+    ))?;
     telemetry::init(telemetry::Format::Text, "info")?;
-    let ordered = on("github", &["*"]).name("witness").order(Order::Lane).ordering_key(&[format!("header:{KEY}")]);
-    let gateway = Gateway::builder().settings(settings).handler(ordered.run(note));
+    let ordered = on("github", &["*"])
+        .name("witness")
+        .order(Order::Lane)
+        .ordering_key(&[format!("header:{KEY}")]);
+    let gateway = Gateway::builder()
+        .settings(settings)
+        .handler(ordered.run(note));
     match options.task {
         Task::Migrate => gateway.migrate().await?,
-        Task::Serve => gateway.wait_for_database(true).start().await?.stopped().await,
+        Task::Serve => {
+            gateway
+                .wait_for_database(true)
+                .start()
+                .await?
+                .stopped()
+                .await
+        }
     }
     Ok(())
 }
 
 async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let event = cx.delivery().event_id().map(str::to_owned);
-    sqlx::query("insert into public.bench_runs (event) values ($1)").bind(event).execute(cx.tx().await?).await?;
+    sqlx::query("insert into public.bench_runs (event) values ($1)")
+        .bind(event)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }

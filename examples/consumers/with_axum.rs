@@ -27,7 +27,11 @@ struct Paid {
     order: String,
 }
 
-async fn receive(State(shipping): State<Arc<Shipping>>, headers: HeaderMap, body: Bytes) -> StatusCode {
+async fn receive(
+    State(shipping): State<Arc<Shipping>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> StatusCode {
     if !shipping.is_authentic(&headers, &body) {
         return StatusCode::UNAUTHORIZED;
     }
@@ -40,21 +44,42 @@ async fn receive(State(shipping): State<Arc<Shipping>>, headers: HeaderMap, body
 
 impl Shipping {
     fn is_authentic(&self, headers: &HeaderMap, body: &[u8]) -> bool {
-        let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-        let request = Request { method: "POST", url: "", headers: &headers, body };
+        let headers: Headers = headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+            .collect();
+        let request = Request {
+            method: "POST",
+            url: "",
+            headers: &headers,
+            body,
+        };
         let now = chrono::Utc::now().timestamp();
-        find("standard-webhooks")
-            .is_some_and(|standard| matches!(verify(standard, &request, &self.secrets, now), Ok(Verdict::Delivery(_))))
+        find("standard-webhooks").is_some_and(|standard| {
+            matches!(
+                verify(standard, &request, &self.secrets, now),
+                Ok(Verdict::Delivery(_))
+            )
+        })
     }
 
-    async fn ship(&self, headers: &HeaderMap, body: &[u8]) -> Result<(), Box<dyn Error + Send + Sync>> {
+    async fn ship(
+        &self,
+        headers: &HeaderMap,
+        body: &[u8],
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let message = headers.get("webhook-id").ok_or("no id")?.to_str()?;
         // Each forced replay does the work once more.
-        let run = headers.get("hookgate-run").map_or(Ok(""), |run| run.to_str())?;
+        let run = headers
+            .get("hookgate-run")
+            .map_or(Ok(""), |run| run.to_str())?;
         let mut tx = self.pool.begin().await?;
         if inbox::claim(&mut tx, "shipping", &format!("{message}{run}")).await? {
             let Paid { order } = serde_json::from_slice(body)?;
-            sqlx::query("insert into shipment (order_id) values ($1)").bind(order).execute(&mut *tx).await?;
+            sqlx::query("insert into shipment (order_id) values ($1)")
+                .bind(order)
+                .execute(&mut *tx)
+                .await?;
         }
         Ok(tx.commit().await?)
     }
@@ -65,7 +90,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let pool = PgPool::connect(&env::var("DATABASE_URL")?).await?;
     hookgate_idempotency::migrate(&pool).await?;
     let secrets = [Secret::new(env::var("WEBHOOK_SECRET")?)?];
-    let router = Router::new().route("/messages", post(receive)).with_state(Arc::new(Shipping { pool, secrets }));
-    let listener = tokio::net::TcpListener::bind(format!("127.0.0.1:{}", env::var("PORT")?)).await?;
+    let router = Router::new()
+        .route("/messages", post(receive))
+        .with_state(Arc::new(Shipping { pool, secrets }));
+    let listener =
+        tokio::net::TcpListener::bind(format!("127.0.0.1:{}", env::var("PORT")?)).await?;
     Ok(axum::serve(listener, router).await?)
 }

@@ -38,8 +38,15 @@ impl Kept {
     /// When the body can't be read.
     pub async fn of(response: Response, limit: usize) -> Result<(Self, Response), axum::Error> {
         let (parts, body) = response.into_parts();
-        let location = parts.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        let small = body.size_hint().exact().is_some_and(|size| size <= limit as u64);
+        let location = parts
+            .headers
+            .get(header::LOCATION)
+            .and_then(|value| value.to_str().ok())
+            .map(str::to_owned);
+        let small = body
+            .size_hint()
+            .exact()
+            .is_some_and(|size| size <= limit as u64);
         let (answer, body) = if small {
             let bytes = to_bytes(body, limit).await?;
             (Some(serialize(&parts.headers, &bytes)), Body::from(bytes))
@@ -48,7 +55,14 @@ impl Kept {
         };
         // Status codes are below 1000, so the conversion can't fail.
         let status = i16::try_from(parts.status.as_u16()).unwrap_or(i16::MAX);
-        Ok((Self { status, answer, location }, Response::from_parts(parts, body)))
+        Ok((
+            Self {
+                status,
+                answer,
+                location,
+            },
+            Response::from_parts(parts, body),
+        ))
     }
 }
 

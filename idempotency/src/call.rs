@@ -70,9 +70,20 @@ struct Claimed {
 }
 
 impl Call {
-    pub(crate) fn new(settings: Arc<Idempotency>, fingerprint: [u8; 16], former: Option<[u8; 16]>) -> Self {
+    pub(crate) fn new(
+        settings: Arc<Idempotency>,
+        fingerprint: [u8; 16],
+        former: Option<[u8; 16]>,
+    ) -> Self {
         let effect = AtomicBool::new(false);
-        Self(Arc::new(Inner { settings, fingerprint, former, held: Mutex::new(None), effect, begun: Arc::default() }))
+        Self(Arc::new(Inner {
+            settings,
+            fingerprint,
+            former,
+            held: Mutex::new(None),
+            effect,
+            begun: Arc::default(),
+        }))
     }
 
     /// Returns whether the handler claimed the key with the `Effect` extractor, for work outside the database.
@@ -82,18 +93,28 @@ impl Call {
 
     /// Returns the `Call` from the request's extensions. Fails if the route has no `Idempotency` layer.
     pub(crate) fn of(parts: &Parts) -> Result<Self, Problem> {
-        parts.extensions.get().cloned().ok_or(Problem::Misused("the route has no Idempotency layer"))
+        parts
+            .extensions
+            .get()
+            .cloned()
+            .ok_or(Problem::Misused("the route has no Idempotency layer"))
     }
 
     /// Claims the idempotency key in a new transaction, and returns the transaction for the handler to use.
     ///
     /// If the key can't be claimed, the error is the response to send: either the stored response or a `Problem`.
     pub(crate) async fn transaction(&self, parts: &Parts) -> Result<Lent, Box<Response>> {
-        let Claimed { transaction, id, .. } = self.claim(parts, None).await?;
+        let Claimed {
+            transaction, id, ..
+        } = self.claim(parts, None).await?;
         let transaction = Arc::new(AsyncMutex::new(transaction));
         let lent = transaction.clone().lock_owned().await;
         let mark = self.0.settings.running.mark(id);
-        *self.held() = Some(Held::Transaction(Open { transaction, id, _mark: mark }));
+        *self.held() = Some(Held::Transaction(Open {
+            transaction,
+            id,
+            _mark: mark,
+        }));
         Ok(lent)
     }
 
@@ -101,11 +122,27 @@ impl Call {
     /// expires. Errors are the same as for `transaction`.
     pub(crate) async fn effect(&self, parts: &Parts) -> Result<Effect, Box<Response>> {
         let settings = &self.0.settings;
-        let lease = Lease { owner: Uuid::new_v4(), length: settings.lease, memory: settings.downstream_memory };
-        let Claimed { transaction, id, downstream, uncertain } = self.claim(parts, Some(lease)).await?;
+        let lease = Lease {
+            owner: Uuid::new_v4(),
+            length: settings.lease,
+            memory: settings.downstream_memory,
+        };
+        let Claimed {
+            transaction,
+            id,
+            downstream,
+            uncertain,
+        } = self.claim(parts, Some(lease)).await?;
         self.0.effect.store(true, Ordering::Release);
         transaction.commit().await.map_err(refused)?;
-        let (effect, running) = effect::claimed(settings, id, downstream, lease.owner, uncertain, &self.0.begun);
+        let (effect, running) = effect::claimed(
+            settings,
+            id,
+            downstream,
+            lease.owner,
+            uncertain,
+            &self.0.begun,
+        );
         *self.held() = Some(Held::Effect(running));
         Ok(effect)
     }
@@ -113,10 +150,15 @@ impl Call {
     async fn claim(&self, parts: &Parts, lease: Option<Lease>) -> Result<Claimed, Box<Response>> {
         let scope = Scope::of(parts, self.0.settings.optional).map_err(refused)?;
         if self.held().is_some() {
-            return Err(refused(Problem::Misused("the handler claims its key twice: use only one extractor")));
+            return Err(refused(Problem::Misused(
+                "the handler claims its key twice: use only one extractor",
+            )));
         }
         let settings = &self.0.settings;
-        let mut patience = Patience::new(preferred(&parts.headers).min(settings.longest_wait), &settings.waiters);
+        let mut patience = Patience::new(
+            preferred(&parts.headers).min(settings.longest_wait),
+            &settings.waiters,
+        );
         loop {
             if let Some(claimed) = self.try_claim(&scope, lease).await? {
                 return Ok(claimed);
@@ -128,28 +170,45 @@ impl Call {
     }
 
     /// Tries once to claim the key. Returns `None` if another request with the key is running.
-    async fn try_claim(&self, scope: &Scope, lease: Option<Lease>) -> Result<Option<Claimed>, Box<Response>> {
+    async fn try_claim(
+        &self,
+        scope: &Scope,
+        lease: Option<Lease>,
+    ) -> Result<Option<Claimed>, Box<Response>> {
         let id = scope.id();
         let settings = &self.0.settings;
         if settings.running.has(id) {
             return Ok(None);
         }
         let mut transaction = settings.pool.begin_with(BEGIN).await.map_err(refused)?;
-        let mut found = store::claim(&mut transaction, scope, &self.0.fingerprint, lease).await.map_err(refused)?;
+        let mut found = store::claim(&mut transaction, scope, &self.0.fingerprint, lease)
+            .await
+            .map_err(refused)?;
         if let Some(former) = &self.0.former
             && matches!(found, Found::Taken(Taken::Reused))
         {
-            found = store::claim(&mut transaction, scope, former, lease).await.map_err(refused)?;
+            found = store::claim(&mut transaction, scope, former, lease)
+                .await
+                .map_err(refused)?;
         }
         let (downstream, uncertain) = match found {
             Found::Claimed { downstream } => (downstream, false),
             Found::ClaimedAgain { downstream } => (downstream, true),
             Found::Taken(taken) => {
                 transaction.rollback().await.map_err(refused)?;
-                return if matches!(taken, Taken::Running) { Ok(None) } else { Err(Box::new(taken.into_response())) };
+                return if matches!(taken, Taken::Running) {
+                    Ok(None)
+                } else {
+                    Err(Box::new(taken.into_response()))
+                };
             }
         };
-        Ok(Some(Claimed { transaction, id, downstream, uncertain }))
+        Ok(Some(Claimed {
+            transaction,
+            id,
+            downstream,
+            uncertain,
+        }))
     }
 
     /// Completes or releases the claim, depending on the response. Does nothing if the handler claimed no key.
@@ -158,7 +217,13 @@ impl Call {
         match held {
             None => response,
             Some(Held::Effect(running)) => {
-                running.end(&self.0.settings, self.0.begun.load(Ordering::Acquire), response).await
+                running
+                    .end(
+                        &self.0.settings,
+                        self.0.begun.load(Ordering::Acquire),
+                        response,
+                    )
+                    .await
             }
             Some(Held::Transaction(open)) => self.end_transaction(open, response).await,
         }
@@ -167,10 +232,16 @@ impl Call {
     /// Commits the handler's writes together with its response. On a 4xx or 5xx response, rolls back instead, which
     /// releases the idempotency key.
     async fn end_transaction(&self, open: Open, response: Response) -> Response {
-        let Open { transaction, id, _mark } = open;
+        let Open {
+            transaction,
+            id,
+            _mark,
+        } = open;
         let Ok(transaction) = Arc::try_unwrap(transaction).map(AsyncMutex::into_inner) else {
-            return Problem::Misused("the handler's claim is still in use after its answer: nothing was committed")
-                .into_response();
+            return Problem::Misused(
+                "the handler's claim is still in use after its answer: nothing was committed",
+            )
+            .into_response();
         };
         let status = response.status();
         if status.is_client_error() || status.is_server_error() {
@@ -179,7 +250,9 @@ impl Call {
             let _ = transaction.rollback().await;
             return response;
         }
-        self.commit(transaction, id, response).await.unwrap_or_else(Problem::into_response)
+        self.commit(transaction, id, response)
+            .await
+            .unwrap_or_else(Problem::into_response)
     }
 
     async fn commit(
@@ -191,9 +264,16 @@ impl Call {
         let settings = &self.0.settings;
         let (kept, response) = Kept::of(response, settings.longest_answer)
             .await
-            .map_err(|_| Problem::Misused("the handler's answer can't be read: nothing was committed"))?;
-        if !store::finish(&mut transaction, id, None, &kept, settings.lives).await.map_err(not_committed)? {
-            return Err(Problem::Misused("the handler ended the claim's transaction: its answer is not stored"));
+            .map_err(|_| {
+                Problem::Misused("the handler's answer can't be read: nothing was committed")
+            })?;
+        if !store::finish(&mut transaction, id, None, &kept, settings.lives)
+            .await
+            .map_err(not_committed)?
+        {
+            return Err(Problem::Misused(
+                "the handler ended the claim's transaction: its answer is not stored",
+            ));
         }
         // If the connection breaks here, the commit may or may not have succeeded. A retry is safe in both cases: it
         // either gets the stored response, or finds the key free and nothing written.
@@ -216,7 +296,9 @@ const TRANSIENT: [&str; 8] = ["08", "25006", "25P03", "40", "53", "55P03", "57",
 fn not_committed(error: sqlx::Error) -> Problem {
     let is_transient = |code: &str| TRANSIENT.iter().any(|prefix| code.starts_with(prefix));
     match &error {
-        sqlx::Error::Database(refusal) if !refusal.code().is_some_and(|code| is_transient(&code)) => {
+        sqlx::Error::Database(refusal)
+            if !refusal.code().is_some_and(|code| is_transient(&code)) =>
+        {
             tracing::error!(%error, "idempotency.not_committed: the request gets 500");
             Problem::Misused("the handler answered with success, but its transaction can't commit")
         }

@@ -35,6 +35,9 @@ impl<S: Send + Sync> FromRequestParts<S> for Claim {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
         let call = Call::of(parts).map_err(Problem::into_response)?;
-        call.transaction(parts).await.map(Self).map_err(|response| *response)
+        call.transaction(parts)
+            .await
+            .map(Self)
+            .map_err(|response| *response)
     }
 }

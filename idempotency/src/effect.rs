@@ -97,14 +97,39 @@ pub(crate) fn claimed(
     uncertain: bool,
     begun: &Arc<AtomicBool>,
 ) -> (Effect, Running) {
-    let effect = Effect { pool: settings.pool.clone(), id, downstream, owner, uncertain, begun: begun.clone() };
-    (effect, Running { id, downstream, owner, _mark: settings.running.mark(id) })
+    let effect = Effect {
+        pool: settings.pool.clone(),
+        id,
+        downstream,
+        owner,
+        uncertain,
+        begun: begun.clone(),
+    };
+    (
+        effect,
+        Running {
+            id,
+            downstream,
+            owner,
+            _mark: settings.running.mark(id),
+        },
+    )
 }
 
 impl Running {
     /// Stores the response or, if the handler failed, ends the lease.
-    pub(crate) async fn end(self, settings: &Idempotency, begun: bool, response: Response) -> Response {
-        let Self { id, downstream, owner, _mark } = self;
+    pub(crate) async fn end(
+        self,
+        settings: &Idempotency,
+        begun: bool,
+        response: Response,
+    ) -> Response {
+        let Self {
+            id,
+            downstream,
+            owner,
+            _mark,
+        } = self;
         let status = response.status();
         if status.is_server_error() || (status.is_client_error() && !begun) {
             give_back(settings, id, downstream, owner).await;
@@ -114,11 +139,20 @@ impl Running {
             Ok(kept) => kept,
             Err(_) => {
                 give_back(settings, id, downstream, owner).await;
-                return Problem::Misused("the handler's answer can't be read: it is not stored").into_response();
+                return Problem::Misused("the handler's answer can't be read: it is not stored")
+                    .into_response();
             }
         };
-        let stored =
-            async { store::finish(&mut *settings.pool.acquire().await?, id, Some(owner), &kept, settings.lives).await };
+        let stored = async {
+            store::finish(
+                &mut *settings.pool.acquire().await?,
+                id,
+                Some(owner),
+                &kept,
+                settings.lives,
+            )
+            .await
+        };
         match stored.await {
             Ok(true) => response,
             // The lease expired, and another attempt or an operator took over the key. Discard this response.

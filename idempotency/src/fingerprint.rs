@@ -32,7 +32,8 @@ pub struct Covers {
 impl Covers {
     /// The fingerprint of a request.
     pub fn of(&self, parts: &Parts, body: &[u8]) -> [u8; 16] {
-        self.of_form(parts, body).unwrap_or_else(|| self.as_sent(parts, body))
+        self.of_form(parts, body)
+            .unwrap_or_else(|| self.as_sent(parts, body))
     }
 
     /// The fingerprint of a request that its sender can write in several ways, because its body is a form or its query
@@ -40,9 +41,16 @@ impl Covers {
     pub fn of_form(&self, parts: &Parts, body: &[u8]) -> Option<[u8; 16]> {
         // Tools such as curl label JSON as a form unless they are told otherwise.
         let is_json = || serde_json::from_slice::<&RawValue>(body).is_ok();
-        let form = parts.headers.get(CONTENT_TYPE).and_then(|kind| form::body(kind.as_bytes(), body));
+        let form = parts
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|kind| form::body(kind.as_bytes(), body));
         let form = form.filter(|_| !is_json());
-        let query = parts.uri.query().filter(|query| query.contains('&')).map(|query| form::fields(query.as_bytes()));
+        let query = parts
+            .uri
+            .query()
+            .filter(|query| query.contains('&'))
+            .map(|query| form::fields(query.as_bytes()));
         let target = query.map(|query| [parts.uri.path().as_bytes(), b"?", &query].concat());
         (form.is_some() || target.is_some())
             .then(|| self.hash(parts, target.as_deref(), form.as_deref().unwrap_or(body)))
@@ -57,14 +65,28 @@ impl Covers {
     fn hash(&self, parts: &Parts, target: Option<&[u8]>, body: &[u8]) -> [u8; 16] {
         let mut hasher = Sha256::new();
         absorb(&mut hasher, parts.method.as_str().as_bytes());
-        absorb(&mut hasher, target.unwrap_or(parts.uri.path_and_query().map_or("", |path| path.as_str()).as_bytes()));
+        absorb(
+            &mut hasher,
+            target.unwrap_or(
+                parts
+                    .uri
+                    .path_and_query()
+                    .map_or("", |path| path.as_str())
+                    .as_bytes(),
+            ),
+        );
         for name in &self.headers {
             absorb(&mut hasher, name.as_str().as_bytes());
             let values: Vec<_> = parts.headers.get_all(name).iter().collect();
             hasher.update((values.len() as u64).to_be_bytes());
-            values.iter().for_each(|value| absorb(&mut hasher, value.as_bytes()));
+            values
+                .iter()
+                .for_each(|value| absorb(&mut hasher, value.as_bytes()));
         }
-        hasher.update(self.body(body).unwrap_or_else(|| Sha256::digest(body).into()));
+        hasher.update(
+            self.body(body)
+                .unwrap_or_else(|| Sha256::digest(body).into()),
+        );
         half(hasher)
     }
 
@@ -97,9 +119,14 @@ fn find<'a>(document: &'a RawValue, pointer: &str) -> Option<&'a RawValue> {
     for step in pointer.split('/').skip(1) {
         let step = step.replace("~1", "/").replace("~0", "~");
         at = if at.get().starts_with('{') {
-            serde_json::from_str::<BTreeMap<String, &RawValue>>(at.get()).ok()?.remove(&step)?
+            serde_json::from_str::<BTreeMap<String, &RawValue>>(at.get())
+                .ok()?
+                .remove(&step)?
         } else {
-            serde_json::from_str::<Vec<&RawValue>>(at.get()).ok()?.get(step.parse::<usize>().ok()?).copied()?
+            serde_json::from_str::<Vec<&RawValue>>(at.get())
+                .ok()?
+                .get(step.parse::<usize>().ok()?)
+                .copied()?
         };
     }
     Some(at)
@@ -157,7 +184,9 @@ impl Reader<'_> {
             // A number, true, false or null.
             _ => {
                 let rest = &self.text[self.at..];
-                let end = rest.find(|c: char| c.is_ascii_whitespace() || ",]}".contains(c)).unwrap_or(rest.len());
+                let end = rest
+                    .find(|c: char| c.is_ascii_whitespace() || ",]}".contains(c))
+                    .unwrap_or(rest.len());
                 hasher.update(b"n");
                 hasher.update(&rest[..end]);
                 self.at += end;
@@ -169,7 +198,10 @@ impl Reader<'_> {
     /// The next byte that is not white space.
     fn peek(&mut self) -> Option<u8> {
         let rest = &self.text.as_bytes()[self.at..];
-        self.at += rest.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
+        self.at += rest
+            .iter()
+            .take_while(|byte| byte.is_ascii_whitespace())
+            .count();
         self.text.as_bytes().get(self.at).copied()
     }
 
@@ -199,7 +231,11 @@ mod tests {
     use super::Covers;
 
     fn of(covers: &Covers, path: &str, body: &str) -> [u8; 16] {
-        let (parts, ()) = Request::post(path).header("x-currency", path).body(()).unwrap().into_parts();
+        let (parts, ()) = Request::post(path)
+            .header("x-currency", path)
+            .body(())
+            .unwrap()
+            .into_parts();
         covers.of(&parts, body.as_bytes())
     }
 
@@ -258,18 +294,41 @@ mod tests {
 
     #[test]
     fn forms_are_the_same_only_if_their_fields_are() {
-        let fields = |body: &str| ("application/x-www-form-urlencoded; charset=UTF-8".to_owned(), body.to_owned());
+        let fields = |body: &str| {
+            (
+                "application/x-www-form-urlencoded; charset=UTF-8".to_owned(),
+                body.to_owned(),
+            )
+        };
         let parts = |kind: &str, boundary: &str, parts: &[(&str, &str)]| {
-            let part = |(head, content): &(&str, &str)| format!("--{boundary}\r\n{head}\r\n\r\n{content}\r\n");
-            let body = format!("{}--{boundary}--", parts.iter().map(part).collect::<String>());
+            let part = |(head, content): &(&str, &str)| {
+                format!("--{boundary}\r\n{head}\r\n\r\n{content}\r\n")
+            };
+            let body = format!(
+                "{}--{boundary}--",
+                parts.iter().map(part).collect::<String>()
+            );
             (format!("Multipart/{kind}; Boundary=\"{boundary}\""), body)
         };
         let nested = |boundary: &str| {
             let (kind, body) = parts("mixed", boundary, &[("x: y", "1")]);
-            parts("form-data", "outer", &[(&format!("content-type: {kind}"), &body)])
+            parts(
+                "form-data",
+                "outer",
+                &[(&format!("content-type: {kind}"), &body)],
+            )
         };
-        let (a, b) = ("Content-Disposition: form-data; name=\"a\"", "Content-Disposition: form-data; name=\"b\"");
-        let file = |name: &str| parts("form-data", "x", &[(&format!("{a}; filename=\"{name}\""), "1")]);
+        let (a, b) = (
+            "Content-Disposition: form-data; name=\"a\"",
+            "Content-Disposition: form-data; name=\"b\"",
+        );
+        let file = |name: &str| {
+            parts(
+                "form-data",
+                "x",
+                &[(&format!("{a}; filename=\"{name}\""), "1")],
+            )
+        };
         let groups = [
             vec![fields("a=x+y&b=%2f"), fields("b=/&%61=x%20y&")],
             vec![fields("a=x%2By&b=/")],
@@ -281,12 +340,19 @@ mod tests {
             vec![fields(r#"{"a":1,"b":2}"#), fields(r#"{"b":2, "a":1}"#)],
             vec![
                 parts("form-data", "x", &[(a, "1"), (b, "2")]),
-                parts("form-data", "y;z", &[(b, "2"), ("content-disposition:form-data;name=a", "1")]),
+                parts(
+                    "form-data",
+                    "y;z",
+                    &[(b, "2"), ("content-disposition:form-data;name=a", "1")],
+                ),
             ],
             vec![parts("form-data", "x", &[(a, "2"), (b, "1")])],
             vec![parts("form-data", "x", &[(a, "1"), (a, "2")])],
             vec![parts("form-data", "x", &[(a, "2"), (a, "1")])],
-            vec![parts("mixed", "x", &[(a, "1"), (b, "2")]), parts("mixed", "y", &[(a, "1"), (b, "2")])],
+            vec![
+                parts("mixed", "x", &[(a, "1"), (b, "2")]),
+                parts("mixed", "y", &[(a, "1"), (b, "2")]),
+            ],
             vec![parts("mixed", "x", &[(b, "2"), (a, "1")])],
             vec![parts("form-data", "x", &[(a, "1\r\n--x--and 2")])],
             vec![parts("form-data", "x", &[(a, "1\r\n--x--and 3")])],
@@ -295,10 +361,19 @@ mod tests {
             vec![nested("x"), nested("y")],
         ];
         let of = |(kind, body): &(String, String)| {
-            let (parts, ()) = Request::post("/").header("content-type", kind).body(()).unwrap().into_parts();
+            let (parts, ()) = Request::post("/")
+                .header("content-type", kind)
+                .body(())
+                .unwrap()
+                .into_parts();
             Covers::default().of(&parts, body.as_bytes())
         };
-        let all = || groups.iter().enumerate().flat_map(|(n, group)| group.iter().map(move |form| (n, form)));
+        let all = || {
+            groups
+                .iter()
+                .enumerate()
+                .flat_map(|(n, group)| group.iter().map(move |form| (n, form)))
+        };
         for (n, one) in all() {
             for (m, other) in all() {
                 assert_eq!(of(one) == of(other), n == m, "{one:?} and {other:?}");
@@ -315,15 +390,34 @@ mod tests {
 
     #[test]
     fn only_chosen_pointers_and_headers_count() {
-        let covers = Covers { headers: Vec::new(), pointers: vec!["/order/id".into(), "/lines/1/a~1b".into()] };
+        let covers = Covers {
+            headers: Vec::new(),
+            pointers: vec!["/order/id".into(), "/lines/1/a~1b".into()],
+        };
         let first = r#"{"order":{"id":1.0,"seen":1},"lines":[{},{"a/b":2}]}"#;
-        assert_eq!(of(&covers, "/", first), of(&covers, "/", r#"{"lines":[3,{"a/b":2}],"order":{"id":1.0},"sent":9}"#));
-        assert_ne!(of(&covers, "/", first), of(&covers, "/", r#"{"order":{"id":1},"lines":[{},{"a/b":2}]}"#));
-        assert_ne!(of(&covers, "/", first), of(&covers, "/", r#"{"order":{"id":1.0}}"#));
+        assert_eq!(
+            of(&covers, "/", first),
+            of(
+                &covers,
+                "/",
+                r#"{"lines":[3,{"a/b":2}],"order":{"id":1.0},"sent":9}"#
+            )
+        );
+        assert_ne!(
+            of(&covers, "/", first),
+            of(&covers, "/", r#"{"order":{"id":1},"lines":[{},{"a/b":2}]}"#)
+        );
+        assert_ne!(
+            of(&covers, "/", first),
+            of(&covers, "/", r#"{"order":{"id":1.0}}"#)
+        );
 
         let plain = Covers::default();
         assert_ne!(of(&plain, "/1", "{}"), of(&plain, "/2", "{}"));
-        let header = Covers { headers: vec![HeaderName::from_static("x-currency")], pointers: Vec::new() };
+        let header = Covers {
+            headers: vec![HeaderName::from_static("x-currency")],
+            pointers: Vec::new(),
+        };
         assert_ne!(of(&header, "/1", "{}"), of(&plain, "/1", "{}"));
     }
 }

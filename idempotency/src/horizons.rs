@@ -22,7 +22,16 @@ pub struct Horizons {
 
 impl Horizons {
     pub(crate) fn longest(self) -> Duration {
-        let Self { client_retries, queue, webhooks, operator_replay, settlement } = self;
-        [client_retries, queue, webhooks, operator_replay, settlement].into_iter().max().unwrap_or_default()
+        let Self {
+            client_retries,
+            queue,
+            webhooks,
+            operator_replay,
+            settlement,
+        } = self;
+        [client_retries, queue, webhooks, operator_replay, settlement]
+            .into_iter()
+            .max()
+            .unwrap_or_default()
     }
 }

@@ -32,7 +32,11 @@ const BATCH: i64 = 500;
 ///
 /// When the database can't be reached, or [`migrate`](crate::migrate) has not run. In that case, respond with a 5xx, so
 /// that the sender retries.
-pub async fn claim(connection: &mut PgConnection, subscriber: &str, message_id: &str) -> sqlx::Result<bool> {
+pub async fn claim(
+    connection: &mut PgConnection,
+    subscriber: &str,
+    message_id: &str,
+) -> sqlx::Result<bool> {
     store::claim(connection, subscriber, message_id).await
 }
 

@@ -42,7 +42,8 @@ impl Scope {
     ///
     /// If the key is `optional` and missing, a random key is generated.
     pub(crate) fn of(parts: &Parts, optional: bool) -> Result<Self, Problem> {
-        let key = read_optional(&parts.headers)?.or_else(|| optional.then(|| Uuid::new_v4().to_string()));
+        let key =
+            read_optional(&parts.headers)?.or_else(|| optional.then(|| Uuid::new_v4().to_string()));
         let key = key.ok_or(Problem::KeyMissing)?;
         let Some(Tenant(tenant)) = parts.extensions.get() else {
             return Err(Problem::Misused(
@@ -54,7 +55,11 @@ impl Scope {
                 "the request has no route template: use the extractor in a handler of a Router",
             ));
         };
-        Ok(Self { tenant: tenant.clone(), operation: path.as_str().to_owned(), key })
+        Ok(Self {
+            tenant: tenant.clone(),
+            operation: path.as_str().to_owned(),
+            key,
+        })
     }
 
     /// The primary key of the row.
@@ -94,14 +99,22 @@ pub fn read_optional(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 /// Like [`read_optional`], for a key in the header `name`.
 pub fn read_named(headers: &HeaderMap, name: &str) -> Result<Option<String>, Problem> {
     let mut values = headers.get_all(name).iter();
-    let Some(value) = values.next() else { return Ok(None) };
+    let Some(value) = values.next() else {
+        return Ok(None);
+    };
     if values.next().is_some() {
-        return Err(Problem::KeyInvalid("the request has several Idempotency-Key headers"));
+        return Err(Problem::KeyInvalid(
+            "the request has several Idempotency-Key headers",
+        ));
     }
-    let text =
-        value.to_str().map_err(|_| Problem::KeyInvalid("the key has characters outside printable ASCII"))?.trim();
+    let text = value
+        .to_str()
+        .map_err(|_| Problem::KeyInvalid("the key has characters outside printable ASCII"))?
+        .trim();
     let key = match text.strip_prefix('"') {
-        Some(quoted) => unquoted(quoted).ok_or(Problem::KeyInvalid("the key's quotes are not closed"))?,
+        Some(quoted) => {
+            unquoted(quoted).ok_or(Problem::KeyInvalid("the key's quotes are not closed"))?
+        }
         None => text.to_owned(),
     };
     match key.len() {
@@ -119,7 +132,11 @@ fn unquoted(text: &str) -> Option<String> {
     loop {
         match characters.next()? {
             '"' => return characters.next().is_none().then_some(key),
-            '\\' => key.push(characters.next().filter(|escaped| matches!(escaped, '"' | '\\'))?),
+            '\\' => key.push(
+                characters
+                    .next()
+                    .filter(|escaped| matches!(escaped, '"' | '\\'))?,
+            ),
             other => key.push(other),
         }
     }
@@ -158,7 +175,12 @@ mod tests {
     #[test]
     fn parts_of_a_scope_do_not_run_into_each_other() {
         let id = |tenant: &str, operation: &str, key: &str| {
-            Scope { tenant: tenant.into(), operation: operation.into(), key: key.into() }.id()
+            Scope {
+                tenant: tenant.into(),
+                operation: operation.into(),
+                key: key.into(),
+            }
+            .id()
         };
         assert_ne!(id("a", "b", "c"), id("ab", "", "c"));
         assert_ne!(id("a", "b", "c"), id("a", "bc", ""));

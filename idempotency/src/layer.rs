@@ -19,7 +19,10 @@ impl<S> Layer<S> for Idempotency {
     type Service = Keyed<S>;
 
     fn layer(&self, inner: S) -> Keyed<S> {
-        Keyed { inner, settings: Arc::new(self.clone()) }
+        Keyed {
+            inner,
+            settings: Arc::new(self.clone()),
+        }
     }
 }
 
@@ -71,13 +74,18 @@ where
 
 /// Creates the request's `Call` state. If the request has an idempotency key, buffers the body to compute its
 /// fingerprint. A missing key is not an error here, because the extractors check for it.
-async fn prepare_call(settings: Arc<Idempotency>, request: Request) -> Result<(Call, Request), Problem> {
+async fn prepare_call(
+    settings: Arc<Idempotency>,
+    request: Request,
+) -> Result<(Call, Request), Problem> {
     let (mut parts, mut body) = request.into_parts();
     let mut fingerprint = [0; 16];
     let mut former = None;
     if parts.headers.contains_key(IDEMPOTENCY_KEY) {
         let longest = settings.longest_request;
-        let bytes = to_bytes(body, longest).await.map_err(|_| Problem::BodyTooLarge(longest))?;
+        let bytes = to_bytes(body, longest)
+            .await
+            .map_err(|_| Problem::BodyTooLarge(longest))?;
         let as_sent = settings.covers.as_sent(&parts, &bytes);
         fingerprint = settings.covers.of_form(&parts, &bytes).unwrap_or(as_sent);
         former = Some(as_sent).filter(|as_sent| *as_sent != fingerprint);

@@ -40,7 +40,9 @@ pub use settings::Idempotency;
 pub mod contract {
     pub use crate::answer::{Kept, REPLAYED, replayed};
     pub use crate::fingerprint::Covers;
-    pub use crate::key::{id as key_id, read as key, read_named as named_key, read_optional as optional_key};
+    pub use crate::key::{
+        id as key_id, read as key, read_named as named_key, read_optional as optional_key,
+    };
     pub use crate::migrations::{Begin, Turns};
     pub use crate::refusal::{Refusal, Retry, mark_replayed};
     pub use crate::store::statements;
@@ -60,7 +62,10 @@ static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 /// When a statement fails, or when an applied migration differs from this release's. Each migration commits as a whole
 /// or not at all.
 pub async fn migrate(pool: &PgPool) -> Result<(), MigrateError> {
-    let begin: migrations::Begin = |pool| Box::pin(pool.begin_with("begin isolation level read committed"));
+    let begin: migrations::Begin =
+        |pool| Box::pin(pool.begin_with("begin isolation level read committed"));
     // These migrations are listed in their own schema, so that they don't conflict with the application's.
-    migrations::Turns::new(pool, begin).apply("idempotency", &MIGRATIONS).await
+    migrations::Turns::new(pool, begin)
+        .apply("idempotency", &MIGRATIONS)
+        .await
 }

@@ -12,8 +12,11 @@ use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, Postgres, Row, Transaction};
 
 /// Begins a transaction at the level `read committed`, so that a step sees what the lock's previous holder committed.
-pub type Begin =
-    for<'p> fn(&'p PgPool) -> Pin<Box<dyn Future<Output = sqlx::Result<Transaction<'static, Postgres>>> + Send + 'p>>;
+pub type Begin = for<'p> fn(
+    &'p PgPool,
+) -> Pin<
+    Box<dyn Future<Output = sqlx::Result<Transaction<'static, Postgres>>> + Send + 'p>,
+>;
 
 /// While a step waits for a table's lock, later statements on that table wait behind it. So the step gives up early and
 /// tries again. This is also shorter than `deadlock_timeout`, so a deadlock ends the step and not the other side.
@@ -56,7 +59,12 @@ pub struct Turns<'p> {
 impl<'p> Turns<'p> {
     /// Does not connect yet.
     pub fn new(pool: &'p PgPool, begin: Begin) -> Self {
-        Self { pool, begin, blocked_since: None, told: None }
+        Self {
+            pool,
+            begin,
+            blocked_since: None,
+            told: None,
+        }
     }
 
     /// Waits until no other process migrates, and returns a transaction that keeps the others waiting. It polls, so
@@ -65,7 +73,9 @@ impl<'p> Turns<'p> {
         loop {
             let mut tx = (self.begin)(self.pool).await?;
             rows(&mut tx, format!("{LIMITS}; {BRIEF_WAIT}")).await?;
-            let database: String = row(&mut tx, "select current_database()::text".into()).await?.try_get(0)?;
+            let database: String = row(&mut tx, "select current_database()::text".into())
+                .await?
+                .try_get(0)?;
             let lock = format!("select pg_try_advisory_xact_lock({})", lock_id(&database));
             if row(&mut tx, lock).await?.try_get::<bool, _>(0)? {
                 return Ok(tx);
@@ -77,7 +87,11 @@ impl<'p> Turns<'p> {
     }
 
     /// Commits a step that succeeded. Returns `false` if the step found a table in use, and must run again.
-    pub async fn finish(&mut self, tx: Transaction<'static, Postgres>, step: sqlx::Result<()>) -> sqlx::Result<bool> {
+    pub async fn finish(
+        &mut self,
+        tx: Transaction<'static, Postgres>,
+        step: sqlx::Result<()>,
+    ) -> sqlx::Result<bool> {
         let Err(error) = step else {
             self.blocked_since = None;
             return tx.commit().await.map(|()| true);
@@ -87,7 +101,13 @@ impl<'p> Turns<'p> {
         // lock_not_available and deadlock_detected
         let code = error.as_database_error().and_then(|refusal| refusal.code());
         let is_blocked = matches!(code.as_deref(), Some("55P03" | "40P01"));
-        if !is_blocked || self.blocked_since.get_or_insert_with(Instant::now).elapsed() > TABLE_PATIENCE {
+        if !is_blocked
+            || self
+                .blocked_since
+                .get_or_insert_with(Instant::now)
+                .elapsed()
+                > TABLE_PATIENCE
+        {
             return Err(error);
         }
         self.tell(
@@ -99,7 +119,11 @@ impl<'p> Turns<'p> {
     }
 
     /// Creates the schema if it is missing, and applies each migration that its table `migrations` does not list.
-    pub async fn apply(&mut self, schema: &'static str, migrator: &Migrator) -> Result<(), MigrateError> {
+    pub async fn apply(
+        &mut self,
+        schema: &'static str,
+        migrator: &Migrator,
+    ) -> Result<(), MigrateError> {
         loop {
             let mut tx = self.take().await?;
             let applied = match applied(&mut tx, schema).await {
@@ -111,7 +135,10 @@ impl<'p> Turns<'p> {
                 Err(error) => return Err(error),
             };
             let Some(migration) = next(migrator, &applied)? else {
-                if let Some((version, _)) = applied.last().filter(|(version, _)| !migrator.version_exists(*version)) {
+                if let Some((version, _)) = applied
+                    .last()
+                    .filter(|(version, _)| !migrator.version_exists(*version))
+                {
                     tracing::warn!(
                         schema,
                         version,
@@ -121,12 +148,17 @@ impl<'p> Turns<'p> {
                 return Ok(tx.commit().await?);
             };
             let ran = run(&mut tx, schema, migration).await;
-            self.finish(tx, ran).await.map_err(|error| MigrateError::ExecuteMigration(error, migration.version))?;
+            self.finish(tx, ran)
+                .await
+                .map_err(|error| MigrateError::ExecuteMigration(error, migration.version))?;
         }
     }
 
     fn tell(&mut self, why: &'static str) {
-        if self.told.is_none_or(|(told, at)| told != why || at.elapsed() > REMINDER) {
+        if self
+            .told
+            .is_none_or(|(told, at)| told != why || at.elapsed() > REMINDER)
+        {
             tracing::warn!("migrate.waiting: {why}");
             self.told = Some((why, Instant::now()));
         }
@@ -136,24 +168,37 @@ impl<'p> Turns<'p> {
 /// The advisory lock of sqlx's migrator, so that a release which still uses that takes turns with this one.
 /// See `generate_lock_id` in <https://docs.rs/crate/sqlx-postgres/0.9.0/source/src/migrate.rs>.
 fn lock_id(database: &str) -> i64 {
-    0x3d32_ad9e * i64::from(crc::Crc::<u32>::new(&crc::CRC_32_ISO_HDLC).checksum(database.as_bytes()))
+    0x3d32_ad9e
+        * i64::from(crc::Crc::<u32>::new(&crc::CRC_32_ISO_HDLC).checksum(database.as_bytes()))
 }
 
 /// The versions and checksums of the applied migrations, oldest first. Creates the schema and the table only if they are
 /// missing, because even `create … if not exists` needs a privilege.
-async fn applied(conn: &mut PgConnection, schema: &'static str) -> Result<Vec<(i64, Vec<u8>)>, MigrateError> {
+async fn applied(
+    conn: &mut PgConnection,
+    schema: &'static str,
+) -> Result<Vec<(i64, Vec<u8>)>, MigrateError> {
     let query = format!(
         "select exists (select from pg_class where relnamespace = n.oid and relname = 'migrations')
            from pg_namespace n where nspname = '{schema}'"
     );
-    let has_table = rows(conn, query).await?.first().map(|row| row.try_get::<bool, _>(0)).transpose()?;
+    let has_table = rows(conn, query)
+        .await?
+        .first()
+        .map(|row| row.try_get::<bool, _>(0))
+        .transpose()?;
     if has_table.is_none() {
         conn.create_schema_if_not_exists(schema).await?;
     }
     if has_table != Some(true) {
-        conn.ensure_migrations_table(&format!("{schema}.migrations")).await?;
+        conn.ensure_migrations_table(&format!("{schema}.migrations"))
+            .await?;
     }
-    let listed = rows(conn, format!("select version, checksum, success from {schema}.migrations order by 1")).await?;
+    let listed = rows(
+        conn,
+        format!("select version, checksum, success from {schema}.migrations order by 1"),
+    )
+    .await?;
     let read = |row: &PgRow| match row.try_get(2)? {
         true => Ok((row.try_get(0)?, row.try_get(1)?)),
         false => Err(MigrateError::Dirty(row.try_get(0)?)),
@@ -163,24 +208,47 @@ async fn applied(conn: &mut PgConnection, schema: &'static str) -> Result<Vec<(i
 
 /// The first migration that is not applied yet. Migrations after the last known one are a newer release's, and leave
 /// the schema usable. Any other difference means that the database has another history than this program.
-fn next<'m>(migrator: &'m Migrator, applied: &[(i64, Vec<u8>)]) -> Result<Option<&'m Migration>, MigrateError> {
-    let pending = migrator.iter().find(|known| !applied.iter().any(|(version, _)| *version == known.version));
+fn next<'m>(
+    migrator: &'m Migrator,
+    applied: &[(i64, Vec<u8>)],
+) -> Result<Option<&'m Migration>, MigrateError> {
+    let pending = migrator
+        .iter()
+        .find(|known| !applied.iter().any(|(version, _)| *version == known.version));
     for (version, checksum) in applied {
         match migrator.iter().find(|known| known.version >= *version) {
-            Some(known) if known.version > *version => return Err(MigrateError::VersionMissing(*version)),
-            Some(known) if *known.checksum != **checksum => return Err(MigrateError::VersionMismatch(*version)),
+            Some(known) if known.version > *version => {
+                return Err(MigrateError::VersionMissing(*version));
+            }
+            Some(known) if *known.checksum != **checksum => {
+                return Err(MigrateError::VersionMismatch(*version));
+            }
             Some(_) => {}
-            None => pending.map_or(Ok(()), |skipped| Err(MigrateError::VersionTooOld(skipped.version, *version)))?,
+            None => pending.map_or(Ok(()), |skipped| {
+                Err(MigrateError::VersionTooOld(skipped.version, *version))
+            })?,
         }
     }
     Ok(pending)
 }
 
 /// Runs a migration and records it as sqlx does.
-async fn run(conn: &mut PgConnection, schema: &'static str, migration: &Migration) -> sqlx::Result<()> {
+async fn run(
+    conn: &mut PgConnection,
+    schema: &'static str,
+    migration: &Migration,
+) -> sqlx::Result<()> {
     let began = Instant::now();
-    rows(conn, migration.sql.as_str().replace(WRITTEN_WAIT, BRIEF_WAIT)).await?;
-    let checksum: String = migration.checksum.iter().map(|byte| format!("{byte:02x}")).collect();
+    rows(
+        conn,
+        migration.sql.as_str().replace(WRITTEN_WAIT, BRIEF_WAIT),
+    )
+    .await?;
+    let checksum: String = migration
+        .checksum
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
     let record = format!(
         "insert into {schema}.migrations (version, description, success, checksum, execution_time)
          values ({}, '{}', true, decode('{checksum}', 'hex'), {})",
@@ -197,5 +265,8 @@ async fn rows(conn: &mut PgConnection, statements: String) -> sqlx::Result<Vec<P
 }
 
 async fn row(conn: &mut PgConnection, query: String) -> sqlx::Result<PgRow> {
-    rows(conn, query).await?.pop().ok_or(sqlx::Error::RowNotFound)
+    rows(conn, query)
+        .await?
+        .pop()
+        .ok_or(sqlx::Error::RowNotFound)
 }

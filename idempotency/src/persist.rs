@@ -22,8 +22,16 @@ pub(crate) struct Persistent<T: Send + 'static> {
 }
 
 impl<T: Send + 'static> Persistent<T> {
-    pub(crate) fn new(handler: impl Future<Output = T> + Send + 'static, call: Call, longest: Duration) -> Self {
-        Self { handler: Some(Box::pin(handler)), call, longest }
+    pub(crate) fn new(
+        handler: impl Future<Output = T> + Send + 'static,
+        call: Call,
+        longest: Duration,
+    ) -> Self {
+        Self {
+            handler: Some(Box::pin(handler)),
+            call,
+            longest,
+        }
     }
 }
 

@@ -35,7 +35,9 @@ pub enum Problem {
     #[error("a request with this key is running: send the same request again later")]
     Running,
     /// 409: it is unknown whether an earlier attempt with this key took effect.
-    #[error("an earlier attempt with this key may have taken effect: check whether it did, and don't use a new key")]
+    #[error(
+        "an earlier attempt with this key may have taken effect: check whether it did, and don't use a new key"
+    )]
     Uncertain,
     /// 409: the request waits for a person's approval. Only a gateway's proxy answers this.
     #[error(
@@ -56,7 +58,9 @@ pub enum Problem {
     )]
     OtherCaller,
     /// 410: the request was already processed, but its response is no longer stored.
-    #[error("the request was answered before, with a success or a refusal, and that answer is no longer stored")]
+    #[error(
+        "the request was answered before, with a success or a refusal, and that answer is no longer stored"
+    )]
     AnswerGone {
         /// The `Location` header of the original response. The client can fetch the result from there.
         location: Option<String>,
@@ -76,28 +80,90 @@ impl Problem {
     /// Returns the status, the last part of the type URN, the title, and whether the caller should retry.
     fn described(&self) -> (StatusCode, &'static str, &'static str, Retry) {
         match self {
-            Self::KeyMissing => (StatusCode::BAD_REQUEST, "key-missing", "Idempotency-Key is missing", Retry::No),
-            Self::KeyInvalid(_) => (StatusCode::BAD_REQUEST, "key-invalid", "Idempotency-Key is invalid", Retry::No),
-            Self::OperationInvalid(_) => {
-                (StatusCode::BAD_REQUEST, "operation-invalid", "The operation's name is invalid", Retry::No)
-            }
-            Self::KeyUnknown => (StatusCode::NOT_FOUND, "key-unknown", "The key is unknown", Retry::Later),
-            Self::KeyReused => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "key-reused", "Idempotency-Key was used before", Retry::No)
-            }
-            Self::Running => (StatusCode::CONFLICT, "running", "The request is running", Retry::Soon),
-            Self::Uncertain => (StatusCode::CONFLICT, "uncertain", "The outcome is uncertain", Retry::No),
-            Self::Held { .. } => (StatusCode::CONFLICT, "held", "The request waits for approval", Retry::Later),
-            Self::Rejected => (StatusCode::FORBIDDEN, "rejected", "The request was rejected", Retry::No),
-            Self::OtherCaller => (StatusCode::CONFLICT, "other-caller", "The key has other credentials", Retry::No),
-            Self::AnswerGone { .. } => (StatusCode::GONE, "answer-gone", "The answer is no longer stored", Retry::No),
-            Self::BodyTooLarge(_) => {
-                (StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", "The body is too large", Retry::No)
-            }
-            Self::Unavailable => {
-                (StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The key can't be checked", Retry::Soon)
-            }
-            Self::Misused(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal", "Internal error", Retry::No),
+            Self::KeyMissing => (
+                StatusCode::BAD_REQUEST,
+                "key-missing",
+                "Idempotency-Key is missing",
+                Retry::No,
+            ),
+            Self::KeyInvalid(_) => (
+                StatusCode::BAD_REQUEST,
+                "key-invalid",
+                "Idempotency-Key is invalid",
+                Retry::No,
+            ),
+            Self::OperationInvalid(_) => (
+                StatusCode::BAD_REQUEST,
+                "operation-invalid",
+                "The operation's name is invalid",
+                Retry::No,
+            ),
+            Self::KeyUnknown => (
+                StatusCode::NOT_FOUND,
+                "key-unknown",
+                "The key is unknown",
+                Retry::Later,
+            ),
+            Self::KeyReused => (
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "key-reused",
+                "Idempotency-Key was used before",
+                Retry::No,
+            ),
+            Self::Running => (
+                StatusCode::CONFLICT,
+                "running",
+                "The request is running",
+                Retry::Soon,
+            ),
+            Self::Uncertain => (
+                StatusCode::CONFLICT,
+                "uncertain",
+                "The outcome is uncertain",
+                Retry::No,
+            ),
+            Self::Held { .. } => (
+                StatusCode::CONFLICT,
+                "held",
+                "The request waits for approval",
+                Retry::Later,
+            ),
+            Self::Rejected => (
+                StatusCode::FORBIDDEN,
+                "rejected",
+                "The request was rejected",
+                Retry::No,
+            ),
+            Self::OtherCaller => (
+                StatusCode::CONFLICT,
+                "other-caller",
+                "The key has other credentials",
+                Retry::No,
+            ),
+            Self::AnswerGone { .. } => (
+                StatusCode::GONE,
+                "answer-gone",
+                "The answer is no longer stored",
+                Retry::No,
+            ),
+            Self::BodyTooLarge(_) => (
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "body-too-large",
+                "The body is too large",
+                Retry::No,
+            ),
+            Self::Unavailable => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "unavailable",
+                "The key can't be checked",
+                Retry::Soon,
+            ),
+            Self::Misused(_) => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal",
+                "Internal error",
+                Retry::No,
+            ),
         }
     }
 }
@@ -107,12 +173,23 @@ impl IntoResponse for Problem {
         let (status, name, title, retry) = self.described();
         let mut detail = None;
         match &self {
-            Self::Misused(message) => tracing::error!(message, "idempotency.misused: the request gets 500"),
+            Self::Misused(message) => {
+                tracing::error!(message, "idempotency.misused: the request gets 500")
+            }
             other => detail = Some(other.to_string()),
         }
-        let mut response = Refusal { status, name, title, detail, retry }.into_response();
+        let mut response = Refusal {
+            status,
+            name,
+            title,
+            detail,
+            retry,
+        }
+        .into_response();
         let headers = response.headers_mut();
-        if let Self::AnswerGone { location: Some(location) } = &self
+        if let Self::AnswerGone {
+            location: Some(location),
+        } = &self
             && let Ok(location) = HeaderValue::from_str(location)
         {
             headers.insert(header::LOCATION, location);

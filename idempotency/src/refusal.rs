@@ -9,8 +9,10 @@ use crate::answer::REPLAYED;
 /// Libraries obey these headers before they look at the status. Without them, they repeat every 409 and 5xx.
 /// <https://docs.stripe.com/error-low-level#the-stripe-should-retry-header>, and `_should_retry` in
 /// <https://github.com/openai/openai-python/blob/main/src/openai/_base_client.py>, which Anthropic's libraries have too.
-const SHOULD_RETRY: [HeaderName; 2] =
-    [HeaderName::from_static("stripe-should-retry"), HeaderName::from_static("x-should-retry")];
+const SHOULD_RETRY: [HeaderName; 2] = [
+    HeaderName::from_static("stripe-should-retry"),
+    HeaderName::from_static("x-should-retry"),
+];
 
 /// Whether the same request should be sent again under the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +29,10 @@ impl Retry {
     /// Tells client libraries whether to repeat the request by themselves.
     pub fn advise(self, headers: &mut HeaderMap) {
         for name in SHOULD_RETRY {
-            headers.insert(name, HeaderValue::from_static(if self == Self::Soon { "true" } else { "false" }));
+            headers.insert(
+                name,
+                HeaderValue::from_static(if self == Self::Soon { "true" } else { "false" }),
+            );
         }
     }
 }
@@ -67,25 +72,48 @@ impl Refusal {
         detail: impl Into<String>,
         retry: Retry,
     ) -> Self {
-        Self { status, name, title, detail: Some(detail.into()), retry }
+        Self {
+            status,
+            name,
+            title,
+            detail: Some(detail.into()),
+            retry,
+        }
     }
 
     /// 502: no connection to the API could be made.
     pub fn unreachable() -> Self {
-        let detail = "the API can't be reached, so nothing was sent: send the same request again later";
-        Self::new(StatusCode::BAD_GATEWAY, "unreachable", "The API can't be reached", detail, Retry::Soon)
+        let detail =
+            "the API can't be reached, so nothing was sent: send the same request again later";
+        Self::new(
+            StatusCode::BAD_GATEWAY,
+            "unreachable",
+            "The API can't be reached",
+            detail,
+            Retry::Soon,
+        )
     }
 
     /// 504: the request was sent, and no whole response came. `can_settle` says that a repetition is safe and finds out
     /// what happened: the request only reads, or it has a key that the API or a lookup can settle.
     pub fn no_answer(can_settle: bool) -> Self {
         let (remedy, retry) = if can_settle {
-            ("send the same request again, and don't use a new key", Retry::Soon)
+            (
+                "send the same request again, and don't use a new key",
+                Retry::Soon,
+            )
         } else {
             ("check whether it did, and don't use a new key", Retry::No)
         };
-        let detail = format!("the API did not answer, and the request may have taken effect: {remedy}");
-        Self::new(StatusCode::GATEWAY_TIMEOUT, "no-answer", "The API did not answer", detail, retry)
+        let detail =
+            format!("the API did not answer, and the request may have taken effect: {remedy}");
+        Self::new(
+            StatusCode::GATEWAY_TIMEOUT,
+            "no-answer",
+            "The API did not answer",
+            detail,
+            retry,
+        )
     }
 
     /// The nearest of Stripe's types of error: <https://docs.stripe.com/api/errors#errors-type>.
@@ -115,7 +143,10 @@ impl IntoResponse for Refusal {
         }
         let mut response = (self.status, problem.to_string()).into_response();
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/problem+json"),
+        );
         self.retry.advise(headers);
         if self.retry == Retry::Soon {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));

@@ -49,7 +49,12 @@ impl Idempotency {
     ///
     /// When the database can't be reached.
     pub async fn free(&self, downstream_key: Uuid) -> sqlx::Result<bool> {
-        store::effect::free(&self.pool, downstream_key, self.lives.record.max(self.lives.answer)).await
+        store::effect::free(
+            &self.pool,
+            downstream_key,
+            self.lives.record.max(self.lives.answer),
+        )
+        .await
     }
 
     /// Resolves an uncertain key whose effect *did* happen: retries get `answer` as their response. Returns false if
@@ -59,11 +64,14 @@ impl Idempotency {
     ///
     /// When the database can't be reached or the answer's body can't be read.
     pub async fn settle(&self, downstream_key: Uuid, answer: Response) -> sqlx::Result<bool> {
-        let (kept, _) =
-            Kept::of(answer, self.longest_answer).await.map_err(|error| sqlx::Error::Encode(error.into()))?;
+        let (kept, _) = Kept::of(answer, self.longest_answer)
+            .await
+            .map_err(|error| sqlx::Error::Encode(error.into()))?;
         let mut transaction = self.pool.begin().await?;
         let owner = Uuid::new_v4();
-        let Some(id) = store::effect::take(&mut transaction, downstream_key, owner).await? else { return Ok(false) };
+        let Some(id) = store::effect::take(&mut transaction, downstream_key, owner).await? else {
+            return Ok(false);
+        };
         let settled = store::finish(&mut transaction, id, Some(owner), &kept, self.lives).await?;
         transaction.commit().await?;
         Ok(settled)

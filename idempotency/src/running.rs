@@ -13,13 +13,22 @@ pub(crate) struct Running(Mutex<HashSet<Uuid>>);
 
 impl Running {
     pub(crate) fn has(&self, id: Uuid) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&id)
     }
 
     /// Lists the key `id` as in use until the returned guard is dropped.
     pub(crate) fn mark(self: &Arc<Self>, id: Uuid) -> Mark {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
-        Mark { running: self.clone(), id }
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(id);
+        Mark {
+            running: self.clone(),
+            id,
+        }
     }
 }
 
@@ -31,6 +40,10 @@ pub(crate) struct Mark {
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        self.running.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
+        self.running
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&self.id);
     }
 }

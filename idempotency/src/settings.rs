@@ -43,7 +43,10 @@ impl Idempotency {
             pool,
             optional: false,
             covers: Covers::default(),
-            lives: Lives { answer: DAY, record: DAY },
+            lives: Lives {
+                answer: DAY,
+                record: DAY,
+            },
             lease: Duration::from_secs(60),
             downstream_memory: Duration::ZERO,
             longest_request: 1 << 20,

@@ -66,26 +66,29 @@ pub(crate) async fn claim(
     fingerprint: &[u8; 16],
     lease: Option<Lease>,
 ) -> sqlx::Result<Found> {
-    let row: Row = sqlx::query_as("select * from idempotency.claim_keyed($1, $2, $3, $4, $5, $6, $7, $8, $9)")
-        .bind(scope.id())
-        .bind(fingerprint.as_slice())
-        .bind(lease.map(|lease| lease.owner))
-        .bind(lease.map(|lease| lease.length.as_secs_f64()))
-        .bind(lease.map(|lease| lease.memory.as_secs_f64()))
-        .bind(lease.map(|_| &scope.tenant))
-        .bind(lease.map(|_| &scope.operation))
-        .bind(lease.map(|_| &scope.key))
-        // The downstream key is random. A request that reuses an expired key is new work, which the other system
-        // could otherwise answer with the old result.
-        .bind(lease.map(|_| Uuid::new_v4()))
-        .fetch_one(connection)
-        .await?;
+    let row: Row =
+        sqlx::query_as("select * from idempotency.claim_keyed($1, $2, $3, $4, $5, $6, $7, $8, $9)")
+            .bind(scope.id())
+            .bind(fingerprint.as_slice())
+            .bind(lease.map(|lease| lease.owner))
+            .bind(lease.map(|lease| lease.length.as_secs_f64()))
+            .bind(lease.map(|lease| lease.memory.as_secs_f64()))
+            .bind(lease.map(|_| &scope.tenant))
+            .bind(lease.map(|_| &scope.operation))
+            .bind(lease.map(|_| &scope.key))
+            // The downstream key is random. A request that reuses an expired key is new work, which the other system
+            // could otherwise answer with the old result.
+            .bind(lease.map(|_| Uuid::new_v4()))
+            .fetch_one(connection)
+            .await?;
     let downstream = row.downstream.unwrap_or_else(|| scope.id());
     Ok(match (row.state.as_str(), row.status, row.answer) {
         ("claimed", ..) => Found::Claimed { downstream },
         ("again", ..) => Found::ClaimedAgain { downstream },
         ("finished", Some(status), Some(answer)) => Found::Taken(Taken::kept(status, &answer)),
-        ("gone", ..) => Found::Taken(Taken::Gone { location: row.location }),
+        ("gone", ..) => Found::Taken(Taken::Gone {
+            location: row.location,
+        }),
         (state, ..) => Found::Taken(Taken::named(state)),
     })
 }
@@ -115,6 +118,9 @@ pub(crate) async fn finish(
 /// Deletes expired keys and clears expired responses, in at most `limit` rows. An unfinished key expires with its
 /// lease, unless its handler has begun an external call.
 pub(crate) async fn purge(pool: &PgPool, limit: i64) -> sqlx::Result<u64> {
-    let changed: i64 = sqlx::query_scalar(AssertSqlSafe(statements::purge(TABLE))).bind(limit).fetch_one(pool).await?;
+    let changed: i64 = sqlx::query_scalar(AssertSqlSafe(statements::purge(TABLE)))
+        .bind(limit)
+        .fetch_one(pool)
+        .await?;
     Ok(changed.unsigned_abs())
 }

@@ -51,7 +51,11 @@ impl Taken {
     /// the key's state.
     #[must_use]
     pub fn if_same(self, first: &[u8], fingerprint: [u8; 16]) -> Self {
-        if first == fingerprint { self } else { Self::Reused }
+        if first == fingerprint {
+            self
+        } else {
+            Self::Reused
+        }
     }
 }
 

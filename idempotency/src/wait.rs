@@ -13,10 +13,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the duration in the header `Prefer: wait=N`, or zero if there is none.
 pub fn preferred(headers: &HeaderMap) -> Duration {
-    let values = headers.get_all("prefer").iter().filter_map(|value| value.to_str().ok());
-    let mut preferences = values.flat_map(|value| value.split([',', ';'])).filter_map(|one| one.split_once('='));
+    let values = headers
+        .get_all("prefer")
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    let mut preferences = values
+        .flat_map(|value| value.split([',', ';']))
+        .filter_map(|one| one.split_once('='));
     let wait = preferences.find(|(name, _)| name.trim().eq_ignore_ascii_case("wait"));
-    let seconds = wait.and_then(|(_, seconds)| seconds.trim().trim_matches('"').parse::<u32>().ok());
+    let seconds =
+        wait.and_then(|(_, seconds)| seconds.trim().trim_matches('"').parse::<u32>().ok());
     Duration::from_secs(seconds.unwrap_or(0).into())
 }
 
@@ -32,7 +38,11 @@ pub struct Patience<'a> {
 impl<'a> Patience<'a> {
     /// Sets the deadline to `wait` from now. The semaphore `places` limits how many requests can wait at once.
     pub fn new(wait: Duration, places: &'a Semaphore) -> Self {
-        Self { until: Instant::now() + wait, places, place: None }
+        Self {
+            until: Instant::now() + wait,
+            places,
+            place: None,
+        }
     }
 
     /// Sleeps until the next poll. Returns false at once if the deadline has passed or too many requests are waiting.
@@ -62,9 +72,14 @@ mod tests {
 
     #[test]
     fn the_wait_is_found_among_other_preferences() {
-        for (value, seconds) in
-            [("wait=5", 5), ("respond-async, Wait = 7", 7), ("wait=\"2\"", 2), ("wait=x", 0), ("waits=3", 0), ("", 0)]
-        {
+        for (value, seconds) in [
+            ("wait=5", 5),
+            ("respond-async, Wait = 7", 7),
+            ("wait=\"2\"", 2),
+            ("wait=x", 0),
+            ("waits=3", 0),
+            ("", 0),
+        ] {
             let mut headers = HeaderMap::new();
             headers.insert("prefer", HeaderValue::from_static(value));
             assert_eq!(preferred(&headers), Duration::from_secs(seconds), "{value}");

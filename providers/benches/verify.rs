@@ -6,13 +6,19 @@
 //! under the same load. Only the fastest 10% of rounds count, as they have the least noise. Criterion is not used,
 //! because it would run the three cases minutes apart, under different loads, and compare their means.
 
-#![allow(clippy::unwrap_used, missing_docs, reason = "a benchmark may fail here")]
+#![allow(
+    clippy::unwrap_used,
+    missing_docs,
+    reason = "a benchmark may fail here"
+)]
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use hmac::{Hmac, KeyInit, Mac};
-use hookgate_providers::{Headers, Keys, Provider, Request, Secret, Unsigned, authenticate, find, sign, verify};
+use hookgate_providers::{
+    Headers, Keys, Provider, Request, Secret, Unsigned, authenticate, find, sign, verify,
+};
 use sha2::Sha256;
 
 const NOW: i64 = 1_764_500_000;
@@ -34,7 +40,9 @@ fn main() {
     println!(
         "The fastest tenth of {ROUNDS} rounds. authenticate: signature and time. verify: that, and id, type, key, version, fingerprint.\n"
     );
-    println!("| provider | body | bare HMAC | authenticate | verify | authenticate ÷ HMAC | verify ÷ HMAC |");
+    println!(
+        "| provider | body | bare HMAC | authenticate | verify | authenticate ÷ HMAC | verify ÷ HMAC |"
+    );
     println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
     let mut within = true;
     for name in ["github", "stripe"] {
@@ -49,33 +57,71 @@ fn main() {
 fn row(provider: &Provider, size: usize) -> bool {
     let body = body(provider.name, size);
     let secrets = [Secret::new(SECRET).unwrap()];
-    let mut headers: Headers =
-        [("content-type", "application/json"), ("x-github-event", "push"), ("user-agent", "bench"), ("accept", "*/*")]
-            .into_iter()
-            .collect();
+    let mut headers: Headers = [
+        ("content-type", "application/json"),
+        ("x-github-event", "push"),
+        ("user-agent", "bench"),
+        ("accept", "*/*"),
+    ]
+    .into_iter()
+    .collect();
     let url = "https://hooks.example.com/in/bench";
-    let unsigned = Unsigned { method: "POST", url, headers: &headers, body: &body, id: "1", now: NOW };
+    let unsigned = Unsigned {
+        method: "POST",
+        url,
+        headers: &headers,
+        body: &body,
+        id: "1",
+        now: NOW,
+    };
     let added = sign(provider, &unsigned, &secrets[0]).unwrap();
     headers.extend(added.iter());
-    let request = Request { method: "POST", url, headers: &headers, body: &body };
+    let request = Request {
+        method: "POST",
+        url,
+        headers: &headers,
+        body: &body,
+    };
     let prepared = Hmac::<Sha256>::new_from_slice(SECRET.as_bytes()).unwrap();
     let keys = Keys::new();
 
     let stamp = format!("{NOW}.");
-    let before_body = if provider.name == "stripe" { stamp.as_bytes() } else { b"" };
+    let before_body = if provider.name == "stripe" {
+        stamp.as_bytes()
+    } else {
+        b""
+    };
     let hmac = || {
         let mut mac = prepared.clone();
         mac.update(black_box(before_body));
         mac.update(black_box(&body));
         black_box(mac.finalize().into_bytes());
     };
-    let authentic = || assert!(black_box(authenticate(provider, black_box(&request), &secrets, &keys, NOW)).is_ok());
+    let authentic = || {
+        assert!(
+            black_box(authenticate(
+                provider,
+                black_box(&request),
+                &secrets,
+                &keys,
+                NOW
+            ))
+            .is_ok()
+        )
+    };
     let whole = || assert!(black_box(verify(provider, black_box(&request), &secrets, NOW)).is_ok());
 
     let times = repetitions(hmac);
     let count = if size > 1 << 20 { LONG_ROUNDS } else { ROUNDS };
-    let mut rounds: Vec<[f64; 3]> =
-        (0..count).map(|_| [time(times, hmac), time(times, authentic), time(times, whole)]).collect();
+    let mut rounds: Vec<[f64; 3]> = (0..count)
+        .map(|_| {
+            [
+                time(times, hmac),
+                time(times, authentic),
+                time(times, whole),
+            ]
+        })
+        .collect();
     let mut fast = |index: usize| {
         rounds.sort_by(|one, other| one[index].total_cmp(&other[index]));
         rounds[count / 10][index]
@@ -94,14 +140,19 @@ fn row(provider: &Provider, size: usize) -> bool {
 /// Builds a JSON event of about `size` bytes. The fields that verification extracts come last in the JSON.
 fn body(provider: &str, size: usize) -> Vec<u8> {
     let (start, end) = match provider {
-        "github" => (r#"{"action":"opened","commits":["#, r#"],"ref":"refs/heads/main","repository":{"id":7}}"#),
+        "github" => (
+            r#"{"action":"opened","commits":["#,
+            r#"],"ref":"refs/heads/main","repository":{"id":7}}"#,
+        ),
         _ => (
             r#"{"lines":["#,
             r#"],"id":"evt_1","type":"invoice.paid","created":1764500000,"data":{"object":{"id":"in_1"}}}"#,
         ),
     };
     let item = |number: usize| {
-        format!(r#"{{"id":{number},"message":"A change like any other","added":["a.rs"],"distinct":true}}"#)
+        format!(
+            r#"{{"id":{number},"message":"A change like any other","added":["a.rs"],"distinct":true}}"#
+        )
     };
     let mut items = Vec::new();
     let mut length = start.len() + end.len();

@@ -17,7 +17,9 @@ use std::io::{BufRead, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify};
+use hookgate_providers::{
+    Headers, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -55,16 +57,37 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn answer(line: &str) -> Result<Value, Box<dyn Error>> {
     // Do not pass on serde_json's error message. It may quote the input line, which contains secrets.
-    let command: Command = serde_json::from_str(line)
-        .map_err(|error| format!("this is no command: {:?} error in column {}", error.classify(), error.column()))?;
-    let provider = find(&command.provider).ok_or_else(|| format!("there is no provider {:?}", command.provider))?;
-    let secrets = command.secrets.iter().map(|secret| Secret::new(secret.as_str())).collect::<Result<Vec<_>, _>>()?;
-    let body = STANDARD.decode(&command.body).map_err(|_| "the body is not base64")?;
-    let headers: Headers = command.headers.iter().map(|(name, value)| (name, value.as_str())).collect();
+    let command: Command = serde_json::from_str(line).map_err(|error| {
+        format!(
+            "this is no command: {:?} error in column {}",
+            error.classify(),
+            error.column()
+        )
+    })?;
+    let provider = find(&command.provider)
+        .ok_or_else(|| format!("there is no provider {:?}", command.provider))?;
+    let secrets = command
+        .secrets
+        .iter()
+        .map(|secret| Secret::new(secret.as_str()))
+        .collect::<Result<Vec<_>, _>>()?;
+    let body = STANDARD
+        .decode(&command.body)
+        .map_err(|_| "the body is not base64")?;
+    let headers: Headers = command
+        .headers
+        .iter()
+        .map(|(name, value)| (name, value.as_str()))
+        .collect();
     match command.op {
         Operation::Sign => signed(provider, &command, &headers, &body, &secrets),
         Operation::Verify => {
-            let request = Request { method: &command.method, url: &command.url, headers: &headers, body: &body };
+            let request = Request {
+                method: &command.method,
+                url: &command.url,
+                headers: &headers,
+                body: &body,
+            };
             Ok(verdict(provider, &request, &secrets, command.now))
         }
     }
@@ -78,17 +101,30 @@ fn signed(
     secrets: &[Secret],
 ) -> Result<Value, Box<dyn Error>> {
     let secret = secrets.first().ok_or("there is no secret to sign with")?;
-    let unsigned =
-        Unsigned { method: &command.method, url: &command.url, headers, body, id: &command.id, now: command.now };
+    let unsigned = Unsigned {
+        method: &command.method,
+        url: &command.url,
+        headers,
+        body,
+        id: &command.id,
+        now: command.now,
+    };
     let added = sign(provider, &unsigned, secret)?;
-    let added: Vec<_> = added.iter().map(|(name, value)| (name, String::from_utf8_lossy(value))).collect();
+    let added: Vec<_> = added
+        .iter()
+        .map(|(name, value)| (name, String::from_utf8_lossy(value)))
+        .collect();
     Ok(json!({ "headers": added }))
 }
 
 fn verdict(provider: &Provider, request: &Request<'_>, secrets: &[Secret], now: i64) -> Value {
     match verify(provider, request, secrets, now) {
         Ok(Verdict::Delivery(verified)) => {
-            let ids: Vec<_> = verified.events().iter().map(|event| &event.delivery_id).collect();
+            let ids: Vec<_> = verified
+                .events()
+                .iter()
+                .map(|event| &event.delivery_id)
+                .collect();
             json!({ "verdict": "delivery", "secret": verified.secret_index(), "ids": ids })
         }
         Ok(Verdict::Handshake(_)) => json!({ "verdict": "handshake" }),

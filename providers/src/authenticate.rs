@@ -22,10 +22,19 @@ pub fn authenticate(
         return Err(Reject::TooManySecrets);
     }
     let family = provider.scheme.family(provider.families, request.headers);
-    let clock = Clock { now, tolerance_s: provider.tolerance_s };
-    let signed = Request { body: &provider.signed_body(request)?, ..*request };
-    provider.scheme.check(&signed, family, secrets, clock, keys).map_err(|stop| match stop {
-        Stop::Reject(reject) => reject,
-        Stop::NeedKey(_) => Reject::KeyNotFetched,
-    })
+    let clock = Clock {
+        now,
+        tolerance_s: provider.tolerance_s,
+    };
+    let signed = Request {
+        body: &provider.signed_body(request)?,
+        ..*request
+    };
+    provider
+        .scheme
+        .check(&signed, family, secrets, clock, keys)
+        .map_err(|stop| match stop {
+            Stop::Reject(reject) => reject,
+            Stop::NeedKey(_) => Reject::KeyNotFetched,
+        })
 }

@@ -48,9 +48,15 @@ impl Coding {
     /// Parses `Content-Encoding`. Returns `None` for an unknown encoding or for several encodings, as in `gzip, gzip`.
     /// No provider compresses a body twice, and accepting that would let an attacker's small body expand much further.
     pub fn of(headers: &Headers) -> Option<Self> {
-        let lines = headers.iter().filter(|(name, _)| *name == "content-encoding");
-        let listed = lines.flat_map(|(_, value)| value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
-        let mut codings = listed.map(<[u8]>::to_ascii_lowercase).filter(|name| !is_none(name));
+        let lines = headers
+            .iter()
+            .filter(|(name, _)| *name == "content-encoding");
+        let listed = lines
+            .flat_map(|(_, value)| value.split(|byte| *byte == b','))
+            .map(<[u8]>::trim_ascii);
+        let mut codings = listed
+            .map(<[u8]>::to_ascii_lowercase)
+            .filter(|name| !is_none(name));
         match (codings.next().as_deref(), codings.next()) {
             (None, _) => Some(Self::Identity),
             (Some(b"gzip" | b"x-gzip"), None) => Some(Self::Gzip),
@@ -103,7 +109,12 @@ impl Coding {
             Self::Deflate if body.first().is_some_and(|first| first & 0x8f == 8) => {
                 copy(ZlibDecoder::new(body), most, out, ZlibDecoder::into_inner)
             }
-            Self::Deflate => copy(DeflateDecoder::new(body), most, out, DeflateDecoder::into_inner),
+            Self::Deflate => copy(
+                DeflateDecoder::new(body),
+                most,
+                out,
+                DeflateDecoder::into_inner,
+            ),
             Self::Brotli => copy(Brotli::new(body), most, out, |decoder| &body[decoder.at..]),
             Self::Zstd => match StreamingDecoder::new_with_max_window_size(body, ZSTD_WINDOW) {
                 Ok(decoder) => copy(decoder, most, out, StreamingDecoder::into_inner),
@@ -140,7 +151,12 @@ impl<'b> Brotli<'b> {
         let memory = StandardAlloc::default;
         // Strict mode rejects the large-window extension, which allows 1 GB windows and is not part of the `br`
         // encoding.
-        Self { body, at: 0, is_done: false, state: BrotliState::new_strict(memory(), memory(), memory()) }
+        Self {
+            body,
+            at: 0,
+            is_done: false,
+            state: BrotliState::new_strict(memory(), memory(), memory()),
+        }
     }
 }
 
@@ -155,7 +171,16 @@ impl Read for Brotli<'_> {
         let body = self.body;
         let at = &mut self.at;
         let state = &mut self.state;
-        let result = BrotliDecompressStream(&mut left, at, body, &mut room, &mut written, out, &mut 0, state);
+        let result = BrotliDecompressStream(
+            &mut left,
+            at,
+            body,
+            &mut room,
+            &mut written,
+            out,
+            &mut 0,
+            state,
+        );
         self.is_done = matches!(result, BrotliResult::ResultSuccess);
         match result {
             BrotliResult::ResultFailure => Err(ErrorKind::InvalidData.into()),
@@ -174,14 +199,23 @@ fn is_none(name: &[u8]) -> bool {
 /// Copies what `decoder` gives, up to one byte more than `most`. Returns true if the stream ended within the limit and has no
 /// trailing data. Trailing data is rejected because decoders disagree on how to handle it, so two programs could read
 /// different content from the same body.
-fn copy<'b, D: Read>(mut decoder: D, most: usize, out: &mut impl Write, rest: impl FnOnce(D) -> &'b [u8]) -> bool {
-    let copied = io::copy(&mut decoder.by_ref().take((most as u64).saturating_add(1)), out);
+fn copy<'b, D: Read>(
+    mut decoder: D,
+    most: usize,
+    out: &mut impl Write,
+    rest: impl FnOnce(D) -> &'b [u8],
+) -> bool {
+    let copied = io::copy(
+        &mut decoder.by_ref().take((most as u64).saturating_add(1)),
+        out,
+    );
     copied.is_ok_and(|bytes| bytes <= most as u64) && rest(decoder).is_empty()
 }
 
 /// Returns the decompressed body, or the body as received if it can't be decompressed.
 pub fn decoded<'r>(request: &Request<'r>) -> Cow<'r, [u8]> {
-    let plain = Coding::of(request.headers).and_then(|coding| coding.decode(request.body, MAX_DECODED));
+    let plain =
+        Coding::of(request.headers).and_then(|coding| coding.decode(request.body, MAX_DECODED));
     plain.unwrap_or(Cow::Borrowed(request.body))
 }
 
@@ -192,7 +226,9 @@ impl Provider {
             SignedForm::Received => Ok(Cow::Borrowed(request.body)),
             SignedForm::Decoded => {
                 let coding = Coding::of(request.headers).ok_or(Reject::BodyUndecodable)?;
-                coding.decode(request.body, MAX_DECODED).ok_or(Reject::BodyUndecodable)
+                coding
+                    .decode(request.body, MAX_DECODED)
+                    .ok_or(Reject::BodyUndecodable)
             }
         }
     }

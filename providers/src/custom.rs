@@ -87,7 +87,9 @@ pub enum CustomError {
     )]
     TimestampNotSigned,
     /// The `timestamp` setting is neither `header:NAME` nor `pair:KEY`.
-    #[error("`timestamp` is {0:?}: write \"header:NAME\" or, for a key in the signature header, \"pair:KEY\"")]
+    #[error(
+        "`timestamp` is {0:?}: write \"header:NAME\" or, for a key in the signature header, \"pair:KEY\""
+    )]
     TimestampPlace(String),
     /// `timestamp` has the form `pair:KEY`, but the `pair` setting is missing.
     #[error(
@@ -98,7 +100,9 @@ pub enum CustomError {
     #[error("`tolerance_seconds` is {0}: it must be between 1 and 86400")]
     Tolerance(u32),
     /// `signs` includes `id`, but `delivery_id` does not name a header.
-    #[error("`signs` names \"id\", so `delivery_id` must say which header it is in: delivery_id = \"header:NAME\"")]
+    #[error(
+        "`signs` names \"id\", so `delivery_id` must say which header it is in: delivery_id = \"header:NAME\""
+    )]
     IdNotInHeader,
     /// An unknown word in `signs`.
     #[error(
@@ -117,7 +121,9 @@ pub enum CustomError {
 ///
 /// The provider's strings are interned: each distinct string is allocated once and never freed.
 pub fn custom(description: &CustomHmac) -> Result<Provider, CustomError> {
-    let delivery_id = Field::DeliveryId.read(description.delivery_id.as_ref())?.unwrap_or_default();
+    let delivery_id = Field::DeliveryId
+        .read(description.delivery_id.as_ref())?
+        .unwrap_or_default();
     let signs = parts(description, delivery_id)?;
     let header = locate::header_name(&description.header).map_err(CustomError::Header)?;
     let has = |part| signs.contains(&part);
@@ -129,12 +135,17 @@ pub fn custom(description: &CustomHmac) -> Result<Provider, CustomError> {
         Some(key) => Locate::Pair(header, intern::text(key)),
         None => Locate::Header(header),
     };
-    let signed = Signed { timestamp, ..Signed::hex(signature) }
-        .hash(description.algorithm)
-        .encoding(description.encoding)
-        .prefix(intern::text(&description.prefix))
-        .signs(signs);
-    let event_type = Field::EventType.read(description.event_type.as_ref())?.unwrap_or_default();
+    let signed = Signed {
+        timestamp,
+        ..Signed::hex(signature)
+    }
+    .hash(description.algorithm)
+    .encoding(description.encoding)
+    .prefix(intern::text(&description.prefix))
+    .signs(signs);
+    let event_type = Field::EventType
+        .read(description.event_type.as_ref())?
+        .unwrap_or_default();
     Ok(Provider {
         name: "hmac",
         title: "HMAC",
@@ -143,8 +154,12 @@ pub fn custom(description: &CustomHmac) -> Result<Provider, CustomError> {
         delivery_id,
         id_names: IdNames::Event(""),
         event_type,
-        ordering_key: Field::OrderingKey.read(description.ordering_key.as_ref())?.unwrap_or_default(),
-        version: Field::Version.read(description.version.as_ref())?.unwrap_or_default(),
+        ordering_key: Field::OrderingKey
+            .read(description.ordering_key.as_ref())?
+            .unwrap_or_default(),
+        version: Field::Version
+            .read(description.version.as_ref())?
+            .unwrap_or_default(),
         covers: Coverage {
             body: true,
             id: covered(delivery_id, signs),
@@ -167,7 +182,9 @@ fn parts(description: &CustomHmac, delivery_id: &[Locate]) -> Result<&'static [P
                 _ => return Err(CustomError::IdNotInHeader),
             },
             text => match text.split_once(':') {
-                Some(("header", name)) => Part::Header(locate::header_name(name).map_err(CustomError::SignedHeader)?),
+                Some(("header", name)) => {
+                    Part::Header(locate::header_name(name).map_err(CustomError::SignedHeader)?)
+                }
                 Some(("literal", text)) => Part::Lit(intern::text(text)),
                 // Unknown words are refused, so that a misspelt "timestamp" is not signed as literal text.
                 _ if text.chars().any(char::is_alphabetic) => {
@@ -177,12 +194,26 @@ fn parts(description: &CustomHmac, delivery_id: &[Locate]) -> Result<&'static [P
             },
         })
     };
-    Ok(intern::parts(&description.signs.iter().map(part).collect::<Result<Vec<_>, _>>()?))
+    Ok(intern::parts(
+        &description
+            .signs
+            .iter()
+            .map(part)
+            .collect::<Result<Vec<_>, _>>()?,
+    ))
 }
 
-fn timestamp(description: &CustomHmac, header: &'static str, signed: bool) -> Result<Option<Timestamp>, CustomError> {
+fn timestamp(
+    description: &CustomHmac,
+    header: &'static str,
+    signed: bool,
+) -> Result<Option<Timestamp>, CustomError> {
     let Some(place) = &description.timestamp else {
-        return if signed { Err(CustomError::TimestampNotLocated) } else { Ok(None) };
+        return if signed {
+            Err(CustomError::TimestampNotLocated)
+        } else {
+            Ok(None)
+        };
     };
     if !signed {
         return Err(CustomError::TimestampNotSigned);
@@ -195,12 +226,17 @@ fn timestamp(description: &CustomHmac, header: &'static str, signed: bool) -> Re
             Some(_) => Locate::Pair(header, intern::text(key)),
             None => return Err(CustomError::TimestampWithoutPair),
         },
-        Some(("header", name)) => {
-            Locate::Header(locate::header_name(name).map_err(|_| CustomError::TimestampPlace(place.clone()))?)
-        }
+        Some(("header", name)) => Locate::Header(
+            locate::header_name(name).map_err(|_| CustomError::TimestampPlace(place.clone()))?,
+        ),
         _ => return Err(CustomError::TimestampPlace(place.clone())),
     };
-    Ok(Some(Timestamp { at, unit: description.timestamp_unit, tolerance_s: description.tolerance_seconds, ahead_s: 0 }))
+    Ok(Some(Timestamp {
+        at,
+        unit: description.timestamp_unit,
+        tolerance_s: description.tolerance_seconds,
+        ahead_s: 0,
+    }))
 }
 
 /// Whether the signature covers all of `locators`, the locations from which a value such as the event id is read.
@@ -218,7 +254,14 @@ fn covered(locators: &[Locate], signs: &[Part]) -> bool {
 /// of variable length is next to it, with no separator. For example, if the body directly follows the id, an attacker
 /// could move characters from one to the other without breaking the signature.
 fn stands_apart(part: Part, signs: &[Part]) -> bool {
-    let is_of_any_length = |at: usize| matches!(signs.get(at), Some(Part::Body | Part::Header(_) | Part::Url));
+    let is_of_any_length = |at: usize| {
+        matches!(
+            signs.get(at),
+            Some(Part::Body | Part::Header(_) | Part::Url)
+        )
+    };
     let at = signs.iter().position(|signed| *signed == part);
-    at.is_some_and(|at| !is_of_any_length(at + 1) && !at.checked_sub(1).is_some_and(is_of_any_length))
+    at.is_some_and(|at| {
+        !is_of_any_length(at + 1) && !at.checked_sub(1).is_some_and(is_of_any_length)
+    })
 }

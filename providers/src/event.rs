@@ -64,13 +64,25 @@ pub fn element<'d>(document: &'d [u8], pointer: &str) -> Option<&'d str> {
 
 /// Returns the raw JSON of the batch element at each pointer, or an empty string if the element is missing. For a
 /// pointer that is `None` (the event is the whole document), the result is also `None`.
-pub(crate) fn elements_of<'v>(view: &'v View<'_>, pointers: &[Option<&str>]) -> Vec<Option<&'v str>> {
-    let first = pointers.iter().flatten().find_map(|pointer| pointer.rsplit_once('/'));
+pub(crate) fn elements_of<'v>(
+    view: &'v View<'_>,
+    pointers: &[Option<&str>],
+) -> Vec<Option<&'v str>> {
+    let first = pointers
+        .iter()
+        .flatten()
+        .find_map(|pointer| pointer.rsplit_once('/'));
     let array = first.and_then(|(array, _)| json::at(&view.document, array));
-    let elements = array.and_then(|array| json::elements_up_to(array, MAX_EVENTS)).unwrap_or_default();
+    let elements = array
+        .and_then(|array| json::elements_up_to(array, MAX_EVENTS))
+        .unwrap_or_default();
     let text = |pointer: &str| {
-        let index = pointer.rsplit_once('/').and_then(|(_, index)| index.parse::<usize>().ok());
-        index.and_then(|index| elements.get(index).copied()).unwrap_or_default()
+        let index = pointer
+            .rsplit_once('/')
+            .and_then(|(_, index)| index.parse::<usize>().ok());
+        index
+            .and_then(|index| elements.get(index).copied())
+            .unwrap_or_default()
     };
     pointers.iter().map(|pointer| pointer.map(text)).collect()
 }
@@ -92,7 +104,15 @@ pub fn values<'d>(document: &'d [u8], pointers: &[&str]) -> Vec<Option<&'d str>>
 pub fn document<'r>(provider: &Provider, request: &Request<'r>) -> Cow<'r, [u8]> {
     match decoded(request) {
         Cow::Borrowed(body) => view::document(provider, &Request { body, ..*request }),
-        Cow::Owned(body) => view::document(provider, &Request { body: &body, ..*request }).into_owned().into(),
+        Cow::Owned(body) => view::document(
+            provider,
+            &Request {
+                body: &body,
+                ..*request
+            },
+        )
+        .into_owned()
+        .into(),
     }
 }
 
@@ -112,45 +132,84 @@ pub(crate) fn events(provider: &Provider, view: &View<'_>) -> Result<Vec<Event>,
             let elements = elements.into_iter().enumerate();
             let event = |(index, text)| {
                 let fingerprint = fingerprint::of(str::as_bytes(text), provider.volatile);
-                Ok(event(provider, objects, &plan, Some(Element { index, array, text }), fingerprint)?)
+                Ok(event(
+                    provider,
+                    objects,
+                    &plan,
+                    Some(Element { index, array, text }),
+                    fingerprint,
+                )?)
             };
             elements.map(event).collect()
         }
         None => {
             // What surrounds the document in these bodies can change between retries.
-            let is_wrapped = view.is_multipart_field || matches!(provider.scheme, scheme::Scheme::AppStore);
+            let is_wrapped =
+                view.is_multipart_field || matches!(provider.scheme, scheme::Scheme::AppStore);
             let fingerprint = match is_wrapped {
                 true => fingerprint::of(&view.document, provider.volatile),
-                false => fingerprint::of(view.request.body, if view.is_form { &[] } else { provider.volatile }),
+                false => fingerprint::of(
+                    view.request.body,
+                    if view.is_form { &[] } else { provider.volatile },
+                ),
             };
-            Ok(vec![completed(provider, view, event(provider, objects, &plan, None, fingerprint)?)])
+            Ok(vec![completed(
+                provider,
+                view,
+                event(provider, objects, &plan, None, fingerprint)?,
+            )])
         }
     }
 }
 
 /// See [`Provider::objects_at`].
-pub(crate) fn objects_at(provider: &Provider, view: &View<'_>, pointers: &[Option<&str>]) -> Vec<Option<Object>> {
+pub(crate) fn objects_at(
+    provider: &Provider,
+    view: &View<'_>,
+    pointers: &[Option<&str>],
+) -> Vec<Option<Object>> {
     let prepared = Pointers::of_events(provider, pointers.iter().any(Option::is_some));
     let plan = Plan::new(view, &prepared.pointers);
     let object = |text| {
-        let element = Option::map(text, |text| Element { index: 0, array: "", text });
+        let element = Option::map(text, |text| Element {
+            index: 0,
+            array: "",
+            text,
+        });
         let found = event(provider, &prepared.objects, &plan, element, [0; 32]).ok()?;
-        let found = if element.is_none() { completed(provider, view, found) } else { found };
+        let found = if element.is_none() {
+            completed(provider, view, found)
+        } else {
+            found
+        };
         found.object.map(|object| *object)
     };
-    elements_of(view, pointers).into_iter().map(object).collect()
+    elements_of(view, pointers)
+        .into_iter()
+        .map(object)
+        .collect()
 }
 
 /// Adds what only a multipart form or the declared character set reveals. See [`View::widened`].
 fn completed(provider: &Provider, view: &View<'_>, known: Event) -> Event {
-    let Some(view) = view.widened(provider) else { return known };
+    let Some(view) = view.widened(provider) else {
+        return known;
+    };
     let Prepared { pointers, objects } = Pointers::of_events(provider, false);
     let plan = Plan::new(&view, pointers);
-    let Ok(wider) = event(provider, objects, &plan, None, known.fingerprint) else { return known };
+    let Ok(wider) = event(provider, objects, &plan, None, known.fingerprint) else {
+        return known;
+    };
     let identified = match (&known.delivery_id, &wider.delivery_id) {
         (None, Some(_)) => {
-            let without_boundary = view.form.and_then(Form::fingerprint).filter(|_| !view.is_multipart_field);
-            Event { fingerprint: without_boundary.unwrap_or(known.fingerprint), ..wider.clone() }
+            let without_boundary = view
+                .form
+                .and_then(Form::fingerprint)
+                .filter(|_| !view.is_multipart_field);
+            Event {
+                fingerprint: without_boundary.unwrap_or(known.fingerprint),
+                ..wider.clone()
+            }
         }
         _ => known.clone(),
     };
@@ -173,8 +232,13 @@ struct Element<'v> {
 }
 
 /// If the request is a batch, returns the JSON pointer of its event array and the raw JSON of each event.
-fn batch<'v>(provider: &Provider, view: &'v View<'_>) -> Result<Option<(&'static str, Vec<&'v str>)>, Reject> {
-    let Some(pointer) = array_of(provider, view) else { return Ok(None) };
+fn batch<'v>(
+    provider: &Provider,
+    view: &'v View<'_>,
+) -> Result<Option<(&'static str, Vec<&'v str>)>, Reject> {
+    let Some(pointer) = array_of(provider, view) else {
+        return Ok(None);
+    };
     match json::at(&view.document, pointer) {
         // `scan` has validated the whole document, so a value that starts with `[` is a well-formed array.
         Some(array) if array.starts_with('[') => {
@@ -205,7 +269,11 @@ fn event<'v>(
     fingerprint: [u8; 32],
 ) -> Result<Event, Repeated> {
     let values = plan.values(element.map(|element| element.text));
-    let Identity { delivery_id, dedup_key, former_key } = identity::of(provider, &values)?;
+    let Identity {
+        delivery_id,
+        dedup_key,
+        former_key,
+    } = identity::of(provider, &values)?;
     let event_type = values.first(provider.event_type)?;
     let type_contradicted = match &event_type {
         Some(event_type) => contradicts(provider, &values, event_type)?,
@@ -228,14 +296,26 @@ fn event<'v>(
 
     // A repeated header that only the object needs is no reason to reject the request.
     let object = objects.read(&event, &values).unwrap_or_default();
-    let ordering_key = event.ordering_key.or_else(|| object.as_ref().map(Object::key));
-    Ok(Event { ordering_key, object: object.map(Box::new), ..event })
+    let ordering_key = event
+        .ordering_key
+        .or_else(|| object.as_ref().map(Object::key));
+    Ok(Event {
+        ordering_key,
+        object: object.map(Box::new),
+        ..event
+    })
 }
 
 /// Returns whether fields in the body indicate an event type other than `event_type`.
-fn contradicts(provider: &Provider, values: &Values<'_>, event_type: &str) -> Result<bool, Repeated> {
+fn contradicts(
+    provider: &Provider,
+    values: &Values<'_>,
+    event_type: &str,
+) -> Result<bool, Repeated> {
     for sign in provider.type_signs {
-        let holds = values.text(&sign.at)?.is_some_and(|text| text.starts_with(sign.begins));
+        let holds = values
+            .text(&sign.at)?
+            .is_some_and(|text| text.starts_with(sign.begins));
         if holds && !sign.types.iter().any(|begin| event_type.starts_with(begin)) {
             return Ok(true);
         }
@@ -243,7 +323,10 @@ fn contradicts(provider: &Provider, values: &Values<'_>, event_type: &str) -> Re
     Ok(false)
 }
 
-pub(crate) fn first_version(values: &Values<'_>, locators: &[Locate]) -> Result<Option<i64>, Repeated> {
+pub(crate) fn first_version(
+    values: &Values<'_>,
+    locators: &[Locate],
+) -> Result<Option<i64>, Repeated> {
     for locate in locators {
         let version = |text: String| scheme::timestamp::version(&text, values.is_number(locate));
         if let Some(version) = values.text(locate)?.and_then(version) {

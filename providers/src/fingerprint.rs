@@ -58,10 +58,19 @@ mod tests {
     #[test]
     fn fingerprints_never_change_because_they_are_stored() {
         let body = br#"{"b":[1,"x"],"attempt":2,"a":null}"#;
-        assert_eq!(hex::encode(of(body, &[])), "e8f60c132fc34cb6ce18be3a180f6ede6d2228bbb14842d32f1131c5fcb3740e");
-        assert_eq!(hex::encode(of(body, ATTEMPT)), "67a2382cfd7bafa43f906cb6b1fced64ae0fb03602383d3de3836e4a1f92eaae");
+        assert_eq!(
+            hex::encode(of(body, &[])),
+            "e8f60c132fc34cb6ce18be3a180f6ede6d2228bbb14842d32f1131c5fcb3740e"
+        );
+        assert_eq!(
+            hex::encode(of(body, ATTEMPT)),
+            "67a2382cfd7bafa43f906cb6b1fced64ae0fb03602383d3de3836e4a1f92eaae"
+        );
         let long = of(&[b'x'; 10_000], &[]);
-        assert_eq!(hex::encode(long), "e4ee97ec252749d2096447e849628d0d7734f51700416eefbb33574bf0b3ee75");
+        assert_eq!(
+            hex::encode(long),
+            "e4ee97ec252749d2096447e849628d0d7734f51700416eefbb33574bf0b3ee75"
+        );
     }
 
     #[test]
@@ -132,7 +141,10 @@ mod tests {
         ];
         for (index, one) in numbers.iter().enumerate() {
             for other in &numbers[index + 1..] {
-                assert!(!same(&format!("{{\"n\":{one}}}"), &format!("{{\"n\":{other}}}")), "{one} {other}");
+                assert!(
+                    !same(&format!("{{\"n\":{one}}}"), &format!("{{\"n\":{other}}}")),
+                    "{one} {other}"
+                );
             }
         }
     }
@@ -155,17 +167,30 @@ mod tests {
     #[test]
     fn what_is_not_json_counts_byte_for_byte() {
         for text in ["", "{", "{\"attempt\":1", "[1,]", "a=1", "{\"a\":1} x"] {
-            assert_eq!(of(text.as_bytes(), ATTEMPT), of(text.as_bytes(), &[]), "{text}");
+            assert_eq!(
+                of(text.as_bytes(), ATTEMPT),
+                of(text.as_bytes(), &[]),
+                "{text}"
+            );
         }
         assert_ne!(of(b"\"\xff\"", ATTEMPT), of(b"\"\xfe\"", ATTEMPT));
     }
 
     #[test]
     fn a_hundred_thousand_brackets_are_no_reason_to_stop_leaving_out_what_is_volatile() {
-        let nested = |open: &str, close: &str| format!("{}1{}", open.repeat(100_000), close.repeat(100_000));
-        for deep in [nested("[", "]"), nested("{\"a\":", "}"), nested("[{\"z\":0,\"a\":", "}]")] {
-            let of =
-                |attempt: u8, deep: &str| of(format!("{{\"attempt\":{attempt},\"x\":{deep}}}").as_bytes(), ATTEMPT);
+        let nested =
+            |open: &str, close: &str| format!("{}1{}", open.repeat(100_000), close.repeat(100_000));
+        for deep in [
+            nested("[", "]"),
+            nested("{\"a\":", "}"),
+            nested("[{\"z\":0,\"a\":", "}]"),
+        ] {
+            let of = |attempt: u8, deep: &str| {
+                of(
+                    format!("{{\"attempt\":{attempt},\"x\":{deep}}}").as_bytes(),
+                    ATTEMPT,
+                )
+            };
             assert_eq!(of(1, &deep), of(2, &deep));
             assert_ne!(of(1, &deep), of(1, &deep.replace('1', "2")));
         }

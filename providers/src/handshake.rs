@@ -132,7 +132,13 @@ pub struct Reply {
 
 impl Reply {
     const fn new(status: u16, headers: Vec<(&'static str, String)>, body: Vec<u8>) -> Self {
-        Self { status, headers, body, visit: None, offers: None }
+        Self {
+            status,
+            headers,
+            body,
+            visit: None,
+            offers: None,
+        }
     }
 }
 
@@ -145,7 +151,10 @@ pub(crate) enum Stage {
 
 /// Whether the provider sends unsigned handshakes.
 pub(crate) fn may_be_unsigned(provider: &Provider) -> bool {
-    provider.handshake.iter().any(|handshake| handshake.proof != Proof::Signature)
+    provider
+        .handshake
+        .iter()
+        .any(|handshake| handshake.proof != Proof::Signature)
 }
 
 /// If the request is a handshake, returns the response. At `Stage::Signed`, only handshakes that need a signature are
@@ -156,7 +165,8 @@ pub(crate) fn answer(
     secrets: &[Secret],
     stage: Stage,
 ) -> Result<Option<Reply>, Reject> {
-    let due = |handshake: &&Handshake| (handshake.proof == Proof::Signature) == (stage == Stage::Signed);
+    let due =
+        |handshake: &&Handshake| (handshake.proof == Proof::Signature) == (stage == Stage::Signed);
     let mut handshakes = provider.handshake.iter().filter(due).peekable();
     if handshakes.peek().is_none() {
         return Ok(None);
@@ -183,14 +193,20 @@ fn check_token(token: Option<String>, secrets: &[Secret]) -> Result<(), Reject> 
     let token = token.ok_or(Reject::HandshakeIncomplete)?;
     let mut known = secrets.iter().filter_map(Secret::verify_token);
     let is_known = known.any(|known| bool::from(known.ct_eq(token.as_bytes())));
-    if is_known { Ok(()) } else { Err(Reject::HandshakeRefused) }
+    if is_known {
+        Ok(())
+    } else {
+        Err(Reject::HandshakeRefused)
+    }
 }
 
 /// Validates an offered secret. It must be at most 512 visible ASCII characters, and must not be a `verify:` token.
 fn offered(secret: Option<String>) -> Result<Secret, Reject> {
     let secret = secret.ok_or(Reject::HandshakeIncomplete)?;
     let plain = secret.len() <= 512 && secret.bytes().all(|byte| byte.is_ascii_graphic());
-    let secret = Secret::new(secret).ok().filter(|secret| plain && secret.verify_token().is_none());
+    let secret = Secret::new(secret)
+        .ok()
+        .filter(|secret| plain && secret.verify_token().is_none());
     secret.ok_or(Reject::HandshakeRefused)
 }
 
@@ -205,10 +221,15 @@ fn locators(handshake: &Handshake) -> Vec<Locate> {
         | Answer::NamedMac(locate)
         | Answer::Hashed(_, locate)
         | Answer::Visit(locate, _) => vec![locate],
-        Answer::Object(members) => {
-            members.iter().map(|(_, Member::Echo(locate) | Member::Mac(_, _, locate))| *locate).collect()
-        }
-        Answer::Empty | Answer::Kept | Answer::Status(_) | Answer::NoContent(_) | Answer::Fixed(..) => Vec::new(),
+        Answer::Object(members) => members
+            .iter()
+            .map(|(_, Member::Echo(locate) | Member::Mac(_, _, locate))| *locate)
+            .collect(),
+        Answer::Empty
+        | Answer::Kept
+        | Answer::Status(_)
+        | Answer::NoContent(_)
+        | Answer::Fixed(..) => Vec::new(),
         Answer::Header(_) | Answer::Headers(_) | Answer::AllowOrigin => Vec::new(),
     };
     let token = match handshake.proof {
@@ -233,47 +254,88 @@ fn holds(handshake: &Handshake, view: &View<'_>, values: &Values<'_>) -> Result<
     Ok(true)
 }
 
-fn reply(answer: Answer, view: &View<'_>, values: &Values<'_>, secrets: &[Secret]) -> Result<Reply, Reject> {
+fn reply(
+    answer: Answer,
+    view: &View<'_>,
+    values: &Values<'_>,
+    secrets: &[Secret],
+) -> Result<Reply, Reject> {
     let value = |locate: Locate| values.text(&locate)?.ok_or(Reject::HandshakeIncomplete);
     // The answer repeats text from the sender. `nosniff` keeps browsers from treating it as a web page.
     let typed = |content_type: &str, body: Vec<u8>| {
-        let headers = vec![("content-type", content_type.to_owned()), ("x-content-type-options", "nosniff".to_owned())];
+        let headers = vec![
+            ("content-type", content_type.to_owned()),
+            ("x-content-type-options", "nosniff".to_owned()),
+        ];
         Reply::new(200, headers, body)
     };
-    let object = |members: Map<String, Value>| typed("application/json", Value::Object(members).to_string().into());
+    let object = |members: Map<String, Value>| {
+        typed(
+            "application/json",
+            Value::Object(members).to_string().into(),
+        )
+    };
     Ok(match answer {
         Answer::Empty | Answer::Kept => Reply::new(200, Vec::new(), Vec::new()),
         Answer::Status(status) => Reply::new(status, Vec::new(), Vec::new()),
-        Answer::NoContent(content_type) => Reply::new(204, vec![("content-type", content_type.to_owned())], Vec::new()),
-        Answer::Json(key, locate) => object([(key.to_owned(), value(locate)?.into())].into_iter().collect()),
+        Answer::NoContent(content_type) => Reply::new(
+            204,
+            vec![("content-type", content_type.to_owned())],
+            Vec::new(),
+        ),
+        Answer::Json(key, locate) => object(
+            [(key.to_owned(), value(locate)?.into())]
+                .into_iter()
+                .collect(),
+        ),
         Answer::Object(members) => {
             let member = |(key, member): &(&str, Member)| {
                 let text = match *member {
                     Member::Echo(locate) => value(locate)?,
-                    Member::Mac(prefix, encoding, locate) => mac(prefix, encoding, &value(locate)?, secrets)?,
+                    Member::Mac(prefix, encoding, locate) => {
+                        mac(prefix, encoding, &value(locate)?, secrets)?
+                    }
                 };
                 Ok(((*key).to_owned(), Value::from(text)))
             };
             object(members.iter().map(member).collect::<Result<_, Reject>>()?)
         }
         Answer::Text(locate) => typed("text/plain", value(locate)?.into_bytes()),
-        Answer::NamedMac(locate) => typed("text/plain", named_mac(&value(locate)?, secrets)?.into_bytes()),
+        Answer::NamedMac(locate) => typed(
+            "text/plain",
+            named_mac(&value(locate)?, secrets)?.into_bytes(),
+        ),
         Answer::Fixed(content_type, body) => typed(content_type, body.into()),
         Answer::Headers(headers) => {
-            let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+            let headers = headers
+                .iter()
+                .map(|(name, value)| (*name, (*value).to_owned()))
+                .collect();
             Reply::new(200, headers, Vec::new())
         }
-        Answer::Hashed(key, locate) => {
-            object([(key.to_owned(), hashed(&value(locate)?, view.request.url, secrets)?.into())].into_iter().collect())
-        }
+        Answer::Hashed(key, locate) => object(
+            [(
+                key.to_owned(),
+                hashed(&value(locate)?, view.request.url, secrets)?.into(),
+            )]
+            .into_iter()
+            .collect(),
+        ),
         Answer::Visit(locate, hosts) => {
             let url = value(locate)?;
             hosts.target(&url).ok_or(Reject::HandshakeRefused)?;
-            Reply { visit: Some(url), ..Reply::new(200, Vec::new(), Vec::new()) }
+            Reply {
+                visit: Some(url),
+                ..Reply::new(200, Vec::new(), Vec::new())
+            }
         }
         Answer::AllowOrigin => Reply::new(200, grant(view.request.headers, secrets)?, Vec::new()),
         Answer::Header(name) => {
-            let value = view.request.headers.single(name)?.and_then(|value| std::str::from_utf8(value).ok());
+            let value = view
+                .request
+                .headers
+                .single(name)?
+                .and_then(|value| std::str::from_utf8(value).ok());
             let value = value.ok_or(Reject::HandshakeIncomplete)?.to_owned();
             Reply::new(200, vec![(name, value)], Vec::new())
         }
@@ -284,38 +346,74 @@ fn hashed(challenge: &str, url: &str, secrets: &[Secret]) -> Result<String, Reje
     if challenge.len() > 128 || !challenge.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Reject::HandshakeRefused);
     }
-    let token = secrets.iter().find_map(Secret::verify_token).ok_or(Reject::NoSecret)?;
+    let token = secrets
+        .iter()
+        .find_map(Secret::verify_token)
+        .ok_or(Reject::NoSecret)?;
     let endpoint = url.split(['?', '#']).next().unwrap_or_default();
-    let parts = [challenge.as_bytes().into(), token.into(), endpoint.as_bytes().into()];
+    let parts = [
+        challenge.as_bytes().into(),
+        token.into(),
+        endpoint.as_bytes().into(),
+    ];
     Ok(Encoding::Hex.encode(&Hash::Sha256.digest(&parts)))
 }
 
 /// Builds the response headers that allow a CloudEvents origin to send webhooks. A disallowed origin gets no such
 /// headers, which the specification treats as a refusal.
 fn grant(headers: &Headers, secrets: &[Secret]) -> Result<Vec<(&'static str, String)>, Reject> {
-    let header = |name: &str| Ok::<_, Reject>(headers.single(name)?.and_then(|value| std::str::from_utf8(value).ok()));
+    let header = |name: &str| {
+        Ok::<_, Reject>(
+            headers
+                .single(name)?
+                .and_then(|value| std::str::from_utf8(value).ok()),
+        )
+    };
     let origin = header("webhook-request-origin")?.ok_or(Reject::HandshakeIncomplete)?;
     if origin.len() > 255 || !origin.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Reject::HandshakeRefused);
     }
-    let allowed = secrets.iter().filter_map(|secret| std::str::from_utf8(secret.verify_token()?).ok());
-    let mut allowed = allowed.map(|text| text.split_once(' ').map_or((text, None), |(name, rate)| (name, Some(rate))));
-    let (_, rate) =
-        allowed.find(|(name, _)| *name == "*" || name.eq_ignore_ascii_case(origin)).ok_or(Reject::HandshakeRefused)?;
-    let mut grant = vec![("allow", "POST".to_owned()), ("webhook-allowed-origin", origin.to_owned())];
+    let allowed = secrets
+        .iter()
+        .filter_map(|secret| std::str::from_utf8(secret.verify_token()?).ok());
+    let mut allowed = allowed.map(|text| {
+        text.split_once(' ')
+            .map_or((text, None), |(name, rate)| (name, Some(rate)))
+    });
+    let (_, rate) = allowed
+        .find(|(name, _)| *name == "*" || name.eq_ignore_ascii_case(origin))
+        .ok_or(Reject::HandshakeRefused)?;
+    let mut grant = vec![
+        ("allow", "POST".to_owned()),
+        ("webhook-allowed-origin", origin.to_owned()),
+    ];
     if rate.is_some() || header("webhook-request-rate")?.is_some() {
-        grant.push(("webhook-allowed-rate", rate.unwrap_or("*").trim().to_owned()));
+        grant.push((
+            "webhook-allowed-rate",
+            rate.unwrap_or("*").trim().to_owned(),
+        ));
     }
     Ok(grant)
 }
 
-fn mac(prefix: &str, encoding: Encoding, token: &str, secrets: &[Secret]) -> Result<String, Reject> {
+fn mac(
+    prefix: &str,
+    encoding: Encoding,
+    token: &str,
+    secrets: &[Secret],
+) -> Result<String, Reject> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if token.len() > 128 || !token.bytes().all(plain) {
         return Err(Reject::HandshakeRefused);
     }
-    let secret = secrets.iter().find(|secret| secret.verify_token().is_none()).ok_or(Reject::NoSecret)?;
-    Ok(format!("{prefix}{}", encoding.encode(&Hash::Sha256.hmac(secret.bytes(), &[token.as_bytes().into()]))))
+    let secret = secrets
+        .iter()
+        .find(|secret| secret.verify_token().is_none())
+        .ok_or(Reject::NoSecret)?;
+    Ok(format!(
+        "{prefix}{}",
+        encoding.encode(&Hash::Sha256.hmac(secret.bytes(), &[token.as_bytes().into()]))
+    ))
 }
 
 fn named_mac(challenge: &str, secrets: &[Secret]) -> Result<String, Reject> {
@@ -324,7 +422,13 @@ fn named_mac(challenge: &str, secrets: &[Secret]) -> Result<String, Reject> {
         return Err(Reject::HandshakeRefused);
     }
     let secret = secrets.first().ok_or(Reject::NoSecret)?;
-    let key = KeyForm::NamedSha1.of(secret).map_err(|_| Reject::SecretUnusable)?;
+    let key = KeyForm::NamedSha1
+        .of(secret)
+        .map_err(|_| Reject::SecretUnusable)?;
     let mac = Hash::Sha1.hmac(&key.bytes, &[challenge.as_bytes().into()]);
-    Ok(format!("{}|{}", key.name.unwrap_or_default(), Encoding::Hex.encode(&mac)))
+    Ok(format!(
+        "{}|{}",
+        key.name.unwrap_or_default(),
+        Encoding::Hex.encode(&mac)
+    ))
 }

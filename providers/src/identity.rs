@@ -40,9 +40,14 @@ pub(crate) struct Identity {
 /// Identifies an event by the first of the provider's `delivery_id` locations that has a value.
 pub(crate) fn of(provider: &Provider, values: &Values<'_>) -> Result<Identity, Repeated> {
     for locate in provider.delivery_id {
-        let Some(id) = values.text(locate)? else { continue };
+        let Some(id) = values.text(locate)? else {
+            continue;
+        };
         if provider.is_test_id(&id) {
-            return Ok(Identity { delivery_id: Some(id), ..Identity::default() });
+            return Ok(Identity {
+                delivery_id: Some(id),
+                ..Identity::default()
+            });
         }
         let dedup_key = Some(scoped(&id, values, provider.dedup_scope)?);
         return Ok(Identity {
@@ -54,12 +59,25 @@ pub(crate) fn of(provider: &Provider, values: &Values<'_>) -> Result<Identity, R
     Ok(Identity::default())
 }
 
-fn former_key(provider: &Provider, values: &Values<'_>, id: &Locate) -> Result<Option<FormerKey>, Repeated> {
-    let Locate::Occasion(header, objects) = *id else { return Ok(None) };
-    let (Some(object), Some(value)) = (values.first(objects)?, values.text(&Locate::Header(header))?) else {
+fn former_key(
+    provider: &Provider,
+    values: &Values<'_>,
+    id: &Locate,
+) -> Result<Option<FormerKey>, Repeated> {
+    let Locate::Occasion(header, objects) = *id else {
         return Ok(None);
     };
-    Ok(Some(FormerKey { dedup_key: scoped(&object, values, provider.dedup_scope)?, header, value }))
+    let (Some(object), Some(value)) = (
+        values.first(objects)?,
+        values.text(&Locate::Header(header))?,
+    ) else {
+        return Ok(None);
+    };
+    Ok(Some(FormerKey {
+        dedup_key: scoped(&object, values, provider.dedup_scope)?,
+        header,
+        value,
+    }))
 }
 
 /// Builds the deduplication key from the values at `scope`, followed by `id`. Each value has a length prefix, so that

@@ -24,7 +24,8 @@ pub(crate) fn locations(list: &[Locate]) -> &'static [Locate] {
 /// Whether this very list, and not just an equal one, came from [`locations`].
 pub(crate) fn contains(list: &[Locate]) -> bool {
     let kept = LOCATIONS.lock().unwrap_or_else(PoisonError::into_inner);
-    kept.get(list).is_some_and(|known| std::ptr::eq(*known, list))
+    kept.get(list)
+        .is_some_and(|known| std::ptr::eq(*known, list))
 }
 
 pub(crate) fn parts(list: &[Part]) -> &'static [Part] {

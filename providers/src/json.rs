@@ -9,7 +9,9 @@ mod namesakes;
 
 use std::borrow::Cow;
 
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor,
+};
 use serde_json::value::RawValue;
 
 use crate::fields::Cause;
@@ -33,10 +35,13 @@ pub(crate) fn at<'de>(document: &'de [u8], pointer: &str) -> Option<&'de str> {
 /// The names in a JSON pointer, without their escapes: <https://www.rfc-editor.org/rfc/rfc6901#section-4>
 pub fn steps(pointer: &str) -> impl Iterator<Item = Cow<'_, str>> {
     // Names without an escape are borrowed, which saves allocations for every request.
-    pointer.split('/').skip(1).map(|step| match step.contains('~') {
-        true => Cow::Owned(step.replace("~1", "/").replace("~0", "~")),
-        false => Cow::Borrowed(step),
-    })
+    pointer
+        .split('/')
+        .skip(1)
+        .map(|step| match step.contains('~') {
+            true => Cow::Owned(step.replace("~1", "/").replace("~0", "~")),
+            false => Cow::Borrowed(step),
+        })
 }
 
 /// What is wanted of the value at a pointer.
@@ -57,7 +62,11 @@ pub(crate) struct Wanted<'p> {
 
 impl<'p> Wanted<'p> {
     pub(crate) fn new(pointers: impl IntoIterator<Item = (&'p str, Need)>) -> Self {
-        let mut wanted = Self { root: Node::default(), pointers: 0, has_presence: false };
+        let mut wanted = Self {
+            root: Node::default(),
+            pointers: 0,
+            has_presence: false,
+        };
         for (pointer, need) in pointers {
             wanted.root.add(pointer, wanted.pointers, need);
             wanted.pointers += 1;
@@ -72,7 +81,8 @@ impl<'p> Wanted<'p> {
 
     /// Returns the JSON text at each pointer, like [`scan`].
     pub(crate) fn scan<'de>(&self, document: &'de [u8]) -> Vec<Option<&'de str>> {
-        self.read(document).unwrap_or_else(|| vec![None; self.pointers])
+        self.read(document)
+            .unwrap_or_else(|| vec![None; self.pointers])
     }
 
     /// Like [`Self::scan`], but `None` if the document is not JSON.
@@ -84,7 +94,12 @@ impl<'p> Wanted<'p> {
         // A fast pass can fail on valid JSON. That happens if a pointer expects an object or array, but finds a string
         // that is not valid Unicode. So if the fast pass fails on a valid document, read the document again in the
         // slower, careful pass, which does not decode such strings.
-        self.walk(document, if may_skim { Pass::Skimming } else { Pass::Fast }, None).or_else(|| {
+        self.walk(
+            document,
+            if may_skim { Pass::Skimming } else { Pass::Fast },
+            None,
+        )
+        .or_else(|| {
             serde_json::from_slice::<IgnoredAny>(without_bom(document)).ok()?;
             self.walk(document, Pass::Careful, None)
         })
@@ -98,20 +113,37 @@ impl<'p> Wanted<'p> {
     ) -> Option<Vec<Option<&'de str>>> {
         let mut found = vec![None; self.pointers];
         let mut deserializer = serde_json::Deserializer::from_slice(without_bom(document));
-        let walked = Walk { node: &self.root, found: &mut found, pass, namesakes }.deserialize(&mut deserializer);
-        walked.and_then(|()| deserializer.end()).ok().map(|()| found)
+        let walked = Walk {
+            node: &self.root,
+            found: &mut found,
+            pass,
+            namesakes,
+        }
+        .deserialize(&mut deserializer);
+        walked
+            .and_then(|()| deserializer.end())
+            .ok()
+            .map(|()| found)
     }
 }
 
 /// The JSON text at a pointer, with the members that could be taken for those on its way.
-fn with_namesakes<'de>(document: &'de [u8], pointer: &str) -> Option<(Option<&'de str>, Namesakes<'de>)> {
+fn with_namesakes<'de>(
+    document: &'de [u8],
+    pointer: &str,
+) -> Option<(Option<&'de str>, Namesakes<'de>)> {
     let mut namesakes = Namesakes::default();
-    let found = Wanted::texts(&[pointer]).walk(document, Pass::Careful, Some(&mut namesakes))?.pop()?;
+    let found = Wanted::texts(&[pointer])
+        .walk(document, Pass::Careful, Some(&mut namesakes))?
+        .pop()?;
     Some((found, namesakes))
 }
 
 /// The JSON text at a pointer, if all parsers agree on it. `None` if the document is not JSON.
-pub(crate) fn alone<'de>(document: &'de [u8], pointer: &str) -> Option<Result<Option<&'de str>, Cause>> {
+pub(crate) fn alone<'de>(
+    document: &'de [u8],
+    pointer: &str,
+) -> Option<Result<Option<&'de str>, Cause>> {
     let (found, namesakes) = with_namesakes(document, pointer)?;
     Some(namesakes.doubt().map_or(Ok(found), Err))
 }
@@ -203,7 +235,13 @@ impl<'p> Node<'p> {
             let index = match node.children.iter().position(|(name, _)| *name == segment) {
                 Some(index) => index,
                 None => {
-                    node.children.push((segment, Self { depth: node.depth + 1, ..Self::default() }));
+                    node.children.push((
+                        segment,
+                        Self {
+                            depth: node.depth + 1,
+                            ..Self::default()
+                        },
+                    ));
                     node.children.len() - 1
                 }
             };
@@ -214,12 +252,17 @@ impl<'p> Node<'p> {
     }
 
     fn child(&self, name: &[u8]) -> Option<&Self> {
-        self.children.iter().find(|(child, _)| child.as_bytes() == name).map(|(_, node)| node)
+        self.children
+            .iter()
+            .find(|(child, _)| child.as_bytes() == name)
+            .map(|(_, node)| node)
     }
 
     fn forget(&self, found: &mut [Option<&str>]) {
         self.slots.iter().for_each(|slot| found[*slot] = None);
-        self.children.iter().for_each(|(_, child)| child.forget(found));
+        self.children
+            .iter()
+            .for_each(|(_, child)| child.forget(found));
     }
 }
 
@@ -233,18 +276,28 @@ struct Walk<'w, 'de> {
 
 impl<'w, 'de> Walk<'w, 'de> {
     fn to<'n>(&'n mut self, node: &'n Node<'n>) -> Walk<'n, 'de> {
-        Walk { node, found: self.found, pass: self.pass, namesakes: self.namesakes.as_deref_mut() }
+        Walk {
+            node,
+            found: self.found,
+            pass: self.pass,
+            namesakes: self.namesakes.as_deref_mut(),
+        }
     }
 
     /// Takes `text` as the value of this node, and finds the wanted values inside it.
     fn enter<E: Error>(self, text: &'de str) -> Result<(), E> {
-        self.node.slots.iter().for_each(|slot| self.found[*slot] = Some(text));
+        self.node
+            .slots
+            .iter()
+            .for_each(|slot| self.found[*slot] = Some(text));
         if self.node.children.is_empty() || !text.starts_with(['{', '[']) {
             return Ok(());
         }
         // At least one wanted value is nested inside `text`, so parse `text` a second time to find it. This happens at
         // most once for each segment of a JSON pointer.
-        serde_json::Deserializer::from_str(text).deserialize_any(self).map_err(E::custom)
+        serde_json::Deserializer::from_str(text)
+            .deserialize_any(self)
+            .map_err(E::custom)
     }
 
     fn visit_namesakes<A: MapAccess<'de>>(
@@ -254,7 +307,10 @@ impl<'w, 'de> Walk<'w, 'de> {
         node: &'w Node<'w>,
     ) -> Result<(), A::Error> {
         while let Some((key, value)) = map.next_entry::<Key<'de>, &RawValue>()? {
-            let is_it = self.namesakes.as_mut().is_some_and(|all| all.note(node.depth, name, &key.0, value.get()));
+            let is_it = self
+                .namesakes
+                .as_mut()
+                .is_some_and(|all| all.note(node.depth, name, &key.0, value.get()));
             if is_it {
                 node.forget(self.found);
                 self.to(node).enter(value.get())?;
@@ -283,7 +339,9 @@ impl<'de> DeserializeSeed<'de> for Walk<'_, 'de> {
         let is_skimmed = pass == Pass::Skimming && !node.needs_text && !node.children.is_empty();
         if is_skimmed || (node.slots.is_empty() && pass != Pass::Careful) {
             // `visit_unit` corrects this.
-            node.slots.iter().for_each(|slot| self.found[*slot] = Some("true"));
+            node.slots
+                .iter()
+                .for_each(|slot| self.found[*slot] = Some("true"));
             return deserializer.deserialize_any(self);
         }
         self.enter(<&RawValue>::deserialize(deserializer)?.get())
@@ -319,7 +377,11 @@ impl<'de> Visitor<'de> for Walk<'_, 'de> {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut seq: A) -> Result<(), A::Error> {
         let parent = self.node;
         for index in 0_usize.. {
-            let node = parent.children.iter().find(|(name, _)| name.parse() == Ok(index)).map(|(_, node)| node);
+            let node = parent
+                .children
+                .iter()
+                .find(|(name, _)| name.parse() == Ok(index))
+                .map(|(_, node)| node);
             let more = match node {
                 Some(node) => seq.next_element_seed(self.to(node))?.is_some(),
                 None => seq.next_element::<IgnoredAny>()?.is_some(),
@@ -347,7 +409,10 @@ impl<'de> Visitor<'de> for Walk<'_, 'de> {
         Ok(())
     }
     fn visit_unit<E>(self) -> Result<(), E> {
-        self.node.slots.iter().for_each(|slot| self.found[*slot] = Some("null"));
+        self.node
+            .slots
+            .iter()
+            .for_each(|slot| self.found[*slot] = Some("null"));
         Ok(())
     }
 }

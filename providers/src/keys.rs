@@ -33,13 +33,24 @@ pub struct Keys(BTreeMap<String, Arc<[u8]>>);
 impl KeyRequest {
     /// Creates a GET request for a key. The key is cached for only 24 hours, because the provider may rotate it.
     pub(crate) fn get(url: impl Into<String>) -> Self {
-        Self { method: "GET", url: url.into(), headers: Vec::new(), body: Zeroizing::default(), keep: HOUR * 24 }
+        Self {
+            method: "GET",
+            url: url.into(),
+            headers: Vec::new(),
+            body: Zeroizing::default(),
+            keep: HOUR * 24,
+        }
     }
 
     /// Creates a POST request for a key, with the given body.
     pub(crate) fn post(url: impl Into<String>, content_type: &str, body: String) -> Self {
         let headers = vec![("content-type", Zeroizing::new(content_type.to_owned()))];
-        Self { method: "POST", headers, body: Zeroizing::new(body.into_bytes()), ..Self::get(url) }
+        Self {
+            method: "POST",
+            headers,
+            body: Zeroizing::new(body.into_bytes()),
+            ..Self::get(url)
+        }
     }
 
     pub(crate) fn with(mut self, header: &'static str, value: Zeroizing<String>) -> Self {
@@ -63,7 +74,9 @@ impl KeyRequest {
 
     /// The headers to send, with lower-case names. Their values may contain credentials.
     pub fn headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.headers.iter().map(|(name, value)| (*name, value.as_str()))
+        self.headers
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
     }
 
     /// The body to send; may hold credentials.
@@ -81,13 +94,21 @@ impl KeyRequest {
     pub fn id(&self) -> String {
         use sha2::{Digest, Sha256};
         let mut hash = Sha256::new();
-        for part in
-            self.headers.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]).chain([&self.body[..]])
+        for part in self
+            .headers
+            .iter()
+            .flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()])
+            .chain([&self.body[..]])
         {
             hash.update((part.len() as u64).to_be_bytes());
             hash.update(part);
         }
-        format!("{} {} {}", self.method, self.url, hex::encode(hash.finalize()))
+        format!(
+            "{} {} {}",
+            self.method,
+            self.url,
+            hex::encode(hash.finalize())
+        )
     }
 }
 
@@ -110,7 +131,10 @@ impl Keys {
 /// Leaves out headers and body, which may hold credentials.
 impl std::fmt::Debug for KeyRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KeyRequest").field("method", &self.method).field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("KeyRequest")
+            .field("method", &self.method)
+            .field("url", &self.url)
+            .finish_non_exhaustive()
     }
 }
 

@@ -61,7 +61,9 @@ pub use catalogue::{ALL, find};
 pub use coding::{Coding, MAX_DECODED, SignedForm, decoded};
 pub use custom::{CustomError, CustomHmac, custom};
 pub use event::{Event, MAX_EVENTS, document, element, elements, values, without_repeated_keys};
-pub use explain::{BodyChange, Finding, JsonStyle, Marks, Refused, SecretReading, UrlPart, explain};
+pub use explain::{
+    BodyChange, Finding, JsonStyle, Marks, Refused, SecretReading, UrlPart, explain,
+};
 pub use handshake::{Handshake, Reply};
 pub use identity::FormerKey;
 pub use keys::{KeyRequest, Keys};

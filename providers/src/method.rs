@@ -7,10 +7,14 @@ impl Provider {
     /// Returns the HTTP methods that this provider uses for events, followed by those for handshakes. The caller can
     /// list them in the `Allow` header of a response.
     pub fn accepts(&self) -> impl Iterator<Item = &'static str> + use<> {
-        let handshakes = self.handshake.iter().flat_map(|handshake| handshake.when).filter_map(|when| match *when {
-            When::Method(method) => Some(method),
-            _ => None,
-        });
+        let handshakes = self
+            .handshake
+            .iter()
+            .flat_map(|handshake| handshake.when)
+            .filter_map(|when| match *when {
+                When::Method(method) => Some(method),
+                _ => None,
+            });
         let mut methods = self.methods.to_vec();
         for method in handshakes {
             if !methods.contains(&method) {
@@ -33,7 +37,9 @@ mod tests {
     use crate::{ALL, Provider, find};
 
     fn accepts(name: &str) -> Vec<&'static str> {
-        find(name).map(|provider| provider.accepts().collect()).unwrap_or_default()
+        find(name)
+            .map(|provider| provider.accepts().collect())
+            .unwrap_or_default()
     }
 
     #[test]
@@ -49,10 +55,17 @@ mod tests {
 
     #[test]
     fn every_provider_sends_events_by_some_method_and_methods_are_upper_case() {
-        let upper =
-            |provider: &Provider| provider.accepts().all(|method| method.bytes().all(|byte| byte.is_ascii_uppercase()));
+        let upper = |provider: &Provider| {
+            provider
+                .accepts()
+                .all(|method| method.bytes().all(|byte| byte.is_ascii_uppercase()))
+        };
         for provider in ALL {
-            assert!(!provider.methods.is_empty() && upper(provider), "{}", provider.name);
+            assert!(
+                !provider.methods.is_empty() && upper(provider),
+                "{}",
+                provider.name
+            );
         }
     }
 }

@@ -72,7 +72,10 @@ impl Field {
         }
     }
 
-    pub(crate) fn read(self, setting: Option<&OneOrMore>) -> Result<Option<&'static [Locate]>, OverrideError> {
+    pub(crate) fn read(
+        self,
+        setting: Option<&OneOrMore>,
+    ) -> Result<Option<&'static [Locate]>, OverrideError> {
         let texts = match setting {
             None => return Ok(None),
             Some(OneOrMore::One(text)) => std::slice::from_ref(text),
@@ -81,14 +84,22 @@ impl Field {
             }
             Some(OneOrMore::More(texts)) => texts,
         };
-        let locators = texts.iter().map(|text| self.one(text)).collect::<Result<Vec<_>, _>>()?;
+        let locators = texts
+            .iter()
+            .map(|text| self.one(text))
+            .collect::<Result<Vec<_>, _>>()?;
         Ok(Some(intern::locations(&locators)))
     }
 
     fn one(self, text: &str) -> Result<Locate, OverrideError> {
-        let locate = Locate::parse(text).map_err(|source| OverrideError::Unreadable { field: self.name(), source })?;
+        let locate = Locate::parse(text).map_err(|source| OverrideError::Unreadable {
+            field: self.name(),
+            source,
+        })?;
         match refuse_as_dedup_key(&locate) {
-            Some(reason) if self == Self::DeliveryId => Err(OverrideError::NotADedupKey { locate, reason }),
+            Some(reason) if self == Self::DeliveryId => {
+                Err(OverrideError::NotADedupKey { locate, reason })
+            }
             _ => Ok(locate),
         }
     }
@@ -100,10 +111,13 @@ impl Provider {
         let delivery_id = Field::DeliveryId.read(overrides.delivery_id.as_ref())?;
         let event_type = Field::EventType.read(overrides.event_type.as_ref())?;
         let is_in_body = |places: &[Locate]| {
-            places.iter().all(|place| matches!(place, Locate::Json(_) | Locate::Root(_) | Locate::Form(_)))
+            places
+                .iter()
+                .all(|place| matches!(place, Locate::Json(_) | Locate::Root(_) | Locate::Form(_)))
         };
-        let covers =
-            |places: Option<&[Locate]>, is: bool| places.map_or(is, |places| self.covers.body && is_in_body(places));
+        let covers = |places: Option<&[Locate]>, is: bool| {
+            places.map_or(is, |places| self.covers.body && is_in_body(places))
+        };
         Ok(Self {
             covers: Coverage {
                 id: covers(delivery_id, self.covers.id),
@@ -112,13 +126,29 @@ impl Provider {
             },
             // `dedup_scope` lists extra values that are combined with the provider's own delivery id to detect
             // duplicates. If the source configures a different id, those values do not apply, so clear the list.
-            dedup_scope: if delivery_id.is_some() { &[] } else { self.dedup_scope },
-            id_names: if delivery_id.is_some() { IdNames::Event("") } else { self.id_names },
+            dedup_scope: if delivery_id.is_some() {
+                &[]
+            } else {
+                self.dedup_scope
+            },
+            id_names: if delivery_id.is_some() {
+                IdNames::Event("")
+            } else {
+                self.id_names
+            },
             delivery_id: delivery_id.unwrap_or(self.delivery_id),
-            type_signs: if event_type.is_some() { &[] } else { self.type_signs },
+            type_signs: if event_type.is_some() {
+                &[]
+            } else {
+                self.type_signs
+            },
             event_type: event_type.unwrap_or(self.event_type),
-            ordering_key: Field::OrderingKey.read(overrides.ordering_key.as_ref())?.unwrap_or(self.ordering_key),
-            version: Field::Version.read(overrides.version.as_ref())?.unwrap_or(self.version),
+            ordering_key: Field::OrderingKey
+                .read(overrides.ordering_key.as_ref())?
+                .unwrap_or(self.ordering_key),
+            version: Field::Version
+                .read(overrides.version.as_ref())?
+                .unwrap_or(self.version),
             ..self
         })
     }

@@ -33,9 +33,13 @@ pub(crate) const AWS_DOMAINS: &[&str] = &[
 impl Hosts {
     /// The path and query of an `https` URL on one of these hosts. `None` if the URL must not be fetched.
     pub(crate) fn target(self, url: &str) -> Option<&str> {
-        let rest = url.strip_prefix("https://").filter(|_| url.len() <= LONGEST)?;
+        let rest = url
+            .strip_prefix("https://")
+            .filter(|_| url.len() <= LONGEST)?;
         let (host, target) = rest.split_at(rest.find('/')?);
-        let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'\\' | b'#' | b'@' | b'"' | b'<' | b'>');
+        let plain = |byte: u8| {
+            byte.is_ascii_graphic() && !matches!(byte, b'\\' | b'#' | b'@' | b'"' | b'<' | b'>')
+        };
         (self.has(host) && target.bytes().all(plain)).then_some(target)
     }
 
@@ -44,7 +48,9 @@ impl Hosts {
             Self::Named(hosts) => hosts.contains(&host),
             Self::Sns => {
                 let region = host.strip_prefix("sns.").and_then(|rest| {
-                    AWS_DOMAINS.iter().find_map(|domain| rest.strip_suffix(domain)?.strip_suffix('.'))
+                    AWS_DOMAINS
+                        .iter()
+                        .find_map(|domain| rest.strip_suffix(domain)?.strip_suffix('.'))
                 });
                 region.is_some_and(is_region)
             }
@@ -58,11 +64,16 @@ impl Hosts {
 /// The words must have no digits. Otherwise `sns.s3-us-west-2.amazonaws.com` would match. That host is not SNS, but an
 /// S3 bucket named `sns`.
 fn is_region(label: &str) -> bool {
-    let Some((words, number)) = label.rsplit_once('-') else { return false };
-    let consists_of = |text: &str, is: fn(&u8) -> bool| !text.is_empty() && text.as_bytes().iter().all(is);
+    let Some((words, number)) = label.rsplit_once('-') else {
+        return false;
+    };
+    let consists_of =
+        |text: &str, is: fn(&u8) -> bool| !text.is_empty() && text.as_bytes().iter().all(is);
     label.len() <= 32
         && (2..=3).contains(&words.split('-').count())
-        && words.split('-').all(|word| consists_of(word, u8::is_ascii_lowercase))
+        && words
+            .split('-')
+            .all(|word| consists_of(word, u8::is_ascii_lowercase))
         && consists_of(number, u8::is_ascii_digit)
 }
 
@@ -73,8 +84,14 @@ mod tests {
     #[test]
     fn a_pinned_host_is_that_host_and_nothing_that_looks_like_it() {
         let target = |url| Hosts::Sns.target(url);
-        assert_eq!(target("https://sns.us-east-1.amazonaws.com/a.pem"), Some("/a.pem"));
-        assert_eq!(target("https://sns.cn-north-1.amazonaws.com.cn/?a=b"), Some("/?a=b"));
+        assert_eq!(
+            target("https://sns.us-east-1.amazonaws.com/a.pem"),
+            Some("/a.pem")
+        );
+        assert_eq!(
+            target("https://sns.cn-north-1.amazonaws.com.cn/?a=b"),
+            Some("/?a=b")
+        );
         for host in [
             "us-gov-west-1.amazonaws.com",
             "eusc-de-east-1.amazonaws.eu",
@@ -123,7 +140,13 @@ mod tests {
         ] {
             assert_eq!(target(url), None, "{url}");
         }
-        assert_eq!(target(&format!("https://sns.us-east-1.amazonaws.com/{}", "a".repeat(LONGEST))), None);
+        assert_eq!(
+            target(&format!(
+                "https://sns.us-east-1.amazonaws.com/{}",
+                "a".repeat(LONGEST)
+            )),
+            None
+        );
     }
 
     #[test]
@@ -138,15 +161,25 @@ mod tests {
             "us-east-",
             "us--1",
         ] {
-            assert!(!Hosts::Sns.has(&format!("sns.{label}.amazonaws.com")), "{label}");
+            assert!(
+                !Hosts::Sns.has(&format!("sns.{label}.amazonaws.com")),
+                "{label}"
+            );
         }
     }
 
     #[test]
     fn named_hosts_are_compared_whole() {
         let hosts = Hosts::Named(&["api.paypal.com"]);
-        assert_eq!(hosts.target("https://api.paypal.com/v1/certs/C"), Some("/v1/certs/C"));
-        for url in ["https://xapi.paypal.com/", "https://api.paypal.com.evil.example/", "https://paypal.com/"] {
+        assert_eq!(
+            hosts.target("https://api.paypal.com/v1/certs/C"),
+            Some("/v1/certs/C")
+        );
+        for url in [
+            "https://xapi.paypal.com/",
+            "https://api.paypal.com.evil.example/",
+            "https://paypal.com/",
+        ] {
             assert_eq!(hosts.target(url), None, "{url}");
         }
     }

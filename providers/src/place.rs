@@ -36,20 +36,34 @@ pub fn place(
     pointers: &[Option<&str>],
     places: &[Places<'_>],
 ) -> Vec<Vec<Placed>> {
-    let plain = Request { body: &decoded(request), ..*request };
+    let plain = Request {
+        body: &decoded(request),
+        ..*request
+    };
     let view = View::new(provider, &plain, "").for_events(provider);
-    let locators: Vec<&[Locate]> = places.iter().flat_map(|place| [place.ordering_key, place.version]).collect();
+    let locators: Vec<&[Locate]> = places
+        .iter()
+        .flat_map(|place| [place.ordering_key, place.version])
+        .collect();
     let wanted = Pointers::new(pointers.iter().any(Option::is_some), &locators);
     let plan = Plan::new(&view, &wanted);
     let elements = elements_of(&view, pointers);
-    let wider = pointers.iter().all(Option::is_none).then(|| view.widened(provider)).flatten();
-    let wider = wider.as_ref().map(|view| Plan::new(view, &wanted).values(None));
+    let wider = pointers
+        .iter()
+        .all(Option::is_none)
+        .then(|| view.widened(provider))
+        .flatten();
+    let wider = wider
+        .as_ref()
+        .map(|view| Plan::new(view, &wanted).values(None));
     let placed = |element: Option<&str>| {
         let values = plan.values(element);
         let each = || [Some(&values), wider.as_ref()].into_iter().flatten();
         let found = places.iter().map(|place| Placed {
-            ordering_key: each().find_map(|values| values.first(place.ordering_key).unwrap_or_default()),
-            version: each().find_map(|values| first_version(values, place.version).unwrap_or_default()),
+            ordering_key: each()
+                .find_map(|values| values.first(place.ordering_key).unwrap_or_default()),
+            version: each()
+                .find_map(|values| first_version(values, place.version).unwrap_or_default()),
         });
         found.collect()
     };
@@ -61,8 +75,16 @@ impl Provider {
     /// refused request again, never to act on it. The list is empty if the request could not be accepted whatever its
     /// signature, for example because it has too many events.
     pub fn claimed_events(&self, request: &Request<'_>) -> Vec<Event> {
-        let plain = Request { body: &decoded(request), ..*request };
-        let view = View::new(self, &plain, self.scheme.family(self.families, request.headers)).for_events(self);
+        let plain = Request {
+            body: &decoded(request),
+            ..*request
+        };
+        let view = View::new(
+            self,
+            &plain,
+            self.scheme.family(self.families, request.headers),
+        )
+        .for_events(self);
         events(self, &view).unwrap_or_default()
     }
 }
@@ -78,7 +100,12 @@ mod tests {
 
     fn locate_in(body: &str, pointers: &[Option<&str>], places: &[Places<'_>]) -> Vec<Vec<Placed>> {
         let headers = Headers::new();
-        let request = Request { method: "POST", url: "/in/x?tenant=7", headers: &headers, body: body.as_bytes() };
+        let request = Request {
+            method: "POST",
+            url: "/in/x?tenant=7",
+            headers: &headers,
+            body: body.as_bytes(),
+        };
         place(&Provider::DEFAULT, &request, pointers, places)
     }
 
@@ -86,31 +113,84 @@ mod tests {
     fn a_request_is_looked_into_at_every_place() {
         let (customer, id, at_version) = (at("/data/customer"), at("/id"), at("/rev"));
         let places = [
-            Places { ordering_key: &customer, version: &at_version },
-            Places { ordering_key: &id, version: &id },
-            Places { ordering_key: &[Locate::Query("tenant")], version: &[] },
+            Places {
+                ordering_key: &customer,
+                version: &at_version,
+            },
+            Places {
+                ordering_key: &id,
+                version: &id,
+            },
+            Places {
+                ordering_key: &[Locate::Query("tenant")],
+                version: &[],
+            },
         ];
-        let found = locate_in(r#"{"id": "evt_1", "rev": 12, "data": {"customer": "cus_9"}}"#, &[None], &places);
-        let placed = |key: &str, version| Placed { ordering_key: Some(key.into()), version };
-        assert_eq!(found, [[placed("cus_9", Some(12)), placed("evt_1", None), placed("7", None)]]);
+        let found = locate_in(
+            r#"{"id": "evt_1", "rev": 12, "data": {"customer": "cus_9"}}"#,
+            &[None],
+            &places,
+        );
+        let placed = |key: &str, version| Placed {
+            ordering_key: Some(key.into()),
+            version,
+        };
+        assert_eq!(
+            found,
+            [[
+                placed("cus_9", Some(12)),
+                placed("evt_1", None),
+                placed("7", None)
+            ]]
+        );
     }
 
     #[test]
     fn in_a_batch_pointers_are_relative_to_the_element() {
         let (key, version) = (at("/links/a~1b"), at("/n"));
-        let places = [Places { ordering_key: &key, version: &version }];
+        let places = [Places {
+            ordering_key: &key,
+            version: &version,
+        }];
         let body = r#"{"events": [{"n": 1}, {"n": 2, "links": {"a/b": "MD"}}], "n": 9}"#;
-        let found = locate_in(body, &[Some("/events/0"), Some("/events/1"), Some("/events/7")], &places);
-        assert_eq!(found[0], [Placed { ordering_key: None, version: Some(1) }]);
-        assert_eq!(found[1], [Placed { ordering_key: Some("MD".into()), version: Some(2) }]);
-        assert_eq!(found[2], [Placed::default()], "an element that is not there has nothing");
+        let found = locate_in(
+            body,
+            &[Some("/events/0"), Some("/events/1"), Some("/events/7")],
+            &places,
+        );
+        assert_eq!(
+            found[0],
+            [Placed {
+                ordering_key: None,
+                version: Some(1)
+            }]
+        );
+        assert_eq!(
+            found[1],
+            [Placed {
+                ordering_key: Some("MD".into()),
+                version: Some(2)
+            }]
+        );
+        assert_eq!(
+            found[2],
+            [Placed::default()],
+            "an element that is not there has nothing"
+        );
     }
 
     #[test]
     fn what_is_no_json_has_nothing_and_harms_nothing() {
         let key = at("/id");
         assert_eq!(
-            locate_in("not json", &[None], &[Places { ordering_key: &key, version: &key }]),
+            locate_in(
+                "not json",
+                &[None],
+                &[Places {
+                    ordering_key: &key,
+                    version: &key
+                }]
+            ),
             [[Placed::default()]]
         );
     }

@@ -20,9 +20,21 @@ impl Spot {
     /// `None` unless the location itself is a JSON pointer.
     pub(crate) fn of(locate: &Locate) -> Option<Self> {
         match *locate {
-            Locate::Json(pointer) => Some(Self { is_root: false, need: Need::Text, pointer }),
-            Locate::Root(pointer) => Some(Self { is_root: true, need: Need::Text, pointer }),
-            Locate::IfPresent(pointer, _) => Some(Self { is_root: false, need: Need::Presence, pointer }),
+            Locate::Json(pointer) => Some(Self {
+                is_root: false,
+                need: Need::Text,
+                pointer,
+            }),
+            Locate::Root(pointer) => Some(Self {
+                is_root: true,
+                need: Need::Text,
+                pointer,
+            }),
+            Locate::IfPresent(pointer, _) => Some(Self {
+                is_root: false,
+                need: Need::Presence,
+                pointer,
+            }),
             _ => None,
         }
     }
@@ -36,12 +48,18 @@ pub(crate) struct Spots {
 
 impl Spots {
     fn new(spots: Vec<Spot>) -> Self {
-        Self { wanted: Wanted::new(spots.iter().map(|spot| (spot.pointer, spot.need))), spots }
+        Self {
+            wanted: Wanted::new(spots.iter().map(|spot| (spot.pointer, spot.need))),
+            spots,
+        }
     }
 
     /// The spots that `document` has, with their JSON texts.
     pub(crate) fn found<'d>(&self, document: &'d [u8]) -> impl Iterator<Item = (Spot, &'d str)> {
-        self.spots.iter().zip(self.wanted.scan(document)).filter_map(|(spot, json)| Some((*spot, json?)))
+        self.spots
+            .iter()
+            .zip(self.wanted.scan(document))
+            .filter_map(|(spot, json)| Some((*spot, json?)))
     }
 }
 
@@ -65,13 +83,20 @@ impl Pointers {
         let (mut outer, mut inner) = (Vec::new(), Vec::new());
         for locate in locators.iter().copied().flatten() {
             locate.spots(&mut |spot| {
-                let spots = if is_batch && !spot.is_root { &mut inner } else { &mut outer };
+                let spots = if is_batch && !spot.is_root {
+                    &mut inner
+                } else {
+                    &mut outer
+                };
                 if !spots.contains(&spot) {
                     spots.push(spot);
                 }
             });
         }
-        Self { in_document: Spots::new(outer), in_element: Spots::new(inner) }
+        Self {
+            in_document: Spots::new(outer),
+            in_element: Spots::new(inner),
+        }
     }
 
     /// The pointers with which a provider's events are read. They are prepared at their first use and never freed.
@@ -82,17 +107,35 @@ impl Pointers {
         type Lists = ([(usize, usize); 5], (usize, usize), bool, &'static str);
         static PREPARED: RwLock<BTreeMap<Lists, &'static Prepared>> = RwLock::new(BTreeMap::new());
 
-        let Provider { delivery_id, dedup_scope, event_type, ordering_key, version, type_signs, .. } = *provider;
+        let Provider {
+            delivery_id,
+            dedup_scope,
+            event_type,
+            ordering_key,
+            version,
+            type_signs,
+            ..
+        } = *provider;
         let lists = [delivery_id, dedup_scope, event_type, ordering_key, version];
-        let key = (lists.map(identity), identity(type_signs), is_batch, provider.name);
-        let known = PREPARED.read().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
+        let key = (
+            lists.map(identity),
+            identity(type_signs),
+            is_batch,
+            provider.name,
+        );
+        let known = PREPARED
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&key)
+            .copied();
         known.unwrap_or_else(|| {
             let signs: Vec<Locate> = type_signs.iter().map(|sign| sign.at).collect();
             let objects = Reader::new(provider);
             let pointers = Self::new(is_batch, &[&lists.concat(), &signs, &objects.locations()]);
             let mut prepared = PREPARED.write().unwrap_or_else(PoisonError::into_inner);
-            let kept: &'static Prepared =
-                prepared.entry(key).or_insert_with(|| Box::leak(Box::new(Prepared { pointers, objects })));
+            let kept: &'static Prepared = prepared
+                .entry(key)
+                .or_insert_with(|| Box::leak(Box::new(Prepared { pointers, objects })));
             kept
         })
     }
@@ -111,23 +154,56 @@ mod tests {
     fn providers_share_pointers_only_if_they_share_every_list() {
         static BOTH: [Locate; 2] = [Locate::Json("/a"), Locate::Json("/b")];
         static SIGNS: [TypeSign; 1] = [TypeSign::text("/b", "", &[])];
-        let base = Provider { ordering_key: &BOTH[..1], ..Provider::DEFAULT };
+        let base = Provider {
+            ordering_key: &BOTH[..1],
+            ..Provider::DEFAULT
+        };
         let found = |provider: &Provider, is_batch| {
             let spots = &Pointers::of_events(provider, is_batch).pointers.in_document;
-            spots.found(br#"{"a":1,"b":2}"#).map(|(_, json)| json).collect::<String>()
+            spots
+                .found(br#"{"a":1,"b":2}"#)
+                .map(|(_, json)| json)
+                .collect::<String>()
         };
-        assert_eq!((found(&base, false), found(&base, true)), ("1".to_owned(), String::new()));
+        assert_eq!(
+            (found(&base, false), found(&base, true)),
+            ("1".to_owned(), String::new())
+        );
         for other in [
-            Provider { ordering_key: &BOTH, ..base },
-            Provider { delivery_id: &BOTH, ..base },
-            Provider { dedup_scope: &BOTH, ..base },
-            Provider { event_type: &BOTH, ..base },
-            Provider { version: &BOTH, ..base },
-            Provider { type_signs: &SIGNS, ..base },
+            Provider {
+                ordering_key: &BOTH,
+                ..base
+            },
+            Provider {
+                delivery_id: &BOTH,
+                ..base
+            },
+            Provider {
+                dedup_scope: &BOTH,
+                ..base
+            },
+            Provider {
+                event_type: &BOTH,
+                ..base
+            },
+            Provider {
+                version: &BOTH,
+                ..base
+            },
+            Provider {
+                type_signs: &SIGNS,
+                ..base
+            },
         ] {
             assert_eq!(found(&other, false), "12");
         }
-        let renamed = Provider { title: "Other", ..base };
-        assert!(std::ptr::eq(Pointers::of_events(&base, false), Pointers::of_events(&renamed, false)));
+        let renamed = Provider {
+            title: "Other",
+            ..base
+        };
+        assert!(std::ptr::eq(
+            Pointers::of_events(&base, false),
+            Pointers::of_events(&renamed, false)
+        ));
     }
 }

@@ -96,12 +96,24 @@ pub struct TypeSign {
 impl TypeSign {
     /// Declares that a non-null value at `pointer` occurs only in events of the given types.
     pub const fn member(pointer: &'static str, types: &'static [&'static str]) -> Self {
-        Self { at: Locate::IfPresent(pointer, "there"), begins: "", types }
+        Self {
+            at: Locate::IfPresent(pointer, "there"),
+            begins: "",
+            types,
+        }
     }
 
     /// Declares that a string at `pointer` with the prefix `begins` occurs only in events of the given types.
-    pub const fn text(pointer: &'static str, begins: &'static str, types: &'static [&'static str]) -> Self {
-        Self { at: Locate::Json(pointer), begins, types }
+    pub const fn text(
+        pointer: &'static str,
+        begins: &'static str,
+        types: &'static [&'static str],
+    ) -> Self {
+        Self {
+            at: Locate::Json(pointer),
+            begins,
+            types,
+        }
     }
 }
 
@@ -175,14 +187,25 @@ impl Provider {
         events: Events::Whole,
         volatile: &[],
         handshake: &[],
-        reply: Acknowledgement { status: 202, body: None },
-        refusal: Acknowledgement { status: 401, body: None },
+        reply: Acknowledgement {
+            status: 202,
+            body: None,
+        },
+        refusal: Acknowledgement {
+            status: 401,
+            body: None,
+        },
         ack_deadline: Duration::from_secs(10),
         retry_horizon: Duration::from_secs(3 * 86_400),
         resends_automatically: true,
         redelivery_keeps_id: true,
         max_body: None,
-        covers: Coverage { body: true, id: true, event_type: true, time: false },
+        covers: Coverage {
+            body: true,
+            id: true,
+            event_type: true,
+            time: false,
+        },
         quirks: "",
         samples: &[],
     };
@@ -193,7 +216,12 @@ impl Provider {
     /// only refuses the requests.
     pub fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
         secret.check_ends()?;
-        if secret.verify_token().is_some() && self.handshake.iter().any(|handshake| handshake.proof.is_token()) {
+        if secret.verify_token().is_some()
+            && self
+                .handshake
+                .iter()
+                .any(|handshake| handshake.proof.is_token())
+        {
             return Ok(());
         }
         if secret.expose().starts_with(b"v1,") && !self.scheme.takes_versioned_secrets() {
@@ -204,12 +232,16 @@ impl Provider {
 
     /// Whether the provider chooses the secret and sends it in a handshake: [`crate::Reply::offers`].
     pub fn offers_secrets(&self) -> bool {
-        self.handshake.iter().any(|handshake| matches!(handshake.proof, crate::handshake::Proof::Offered(_)))
+        self.handshake
+            .iter()
+            .any(|handshake| matches!(handshake.proof, crate::handshake::Proof::Offered(_)))
     }
 
     /// Whether the operator must read the provider's handshake, because it holds a code that finishes the set-up.
     pub fn needs_handshakes_kept(&self) -> bool {
-        self.handshake.iter().any(|handshake| matches!(handshake.answer, crate::handshake::Answer::Kept))
+        self.handshake
+            .iter()
+            .any(|handshake| matches!(handshake.answer, crate::handshake::Answer::Kept))
     }
 
     /// Whether `id` is the provider's fixed id for test events, or a placeholder of zeros (`evt_00000000000000`).
@@ -219,7 +251,8 @@ impl Provider {
             let digits = part.rsplit('_').next().unwrap_or(part);
             digits.len() >= 8 && digits.bytes().all(|byte| matches!(byte, b'0' | b'-'))
         };
-        id.split('/').any(|part| is_zeros(part) || self.test_ids.iter().any(|id| part.starts_with(id)))
+        id.split('/')
+            .any(|part| is_zeros(part) || self.test_ids.iter().any(|id| part.starts_with(id)))
     }
 
     /// The sample event of this name (`invoice.paid`), if there is one.

@@ -31,7 +31,9 @@ impl Headers {
 
     /// Every header line, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value.as_slice()))
+        self.0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_slice()))
     }
 
     /// Returns the value of the header `name`, which must be given in lower case.
@@ -41,8 +43,15 @@ impl Headers {
         self.single_where(|candidate| candidate == name)
     }
 
-    pub(crate) fn single_where(&self, is: impl Fn(&str) -> bool) -> Result<Option<&[u8]>, Repeated> {
-        only(self.iter().filter(|(name, _)| is(name)).map(|(_, value)| value))
+    pub(crate) fn single_where(
+        &self,
+        is: impl Fn(&str) -> bool,
+    ) -> Result<Option<&[u8]>, Repeated> {
+        only(
+            self.iter()
+                .filter(|(name, _)| is(name))
+                .map(|(_, value)| value),
+        )
     }
 }
 
@@ -65,7 +74,9 @@ impl<N: AsRef<str>, V: Into<Vec<u8>>> Extend<(N, V)> for Headers {
 /// Shows only names, since values may hold credentials.
 impl std::fmt::Debug for Headers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(self.iter().map(|(name, _)| name)).finish()
+        f.debug_list()
+            .entries(self.iter().map(|(name, _)| name))
+            .finish()
     }
 }
 

@@ -43,7 +43,10 @@ impl Sample {
                 .replace("{{number}}", &number(id))
         };
         (
-            self.headers.iter().map(|(name, value)| (name, fill(value))).collect(),
+            self.headers
+                .iter()
+                .map(|(name, value)| (name, fill(value)))
+                .collect(),
             fill(self.body.trim_end()).into_bytes(),
         )
     }
@@ -52,13 +55,17 @@ impl Sample {
 /// Converts a delivery id to a number that JavaScript can represent exactly. A short numeric id is kept; other ids are
 /// mapped to numbers that are unlikely to collide.
 fn number(id: &str) -> String {
-    let is_number =
-        (1..=15).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_digit()) && !id.starts_with('0');
+    let is_number = (1..=15).contains(&id.len())
+        && id.bytes().all(|byte| byte.is_ascii_digit())
+        && !id.starts_with('0');
     if is_number {
         return id.to_owned();
     }
     let hash = Sha256::digest(id);
-    let number = hash.iter().take(6).fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+    let number = hash
+        .iter()
+        .take(6)
+        .fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
     (number + 1).to_string()
 }
 
@@ -71,7 +78,10 @@ mod tests {
         assert_eq!(number("118027"), "118027");
         for id in ["", "0", "007", "5b6f0d6e-77aa", "99999999999999999999"] {
             let found: u64 = number(id).parse().expect("a number");
-            assert!((1..=1 << 48).contains(&found) && number(id) != id, "{id}: {found}");
+            assert!(
+                (1..=1 << 48).contains(&found) && number(id) != id,
+                "{id}: {found}"
+            );
             assert_eq!(number(id), number(id));
         }
         assert_ne!(number("a"), number("b"));

@@ -23,7 +23,9 @@ pub struct Secret {
 #[non_exhaustive]
 pub enum SecretError {
     /// The text is empty.
-    #[error("the secret is empty: anybody could sign with it. Set it to the value the provider shows")]
+    #[error(
+        "the secret is empty: anybody could sign with it. Set it to the value the provider shows"
+    )]
     Empty,
     /// The secret contains only white space.
     #[error("the secret is blank: anybody could guess it. Set it to the value the provider shows")]
@@ -37,10 +39,14 @@ pub enum SecretError {
     #[error("the secret has white space around it, which would be part of the key: remove it")]
     SurroundingWhitespace,
     /// The secret starts with `v1,`. That is the prefix of a signature, and only Supabase's secrets have it too.
-    #[error("the secret begins with `v1,`, which is a signature prefix and not part of a secret: remove it")]
+    #[error(
+        "the secret begins with `v1,`, which is a signature prefix and not part of a secret: remove it"
+    )]
     Versioned,
     /// A base64 key that does not decode.
-    #[error("the secret is not valid base64 after its prefix: copy the whole value, including any '=' at the end")]
+    #[error(
+        "the secret is not valid base64 after its prefix: copy the whole value, including any '=' at the end"
+    )]
     NotBase64,
     /// A base64 key that decodes to nothing.
     #[error("the secret holds no key after its prefix: copy the whole value")]
@@ -49,7 +55,9 @@ pub enum SecretError {
     #[error("the secret is not valid hex: copy the whole value")]
     NotHex,
     /// The secret must have the form `NAME:SECRET`, but the name is missing.
-    #[error("the secret has no name: write it as NAME:SECRET, with the name or id the provider shows beside it")]
+    #[error(
+        "the secret has no name: write it as NAME:SECRET, with the name or id the provider shows beside it"
+    )]
     NotNamed,
     /// Not a public key of the kind this provider signs with.
     #[error("this is not the provider's public key: paste it as shown, as PEM, base64 or hex")]
@@ -63,7 +71,9 @@ pub enum SecretError {
     )]
     NotTopic,
     /// Not a PayPal webhook id.
-    #[error("write the webhook's id, as PayPal shows it beside the webhook's URL: letters and digits")]
+    #[error(
+        "write the webhook's id, as PayPal shows it beside the webhook's URL: letters and digits"
+    )]
     NotWebhookId,
     /// The secret is not the email address of a service account, which Google Pub/Sub push requires.
     #[error(
@@ -71,10 +81,14 @@ pub enum SecretError {
     )]
     NotPushAccount,
     /// The secret is neither API credentials (`CLIENT_ID:SECRET`) nor a public key.
-    #[error("write the API credentials that the key is fetched with, CLIENT_ID:SECRET, or the provider's key itself")]
+    #[error(
+        "write the API credentials that the key is fetched with, CLIENT_ID:SECRET, or the provider's key itself"
+    )]
     NotCredentials,
     /// The key is not an Ed25519 key: its length is wrong, or it is not on the curve.
-    #[error("the key is not an Ed25519 key: whpk_ takes the base64 of 32 bytes, whsk_ of 64 (or a seed of 32)")]
+    #[error(
+        "the key is not an Ed25519 key: whpk_ takes the base64 of 32 bytes, whsk_ of 64 (or a seed of 32)"
+    )]
     NotEd25519,
     /// The secret does not name an app in the App Store.
     #[error(
@@ -90,10 +104,16 @@ impl Secret {
         if secret.is_empty() {
             return Err(SecretError::Empty);
         }
-        if secret.iter().all(|byte| byte.is_ascii_whitespace() || *byte == 0) {
+        if secret
+            .iter()
+            .all(|byte| byte.is_ascii_whitespace() || *byte == 0)
+        {
             return Err(SecretError::Blank);
         }
-        Ok(Self { text: secret, kept: OnceLock::new() })
+        Ok(Self {
+            text: secret,
+            kept: OnceLock::new(),
+        })
     }
 
     /// Returns the secret's raw bytes, so that they can be encrypted and stored. Callers must take care not to leak
@@ -118,7 +138,9 @@ impl Secret {
     /// Returns `TOKEN` if the secret is a handshake token, written `verify:TOKEN`. Such tokens appear in URLs, which
     /// may be logged, so they must never be used as keys.
     pub(crate) fn verify_token(&self) -> Option<&[u8]> {
-        self.text.strip_prefix(b"verify:").filter(|token| !token.is_empty())
+        self.text
+            .strip_prefix(b"verify:")
+            .filter(|token| !token.is_empty())
     }
 
     /// Refuses a secret with leading or trailing white space. This check runs when the configuration is loaded. A real
@@ -126,7 +148,9 @@ impl Secret {
     pub(crate) fn check_ends(&self) -> Result<(), SecretError> {
         match (self.text.first(), self.text.last()) {
             (_, Some(b'\n' | b'\r')) => Err(SecretError::TrailingNewline),
-            (Some(first), Some(last)) if first.is_ascii_whitespace() || last.is_ascii_whitespace() => {
+            (Some(first), Some(last))
+                if first.is_ascii_whitespace() || last.is_ascii_whitespace() =>
+            {
                 Err(SecretError::SurroundingWhitespace)
             }
             _ => Ok(()),

@@ -10,7 +10,10 @@ use std::borrow::Cow;
 use sha2::Digest;
 
 /// A hash in progress.
-pub(crate) struct Sha256(#[cfg(feature = "ring")] ring::digest::Context, #[cfg(not(feature = "ring"))] sha2::Sha256);
+pub(crate) struct Sha256(
+    #[cfg(feature = "ring")] ring::digest::Context,
+    #[cfg(not(feature = "ring"))] sha2::Sha256,
+);
 
 impl Sha256 {
     pub(crate) fn of(bytes: &[u8]) -> [u8; 32] {
@@ -85,13 +88,21 @@ mod tests {
         let bytes: Vec<u8> = (0..700_u32).map(|n| (n % 251) as u8).collect();
         for length in 0..bytes.len() {
             let (message, key) = (&bytes[..length], &bytes[..length % 131]);
-            assert_eq!(Sha256::of(message)[..], sha2::Sha256::digest(message)[..], "{length}");
+            assert_eq!(
+                Sha256::of(message)[..],
+                sha2::Sha256::digest(message)[..],
+                "{length}"
+            );
 
             let mut mac = Hmac::<sha2::Sha256>::new_from_slice(key).unwrap();
             mac.update(message);
             let expected = (length >= 512).then(|| array(&mac.finalize().into_bytes()));
             let (first, second) = message.split_at(length / 3);
-            assert_eq!(long_hmac(key, &[first.into(), second.into()]), expected, "{length}");
+            assert_eq!(
+                long_hmac(key, &[first.into(), second.into()]),
+                expected,
+                "{length}"
+            );
         }
     }
 }

@@ -23,7 +23,12 @@ pub struct Unsigned<'a> {
 
 impl<'a> Unsigned<'a> {
     pub(crate) fn request(&self) -> Request<'a> {
-        Request { method: self.method, url: self.url, headers: self.headers, body: self.body }
+        Request {
+            method: self.method,
+            url: self.url,
+            headers: self.headers,
+            body: self.body,
+        }
     }
 }
 
@@ -35,7 +40,9 @@ pub enum SignError {
     #[error("this provider's requests cannot be signed with the keys that a receiver has")]
     NotSignable,
     /// The secret is a public key, which can't sign.
-    #[error("whpk_ is a public key, which only verifies: sign with the whsk_ key that belongs to it")]
+    #[error(
+        "whpk_ is a public key, which only verifies: sign with the whsk_ key that belongs to it"
+    )]
     PublicKey,
     /// The secret does not have the format that this provider requires.
     #[error(transparent)]
@@ -47,15 +54,23 @@ pub enum SignError {
     #[error("a header that the signature covers is missing")]
     SignedHeaderMissing,
     /// The provider puts the signature or its timestamp in the body, and hookgate does not modify forwarded bodies.
-    #[error("this provider writes its signature into the body, which is sent on as it was received")]
+    #[error(
+        "this provider writes its signature into the body, which is sent on as it was received"
+    )]
     InBody,
     /// The signature or the token belongs in the URL, and hookgate does not modify the destination's URL.
-    #[error("this provider writes its signature into the URL, and the destination has a URL of its own")]
+    #[error(
+        "this provider writes its signature into the URL, and the destination has a URL of its own"
+    )]
     InUrl,
 }
 
 /// The headers to add to a request so that it looks as if `provider` had sent it.
-pub fn sign(provider: &Provider, unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
+pub fn sign(
+    provider: &Provider,
+    unsigned: &Unsigned<'_>,
+    secret: &Secret,
+) -> Result<Headers, SignError> {
     let family = family(provider, unsigned.headers);
     let id_header = match provider.delivery_id.first() {
         Some(Locate::Header(name)) => Some((*name).to_owned()),
@@ -72,15 +87,29 @@ pub fn sign(provider: &Provider, unsigned: &Unsigned<'_>, secret: &Secret) -> Re
         added.push(&name, unsigned.id);
     }
     let body = as_signed(provider, unsigned);
-    let signed = provider.scheme.sign(&Unsigned { headers: &complete, body: &body, ..*unsigned }, family, secret)?;
-    added.extend(signed.iter().filter(|(name, _)| complete.single(name) == Ok(None)));
+    let signed = provider.scheme.sign(
+        &Unsigned {
+            headers: &complete,
+            body: &body,
+            ..*unsigned
+        },
+        family,
+        secret,
+    )?;
+    added.extend(
+        signed
+            .iter()
+            .filter(|(name, _)| complete.single(name) == Ok(None)),
+    );
     Ok(added)
 }
 
 /// Returns the body as the provider would sign it, decompressing it if necessary. Falls back to the raw bytes if
 /// decompression fails.
 fn as_signed<'a>(provider: &Provider, unsigned: &Unsigned<'a>) -> Cow<'a, [u8]> {
-    provider.signed_body(&unsigned.request()).unwrap_or(Cow::Borrowed(unsigned.body))
+    provider
+        .signed_body(&unsigned.request())
+        .unwrap_or(Cow::Borrowed(unsigned.body))
 }
 
 /// The names of the headers that authenticate a request: its signature, the signature's parameters, and its timestamp.
@@ -88,7 +117,9 @@ fn as_signed<'a>(provider: &Provider, unsigned: &Unsigned<'a>) -> Cow<'a, [u8]> 
 /// them.
 pub fn signature_headers<'h>(provider: &Provider, headers: &'h Headers) -> Vec<&'h str> {
     let names = headers.iter().map(|(name, _)| name);
-    names.filter(|name| provider.scheme.writes(provider.families, name)).collect()
+    names
+        .filter(|name| provider.scheme.writes(provider.families, name))
+        .collect()
 }
 
 /// Signs a received request again with a new URL, secret and time, using the scheme of `provider`. Returns the complete
@@ -96,20 +127,39 @@ pub fn signature_headers<'h>(provider: &Provider, headers: &'h Headers) -> Vec<&
 ///
 /// Pass the received headers as `request.headers`. If they contain a delivery id, that id is kept. `request.id` is used
 /// only if the scheme signs an id and the headers have none.
-pub fn resign(provider: &Provider, request: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
+pub fn resign(
+    provider: &Provider,
+    request: &Unsigned<'_>,
+    secret: &Secret,
+) -> Result<Headers, SignError> {
     // Fail if the signature is in the body, which must not be changed. If the provider can also sign in a header,
     // adding that header would not help: the destination could still check the old signature in the body and refuse the
     // request.
     provider.scheme.check_resigning(secret)?;
     let body = as_signed(provider, request);
-    let request = &Unsigned { body: &body, ..*request };
+    let request = &Unsigned {
+        body: &body,
+        ..*request
+    };
     let received = request.request();
     let family = provider.scheme.family(provider.families, request.headers);
     let old = signature_headers(provider, request.headers);
-    let mut headers: Headers = request.headers.iter().filter(|(name, _)| !old.contains(name)).collect();
-    let unsigned = Unsigned { headers: &headers, ..*request };
-    let signed = provider.scheme.sign_as_received(&received, &unsigned, family, secret)?;
-    let added: Vec<_> = signed.iter().filter(|(name, _)| headers.single(name) == Ok(None)).collect();
+    let mut headers: Headers = request
+        .headers
+        .iter()
+        .filter(|(name, _)| !old.contains(name))
+        .collect();
+    let unsigned = Unsigned {
+        headers: &headers,
+        ..*request
+    };
+    let signed = provider
+        .scheme
+        .sign_as_received(&received, &unsigned, family, secret)?;
+    let added: Vec<_> = signed
+        .iter()
+        .filter(|(name, _)| headers.single(name) == Ok(None))
+        .collect();
     headers.extend(added);
     Ok(headers)
 }
@@ -121,23 +171,38 @@ impl Provider {
         self.scheme.vouchers().iter().any(|place| match place {
             // Match by prefix, because some providers number their signature headers, as in `x-docusign-signature-1`.
             Locate::Header(known) | Locate::Pair(known, _) => name.starts_with(known),
-            Locate::Family(rest) => self.families.iter().any(|family| name.strip_prefix(family) == Some(rest)),
+            Locate::Family(rest) => self
+                .families
+                .iter()
+                .any(|family| name.strip_prefix(family) == Some(rest)),
             _ => false,
         })
     }
 
     /// Whether the header `name` (in lower case) holds this provider's signature or token, or is covered by it. `lines`
     /// are the request's headers, in which some providers list what they have signed.
-    pub fn signature_needs<'h>(&self, name: &str, mut lines: impl Iterator<Item = (&'h str, &'h [u8])>) -> bool {
+    pub fn signature_needs<'h>(
+        &self,
+        name: &str,
+        mut lines: impl Iterator<Item = (&'h str, &'h [u8])>,
+    ) -> bool {
         self.vouches_in_header(name)
             || self.scheme.writes(self.families, name)
-            || self.scheme.signs_any(&|part| part.is_header(self.families, name))
-            || lines.any(|(header, value)| self.scheme.signs_any(&|part| part.lists(header, value, name)))
+            || self
+                .scheme
+                .signs_any(&|part| part.is_header(self.families, name))
+            || lines.any(|(header, value)| {
+                self.scheme
+                    .signs_any(&|part| part.lists(header, value, name))
+            })
     }
 
     /// Whether a query parameter of this name holds a signature or a token of this provider.
     pub fn vouches_in_query(&self, name: &str) -> bool {
-        self.scheme.vouchers().iter().any(|place| matches!(place, Locate::Query(known) if *known == name))
+        self.scheme
+            .vouchers()
+            .iter()
+            .any(|place| matches!(place, Locate::Query(known) if *known == name))
     }
 
     /// Checks that [`resign`] can sign with this secret.
@@ -153,5 +218,11 @@ impl Provider {
 /// request already uses. If it uses none, returns the last prefix in the list, which most receivers support.
 fn family(provider: &Provider, headers: &Headers) -> &'static str {
     let used = |family: &&&str| headers.iter().any(|(name, _)| name.starts_with(**family));
-    provider.families.iter().find(used).or(provider.families.last()).copied().unwrap_or_default()
+    provider
+        .families
+        .iter()
+        .find(used)
+        .or(provider.families.last())
+        .copied()
+        .unwrap_or_default()
 }

@@ -55,18 +55,36 @@ impl Verified {
 ///
 /// Never panics. Work and memory are bounded by a small multiple of the request's size after decompression, which is
 /// limited to [`coding::MAX_DECODED`].
-pub fn verify(provider: &Provider, request: &Request<'_>, secrets: &[Secret], now: i64) -> Result<Verdict, Reject> {
+pub fn verify(
+    provider: &Provider,
+    request: &Request<'_>,
+    secrets: &[Secret],
+    now: i64,
+) -> Result<Verdict, Reject> {
     verify_with_keys(provider, request, secrets, &Keys::new(), now)
 }
 
 impl Provider {
     /// Whether [`verify_with_keys`] would decompress this request. If the compressed bytes are signed, it does so only
     /// for an authentic one. A caller can thus set memory aside first, and none for a forgery.
-    pub fn decompresses(&self, request: &Request<'_>, secrets: &[Secret], keys: &Keys, now: i64) -> bool {
+    pub fn decompresses(
+        &self,
+        request: &Request<'_>,
+        secrets: &[Secret],
+        keys: &Keys,
+        now: i64,
+    ) -> bool {
         let family = self.scheme.family(self.families, request.headers);
-        let clock = Clock { now, tolerance_s: self.tolerance_s };
+        let clock = Clock {
+            now,
+            tolerance_s: self.tolerance_s,
+        };
         (1..=MAX_SECRETS).contains(&secrets.len())
-            && (self.signed == SignedForm::Decoded || self.scheme.check(request, family, secrets, clock, keys).is_ok())
+            && (self.signed == SignedForm::Decoded
+                || self
+                    .scheme
+                    .check(request, family, secrets, clock, keys)
+                    .is_ok())
     }
 }
 
@@ -97,14 +115,27 @@ pub fn verify_with_keys(
         return Err(Reject::TooManySecrets);
     }
     // A signature of a URL-encoded form does not cover a multipart body, which can hide in a field that it leaves out.
-    let is_multipart = Form::of(request.headers, request.body).is_some_and(|form| form.is_multipart());
-    if is_multipart && (provider.covers.body || provider.form_payload.is_some()) && provider.scheme.reads_form() {
+    let is_multipart =
+        Form::of(request.headers, request.body).is_some_and(|form| form.is_multipart());
+    if is_multipart
+        && (provider.covers.body || provider.form_payload.is_some())
+        && provider.scheme.reads_form()
+    {
         return Err(Reject::SignatureMissing);
     }
-    let clock = Clock { now, tolerance_s: provider.tolerance_s };
+    let clock = Clock {
+        now,
+        tolerance_s: provider.tolerance_s,
+    };
     let signed = provider.signed_body(request)?;
-    let as_signed = Request { body: &signed, ..*request };
-    let secret_index = match provider.scheme.check(&as_signed, family, secrets, clock, keys) {
+    let as_signed = Request {
+        body: &signed,
+        ..*request
+    };
+    let secret_index = match provider
+        .scheme
+        .check(&as_signed, family, secrets, clock, keys)
+    {
         Ok(index) => index,
         Err(Stop::Reject(reject)) => return Err(reject),
         Err(Stop::NeedKey(request)) => return Ok(Verdict::NeedKey(*request)),
@@ -115,11 +146,22 @@ pub fn verify_with_keys(
         SignedForm::Decoded => signed,
         SignedForm::Received => coding::decoded(request),
     };
-    let plain = Request { body: &plain, ..*request };
+    let plain = Request {
+        body: &plain,
+        ..*request
+    };
     let view = View::new(provider, &plain, family);
-    if let Some(reply) = handshake::answer(provider, &view, &secrets[secret_index..=secret_index], Stage::Signed)? {
+    if let Some(reply) = handshake::answer(
+        provider,
+        &view,
+        &secrets[secret_index..=secret_index],
+        Stage::Signed,
+    )? {
         return Ok(Verdict::Handshake(reply));
     }
     let view = view.for_events(provider);
-    Ok(Verdict::Delivery(Verified { secret_index, events: event::events(provider, &view)? }))
+    Ok(Verdict::Delivery(Verified {
+        secret_index,
+        events: event::events(provider, &view)?,
+    }))
 }

@@ -31,8 +31,17 @@ impl<'a> View<'a> {
         let apart = provider.scheme.document(request);
         let is_multipart_field = matches!(apart, Some(Cow::Borrowed(_)));
         let form = is_form.then(|| Form::encoded(request.body));
-        let document = in_form(provider, form).or(apart).unwrap_or(Cow::Borrowed(request.body));
-        Self { request, family, document, is_form, form, is_multipart_field }
+        let document = in_form(provider, form)
+            .or(apart)
+            .unwrap_or(Cow::Borrowed(request.body));
+        Self {
+            request,
+            family,
+            document,
+            is_form,
+            form,
+            is_multipart_field,
+        }
     }
 
     /// Reads an event by GET as if its provider had posted the query as a form. Handshakes are not read in this way.
@@ -49,14 +58,23 @@ impl<'a> View<'a> {
     pub(crate) fn widened(&self, provider: &Provider) -> Option<View<'_>> {
         let Request { headers, body, .. } = *self.request;
         let (form, document) = match Form::of(headers, body).filter(Form::is_multipart) {
-            Some(form) => (Some(form), in_part(provider, form).unwrap_or(Cow::Borrowed(&*self.document))),
+            Some(form) => (
+                Some(form),
+                in_part(provider, form).unwrap_or(Cow::Borrowed(&*self.document)),
+            ),
             None => {
-                let label = media::charset(headers).filter(|label| !label.eq_ignore_ascii_case(b"utf-8"))?;
-                let converted = charset::document(&self.document, Some(label)).filter(|it| !it.is_damaged)?;
+                let label = media::charset(headers)
+                    .filter(|label| !label.eq_ignore_ascii_case(b"utf-8"))?;
+                let converted =
+                    charset::document(&self.document, Some(label)).filter(|it| !it.is_damaged)?;
                 (self.form, converted.text.into_owned().into_bytes().into())
             }
         };
-        Some(View { form, document, ..*self })
+        Some(View {
+            form,
+            document,
+            ..*self
+        })
     }
 }
 
@@ -74,7 +92,8 @@ pub(crate) fn document<'r>(provider: &Provider, request: &Request<'r>) -> Cow<'r
 
 /// Returns the query of a GET request without a body.
 fn form_in_query<'r>(request: &Request<'r>) -> Option<Form<'r>> {
-    let query = (request.method == "GET" && request.body.is_empty()).then(|| form::whole_query(request.url))??;
+    let query = (request.method == "GET" && request.body.is_empty())
+        .then(|| form::whole_query(request.url))??;
     Some(Form::encoded(query.as_bytes()))
 }
 
@@ -100,14 +119,21 @@ pub(crate) struct Plan<'v, 'p> {
 
 impl<'v, 'p> Plan<'v, 'p> {
     pub(crate) fn new(view: &'v View<'v>, pointers: &'p Pointers) -> Self {
-        Self { view, outer: pointers.in_document.found(&view.document).collect(), inner: &pointers.in_element }
+        Self {
+            view,
+            outer: pointers.in_document.found(&view.document).collect(),
+            inner: &pointers.in_element,
+        }
     }
 
     /// Reads the planned values from one batch element, and combines them with those already read from the enclosing
     /// document.
     pub(crate) fn values(&self, element: Option<&'v str>) -> Values<'v> {
         let found = self.inner.found(element.unwrap_or_default().as_bytes());
-        Values { view: self.view, json: self.outer.iter().copied().chain(found).collect() }
+        Values {
+            view: self.view,
+            json: self.outer.iter().copied().chain(found).collect(),
+        }
     }
 }
 
@@ -119,7 +145,11 @@ pub(crate) struct Values<'v> {
 
 impl<'v> Values<'v> {
     /// Looks up the JSON pointers in `locators`. For a batch, `element` is the JSON text of the event to read.
-    pub(crate) fn read(view: &'v View<'v>, element: Option<&'v str>, locators: &[&[Locate]]) -> Self {
+    pub(crate) fn read(
+        view: &'v View<'v>,
+        element: Option<&'v str>,
+        locators: &[&[Locate]],
+    ) -> Self {
         Plan::new(view, &Pointers::new(element.is_some(), locators)).values(element)
     }
 
@@ -135,7 +165,8 @@ impl<'v> Values<'v> {
 
     /// Whether the value at a location is a JSON number.
     pub(crate) fn is_number(&self, locate: &Locate) -> bool {
-        self.json(locate).is_some_and(|json| json.starts_with(|c: char| c == '-' || c.is_ascii_digit()))
+        self.json(locate)
+            .is_some_and(|json| json.starts_with(|c: char| c == '-' || c.is_ascii_digit()))
     }
 
     /// The text at a location. Empty and blank texts count as absent, since many senders write `""` when they have no
@@ -154,26 +185,38 @@ impl<'v> Values<'v> {
                 None => None,
             },
             Locate::Json(_) | Locate::Root(_) => self.json(locate).and_then(json::scalar),
-            Locate::IfPresent(_, text) => self.json(locate).filter(|json| *json != "null").map(|_| text.into()),
+            Locate::IfPresent(_, text) => self
+                .json(locate)
+                .filter(|json| *json != "null")
+                .map(|_| text.into()),
             Locate::Form(name) => self.view.form.and_then(|form| form.last(name)),
             Locate::Query(name) => Form::query(request.url).last(name),
             Locate::Lit(text) => Some(Cow::Borrowed(text)),
-            Locate::Join(separator, parts) => return Ok(self.join(separator, parts)?.map(Cow::Owned)),
-            Locate::If(condition, locate) => {
-                return if condition.holds(self)? { self.borrowed(locate) } else { Ok(None) };
+            Locate::Join(separator, parts) => {
+                return Ok(self.join(separator, parts)?.map(Cow::Owned));
             }
-            Locate::Occasion(header, objects) => match (self.first(objects)?, self.text(&Locate::Header(header))?) {
-                (Some(object), Some(occasion)) => Some(format!("{object}/{occasion}").into()),
-                (_, occasion) => occasion.map(Cow::Owned),
-            },
+            Locate::If(condition, locate) => {
+                return if condition.holds(self)? {
+                    self.borrowed(locate)
+                } else {
+                    Ok(None)
+                };
+            }
+            Locate::Occasion(header, objects) => {
+                match (self.first(objects)?, self.text(&Locate::Header(header))?) {
+                    (Some(object), Some(occasion)) => Some(format!("{object}/{occasion}").into()),
+                    (_, occasion) => occasion.map(Cow::Owned),
+                }
+            }
             Locate::First(locations) => self.first(locations)?.map(Cow::Owned),
             Locate::Before(separator, locate) => {
                 let text = self.borrowed(locate)?.unwrap_or_default();
-                text.split_once(separator).map(|(start, _)| start.to_owned().into())
+                text.split_once(separator)
+                    .map(|(start, _)| start.to_owned().into())
             }
-            Locate::Digest(locate) => {
-                self.borrowed(locate)?.map(|text| hex::encode(Sha256::of(text.as_bytes())).into())
-            }
+            Locate::Digest(locate) => self
+                .borrowed(locate)?
+                .map(|text| hex::encode(Sha256::of(text.as_bytes())).into()),
         };
         Ok(text.filter(|text| !text.trim().is_empty()))
     }
@@ -191,13 +234,20 @@ impl<'v> Values<'v> {
 
     fn json(&self, locate: &Locate) -> Option<&'v str> {
         let spot = Spot::of(locate)?;
-        self.json.iter().find(|(known, _)| *known == spot).map(|(_, json)| *json)
+        self.json
+            .iter()
+            .find(|(known, _)| *known == spot)
+            .map(|(_, json)| *json)
     }
 }
 
 /// The value of the header `{family}{name}`. The two parts of the name are compared separately, because joining them
 /// would allocate.
-pub(crate) fn family_header<'h>(headers: &'h Headers, family: &str, name: &str) -> Result<Option<&'h [u8]>, Repeated> {
+pub(crate) fn family_header<'h>(
+    headers: &'h Headers,
+    family: &str,
+    name: &str,
+) -> Result<Option<&'h [u8]>, Repeated> {
     headers.single_where(|header| header.strip_prefix(family) == Some(name))
 }
 

@@ -98,7 +98,9 @@ impl Provider {
     /// The warnings for this provider, the worst first. Empty if the signature covers everything.
     pub fn warnings(&self) -> Vec<Warning> {
         let holds = |warning: &Warning| match warning {
-            Warning::SecretInRequest => carries(&self.scheme, &|at| !matches!(at, Locate::Query(_))),
+            Warning::SecretInRequest => {
+                carries(&self.scheme, &|at| !matches!(at, Locate::Query(_)))
+            }
             Warning::SecretInUrl => carries(&self.scheme, &|at| matches!(at, Locate::Query(_))),
             Warning::BodyNotSigned => !self.covers.body,
             Warning::IdNotSigned => !self.covers.id && !self.delivery_id.is_empty(),
@@ -130,7 +132,12 @@ mod tests {
     const ALL_COVERED: Provider = Provider {
         delivery_id: &[Locate::Json("/id")],
         event_type: &[Locate::Json("/type")],
-        covers: Coverage { body: true, id: true, event_type: true, time: true },
+        covers: Coverage {
+            body: true,
+            id: true,
+            event_type: true,
+            time: true,
+        },
         ..Provider::DEFAULT
     };
 
@@ -143,31 +150,87 @@ mod tests {
     fn each_part_left_open_is_warned_of_by_its_name() {
         let covers = ALL_COVERED.covers;
         for (covers, warning) in [
-            (Coverage { body: false, ..covers }, "body_not_signed"),
-            (Coverage { id: false, ..covers }, "id_not_signed"),
-            (Coverage { event_type: false, ..covers }, "event_type_not_signed"),
-            (Coverage { time: false, ..covers }, "time_not_signed"),
+            (
+                Coverage {
+                    body: false,
+                    ..covers
+                },
+                "body_not_signed",
+            ),
+            (
+                Coverage {
+                    id: false,
+                    ..covers
+                },
+                "id_not_signed",
+            ),
+            (
+                Coverage {
+                    event_type: false,
+                    ..covers
+                },
+                "event_type_not_signed",
+            ),
+            (
+                Coverage {
+                    time: false,
+                    ..covers
+                },
+                "time_not_signed",
+            ),
         ] {
-            let warnings = Provider { covers, ..ALL_COVERED }.warnings();
-            assert_eq!(warnings.iter().map(|warning| warning.as_str()).collect::<Vec<_>>(), [warning]);
+            let warnings = Provider {
+                covers,
+                ..ALL_COVERED
+            }
+            .warnings();
+            assert_eq!(
+                warnings
+                    .iter()
+                    .map(|warning| warning.as_str())
+                    .collect::<Vec<_>>(),
+                [warning]
+            );
         }
     }
 
     #[test]
     fn what_is_not_there_cannot_be_forged() {
-        let covers = Coverage { id: false, event_type: false, ..ALL_COVERED.covers };
-        let bare = Provider { covers, delivery_id: &[], event_type: &[], ..ALL_COVERED };
+        let covers = Coverage {
+            id: false,
+            event_type: false,
+            ..ALL_COVERED.covers
+        };
+        let bare = Provider {
+            covers,
+            delivery_id: &[],
+            event_type: &[],
+            ..ALL_COVERED
+        };
         assert_eq!(bare.warnings(), [Warning::NoDeliveryId]);
     }
 
     #[test]
     fn a_secret_that_travels_is_warned_of_though_another_way_of_signing_covers_everything() {
         const TOKEN: Scheme = Scheme::Token(Token::at(Locate::Header("x-token")));
-        let either = Provider { scheme: Scheme::FirstCarried(&[Scheme::Undeclared, TOKEN]), ..ALL_COVERED };
+        let either = Provider {
+            scheme: Scheme::FirstCarried(&[Scheme::Undeclared, TOKEN]),
+            ..ALL_COVERED
+        };
         assert_eq!(either.warnings(), [Warning::SecretInRequest]);
-        let in_url = Provider { scheme: Scheme::Token(Token::at(Locate::Query("token"))), ..ALL_COVERED };
+        let in_url = Provider {
+            scheme: Scheme::Token(Token::at(Locate::Query("token"))),
+            ..ALL_COVERED
+        };
         assert_eq!(in_url.warnings(), [Warning::SecretInUrl]);
-        assert_eq!(Provider { scheme: Scheme::Basic, ..ALL_COVERED }.warnings(), [Warning::SecretInRequest]);
+        assert_eq!(
+            Provider {
+                scheme: Scheme::Basic,
+                ..ALL_COVERED
+            }
+            .warnings(),
+            [Warning::SecretInRequest]
+        );
     }
 
     #[test]
@@ -177,7 +240,10 @@ mod tests {
         assert!(labels.is_sorted_by(|one, other| one < other));
         for warning in Warning::ALL {
             let text = warning.to_string();
-            assert!(text.starts_with("Anyone who") || text.starts_with("Where"), "{text}");
+            assert!(
+                text.starts_with("Anyone who") || text.starts_with("Where"),
+                "{text}"
+            );
             assert_eq!(text.matches(['.', '!']).count(), 1, "{text}");
         }
     }

@@ -43,13 +43,26 @@ pub(super) struct RestoreArgs {
 
 /// What a backup does not hold: a name for programs, and a description for people.
 const LEFT_OUT: [(&str, &str); 4] = [
-    ("sealing_key", "`secrets.sealing_key`, without which sealed payloads and secrets can't be read"),
+    (
+        "sealing_key",
+        "`secrets.sealing_key`, without which sealed payloads and secrets can't be read",
+    ),
     ("intake_log", "requests that still wait in the intake log"),
-    ("configuration", "your configuration file and the secrets that it refers to"),
-    ("server", "roles, other databases and ALTER SYSTEM settings that you added to this Postgres"),
+    (
+        "configuration",
+        "your configuration file and the secrets that it refers to",
+    ),
+    (
+        "server",
+        "roles, other databases and ALTER SYSTEM settings that you added to this Postgres",
+    ),
 ];
 
-pub(super) async fn back_up(invocation: &Invocation, builder: Builder, args: &BackupArgs) -> Result<Exit, Failure> {
+pub(super) async fn back_up(
+    invocation: &Invocation,
+    builder: Builder,
+    args: &BackupArgs,
+) -> Result<Exit, Failure> {
     let instead = "use your provider's backups, or `pg_dump --format=custom --file=FILE URL`";
     let options = own_postgres(invocation, builder, &args.file, instead)?;
     let stop = Stop::listen()?;
@@ -66,7 +79,9 @@ pub(super) async fn back_up(invocation: &Invocation, builder: Builder, args: &Ba
     let bytes = written?;
     let file = args.file.display().to_string();
     let screen = invocation.screen;
-    screen.line(format!("Backed up {folder} (Postgres {major}) to {file}, {bytes} bytes. The file does not hold:"));
+    screen.line(format!(
+        "Backed up {folder} (Postgres {major}) to {file}, {bytes} bytes. The file does not hold:"
+    ));
     for (_, what) in LEFT_OUT {
         screen.line(format!("  - {what}"));
     }
@@ -78,11 +93,17 @@ pub(super) async fn back_up(invocation: &Invocation, builder: Builder, args: &Ba
     Ok(Exit::Done)
 }
 
-pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &RestoreArgs) -> Result<Exit, Failure> {
+pub(super) async fn restore(
+    invocation: &Invocation,
+    builder: Builder,
+    args: &RestoreArgs,
+) -> Result<Exit, Failure> {
     let instead = "use `pg_restore --no-owner --dbname=URL FILE` on an empty database, and then `hookgate migrate`";
     let options = own_postgres(invocation, builder, &args.file, instead)?;
     // A signal needs no handler: however this process ends, an unfinished restore is removed.
-    let mut restore = Restore::begin(&options, &args.file, args.replace).await.map_err(failed)?;
+    let mut restore = Restore::begin(&options, &args.file, args.replace)
+        .await
+        .map_err(failed)?;
     if let Err(failure) = load_and_migrate(&mut restore).await {
         restore.abandon().await;
         return Err(failure.advise("the data folder is as it was"));
@@ -94,11 +115,19 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
     let folder = done.folder.display().to_string();
     let screen = invocation.screen;
     let set_aside = done.set_aside.map(|path| path.display().to_string());
-    screen.line(format!("Restored {file} to {folder} (Postgres {}).", done.major));
+    screen.line(format!(
+        "Restored {file} to {folder} (Postgres {}).",
+        done.major
+    ));
     if let Some(path) = &set_aside {
-        screen.line(format!("The previous database is in {path}. Delete that folder when you no longer need it."));
+        screen.line(format!(
+            "The previous database is in {path}. Delete that folder when you no longer need it."
+        ));
     }
-    screen.line(format!("What happened after {} is missing:", done.taken_at.as_deref().unwrap_or("the backup")));
+    screen.line(format!(
+        "What happened after {} is missing:",
+        done.taken_at.as_deref().unwrap_or("the backup")
+    ));
     screen.line("  - Have providers resend their events. Unfinished jobs run again, under the same downstream keys.");
     screen.line("  - Repeat later erasures, legal holds and pauses. Retention applies as soon as a gateway starts.");
     screen.line("  - Repeat later changes of endpoints. Deleted ones work again, and newer ones need new URLs.");
@@ -118,20 +147,34 @@ pub(super) async fn restore(invocation: &Invocation, builder: Builder, args: &Re
 async fn load_and_migrate(restore: &mut Restore) -> Result<(), Failure> {
     restore.load().await.map_err(failed)?;
     let pool = PgPoolOptions::new().connect_lazy_with(restore.connect_options());
-    Gateway::builder().running_on(defaults()?).pool(&pool).migrate().await.map_err(refused)
+    Gateway::builder()
+        .running_on(defaults()?)
+        .pool(&pool)
+        .migrate()
+        .await
+        .map_err(refused)
 }
 
 /// Where hookgate's own Postgres is. Fails with the advice `instead` if the gateway uses another.
-fn own_postgres(invocation: &Invocation, builder: Builder, file: &Path, instead: &str) -> Result<Options, Failure> {
+fn own_postgres(
+    invocation: &Invocation,
+    builder: Builder,
+    file: &Path,
+    instead: &str,
+) -> Result<Options, Failure> {
     if file == Path::new("-") {
         return Err(Failure::usage("a backup can't go through a pipe").advise("name a file"));
     }
     // A scheduled backup should not need the gateway's secrets.
     let mut config = defaults()?;
-    config.database = Settings::database_of(&LoadOptions { mode: Mode::Dev, ..invocation.options.clone() })?;
+    config.database = Settings::database_of(&LoadOptions {
+        mode: Mode::Dev,
+        ..invocation.options.clone()
+    })?;
     let config = builder.completed(config).map_err(refused)?;
     if config.database.url.is_some() {
-        let sentence = "`database.url` is set, and this command serves only hookgate's own Postgres";
+        let sentence =
+            "`database.url` is set, and this command serves only hookgate's own Postgres";
         return Err(Failure::no(sentence).advise(instead));
     }
     let mut options = Options::new(&config.database.data);
@@ -150,8 +193,12 @@ fn defaults() -> Result<Settings, Failure> {
 fn failed(error: EmbeddedError) -> Failure {
     let failure = Failure::no(with_causes(&error));
     match error {
-        EmbeddedError::FileExists { .. } => failure.advise("choose another name, or add --overwrite"),
-        EmbeddedError::HasDatabase { .. } => failure.advise("add --replace, which sets that database aside"),
+        EmbeddedError::FileExists { .. } => {
+            failure.advise("choose another name, or add --overwrite")
+        }
+        EmbeddedError::HasDatabase { .. } => {
+            failure.advise("add --replace, which sets that database aside")
+        }
         _ => failure,
     }
 }

@@ -19,7 +19,14 @@ pub(super) struct Args {
 pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     // The generator panics if it can't write, so it writes to memory.
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut super::definition(), "hookgate", &mut script);
+    clap_complete::generate(
+        args.shell,
+        &mut super::definition(),
+        "hookgate",
+        &mut script,
+    );
     let written = invocation.screen.bytes(&script);
-    written.map(|()| Exit::Done).map_err(|error| Failure::no(format!("the script can't be written: {error}")))
+    written
+        .map(|()| Exit::Done)
+        .map_err(|error| Failure::no(format!("the script can't be written: {error}")))
 }

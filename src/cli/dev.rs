@@ -39,25 +39,41 @@ pub(super) struct Args {
 }
 
 /// Turns `--port` into an override of `server.ingest`, so that the configuration's checks and reloads see it too.
-fn overrides(invocation: &Invocation, port: Option<u16>) -> Result<BTreeMap<String, String>, Failure> {
-    let Some(port) = port else { return Ok(BTreeMap::new()) };
+fn overrides(
+    invocation: &Invocation,
+    port: Option<u16>,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let Some(port) = port else {
+        return Ok(BTreeMap::new());
+    };
     let mut address = Settings::server_of(&invocation.options)?.ingest;
     let configured_port = address.port();
     address.set_port(port);
 
     if port != configured_port {
-        eprintln!("note: `hookgate send` posts to port {configured_port} unless you set {INGEST_VARIABLE}={address}");
+        eprintln!(
+            "note: `hookgate send` posts to port {configured_port} unless you set {INGEST_VARIABLE}={address}"
+        );
     }
-    Ok(BTreeMap::from([(INGEST_VARIABLE.to_owned(), address.to_string())]))
+    Ok(BTreeMap::from([(
+        INGEST_VARIABLE.to_owned(),
+        address.to_string(),
+    )]))
 }
 
-pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    invocation: &Invocation,
+    builder: Builder,
+    args: &Args,
+) -> Result<Exit, Failure> {
     if args.demo {
         return demo::run(invocation, args.exit, args.database.as_deref()).await;
     }
     // Before the first load, so that a file which is saved during the start is noticed.
     let watched = Watched::of(invocation);
-    let reader = invocation.rereader(Mode::Dev).with_overrides(overrides(invocation, args.port)?);
+    let reader = invocation
+        .rereader(Mode::Dev)
+        .with_overrides(overrides(invocation, args.port)?);
     let read = move || {
         let mut config = reader.load()?;
         config.server.roles = ProcessRole::ALL.into();
@@ -71,6 +87,8 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
     if first.sources.is_empty() && first.proxies.is_empty() {
         eprintln!("note: there is no source yet; add one with `hookgate init PROVIDER`");
     }
-    let builder = builder.environment(&invocation.options).wait_for_database(false);
+    let builder = builder
+        .environment(&invocation.options)
+        .wait_for_database(false);
     serve::run_until_signal(invocation, builder, read, Some(watched)).await
 }

@@ -30,9 +30,11 @@ impl std::str::FromStr for Start {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let time = DateTime::parse_from_rfc3339(&expand_date(text)).map(|time| Self::At(time.to_utc()));
+        let time =
+            DateTime::parse_from_rfc3339(&expand_date(text)).map(|time| Self::At(time.to_utc()));
         let id = || Uuid::parse_str(text).map(Self::Behind);
-        time.or_else(|_| id()).map_err(|_| "write a time such as 2026-01-31T12:00:00Z, or a delivery's id".to_owned())
+        time.or_else(|_| id())
+            .map_err(|_| "write a time such as 2026-01-31T12:00:00Z, or a delivery's id".to_owned())
     }
 }
 
@@ -67,7 +69,10 @@ impl Contact {
     /// Fails only if the token is refused. The gateway may be restarting, so any other failure is reported once, and
     /// counts as a poll that found nothing.
     pub(super) fn keep<T>(&mut self, polled: Result<Vec<T>, Failure>) -> Result<Vec<T>, Failure> {
-        match (std::mem::replace(&mut self.is_lost, polled.is_err()), polled) {
+        match (
+            std::mem::replace(&mut self.is_lost, polled.is_err()),
+            polled,
+        ) {
             (_, Err(failure)) if failure.exit == Exit::NotAllowed => Err(failure),
             (false, Err(failure)) => {
                 print_stderr(format!("{failure}\nretrying until the gateway answers"));
@@ -88,30 +93,52 @@ impl Feed {
             Start::At(time) => (time, time, Uuid::nil()),
             Start::Behind(id) => {
                 // Ids begin with 48 bits of milliseconds since 1970.
-                let time = DateTime::from_timestamp_millis((id.as_u128() >> 80) as i64).unwrap_or_default();
+                let time = DateTime::from_timestamp_millis((id.as_u128() >> 80) as i64)
+                    .unwrap_or_default();
                 (time - LATE, time, id)
             }
         };
-        Self { filters, from, late_from, behind, ..Self::default() }
+        Self {
+            filters,
+            from,
+            late_from,
+            behind,
+            ..Self::default()
+        }
     }
 
     /// Follows only the deliveries that are recorded late, from `start` on.
     pub(super) fn of_late(filters: Vec<(&'static str, String)>, start: DateTime<Utc>) -> Self {
-        Self { only_late: true, ..Self::new(filters, Start::At(start)) }
+        Self {
+            only_late: true,
+            ..Self::new(filters, Start::At(start))
+        }
     }
 
     /// Waits for the next poll, and calls [`Feed::next`]. Fails only if the token is refused.
-    pub(super) async fn follow(&mut self, api: &Client) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
+    pub(super) async fn follow(
+        &mut self,
+        api: &Client,
+    ) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
         tokio::time::sleep(POLL_INTERVAL).await;
         let polled = self.next(api).await;
         self.contact.keep(polled)
     }
 
     /// The deliveries that are new since the last call, oldest first.
-    pub(super) async fn next(&mut self, api: &Client) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
+    pub(super) async fn next(
+        &mut self,
+        api: &Client,
+    ) -> Result<Vec<ApiResponse<DeliverySummary>>, Failure> {
         if !self.behind.is_nil() && self.behind_recorded.is_none() {
-            let behind = or_nothing(api.get::<Delivery>(&format!("deliveries/{}", self.behind), &[]).await.map(Some))?;
-            self.late_from = behind.and_then(|behind| behind.summary.recorded_at).map_or(self.late_from, |at| at.0);
+            let behind = or_nothing(
+                api.get::<Delivery>(&format!("deliveries/{}", self.behind), &[])
+                    .await
+                    .map(Some),
+            )?;
+            self.late_from = behind
+                .and_then(|behind| behind.summary.recorded_at)
+                .map_or(self.late_from, |at| at.0);
             self.behind_recorded = Some(self.late_from);
         }
         let mut found = match self.only_late {
@@ -119,7 +146,10 @@ impl Feed {
             false => self.search(api, "deliveries", "after", self.from).await?,
         };
         // An older gateway does not have this path.
-        found.extend(or_nothing(self.search(api, "late-deliveries", "recorded_after", self.late_from).await)?);
+        found.extend(or_nothing(
+            self.search(api, "late-deliveries", "recorded_after", self.late_from)
+                .await,
+        )?);
         found.sort_by_key(|delivery| std::cmp::Reverse(delivery.id));
         found.dedup_by_key(|delivery| delivery.id);
         Ok(self.take(found))
@@ -140,7 +170,10 @@ impl Feed {
 
     /// Returns the unseen deliveries of `found`, oldest first. `found` must be sorted newest first. The next search
     /// starts `LATE` before the newest delivery.
-    fn take(&mut self, found: Vec<ApiResponse<DeliverySummary>>) -> Vec<ApiResponse<DeliverySummary>> {
+    fn take(
+        &mut self,
+        found: Vec<ApiResponse<DeliverySummary>>,
+    ) -> Vec<ApiResponse<DeliverySummary>> {
         let newest = found.first().map(|newest| newest.received_at.0);
         let ids = found.iter().map(|delivery| delivery.id).collect();
         let before = std::mem::replace(&mut self.seen, ids);
@@ -149,20 +182,33 @@ impl Feed {
         }
         // Pages are not in the order of recording, so this search may have missed what was recorded while it ran. Only
         // the previous search's times are certainly earlier.
-        let recorded = found.iter().filter_map(|delivery| delivery.recorded_at.map(|at| at.0)).max();
+        let recorded = found
+            .iter()
+            .filter_map(|delivery| delivery.recorded_at.map(|at| at.0))
+            .max();
         if let Some(last) = std::mem::replace(&mut self.last_recorded, recorded) {
             self.late_from = self.late_from.max(last - LATE);
         }
         let is_ahead = |delivery: &DeliverySummary| {
             delivery.id > self.behind || delivery.recorded_at.map(|at| at.0) > self.behind_recorded
         };
-        found.into_iter().rev().filter(|delivery| is_ahead(delivery) && !before.contains(&delivery.id)).collect()
+        found
+            .into_iter()
+            .rev()
+            .filter(|delivery| is_ahead(delivery) && !before.contains(&delivery.id))
+            .collect()
     }
 }
 
 /// Treats a 404 as an empty answer.
 fn or_nothing<T: Default>(answer: Result<T, Failure>) -> Result<T, Failure> {
-    answer.or_else(|failure| if failure.exit == Exit::NotFound { Ok(T::default()) } else { Err(failure) })
+    answer.or_else(|failure| {
+        if failure.exit == Exit::NotFound {
+            Ok(T::default())
+        } else {
+            Err(failure)
+        }
+    })
 }
 
 #[cfg(test)]
@@ -176,13 +222,17 @@ mod tests {
     fn each_delivery_comes_once_in_the_order_received_also_one_that_appears_late() {
         let delivery = |second: u32| -> ApiResponse<DeliverySummary> {
             let at = format!("2026-01-31T12:00:{second:02}Z");
-            let ms = DateTime::parse_from_rfc3339(&at).unwrap().timestamp_millis() as u128;
+            let ms = DateTime::parse_from_rfc3339(&at)
+                .unwrap()
+                .timestamp_millis() as u128;
             samples::delivery(json!({"id": Uuid::from_u128(ms << 80 | 7), "received_at": at}))
         };
         let mut feed = Feed::new(Vec::new(), delivery(1).id.to_string().parse().unwrap());
         let mut take = |seconds: &[u32]| -> Vec<i64> {
             let new = feed.take(seconds.iter().copied().map(delivery).collect());
-            new.iter().map(|delivery| delivery.received_at.0.timestamp() % 60).collect()
+            new.iter()
+                .map(|delivery| delivery.received_at.0.timestamp() % 60)
+                .collect()
         };
         assert_eq!(take(&[5, 3, 1]), [3, 5]);
         assert_eq!(take(&[5, 4, 3, 1]), [4]);

@@ -28,7 +28,11 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
-    let (path, state) = if args.live { ("/healthz", "alive") } else { ("/readyz", "ready") };
+    let (path, state) = if args.live {
+        ("/healthz", "alive")
+    } else {
+        ("/readyz", "ready")
+    };
     let asked = async { ask(&listeners(&Settings::server_of(&invocation.options)?), path).await };
     let verdict = asked.await;
     invocation.screen.value(&json!({ "ok": verdict.is_ok() }));
@@ -45,11 +49,18 @@ fn listeners(server: &ServerSettings) -> Vec<Url> {
     let public = server.public_listener().map(local_url).map(|mut url| {
         if server.tls.is_some() {
             // An http URL always takes this scheme. The port is set again, because 80 was left out as the default.
-            let _ = url.set_scheme("https").and(url.set_port(Some(server.ingest.port())));
+            let _ = url
+                .set_scheme("https")
+                .and(url.set_port(Some(server.ingest.port())));
         }
         url
     });
-    server.operator_listener().map(local_url).into_iter().chain(public).collect()
+    server
+        .operator_listener()
+        .map(local_url)
+        .into_iter()
+        .chain(public)
+        .collect()
 }
 
 async fn ask(listeners: &[Url], path: &str) -> Result<(), Failure> {
@@ -64,14 +75,23 @@ async fn ask(listeners: &[Url], path: &str) -> Result<(), Failure> {
             Err(error) if error.is_connect() => {}
             Err(error) => {
                 let cause = with_causes(&error);
-                return Err(Failure::no(format!("the gateway at {listener} does not answer: {cause}"))
-                    .advise("it may still be starting: see its log"));
+                return Err(Failure::no(format!(
+                    "the gateway at {listener} does not answer: {cause}"
+                ))
+                .advise("it may still be starting: see its log"));
             }
         }
     }
     let sentence = match listeners {
         [] => "this configuration has no listener to ask".to_owned(),
-        _ => format!("no gateway listens at {}", listeners.iter().map(Url::as_str).collect::<Vec<_>>().join(" or ")),
+        _ => format!(
+            "no gateway listens at {}",
+            listeners
+                .iter()
+                .map(Url::as_str)
+                .collect::<Vec<_>>()
+                .join(" or ")
+        ),
     };
     Err(Failure::no(sentence).advise(
         "give this command the gateway's configuration; a process that has only the worker role needs `server.health`",
@@ -85,13 +105,24 @@ fn judge(url: &Url, response: &Response<Bytes>) -> Result<(), Failure> {
         return Ok(());
     }
     if answer["ready"] != false {
-        return Err(Failure::no(format!("{url} answers {status}, and not as a gateway does"))
-            .advise("check whether another program has this port"));
+        return Err(
+            Failure::no(format!("{url} answers {status}, and not as a gateway does"))
+                .advise("check whether another program has this port"),
+        );
     }
-    let failed = answer["checks"].as_array().into_iter().flatten().filter(|check| check["ok"] == false);
+    let failed = answer["checks"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|check| check["ok"] == false);
     let text = |value: &Value| sanitize(value.as_str().unwrap_or_default()).to_string();
-    let reasons: Vec<String> =
-        failed.map(|check| format!("{}: {}", text(&check["name"]), text(&check["detail"]))).collect();
-    let advice = if reasons.is_empty() { "its log says why".to_owned() } else { reasons.join("; ") };
+    let reasons: Vec<String> = failed
+        .map(|check| format!("{}: {}", text(&check["name"]), text(&check["detail"])))
+        .collect();
+    let advice = if reasons.is_empty() {
+        "its log says why".to_owned()
+    } else {
+        reasons.join("; ")
+    };
     Err(Failure::no("the gateway is not ready").advise(advice))
 }

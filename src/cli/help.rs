@@ -31,10 +31,16 @@ hookgate help --all     Every command, global options, examples and exit codes";
 
 /// The group without names gets every command that no other group names.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Get started", &["dev", "init", "send", "transform", "listen"]),
+    (
+        "Get started",
+        &["dev", "init", "send", "transform", "listen"],
+    ),
     (
         "Run and configure",
-        &["serve", "check", "health", "reload", "config", "migrate", "backup", "restore", "rewrap", "token", "mcp"],
+        &[
+            "serve", "check", "health", "reload", "config", "migrate", "backup", "restore",
+            "rewrap", "token", "mcp",
+        ],
     ),
     ("Inspect and operate", &[]),
     ("Test an API and its clients", &["probe", "mock", "openapi"]),
@@ -62,9 +68,20 @@ Examples:
 /// The title of each group, with the names of its commands.
 pub(super) fn groups(command: &clap::Command) -> [(&'static str, Vec<String>); GROUPS.len()] {
     GROUPS.map(|(title, names)| {
-        let all = command.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name);
-        let others = all.filter(|name| names.is_empty() && !GROUPS.iter().any(|(_, names)| names.contains(name)));
-        (title, others.chain(names.iter().copied()).map(str::to_owned).collect())
+        let all = command
+            .get_subcommands()
+            .filter(|it| !it.is_hide_set())
+            .map(clap::Command::get_name);
+        let others = all.filter(|name| {
+            names.is_empty() && !GROUPS.iter().any(|(_, names)| names.contains(name))
+        });
+        (
+            title,
+            others
+                .chain(names.iter().copied())
+                .map(str::to_owned)
+                .collect(),
+        )
     })
 }
 
@@ -78,7 +95,11 @@ pub(super) fn as_asked(command: clap::Command, args: &mut Vec<OsString>) -> clap
         args.truncate(1);
         args.push("--help".into());
     }
-    if wants_all { grouped(command) } else { command.help_template(EVERYDAY) }
+    if wants_all {
+        grouped(command)
+    } else {
+        command.help_template(EVERYDAY)
+    }
 }
 
 /// Groups the subcommands in the help text, which clap cannot do by itself.
@@ -87,8 +108,13 @@ fn grouped(command: clap::Command) -> clap::Command {
     for (title, names) in self::groups(&command) {
         groups += &format!("{title}:\n");
         for name in &names {
-            let about = command.find_subcommand(name).and_then(clap::Command::get_about);
-            groups += &format!("  {name:<11} {}\n", about.map(ToString::to_string).unwrap_or_default());
+            let about = command
+                .find_subcommand(name)
+                .and_then(clap::Command::get_about);
+            groups += &format!(
+                "  {name:<11} {}\n",
+                about.map(ToString::to_string).unwrap_or_default()
+            );
         }
         groups.push('\n');
     }
@@ -105,15 +131,25 @@ mod tests {
     use crate::cli::{definition, parse};
 
     fn printed(line: &str) -> String {
-        parse("0.1.0", line.split(' ').map(Into::into)).unwrap_err().to_string()
+        parse("0.1.0", line.split(' ').map(Into::into))
+            .unwrap_err()
+            .to_string()
     }
 
     #[test]
     fn the_first_help_fits_one_screen_and_its_examples_parse() {
         let help = printed("hookgate --help");
-        assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() < 80), "{help}");
+        assert!(
+            help.lines().count() < 24 && help.lines().all(|line| line.len() < 80),
+            "{help}"
+        );
         for line in help.lines().filter(|line| line.starts_with("  ")) {
-            let example = line.get(50..).unwrap_or(&line[..14]).split(',').next().unwrap();
+            let example = line
+                .get(50..)
+                .unwrap_or(&line[..14])
+                .split(',')
+                .next()
+                .unwrap();
             let words = ["hookgate"].into_iter().chain(example.split_whitespace());
             assert!(parse("0.1.0", words.map(Into::into)).is_ok(), "{example}");
         }
@@ -124,11 +160,21 @@ mod tests {
     #[test]
     fn every_command_is_in_exactly_one_group() {
         let help = printed("hookgate help --all");
-        let groups = help.split("Options:").next().unwrap().lines().filter(|line| line.starts_with("  "));
-        let mut grouped: Vec<&str> = groups.filter_map(|line| line.split_whitespace().next()).collect();
+        let groups = help
+            .split("Options:")
+            .next()
+            .unwrap()
+            .lines()
+            .filter(|line| line.starts_with("  "));
+        let mut grouped: Vec<&str> = groups
+            .filter_map(|line| line.split_whitespace().next())
+            .collect();
         let command = definition();
-        let mut there: Vec<&str> =
-            command.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name).collect();
+        let mut there: Vec<&str> = command
+            .get_subcommands()
+            .filter(|it| !it.is_hide_set())
+            .map(clap::Command::get_name)
+            .collect();
         grouped.sort_unstable();
         there.sort_unstable();
         assert_eq!(grouped, there);
@@ -137,11 +183,21 @@ mod tests {
     #[test]
     fn the_help_shows_groups_examples_and_exit_codes() {
         let help = printed("hookgate --help --all");
-        for part in ["Usage: hookgate", "Get started:", "Run a gateway", "--config", "Examples:", "Exit codes:"] {
+        for part in [
+            "Usage: hookgate",
+            "Get started:",
+            "Run a gateway",
+            "--config",
+            "Examples:",
+            "Exit codes:",
+        ] {
             assert!(help.contains(part), "{part} is missing in:\n{help}");
         }
         for line in help.lines() {
-            assert!(line.chars().count() <= 100, "too wide for a terminal: {line}");
+            assert!(
+                line.chars().count() <= 100,
+                "too wide for a terminal: {line}"
+            );
         }
     }
 

@@ -16,7 +16,9 @@ use hookgate_operations::api::masking::HeaderLine;
 use hookgate_operations::features::deliveries::api::{Delivery, DeliveryState};
 use hookgate_operations::features::sources::api::SourceDetail;
 use hookgate_operations::terminal::format::text;
-use hookgate_operations::terminal::{Api, ApiResponse, Client, Exit, Failure, Invocation, http_client, print_stderr};
+use hookgate_operations::terminal::{
+    Api, ApiResponse, Client, Exit, Failure, Invocation, http_client, print_stderr,
+};
 use hookgate_providers::{Headers, Provider, Secret, Unsigned, find, resign};
 use hookgate_store::envelope::{Envelope, FORM};
 use http::Method;
@@ -66,24 +68,41 @@ pub(super) struct Args {
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     if !matches!(args.to.scheme(), "http" | "https") {
-        return Err(Failure::usage(format!("--to {} is not an HTTP URL such as http://localhost:3000", args.to)));
+        return Err(Failure::usage(format!(
+            "--to {} is not an HTTP URL such as http://localhost:3000",
+            args.to
+        )));
     }
     let api = Client::connect(invocation, &args.api)?;
-    let source = api.get::<SourceDetail>(&format!("sources/{}", args.source), &[]).await?;
-    let listener = Listener { args, api, http: http_client(&args.to)?, signer: signer(invocation, args, &source)? };
-    let since = args.since.and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
-    let start = args.after.unwrap_or(Start::At(since.unwrap_or_else(Utc::now)));
+    let source = api
+        .get::<SourceDetail>(&format!("sources/{}", args.source), &[])
+        .await?;
+    let listener = Listener {
+        args,
+        api,
+        http: http_client(&args.to)?,
+        signer: signer(invocation, args, &source)?,
+    };
+    let since = args
+        .since
+        .and_then(|ago| Utc::now().checked_sub_signed(TimeDelta::from_std(ago).ok()?));
+    let start = args
+        .after
+        .unwrap_or(Start::At(since.unwrap_or_else(Utc::now)));
     let mut filters = vec![("source", args.source.to_string())];
     filters.extend(args.event.iter().map(|event| ("event", event.clone())));
     let mut feed = Feed::new(filters, start);
     let mut new = feed.next(&listener.api).await?;
-    invocation.screen.line(format!("Posting deliveries of {} to {}. Press Ctrl-C to stop.", args.source, args.to));
+    invocation.screen.line(format!(
+        "Posting deliveries of {} to {}. Press Ctrl-C to stop.",
+        args.source, args.to
+    ));
     loop {
         // Skip conflicts (a known event id with a different body), because the gateway doesn't pass them to handlers
         // either until an operator acts. Skip erased deliveries too, because they have no body.
-        for delivery in
-            new.iter().filter(|delivery| delivery.state != DeliveryState::Conflict && delivery.erased_at.is_none())
-        {
+        for delivery in new.iter().filter(|delivery| {
+            delivery.state != DeliveryState::Conflict && delivery.erased_at.is_none()
+        }) {
             let (status, took) = listener.pass_on(delivery.id).await?;
             let answer = status.map_or_else(|| "no answer".to_owned(), |status| status.to_string());
             invocation.screen.line(format!(
@@ -92,8 +111,7 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
                 text(&delivery.event_type),
                 delivery.id
             ));
-            let record =
-                json!({"delivery": delivery.id, "event_type": delivery.event_type, "status": status, "ms": took});
+            let record = json!({"delivery": delivery.id, "event_type": delivery.event_type, "status": status, "ms": took});
             invocation.screen.record(&record);
         }
         new = feed.follow(&listener.api).await?;
@@ -101,16 +119,31 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
 }
 
 /// Returns the provider and secret used to sign requests to the local program, or `None` without `--secret-env`.
-fn signer(invocation: &Invocation, args: &Args, detail: &SourceDetail) -> Result<Option<(Provider, Secret)>, Failure> {
-    let Some(variable) = &args.secret_env else { return Ok(None) };
+fn signer(
+    invocation: &Invocation,
+    args: &Args,
+    detail: &SourceDetail,
+) -> Result<Option<(Provider, Secret)>, Failure> {
+    let Some(variable) = &args.secret_env else {
+        return Ok(None);
+    };
     let secret = invocation.variable_named_by("--secret-env", variable)?;
     let name = text(&detail.source.row.provider);
     let provider = find(&name).ok_or_else(|| {
-        Failure::usage(format!("requests of provider {name} can't be signed here: leave --secret-env out"))
+        Failure::usage(format!(
+            "requests of provider {name} can't be signed here: leave --secret-env out"
+        ))
     })?;
-    let unusable = |why: String| Failure::usage(format!("{variable} can't sign as {}: {why}", provider.title));
+    let unusable = |why: String| {
+        Failure::usage(format!(
+            "{variable} can't sign as {}: {why}",
+            provider.title
+        ))
+    };
     let secret = Secret::new(secret).map_err(|error| unusable(error.to_string()))?;
-    provider.check_resigning(&secret).map_err(|error| unusable(error.to_string()))?;
+    provider
+        .check_resigning(&secret)
+        .map_err(|error| unusable(error.to_string()))?;
     Ok(Some((*provider, secret)))
 }
 
@@ -127,7 +160,10 @@ impl Listener<'_> {
         let mut contact = Contact::default();
         loop {
             let fetching = async {
-                let delivery = self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+                let delivery = self
+                    .api
+                    .get::<Delivery>(&format!("deliveries/{id}"), &[])
+                    .await?;
                 let envelope = envelope(&self.api, &delivery).await?;
                 let body = self.api.bytes(&format!("deliveries/{id}/body")).await?;
                 Ok::<_, Failure>(vec![(delivery, envelope, body)])
@@ -147,16 +183,30 @@ impl Listener<'_> {
     /// Posts a delivery to the local program, waiting until the program accepts connections. Returns the response
     /// status and the duration in milliseconds. The status is `None` if the program closed the connection or timed out.
     async fn pass_on(&self, id: Uuid) -> Result<(Option<u16>, f64), Failure> {
-        let Args { to, keep_header, drop_header, .. } = self.args;
+        let Args {
+            to,
+            keep_header,
+            drop_header,
+            ..
+        } = self.args;
         let (delivery, envelope, body) = self.fetch(id).await?;
-        let is_wanted = |line: &&HeaderLine| is_kept(&line.name, keep_header, drop_header).unwrap_or(!line.of_proxy);
+        let is_wanted = |line: &&HeaderLine| {
+            is_kept(&line.name, keep_header, drop_header).unwrap_or(!line.of_proxy)
+        };
         let lines: Vec<HeaderLine> = delivery.headers.iter().filter(is_wanted).cloned().collect();
         let mut headers = received(&lines, self.signer.as_ref().map(|(provider, _)| provider));
         let body = add_envelope(&delivery, &envelope, &mut headers, &body).map_or(body, Into::into);
         headers.push("hookgate-delivery-id", id.to_string());
         if let Some((provider, secret)) = &self.signer {
             let now = Utc::now().timestamp();
-            let unsigned = Unsigned { method: "POST", url: to.as_str(), headers: &headers, body: &body, id: "", now };
+            let unsigned = Unsigned {
+                method: "POST",
+                url: to.as_str(),
+                headers: &headers,
+                body: &body,
+                id: "",
+                now,
+            };
             headers = resign(provider, &unsigned, secret)
                 .map_err(|error| Failure::no(format!("delivery {id} can't be signed: {error}")))?;
         }
@@ -173,12 +223,17 @@ impl Listener<'_> {
                 Ok(status) => return Ok((Some(status.as_u16()), took)),
                 Err(error) if error.is_connect() => {
                     if !is_told {
-                        print_stderr(format!("nothing listens at {to}; retrying until it accepts connections"));
+                        print_stderr(format!(
+                            "nothing listens at {to}; retrying until it accepts connections"
+                        ));
                     }
                     is_told = true;
                 }
                 Err(error) => {
-                    print_stderr(format!("{to} gave no answer to {id}: {}", with_causes(&error)));
+                    print_stderr(format!(
+                        "{to} gave no answer to {id}: {}",
+                        with_causes(&error)
+                    ));
                     return Ok((None, took));
                 }
             }
@@ -206,7 +261,10 @@ async fn metadata(api: &Client, source: &str) -> Result<Option<serde_json::Value
     if !hookgate_config::is_endpoint(source) {
         return Ok(None);
     }
-    match api.get::<serde_json::Value>(&format!("endpoints/{source}"), &[]).await {
+    match api
+        .get::<serde_json::Value>(&format!("endpoints/{source}"), &[])
+        .await
+    {
         Ok(endpoint) => Ok(endpoint.get("metadata").cloned()),
         Err(failure) if failure.exit == Exit::Unreachable => Err(failure),
         Err(_) => Ok(Some(serde_json::json!({}))),
@@ -215,10 +273,20 @@ async fn metadata(api: &Client, source: &str) -> Result<Option<serde_json::Value
 
 /// Adds the headers with the request's method, path, query, caller, tenant and metadata, as a forward does. Returns the
 /// body to post instead of `body`, if the event came by GET.
-fn add_envelope(delivery: &Delivery, envelope: &Envelope, headers: &mut Headers, body: &[u8]) -> Option<String> {
+fn add_envelope(
+    delivery: &Delivery,
+    envelope: &Envelope,
+    headers: &mut Headers,
+    body: &[u8],
+) -> Option<String> {
     headers.extend(envelope.headers());
-    let form = envelope.form(find(&delivery.summary.provider).unwrap_or(&Provider::DEFAULT), body)?;
-    let others = headers.iter().filter(|(name, _)| !matches!(*name, "content-type" | "content-encoding"));
+    let form = envelope.form(
+        find(&delivery.summary.provider).unwrap_or(&Provider::DEFAULT),
+        body,
+    )?;
+    let others = headers
+        .iter()
+        .filter(|(name, _)| !matches!(*name, "content-type" | "content-encoding"));
     *headers = others.chain([("content-type", FORM.as_bytes())]).collect();
     Some(form)
 }
@@ -232,13 +300,19 @@ pub(super) fn received(lines: &[HeaderLine], signer: Option<&Provider>) -> Heade
     let is_replaced = |name: &str| {
         signer.is_some_and(|provider| {
             provider.vouches_in_header(name)
-                && provider.families.iter().any(|family| name.strip_prefix(family) == Some("signature"))
+                && provider
+                    .families
+                    .iter()
+                    .any(|family| name.strip_prefix(family) == Some("signature"))
         })
     };
     let mut headers = Headers::new();
     for line in lines {
         let name = line.name.as_str();
-        let binary = line.value_base64.as_ref().and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
+        let binary = line
+            .value_base64
+            .as_ref()
+            .and_then(|text| base64::prelude::BASE64_STANDARD.decode(text).ok());
         let value = line.value.clone().map(String::into_bytes).or(binary);
         if is_of_a_hop(name) || name.starts_with("hookgate-") || name.starts_with("hookgate_") {
             continue;
@@ -264,6 +338,9 @@ mod tests {
         ]);
         let headers = received(&serde_json::from_value::<Vec<_>>(shown).unwrap(), None);
         let lines: Vec<(&str, &[u8])> = headers.iter().collect();
-        assert_eq!(lines, [("x-github-event", b"push".as_slice()), ("x", b"\xff")]);
+        assert_eq!(
+            lines,
+            [("x-github-event", b"push".as_slice()), ("x", b"\xff")]
+        );
     }
 }

@@ -96,7 +96,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
             agreed = Some(version.to_owned());
         }
         let written = output.write_all(format!("{answer}\n").as_bytes()).await;
-        written.and(output.flush().await).map_err(|error| Failure::no(format!("the client is gone: {error}")))?;
+        written
+            .and(output.flush().await)
+            .map_err(|error| Failure::no(format!("the client is gone: {error}")))?;
     }
     Ok(Exit::Done)
 }
@@ -114,23 +116,48 @@ fn gateway(invocation: &Invocation, args: &Args) -> Result<Gateway, Failure> {
     let named = [
         match &args.token_header {
             Some(header) => (header.clone(), "the token", token.map(str::to_owned)),
-            None => (AUTHORIZATION, "the token", token.map(|token| format!("Bearer {token}"))),
+            None => (
+                AUTHORIZATION,
+                "the token",
+                token.map(|token| format!("Bearer {token}")),
+            ),
         },
-        (HeaderName::from_static("hookgate-task"), "--task", args.task.clone()),
-        (HeaderName::from_static("hookgate-step"), "--step", args.step.clone()),
+        (
+            HeaderName::from_static("hookgate-task"),
+            "--task",
+            args.task.clone(),
+        ),
+        (
+            HeaderName::from_static("hookgate-step"),
+            "--step",
+            args.step.clone(),
+        ),
     ];
     let mut headers = HeaderMap::new();
     for (header, what, text) in named {
         let Some(text) = text else { continue };
-        let mut value = HeaderValue::from_bytes(text.as_bytes())
-            .map_err(|_| Failure::usage(format!("{what} has a line break or another control character: remove it")))?;
+        let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| {
+            Failure::usage(format!(
+                "{what} has a line break or another control character: remove it"
+            ))
+        })?;
         value.set_sensitive(true);
         headers.insert(header, value);
     }
-    headers.insert(ACCEPT, HeaderValue::from_static("application/json, text/event-stream"));
+    headers.insert(
+        ACCEPT,
+        HeaderValue::from_static("application/json, text/event-stream"),
+    );
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    let limits = Limits { connecting: Duration::from_secs(5), ..Limits::within(TIME_LIMIT) };
-    Ok(Gateway { http: Arc::new(caller(&args.url, limits, &Dialer::direct())?), url: args.url.clone(), headers })
+    let limits = Limits {
+        connecting: Duration::from_secs(5),
+        ..Limits::within(TIME_LIMIT)
+    };
+    Ok(Gateway {
+        http: Arc::new(caller(&args.url, limits, &Dialer::direct())?),
+        url: args.url.clone(),
+        headers,
+    })
 }
 
 #[derive(Clone)]
@@ -146,11 +173,16 @@ impl Gateway {
     async fn relay(&self, message: &Value, line: Vec<u8>, agreed: Option<String>) -> Value {
         let params = &message["params"];
         let method = message["method"].as_str();
-        let version = params["_meta"][VERSION].as_str().or(agreed.as_deref()).filter(|_| method != Some("initialize"));
+        let version = params["_meta"][VERSION]
+            .as_str()
+            .or(agreed.as_deref())
+            .filter(|_| method != Some("initialize"));
         let mut headers = self.headers.clone();
-        for (header, text) in
-            [("mcp-protocol-version", version), ("mcp-method", method), ("mcp-name", params["name"].as_str())]
-        {
+        for (header, text) in [
+            ("mcp-protocol-version", version),
+            ("mcp-method", method),
+            ("mcp-name", params["name"].as_str()),
+        ] {
             if let Some(value) = text.and_then(|text| HeaderValue::from_str(text).ok()) {
                 headers.insert(header, value);
             }
@@ -163,7 +195,9 @@ impl Gateway {
                     answer["id"] = message["id"].clone();
                     return answer;
                 }
-                Ok((status, None)) if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
+                Ok((status, None))
+                    if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS =>
+                {
                     format!("it answers {status}")
                 }
                 Ok((status, None)) => break refusal(status),
@@ -184,21 +218,30 @@ impl Gateway {
     }
 
     /// Returns the status, and the body if it is a message of JSON-RPC.
-    async fn post(&self, headers: HeaderMap, line: Vec<u8>) -> Result<(StatusCode, Option<Value>), CallError> {
+    async fn post(
+        &self,
+        headers: HeaderMap,
+        line: Vec<u8>,
+    ) -> Result<(StatusCode, Option<Value>), CallError> {
         let mut request = request(Method::POST, &self.url).body(line)?;
         request.headers_mut().extend(headers);
         let response = self.http.call(request).await?;
         let answer = serde_json::from_slice::<Value>(response.body()).ok();
-        Ok((response.status(), answer.filter(|answer| answer["jsonrpc"] == "2.0")))
+        Ok((
+            response.status(),
+            answer.filter(|answer| answer["jsonrpc"] == "2.0"),
+        ))
     }
 }
 
 fn refusal(status: StatusCode) -> String {
     let advice = match status {
-        StatusCode::UNAUTHORIZED => {
-            &format!("put one of the source's tokens into {TOKEN}, or name its variable with --token-env")
+        StatusCode::UNAUTHORIZED => &format!(
+            "put one of the source's tokens into {TOKEN}, or name its variable with --token-env"
+        ),
+        StatusCode::NOT_FOUND => {
+            "the URL must be /mcp/NAME, with a name that a [[tool]] of the gateway refers to"
         }
-        StatusCode::NOT_FOUND => "the URL must be /mcp/NAME, with a name that a [[tool]] of the gateway refers to",
         StatusCode::PAYLOAD_TOO_LARGE => "the arguments are too large",
         _ => "check the URL and the client's version of the protocol",
     };

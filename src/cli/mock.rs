@@ -11,7 +11,9 @@ use super::probe::{read, refused};
 use super::serve::Stop;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "GET /mock/state returns the number of effects and all requests. Press Ctrl-C to stop.")]
+#[command(
+    after_help = "GET /mock/state returns the number of effects and all requests. Press Ctrl-C to stop."
+)]
 pub(super) struct Args {
     /// A TOML file with the routes and their responses
     routes: PathBuf,
@@ -21,12 +23,16 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
-    let routes = Routes::read(&read(&args.routes)?).map_err(|error| refused(&args.routes, error))?;
+    let routes =
+        Routes::read(&read(&args.routes)?).map_err(|error| refused(&args.routes, error))?;
     let stop = Stop::listen()?;
     let screen = invocation.screen;
-    let mock = Mock::start(routes, args.listen, move |call| screen.line(line(call))).await.map_err(|error| {
-        Failure::no(format!("{} can't be listened on: {error}", args.listen)).advise("choose another with --listen")
-    })?;
+    let mock = Mock::start(routes, args.listen, move |call| screen.line(line(call)))
+        .await
+        .map_err(|error| {
+            Failure::no(format!("{} can't be listened on: {error}", args.listen))
+                .advise("choose another with --listen")
+        })?;
     screen.line(mock.url());
     screen.value(&json!({"url": mock.url()}));
     stop.signalled().await;
@@ -34,8 +40,15 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
 }
 
 fn line(call: &Call) -> String {
-    let key = call.key.as_ref().map(|key| format!("  key {key}")).unwrap_or_default();
+    let key = call
+        .key
+        .as_ref()
+        .map(|key| format!("  key {key}"))
+        .unwrap_or_default();
     let replayed = if call.replayed { "  replayed" } else { "" };
     let lost = if call.lost { "  answer lost" } else { "" };
-    sanitize(&format!("{}  {} {}{key}{replayed}{lost}", call.status, call.method, call.path))
+    sanitize(&format!(
+        "{}  {} {}{key}{replayed}{lost}",
+        call.status, call.method, call.path
+    ))
 }

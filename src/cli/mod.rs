@@ -44,7 +44,8 @@ use hookgate_operations::terminal::{Exit, Failure, Invocation, print_stderr};
 use crate::gateway::Builder;
 
 /// These run in production or open a database, where a stray `.env` must not stand in for a forgotten variable.
-const WITHOUT_FOUND_ENV_FILE: [&str; 6] = ["serve", "health", "migrate", "rewrap", "backup", "restore"];
+const WITHOUT_FOUND_ENV_FILE: [&str; 6] =
+    ["serve", "health", "migrate", "rewrap", "backup", "restore"];
 
 /// A webhook gateway that verifies, deduplicates, queues, orders and replays events.
 #[derive(Debug, Parser)]
@@ -125,7 +126,9 @@ impl Builder {
 
     /// Like [`Builder::run_cli`], but `--version` prints this text instead of the library's version.
     pub fn run_cli_with_version(self, version: &'static str) -> ExitCode {
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build();
         match runtime {
             Ok(runtime) => runtime.block_on(run(self, version, std::env::args_os())),
             Err(error) => {
@@ -137,13 +140,21 @@ impl Builder {
 }
 
 /// Runs one command line. `builder` holds the program's own handlers.
-pub(crate) async fn run(builder: Builder, version: &'static str, args: impl IntoIterator<Item = OsString>) -> ExitCode {
+pub(crate) async fn run(
+    builder: Builder,
+    version: &'static str,
+    args: impl IntoIterator<Item = OsString>,
+) -> ExitCode {
     let (mut cli, matches) = match parse(version, args) {
         Ok(parsed) => parsed,
         Err(error) => {
             // clap reports `--help` and `--version` as errors too, but these two must exit with code 0.
             let _ = error.print();
-            return if error.use_stderr() { Exit::Usage.into() } else { Exit::Done.into() };
+            return if error.use_stderr() {
+                Exit::Usage.into()
+            } else {
+                Exit::Done.into()
+            };
         }
     };
     // Select ring as the TLS crypto provider. The call fails only if the user's program has already installed a
@@ -166,19 +177,27 @@ pub(crate) async fn run(builder: Builder, version: &'static str, args: impl Into
 async fn dispatch(cli: Cli, builder: Builder, matches: &ArgMatches) -> Result<Exit, Failure> {
     let mut invocation = Invocation::new(cli.config, cli.json);
     let name = matches.subcommand_name();
-    let env_file = cli.env_file.as_deref().or_else(|| init::implied_env_file(matches));
+    let env_file = cli
+        .env_file
+        .as_deref()
+        .or_else(|| init::implied_env_file(matches));
     // `init` creates the file.
     if let Some(file) = env_file.filter(|file| name != Some("init") || file.exists())
         && let Err(error) = invocation.read_env_file(file)
     {
-        return if name == Some("check") { check::not_loaded(&invocation, error) } else { Err(error.into()) };
+        return if name == Some("check") {
+            check::not_loaded(&invocation, error)
+        } else {
+            Err(error.into())
+        };
     }
     if env_file.is_none() && name.is_some_and(|name| !WITHOUT_FOUND_ENV_FILE.contains(&name)) {
         invocation.find_env_file();
     }
     let invocation = &invocation;
     if let Some((name, arguments)) = matches.subcommand()
-        && let Some(command) = operator_commands().find(|command| (command.define)().get_name() == name)
+        && let Some(command) =
+            operator_commands().find(|command| (command.define)().get_name() == name)
     {
         return (command.run)(invocation, arguments).await;
     }
@@ -227,20 +246,31 @@ fn definition() -> clap::Command {
     Command::augment_subcommands(command)
 }
 
-fn parse(version: &'static str, args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
+fn parse(
+    version: &'static str,
+    args: impl IntoIterator<Item = OsString>,
+) -> Result<(Cli, ArgMatches), clap::Error> {
     let mut args: Vec<OsString> = args.into_iter().collect();
     let mut program = help::as_asked(definition(), &mut args).version(version);
     let (matches, as_subcommand) = match spellings::readings(&program, &args) {
         None => (program.try_get_matches_from(args)?, None),
         Some(readings) => match program.try_get_matches_from_mut(readings.as_subcommand) {
-            Err(error) if error.use_stderr() => match program.try_get_matches_from_mut(readings.as_name) {
-                Ok(matches) => (matches, Some(error.to_string())),
-                Err(_) => return Err(error),
-            },
+            Err(error) if error.use_stderr() => {
+                match program.try_get_matches_from_mut(readings.as_name) {
+                    Ok(matches) => (matches, Some(error.to_string())),
+                    Err(_) => return Err(error),
+                }
+            }
             parsed => (parsed?, None),
         },
     };
-    Ok((Cli { as_subcommand, ..Cli::from_arg_matches(&matches)? }, matches))
+    Ok((
+        Cli {
+            as_subcommand,
+            ..Cli::from_arg_matches(&matches)?
+        },
+        matches,
+    ))
 }
 
 #[cfg(test)]

@@ -7,5 +7,7 @@ pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     // The output is JSON even without `--json`.
     let text = format!("{:#}\n", openapi());
     let written = invocation.screen.bytes(text.as_bytes());
-    written.map(|()| Exit::Done).map_err(|error| Failure::no(format!("the description can't be written: {error}")))
+    written
+        .map(|()| Exit::Done)
+        .map_err(|error| Failure::no(format!("the description can't be written: {error}")))
 }

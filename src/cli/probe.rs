@@ -10,7 +10,9 @@ use hookgate_probe::{Finding, Outcome, Refused, Scenario, Surroundings};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run.")]
+#[command(
+    after_help = "Exits with 0 if every check passed, 1 if one failed, and 2 if the scenario can't be run."
+)]
 pub(super) struct Args {
     /// A TOML file that describes the request or webhook to send, and how to count the records that it creates
     scenario: PathBuf,
@@ -33,12 +35,20 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         url: args.url.clone(),
         allowed_hosts: args.allow_host.clone(),
     };
-    let scenario = Scenario::read(&read(file)?, &surroundings).map_err(|error| refused(file, error))?;
+    let scenario =
+        Scenario::read(&read(file)?, &surroundings).map_err(|error| refused(file, error))?;
     // Create the report file first, so that an unwritable path fails before any request has an effect.
-    let unwritable =
-        |path: &Path, error| Failure::usage(format!("--junit {} can't be written: {error}", path.display()));
+    let unwritable = |path: &Path, error| {
+        Failure::usage(format!(
+            "--junit {} can't be written: {error}",
+            path.display()
+        ))
+    };
     let mut junit = match &args.junit {
-        Some(path) => Some((path, File::create(path).map_err(|error| unwritable(path, error))?)),
+        Some(path) => Some((
+            path,
+            File::create(path).map_err(|error| unwritable(path, error))?,
+        )),
         None => None,
     };
     // An application that the probe has started gets no signal from the terminal, and ends when the run is dropped.
@@ -52,14 +62,22 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
             Ok(report) => report.to_junit(&suite),
             Err(trouble) => trouble.to_junit(&suite),
         };
-        output.write_all(xml.as_bytes()).map_err(|error| unwritable(path, error))?;
+        output
+            .write_all(xml.as_bytes())
+            .map_err(|error| unwritable(path, error))?;
     }
     let report = result.map_err(|trouble| Failure::usage(trouble.to_string()))?;
 
     invocation.screen.value(&report.to_json());
     invocation.screen.line(format!("{}\n", report.subject));
     let mut table = Table::new(["CHECK", "RESULT", "WHAT HAPPENED"]);
-    for Finding { check, outcome, detail, .. } in &report.findings {
+    for Finding {
+        check,
+        outcome,
+        detail,
+        ..
+    } in &report.findings
+    {
         let outcome = match outcome {
             Outcome::Passed => "passed",
             Outcome::Failed => "FAILED",
@@ -68,13 +86,23 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         table.row([check.name().to_owned(), outcome.to_owned(), detail.clone()]);
     }
     // Print whole lines, even if the terminal is narrower. The last column says what happened, and would be cut off.
-    table.lines(None).iter().for_each(|line| invocation.screen.line(line));
+    table
+        .lines(None)
+        .iter()
+        .for_each(|line| invocation.screen.line(line));
     if report.passed() {
         return Ok(Exit::Done);
     }
     if !invocation.screen.json {
-        let failed = report.findings.iter().filter(|finding| finding.outcome == Outcome::Failed).count();
-        print_stderr(format!("error: {failed} of {} checks failed", report.findings.len()));
+        let failed = report
+            .findings
+            .iter()
+            .filter(|finding| finding.outcome == Outcome::Failed)
+            .count();
+        print_stderr(format!(
+            "error: {failed} of {} checks failed",
+            report.findings.len()
+        ));
     }
     Ok(Exit::No)
 }
@@ -89,13 +117,18 @@ async fn interrupted() -> std::io::Result<()> {
 
 /// Reads the input file of `hookgate probe` (a scenario) or `hookgate mock` (routes).
 pub(super) fn read(file: &Path) -> Result<String, Failure> {
-    read_utf8(file).map_err(|error| Failure::usage(format!("{} can't be read: {error}", file.display())))
+    read_utf8(file)
+        .map_err(|error| Failure::usage(format!("{} can't be read: {error}", file.display())))
 }
 
 pub(super) fn refused(file: &Path, error: Refused) -> Failure {
     let file = file.display();
     match error {
-        Refused::Text { line, message } => Failure::usage(format!("{file}:{line}: {}", from_other_toml(&message))),
-        Refused::Settings(sentences) => Failure::usage(format!("{file} is refused:\n  {}", sentences.join("\n  "))),
+        Refused::Text { line, message } => {
+            Failure::usage(format!("{file}:{line}: {}", from_other_toml(&message)))
+        }
+        Refused::Settings(sentences) => {
+            Failure::usage(format!("{file} is refused:\n  {}", sentences.join("\n  ")))
+        }
     }
 }

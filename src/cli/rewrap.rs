@@ -19,33 +19,57 @@ pub(super) struct Args {
     forget: bool,
 }
 
-pub(super) async fn run(invocation: &Invocation, args: &Args, builder: Builder) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    invocation: &Invocation,
+    args: &Args,
+    builder: Builder,
+) -> Result<Exit, Failure> {
     let config = invocation.config(Mode::Serve)?;
     let builder = builder.running_on(config);
     super::migrate::print_warnings(&builder);
-    let (done, log) = builder.rewrap(args.forget).await.map_err(super::serve::refused)?;
+    let (done, log) = builder
+        .rewrap(args.forget)
+        .await
+        .map_err(super::serve::refused)?;
     let screen = invocation.screen;
-    screen.line(format!("Keys and secrets that are sealed under `secrets.sealing_key` now: {}", done.sealed));
+    screen.line(format!(
+        "Keys and secrets that are sealed under `secrets.sealing_key` now: {}",
+        done.sealed
+    ));
     screen.line(
         "Keep a copy of the old key for as long as you keep earlier backups: no gateway starts on them without it.",
     );
     for number in &done.forgotten {
-        screen.line(format!("Data key {number} is deleted. Everything that was encrypted with it is unreadable now."));
+        screen.line(format!(
+            "Data key {number} is deleted. Everything that was encrypted with it is unreadable now."
+        ));
     }
     for (what, why) in &done.unreadable {
         screen.line(format!("The {what} stays as it is: {why}."));
     }
     if log.objects > 0 {
-        screen.line(format!("Objects of the intake log that are sealed under it now: {}", log.objects));
+        screen.line(format!(
+            "Objects of the intake log that are sealed under it now: {}",
+            log.objects
+        ));
     }
     for (object, why) in &log.unreadable {
-        screen.line(format!("The object {object} of the intake log stays as it is: {why}."));
+        screen.line(format!(
+            "The object {object} of the intake log stays as it is: {why}."
+        ));
     }
-    let unreadable =
-        done.unreadable.iter().map(|(what, _)| what).chain(log.unreadable.iter().map(|(object, _)| object));
+    let unreadable = done
+        .unreadable
+        .iter()
+        .map(|(what, _)| what)
+        .chain(log.unreadable.iter().map(|(object, _)| object));
     let unreadable: Vec<_> = unreadable.collect();
     screen.value(
         &json!({"sealed": done.sealed, "forgotten": done.forgotten, "unreadable": unreadable, "objects": log.objects}),
     );
-    Ok(if unreadable.is_empty() { Exit::Done } else { Exit::No })
+    Ok(if unreadable.is_empty() {
+        Exit::Done
+    } else {
+        Exit::No
+    })
 }

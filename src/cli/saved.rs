@@ -36,10 +36,16 @@ impl Watched {
 
     fn read(config: PathBuf, env_file: Option<PathBuf>) -> Self {
         let text = content(&config);
-        let table = String::from_utf8_lossy(text.as_deref().unwrap_or_default()).parse::<toml::Table>();
+        let table =
+            String::from_utf8_lossy(text.as_deref().unwrap_or_default()).parse::<toml::Table>();
         let mut contents = BTreeMap::from([(config.clone(), text)]);
         contents.extend(env_file.iter().map(|file| (file.clone(), content(file))));
-        let mut watched = Self { config, env_file, contents, variables: Vec::new() };
+        let mut watched = Self {
+            config,
+            env_file,
+            contents,
+            variables: Vec::new(),
+        };
         watched.add_named(["", ""], &Value::Table(table.unwrap_or_default()));
         watched
     }
@@ -49,19 +55,28 @@ impl Watched {
     fn add_named(&mut self, keys: [&str; 2], value: &Value) {
         let file = match (keys, value) {
             ([_, own], Value::Table(table)) => {
-                return table.iter().for_each(|(key, it)| self.add_named([own, key], it));
+                return table
+                    .iter()
+                    .for_each(|(key, it)| self.add_named([own, key], it));
             }
             (_, Value::Array(list)) => return list.iter().for_each(|it| self.add_named(keys, it)),
             ([_, "env"], Value::String(name)) => return self.variables.push(name.clone()),
-            ([_, "transform"] | ["transform", "file"], Value::String(script)) => self.config.with_file_name(script),
+            ([_, "transform"] | ["transform", "file"], Value::String(script)) => {
+                self.config.with_file_name(script)
+            }
             ([_, "file"], Value::String(secret)) => PathBuf::from(secret),
             _ => return,
         };
-        self.contents.entry(file).or_insert_with_key(|file| content(file));
+        self.contents
+            .entry(file)
+            .or_insert_with_key(|file| content(file));
     }
 
     fn changed(&self) -> impl Iterator<Item = &PathBuf> {
-        self.contents.iter().filter(|(file, known)| content(file) != **known).map(|(file, _)| file)
+        self.contents
+            .iter()
+            .filter(|(file, known)| content(file) != **known)
+            .map(|(file, _)| file)
     }
 
     /// Waits until files have changed and are left alone again. Returns their names.
@@ -82,42 +97,75 @@ impl Watched {
 
     /// Reloads the gateway after each save, and says what came of it. Never returns.
     pub(super) async fn apply_when_saved(mut self, invocation: &Invocation, running: &Running) {
-        let say = |line: String| if invocation.screen.json { print_stderr(line) } else { invocation.screen.line(line) };
-        let present = self.contents.iter().filter(|(file, content)| content.is_some() || **file == self.config);
-        invocation.screen.line(format!("reads     {} (reloaded when you save)", listed(present.map(|(file, _)| file))));
+        let say = |line: String| {
+            if invocation.screen.json {
+                print_stderr(line)
+            } else {
+                invocation.screen.line(line)
+            }
+        };
+        let present = self
+            .contents
+            .iter()
+            .filter(|(file, content)| content.is_some() || **file == self.config);
+        invocation.screen.line(format!(
+            "reads     {} (reloaded when you save)",
+            listed(present.map(|(file, _)| file))
+        ));
         let mut told = Vec::new();
         loop {
             let notes = self.without_effect(invocation);
-            notes.iter().filter(|note| !told.contains(*note)).for_each(|note| say(format!("note: {note}")));
+            notes
+                .iter()
+                .filter(|note| !told.contains(*note))
+                .for_each(|note| say(format!("note: {note}")));
             told = notes;
             let saved = self.saved().await;
             let result = running.reload_saved().await;
             let verb = if saved.len() == 1 { "is" } else { "are" };
-            let subject = format!("{}  {} {verb}", clock(chrono::Utc::now()), listed(saved.iter()));
+            let subject = format!(
+                "{}  {} {verb}",
+                clock(chrono::Utc::now()),
+                listed(saved.iter())
+            );
             say(match &result {
-                Ok(done) if done.changes.is_empty() => format!("{subject} accepted, and nothing changes"),
+                Ok(done) if done.changes.is_empty() => {
+                    format!("{subject} accepted, and nothing changes")
+                }
                 Ok(done) => format!("{subject} applied: {}", done.changes.join("; ")),
                 Err(error) => {
                     let causes = with_causes(error).replace('\n', "\n  ");
-                    format!("{subject} not applied, and the configuration stays as it was:\n  {causes}")
+                    format!(
+                        "{subject} not applied, and the configuration stays as it was:\n  {causes}"
+                    )
                 }
             });
-            result.iter().flat_map(|done| &done.warnings).for_each(|warning| say(format!("  warning: {warning}")));
+            result
+                .iter()
+                .flat_map(|done| &done.warnings)
+                .for_each(|warning| say(format!("  warning: {warning}")));
         }
     }
 
     /// A sentence for each line of a found `.env` that is meant for the gateway, and does not count.
     fn without_effect(&self, invocation: &Invocation) -> Vec<String> {
         let mut env = invocation.options.env.clone();
-        let Some(file) = found::path(&env) else { return Vec::new() };
+        let Some(file) = found::path(&env) else {
+            return Vec::new();
+        };
         found::read(&mut env, &file);
         let file = file.display();
-        let note = |(name, value): (&str, &str)| match (self.variables.iter().any(|it| it == name), env.get(name)) {
+        let note = |(name, value): (&str, &str)| match (
+            self.variables.iter().any(|it| it == name),
+            env.get(name),
+        ) {
             (_, Some(set)) if set == value => None,
-            (true, Some(_)) => Some(format!("{name} in {file} is not used, because the environment sets it too")),
-            (false, _) if name.starts_with("HOOKGATE_") && name != "HOOKGATE_TOKEN" => {
-                Some(format!("{name} in {file} is used only with `--env-file {file}`"))
-            }
+            (true, Some(_)) => Some(format!(
+                "{name} in {file} is not used, because the environment sets it too"
+            )),
+            (false, _) if name.starts_with("HOOKGATE_") && name != "HOOKGATE_TOKEN" => Some(
+                format!("{name} in {file} is used only with `--env-file {file}`"),
+            ),
             _ => None,
         };
         found::variables(&env).filter_map(note).collect()
@@ -130,7 +178,10 @@ fn content(file: &Path) -> Option<Vec<u8>> {
 }
 
 fn listed<'f>(files: impl Iterator<Item = &'f PathBuf>) -> String {
-    files.map(|file| file.display().to_string()).collect::<Vec<_>>().join(", ")
+    files
+        .map(|file| file.display().to_string())
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]

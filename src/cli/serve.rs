@@ -29,7 +29,11 @@ pub(super) struct Args {
     roles: Vec<ProcessRole>,
 }
 
-pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    invocation: &Invocation,
+    builder: Builder,
+    args: &Args,
+) -> Result<Exit, Failure> {
     let load = invocation.reloader(Mode::Serve);
     let roles = BTreeSet::from_iter(args.roles.iter().copied());
     let read = move || {
@@ -39,7 +43,9 @@ pub(super) async fn run(invocation: &Invocation, builder: Builder, args: &Args) 
         }
         Ok(config)
     };
-    let builder = builder.environment(&invocation.options).waiting_by_default(true);
+    let builder = builder
+        .environment(&invocation.options)
+        .waiting_by_default(true);
     run_until_signal(invocation, builder, read, None).await
 }
 
@@ -55,17 +61,34 @@ pub(super) async fn run_until_signal(
     let config = read()?;
     // Starting the gateway would refuse conflicting settings too, but this call gives more readable errors. The
     // warnings and notes that it returns are dropped, because the gateway logs them during startup.
-    builder.completed(config.clone()).map_err(refused)?.refuse_contradictions()?;
+    builder
+        .completed(config.clone())
+        .map_err(refused)?
+        .refuse_contradictions()?;
     log(&config)?;
     // Install the signal handlers before the gateway starts, so that a signal during startup is not lost.
     let manager = ServiceManager::of(invocation);
-    let hangup = if manager.is_present() && !is_interactive() { OnHangup::Reload } else { on_hangup() };
+    let hangup = if manager.is_present() && !is_interactive() {
+        OnHangup::Reload
+    } else {
+        on_hangup()
+    };
     let stop = Stop::listen_with(hangup)?;
-    let hangups = (hangup == OnHangup::Reload).then(|| signal(SignalKind::hangup())).transpose()?;
+    let hangups = (hangup == OnHangup::Reload)
+        .then(|| signal(SignalKind::hangup()))
+        .transpose()?;
     // To print events, this command calls the gateway's own operator API. If the configuration lists tokens, the call
     // needs one of them. Pick one that is written in plain text, because a token can't be recovered from its hash.
-    let tokens = || config.operator.tokens.iter().map(|token| token.secret.expose());
-    let token = tokens().find(|token| TokenHash::parse(token).is_none()).map(str::to_owned);
+    let tokens = || {
+        config
+            .operator
+            .tokens
+            .iter()
+            .map(|token| token.secret.expose())
+    };
+    let token = tokens()
+        .find(|token| TokenHash::parse(token).is_none())
+        .map(str::to_owned);
     let may_ask = token.is_some() || !config.operator.is_guarded();
     // Only deliveries received after `begun` are printed. A delivery's arrival time comes from an estimate of the
     // database's clock, and can be slightly early. So set `begun` before startup. Otherwise the first deliveries could
@@ -77,7 +100,10 @@ pub(super) async fn run_until_signal(
     };
     announce(invocation, &running);
     let prints_events = watched.is_some() && !invocation.screen.json && may_ask;
-    let api = running.operator_addr().filter(|_| prints_events).and_then(|at| Client::new(local_url(at), token).ok());
+    let api = running
+        .operator_addr()
+        .filter(|_| prints_events)
+        .and_then(|at| Client::new(local_url(at), token).ok());
     let watch = async {
         match api {
             Some(api) => watch::print_events(invocation.screen, &api, begun).await,
@@ -114,8 +140,11 @@ pub(super) async fn run_until_signal(
 async fn follow_start(running: &Running, manager: &ServiceManager<'_>) -> crate::Error {
     let mut told = None;
     loop {
-        let is_news = |stage: &Stage| !matches!(stage, Stage::Waiting(why) if Some(why) == told.as_ref());
-        let Stage::Waiting(why) = running.startup().until(is_news).await else { break };
+        let is_news =
+            |stage: &Stage| !matches!(stage, Stage::Waiting(why) if Some(why) == told.as_ref());
+        let Stage::Waiting(why) = running.startup().until(is_news).await else {
+            break;
+        };
         manager.waiting(&why, running.buffers());
         told = Some(why);
     }
@@ -128,7 +157,9 @@ async fn follow_start(running: &Running, manager: &ServiceManager<'_>) -> crate:
 
 /// Reloads the gateway at each SIGHUP. The gateway logs the result itself.
 async fn reload(running: &Running, hangups: Option<Signal>, manager: &ServiceManager<'_>) {
-    let Some(mut hangups) = hangups else { return std::future::pending().await };
+    let Some(mut hangups) = hangups else {
+        return std::future::pending().await;
+    };
     while hangups.recv().await.is_some() {
         // The refusal is logged. A gateway that is of no use yet must not say that it is ready again.
         if !running.startup().is_complete() && !running.buffers() {
@@ -144,7 +175,9 @@ async fn reload(running: &Running, hangups: Option<Signal>, manager: &ServiceMan
 }
 
 fn announce(invocation: &Invocation, running: &Running) {
-    let url = |address: Option<std::net::SocketAddr>| address.map(|address| local_url(address).to_string());
+    let url = |address: Option<std::net::SocketAddr>| {
+        address.map(|address| local_url(address).to_string())
+    };
     let (ingest, operator) = (url(running.ingest_addr()), url(running.operator_addr()));
     if let Some(url) = &ingest {
         invocation.screen.line(format!("ingest    {url}in/SOURCE"));
@@ -155,7 +188,11 @@ fn announce(invocation: &Invocation, running: &Running) {
     let mut announced = json!({"ingest": ingest, "operator": operator});
     for (name, address, is_tls) in running.proxy_listeners() {
         let url = local_url(address).to_string();
-        let url = if is_tls { url.replacen("http:", "https:", 1) } else { url };
+        let url = if is_tls {
+            url.replacen("http:", "https:", 1)
+        } else {
+            url
+        };
         invocation.screen.line(format!("proxy     {url} ({name})"));
         announced["proxies"][name] = url.into();
     }
@@ -184,7 +221,11 @@ pub(super) fn log(config: &Settings) -> Result<(), Failure> {
 
 /// Converts an error from startup, migration or shutdown to a CLI failure with the matching exit code.
 pub(super) fn refused(error: crate::Error) -> Failure {
-    let exit = if error.is_database() { Exit::Unreachable } else { Exit::No };
+    let exit = if error.is_database() {
+        Exit::Unreachable
+    } else {
+        Exit::No
+    };
     Failure::new(exit, with_causes(&error))
 }
 
@@ -201,20 +242,34 @@ impl Stop {
     }
 
     fn listen_with(hangup: OnHangup) -> Result<Self, Failure> {
-        let hangup = if hangup == OnHangup::Stop { Some(signal(SignalKind::hangup())?) } else { None };
-        Ok(Self { hangup, ..Self::again()? })
+        let hangup = if hangup == OnHangup::Stop {
+            Some(signal(SignalKind::hangup())?)
+        } else {
+            None
+        };
+        Ok(Self {
+            hangup,
+            ..Self::again()?
+        })
     }
 
     /// Listens for a second stop signal, which ends the process at once. SIGHUP does not count: when a terminal closes,
     /// both the system and the shell can send one.
     pub(super) fn again() -> Result<Self, Failure> {
         let terminate = signal(SignalKind::terminate())?;
-        Ok(Self { terminate, interrupt: signal(SignalKind::interrupt())?, hangup: None })
+        Ok(Self {
+            terminate,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: None,
+        })
     }
 
     async fn signalled_again(mut self) {
         tokio::time::sleep(SAME_SIGNAL).await;
-        let _ = (self.terminate.recv().now_or_never(), self.interrupt.recv().now_or_never());
+        let _ = (
+            self.terminate.recv().now_or_never(),
+            self.interrupt.recv().now_or_never(),
+        );
         self.signalled().await;
     }
 
@@ -241,7 +296,8 @@ impl Stop {
 }
 
 fn signal(kind: SignalKind) -> Result<Signal, Failure> {
-    tokio::signal::unix::signal(kind).map_err(|error| Failure::no(format!("can't install a signal handler: {error}")))
+    tokio::signal::unix::signal(kind)
+        .map_err(|error| Failure::no(format!("can't install a signal handler: {error}")))
 }
 
 /// The meaning of SIGHUP for this process.
@@ -274,7 +330,11 @@ fn is_interactive() -> bool {
 /// `on_hangup` assumes `nohup` if neither standard input nor standard error is a terminal.
 fn ignores_hangup() -> Option<bool> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    let ignored = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))?;
     // `SigIgn` is a hexadecimal mask of the ignored signals. SIGHUP is signal 1, the lowest bit.
-    u64::from_str_radix(ignored.trim(), 16).ok().map(|mask| mask & 1 == 1)
+    u64::from_str_radix(ignored.trim(), 16)
+        .ok()
+        .map(|mask| mask & 1 == 1)
 }

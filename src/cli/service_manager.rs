@@ -24,7 +24,11 @@ pub(super) struct ServiceManager<'a> {
 
 impl<'a> ServiceManager<'a> {
     pub(super) fn of(invocation: &'a Invocation) -> Self {
-        Self { socket: invocation.variable("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) }
+        Self {
+            socket: invocation
+                .variable("NOTIFY_SOCKET")
+                .filter(|socket| !socket.is_empty()),
+        }
     }
 
     pub(super) fn is_present(&self) -> bool {
@@ -37,29 +41,51 @@ impl<'a> ServiceManager<'a> {
 
     /// The start waits for the database. A gateway that `buffers` is ready meanwhile, because it takes webhooks.
     pub(super) fn waiting(&self, why: &str, buffers: bool) {
-        let status = format!("{}waiting for the database: {}", if buffers { "buffering; " } else { "" }, one_line(why));
-        self.notify(buffers.then_some(NotifyState::Ready).into_iter().chain([NotifyState::Status(&status)]));
+        let status = format!(
+            "{}waiting for the database: {}",
+            if buffers { "buffering; " } else { "" },
+            one_line(why)
+        );
+        self.notify(
+            buffers
+                .then_some(NotifyState::Ready)
+                .into_iter()
+                .chain([NotifyState::Status(&status)]),
+        );
     }
 
     pub(super) fn reloading(&self) {
         // By the time, `Type=notify-reload` tells the answer to its signal from that to an earlier one.
         let now = NotifyState::monotonic_usec_now().ok();
-        self.notify([NotifyState::Reloading, NotifyState::Status("reloading")].into_iter().chain(now));
+        self.notify(
+            [NotifyState::Reloading, NotifyState::Status("reloading")]
+                .into_iter()
+                .chain(now),
+        );
     }
 
     /// The gateway is ready after a refused reload too, because it keeps its configuration.
     pub(super) fn refused_reload(&self, error: &crate::Error) {
-        let status = format!("running; the last reload by signal was refused: {}", one_line(&with_causes(error)));
+        let status = format!(
+            "running; the last reload by signal was refused: {}",
+            one_line(&with_causes(error))
+        );
         self.notify([NotifyState::Ready, NotifyState::Status(&status)]);
     }
 
     pub(super) fn stopping(&self) {
-        self.notify([NotifyState::Stopping, NotifyState::Status("stopping: running handlers may finish")]);
+        self.notify([
+            NotifyState::Stopping,
+            NotifyState::Status("stopping: running handlers may finish"),
+        ]);
     }
 
     fn notify<'s>(&self, states: impl IntoIterator<Item = NotifyState<'s>>) {
         let Some(socket) = self.socket else { return };
-        let lines: Vec<String> = states.into_iter().map(|state| format!("{state}\n")).collect();
+        let lines: Vec<String> = states
+            .into_iter()
+            .map(|state| format!("{state}\n"))
+            .collect();
         if let Err(error) = send(socket, &lines.concat()) {
             tracing::warn!(%error, socket, "service.notify_failed: the service manager is not told; check NOTIFY_SOCKET");
         }
@@ -68,7 +94,11 @@ impl<'a> ServiceManager<'a> {
 
 /// Fits an error into a status, where a line break would begin another assignment.
 fn one_line(error: &str) -> String {
-    error.replace(char::is_control, " ").chars().take(LONGEST_ERROR).collect()
+    error
+        .replace(char::is_control, " ")
+        .chars()
+        .take(LONGEST_ERROR)
+        .collect()
 }
 
 /// Unlike `sd_notify::notify`, this reaches abstract sockets too.
@@ -77,7 +107,11 @@ fn send(socket: &str, message: &str) -> io::Result<()> {
         Some(("/", _)) => SocketAddr::from_pathname(socket)?,
         #[cfg(target_os = "linux")]
         Some(("@", name)) => SocketAddr::from_abstract_name(name)?,
-        _ => return Err(io::Error::other("it is neither an absolute path nor an abstract socket")),
+        _ => {
+            return Err(io::Error::other(
+                "it is neither an absolute path nor an abstract socket",
+            ));
+        }
     };
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(TIME_LIMIT))?;

@@ -28,7 +28,9 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
     let mut new = feed.next(&api).await?;
     args.filters.note_names(&api, screen.json).await;
     if !screen.json {
-        return Err(watch::print_until_refused(screen, &api, Utc::now(), args.filters.query()).await);
+        return Err(
+            watch::print_until_refused(screen, &api, Utc::now(), args.filters.query()).await,
+        );
     }
     loop {
         new.iter().for_each(|delivery| screen.record(delivery));

@@ -95,7 +95,11 @@ fn every_command_of_the_manual_parses() {
         "hookgate probe orders.toml --allow-host staging.example.com --allow-host 192.0.2.1 --json",
         "hookgate mock payments.toml --listen 127.0.0.1:0",
     ] {
-        assert!(parsed(line).is_ok(), "{line}: {}", parsed(line).expect_err("not ok"));
+        assert!(
+            parsed(line).is_ok(),
+            "{line}: {}",
+            parsed(line).expect_err("not ok")
+        );
     }
 }
 
@@ -104,19 +108,31 @@ fn a_source_or_an_id_may_be_named_like_a_subcommand() {
     for (line, subcommand, name) in [
         ("repair show", None, Some("show")),
         ("repair list --since 1d", None, Some("list")),
-        ("--json repair --since=1d --dry-run missing", None, Some("missing")),
+        (
+            "--json repair --since=1d --dry-run missing",
+            None,
+            Some("missing"),
+        ),
         ("replay cancel --force", None, Some("cancel")),
         ("replay --handler list pause", None, Some("pause")),
         ("replay -- list", None, Some("list")),
         ("repair show 7", Some("show"), None),
         ("replay --api http://127.0.0.1:1 list", Some("list"), None),
-        ("--config replay replay --json --token-env T cancel 7", Some("cancel"), None),
+        (
+            "--config replay replay --json --token-env T cancel 7",
+            Some("cancel"),
+            None,
+        ),
     ] {
         let (_, matches) = parsed(&format!("hookgate {line}")).unwrap();
         let (command, arguments) = matches.subcommand().unwrap();
         let given = arguments.get_raw(if command == "repair" { "source" } else { "id" });
         let given = given.and_then(|mut values| values.next()?.to_str());
-        assert_eq!((arguments.subcommand_name(), given), (subcommand, name), "{line}");
+        assert_eq!(
+            (arguments.subcommand_name(), given),
+            (subcommand, name),
+            "{line}"
+        );
     }
 }
 
@@ -182,16 +198,28 @@ fn a_listener_on_every_address_is_reached_on_loopback() {
 
 #[test]
 fn an_erasure_by_the_provider_s_id_says_which_id_it_takes() {
-    let refused = parsed("hookgate erase --id evt_12").unwrap_err().to_string();
-    assert!(refused.contains("hookgate's id") && refused.contains("deliveries list --id"), "{refused}");
+    let refused = parsed("hookgate erase --id evt_12")
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.contains("hookgate's id") && refused.contains("deliveries list --id"),
+        "{refused}"
+    );
 }
 
 #[test]
 fn only_the_options_that_find_the_api_are_under_its_heading() {
     let mut commands = vec![definition()];
     while let Some(command) = commands.pop() {
-        for option in command.get_arguments().filter(|option| option.get_help_heading() == Some("Operator API")) {
-            assert!(matches!(option.get_long(), Some("api" | "token-env")), "{}: {option:?}", command.get_name());
+        for option in command
+            .get_arguments()
+            .filter(|option| option.get_help_heading() == Some("Operator API"))
+        {
+            assert!(
+                matches!(option.get_long(), Some("api" | "token-env")),
+                "{}: {option:?}",
+                command.get_name()
+            );
         }
         commands.extend(command.get_subcommands().cloned());
     }

@@ -11,8 +11,12 @@ pub(super) fn run(invocation: &Invocation) -> Result<Exit, Failure> {
     let token = format!("hgt_{}", BASE64_URL_SAFE_NO_PAD.encode(random));
     let hash = TokenHash::of(token.as_bytes());
     let screen = invocation.screen;
-    screen.line(format!("Token, shown only now: {token}\n\nIn the configuration, its hash is enough:\n"));
-    screen.line(format!("[[operator.token]]\nname = \"NAME\"\nrole = \"operate\"\nsecret = \"{hash}\""));
+    screen.line(format!(
+        "Token, shown only now: {token}\n\nIn the configuration, its hash is enough:\n"
+    ));
+    screen.line(format!(
+        "[[operator.token]]\nname = \"NAME\"\nrole = \"operate\"\nsecret = \"{hash}\""
+    ));
     screen.value(&json!({ "token": token, "hash": hash.to_string() }));
     Ok(Exit::Done)
 }

@@ -40,7 +40,10 @@ type RefusalKey = (DateTime<Utc>, String, String);
 /// Prints the gateway's events until the future is dropped. If the token is refused, says so and prints no more.
 pub(super) async fn print_events(screen: Screen, api: &Client, begun: DateTime<Utc>) {
     print_until_refused(screen, api, begun, Vec::new()).await;
-    print_stderr("the token that reads the events is no longer accepted: restart to see events again".to_owned());
+    print_stderr(
+        "the token that reads the events is no longer accepted: restart to see events again"
+            .to_owned(),
+    );
     std::future::pending().await
 }
 
@@ -52,7 +55,11 @@ pub(super) async fn print_until_refused(
     filters: Vec<(&'static str, String)>,
 ) -> Failure {
     let mut late = Feed::of_late(filters.clone(), begun);
-    let mut watch = Watch { begun, filters, ..Watch::default() };
+    let mut watch = Watch {
+        begun,
+        filters,
+        ..Watch::default()
+    };
     let mut contact = Contact::default();
     loop {
         match contact.keep(watch.poll_events(api, &mut late).await) {
@@ -88,24 +95,46 @@ impl Watch {
     /// Returns output lines for everything that happened since the last call.
     async fn poll_events(&mut self, api: &Client, late: &mut Feed) -> Result<Vec<String>, Failure> {
         // This comes first, so that a new delivery's attempts are never printed before its arrival.
-        if self.older_polled_at.is_none_or(|at| at.elapsed() >= OLDER_POLL_INTERVAL) {
+        if self
+            .older_polled_at
+            .is_none_or(|at| at.elapsed() >= OLDER_POLL_INTERVAL)
+        {
             for id in self.older.poll(api, &self.filters, self.begun).await {
                 self.follow(id);
             }
             self.older_polled_at = Some(Instant::now());
         }
 
-        let query = [vec![("limit", SEEN.to_string()), ("errors", "true".to_owned())], self.filters.clone()].concat();
-        let page = api.get::<Page<DeliverySummary>>("deliveries", &query).await?;
-        let refused = api.get::<RecentRefusals>("refusals", &[("limit", SEEN.to_string())]).await?;
+        let query = [
+            vec![("limit", SEEN.to_string()), ("errors", "true".to_owned())],
+            self.filters.clone(),
+        ]
+        .concat();
+        let page = api
+            .get::<Page<DeliverySummary>>("deliveries", &query)
+            .await?;
+        let refused = api
+            .get::<RecentRefusals>("refusals", &[("limit", SEEN.to_string())])
+            .await?;
         let older = late.next(api).await?;
-        let older = older.iter().rev().filter(|delivery| page.items.iter().all(|listed| listed.id != delivery.id));
-        let newest: Vec<&DeliverySummary> = page.items.iter().chain(older.map(|delivery| &**delivery)).collect();
+        let older = older
+            .iter()
+            .rev()
+            .filter(|delivery| page.items.iter().all(|listed| listed.id != delivery.id));
+        let newest: Vec<&DeliverySummary> = page
+            .items
+            .iter()
+            .chain(older.map(|delivery| &**delivery))
+            .collect();
         let mut lines = self.refused(&refused);
         lines.extend(self.received(&newest));
         for _ in 0..self.open.len().min(FOLLOWED) {
-            let Some(id) = self.open.pop_front() else { break };
-            let Ok(delivery) = api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await else { continue };
+            let Some(id) = self.open.pop_front() else {
+                break;
+            };
+            let Ok(delivery) = api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await else {
+                continue;
+            };
             lines.extend(self.attempted(&delivery));
             if delivery.jobs.iter().any(is_unfinished) {
                 self.open.push_back(id);
@@ -128,7 +157,10 @@ impl Watch {
             let at = item.at.0;
             let meets = |(name, value): &(&str, String)| {
                 *name == "source"
-                    && item.source.as_deref().is_some_and(|own| own == value || declared_name(own) == value)
+                    && item
+                        .source
+                        .as_deref()
+                        .is_some_and(|own| own == value || declared_name(own) == value)
             };
             if at < self.begun || Some(at) <= self.forgotten || !self.filters.iter().all(meets) {
                 continue;
@@ -137,7 +169,11 @@ impl Watch {
             let number = alike.entry(key.clone()).or_default();
             *number += 1;
             if self.refusals.insert((key, *number)) {
-                let what = format!("rejected, {}: {}", text(&item.reason), quarantine::advice(item));
+                let what = format!(
+                    "rejected, {}: {}",
+                    text(&item.reason),
+                    quarantine::advice(item)
+                );
                 lines.push(line(at, &text(&item.source), "", &what));
             }
         }
@@ -152,14 +188,30 @@ impl Watch {
     fn received(&mut self, newest: &[&DeliverySummary]) -> Vec<String> {
         let mut lines = Vec::new();
         for delivery in newest.iter().rev() {
-            let DeliverySummary { id, state, received_at, recorded_at, .. } = delivery;
+            let DeliverySummary {
+                id,
+                state,
+                received_at,
+                recorded_at,
+                ..
+            } = delivery;
             let before = self.deliveries.get(id);
-            let mut print = |at, what: &str| lines.push(line_of(delivery, at, &format!("{what} (delivery {id})")));
-            if before.is_none() && (received_at.0 >= self.begun || recorded_at.is_some_and(|at| at.0 >= self.begun)) {
-                print(received_at.0, &format!("received{}", no_jobs_reason(delivery)));
+            let mut print = |at, what: &str| {
+                lines.push(line_of(delivery, at, &format!("{what} (delivery {id})")))
+            };
+            if before.is_none()
+                && (received_at.0 >= self.begun || recorded_at.is_some_and(|at| at.0 >= self.begun))
+            {
+                print(
+                    received_at.0,
+                    &format!("received{}", no_jobs_reason(delivery)),
+                );
             }
             if before.is_some_and(|(copies, ..)| *copies < delivery.copies) {
-                print(Utc::now(), "received again: a duplicate, so no handler runs again");
+                print(
+                    Utc::now(),
+                    "received again: a duplicate, so no handler runs again",
+                );
             }
             // A delivery can arrive or be replayed, and finish, between two polls. It is then never seen as `pending`.
             // Queue such a delivery too, so that its attempts are printed.
@@ -169,7 +221,9 @@ impl Watch {
                 _ => false,
             };
             let has_run = has_finished
-                && before.is_none_or(|(_, was, attempts)| was != state || *attempts != attempt_count(delivery));
+                && before.is_none_or(|(_, was, attempts)| {
+                    was != state || *attempts != attempt_count(delivery)
+                });
             // Fetching the deliveries that finished before the watch began would only delay new lines.
             let is_history = last_attempt_at(delivery).is_some_and(|at| at < self.begun);
             if *state == DeliveryState::Pending || (has_run && !is_history) {
@@ -178,7 +232,16 @@ impl Watch {
         }
         self.deliveries = newest
             .iter()
-            .map(|delivery| (delivery.id, (delivery.copies, delivery.state.clone(), attempt_count(delivery))))
+            .map(|delivery| {
+                (
+                    delivery.id,
+                    (
+                        delivery.copies,
+                        delivery.state.clone(),
+                        attempt_count(delivery),
+                    ),
+                )
+            })
             .collect();
         lines
     }
@@ -189,9 +252,17 @@ impl Watch {
         attempts.sort_by_key(|attempt| attempt.ended_at);
         let mut lines = Vec::new();
         for attempt in attempts {
-            let key = (delivery.summary.id, attempt.handler.clone(), [attempt.event, attempt.run, attempt.attempt]);
+            let key = (
+                delivery.summary.id,
+                attempt.handler.clone(),
+                [attempt.event, attempt.run, attempt.attempt],
+            );
             if self.attempts.insert(key) && attempt.ended_at.0 >= self.begun {
-                lines.push(line_of(&delivery.summary, attempt.ended_at.0, &describe_attempt(attempt, delivery)));
+                lines.push(line_of(
+                    &delivery.summary,
+                    attempt.ended_at.0,
+                    &describe_attempt(attempt, delivery),
+                ));
             }
         }
         lines
@@ -199,15 +270,27 @@ impl Watch {
 }
 
 fn attempt_count(delivery: &DeliverySummary) -> i64 {
-    delivery.handlers.iter().map(|handler| handler.attempts).sum()
+    delivery
+        .handlers
+        .iter()
+        .map(|handler| handler.attempts)
+        .sum()
 }
 
 fn last_attempt_at(delivery: &DeliverySummary) -> Option<DateTime<Utc>> {
-    delivery.handlers.iter().filter_map(|handler| handler.attempted_at).map(|at| at.0).max()
+    delivery
+        .handlers
+        .iter()
+        .filter_map(|handler| handler.attempted_at)
+        .map(|at| at.0)
+        .max()
 }
 
 fn is_unfinished(job: &Job) -> bool {
-    matches!(job.state, JobState::Ready | JobState::Running | JobState::Waiting | JobState::Held)
+    matches!(
+        job.state,
+        JobState::Ready | JobState::Running | JobState::Waiting | JobState::Held
+    )
 }
 
 fn line(at: DateTime<Utc>, source: &str, event: &str, what: &str) -> String {
@@ -215,7 +298,12 @@ fn line(at: DateTime<Utc>, source: &str, event: &str, what: &str) -> String {
 }
 
 fn line_of(delivery: &DeliverySummary, at: DateTime<Utc>, what: &str) -> String {
-    line(at, &text(&delivery.source), &text(&delivery.event_type), what)
+    line(
+        at,
+        &text(&delivery.source),
+        &text(&delivery.event_type),
+        what,
+    )
 }
 
 /// Formats a UTC time of day.
@@ -227,10 +315,16 @@ pub(super) fn clock(at: DateTime<Utc>) -> String {
 /// string if the delivery has jobs.
 fn no_jobs_reason(delivery: &DeliverySummary) -> String {
     match delivery.state {
-        DeliveryState::Unhandled if attempt_count(delivery) == 0 => "; no handler takes this event".to_owned(),
+        DeliveryState::Unhandled if attempt_count(delivery) == 0 => {
+            "; no handler takes this event".to_owned()
+        }
         DeliveryState::Filtered => "; filtered out by the handlers' conditions".to_owned(),
         DeliveryState::Conflict => {
-            format!("; parked, since {}: `hookgate replay {}` runs it", why_parked(delivery), delivery.id)
+            format!(
+                "; parked, since {}: `hookgate replay {}` runs it",
+                why_parked(delivery),
+                delivery.id
+            )
         }
         _ => String::new(),
     }
@@ -265,16 +359,31 @@ fn describe_attempt(attempt: &Attempt, delivery: &Delivery) -> String {
         return format!("{handler}: skipped: {}", text(&attempt.error));
     }
     let same = |job: &&Job| {
-        job.handler == attempt.handler && [job.event, job.run, job.attempt] == [attempt.event, attempt.run, number]
+        job.handler == attempt.handler
+            && [job.event, job.run, job.attempt] == [attempt.event, attempt.run, number]
     };
-    let next = delivery.jobs.iter().find(same).map(|job| match (&job.state, job.advice()) {
-        (JobState::Dead, _) => format!("; dead: `hookgate replay {}` tries again", delivery.summary.id),
-        (_, Some(advice)) => format!(". {advice}"),
-        (JobState::Waiting, None) => format!("; next try at {}", clock(job.due.map_or_else(Utc::now, |due| due.0))),
-        _ => String::new(),
-    });
+    let next = delivery
+        .jobs
+        .iter()
+        .find(same)
+        .map(|job| match (&job.state, job.advice()) {
+            (JobState::Dead, _) => format!(
+                "; dead: `hookgate replay {}` tries again",
+                delivery.summary.id
+            ),
+            (_, Some(advice)) => format!(". {advice}"),
+            (JobState::Waiting, None) => format!(
+                "; next try at {}",
+                clock(job.due.map_or_else(Utc::now, |due| due.0))
+            ),
+            _ => String::new(),
+        });
     let next = next.unwrap_or_default();
-    format!("{handler}: attempt {number} {}: {}{next}", text(&attempt.outcome), text(&attempt.error))
+    format!(
+        "{handler}: attempt {number} {}: {}{next}",
+        text(&attempt.outcome),
+        text(&attempt.error)
+    )
 }
 
 #[cfg(test)]
@@ -287,20 +396,31 @@ mod tests {
     #[test]
     fn a_delivery_is_told_once_and_its_copy_too() {
         let mut watch = Watch::default();
-        let delivery =
-            |copies: i64| -> DeliverySummary { samples::delivery(json!({"state": "unhandled", "copies": copies})) };
+        let delivery = |copies: i64| -> DeliverySummary {
+            samples::delivery(json!({"state": "unhandled", "copies": copies}))
+        };
         let first = watch.received(&[&delivery(0)]);
-        assert!(first[0].starts_with("12:00:01Z  github ") && first[0].contains("no handler takes"), "{first:?}");
+        assert!(
+            first[0].starts_with("12:00:01Z  github ") && first[0].contains("no handler takes"),
+            "{first:?}"
+        );
         assert_eq!(watch.received(&[&delivery(0)]), Vec::<String>::new());
         assert!(watch.received(&[&delivery(1)])[0].contains("received again"));
     }
 
     #[test]
     fn a_delivery_that_finished_before_the_watch_began_is_not_fetched() {
-        for (at, followed) in [("2026-01-31T11:59:59Z", false), ("2026-01-31T12:00:01Z", true)] {
-            let mut watch = Watch { begun: "2026-01-31T12:00:00Z".parse().unwrap(), ..Watch::default() };
+        for (at, followed) in [
+            ("2026-01-31T11:59:59Z", false),
+            ("2026-01-31T12:00:01Z", true),
+        ] {
+            let mut watch = Watch {
+                begun: "2026-01-31T12:00:00Z".parse().unwrap(),
+                ..Watch::default()
+            };
             let handlers = json!([{"handler": "app", "attempts": 1, "attempted_at": at}]);
-            let delivery: DeliverySummary = samples::delivery(json!({"state": "done", "handlers": handlers}));
+            let delivery: DeliverySummary =
+                samples::delivery(json!({"state": "done", "handlers": handlers}));
             watch.received(&[&delivery]);
             assert_eq!(watch.open.pop_front().is_some(), followed, "{at}");
         }
@@ -319,8 +439,9 @@ mod tests {
             ("done", 3, false),
             ("done", 4, true),
         ] {
-            let delivery: DeliverySummary =
-                samples::delivery(json!({"state": state, "handlers": [{"handler": "app", "attempts": attempts}]}));
+            let delivery: DeliverySummary = samples::delivery(
+                json!({"state": state, "handlers": [{"handler": "app", "attempts": attempts}]}),
+            );
             watch.received(&[&delivery]);
             assert_eq!(watch.open.pop_front().is_some(), followed, "{state}");
         }
@@ -331,9 +452,13 @@ mod tests {
         let mut watch = Watch::default();
         let attempt: Attempt = samples::attempt(json!({"outcome": "failed", "error": "503"}));
         let job: Job = samples::job(json!({"state": "waiting", "due": "2026-01-31T12:00:05Z"}));
-        let delivery = samples::delivery(json!({"state": "pending", "attempts": [attempt], "jobs": [job]}));
+        let delivery =
+            samples::delivery(json!({"state": "pending", "attempts": [attempt], "jobs": [job]}));
         let told = watch.attempted(&delivery);
-        assert!(told[0].ends_with("billing: attempt 1 failed: 503; next try at 12:00:05Z"), "{told:?}");
+        assert!(
+            told[0].ends_with("billing: attempt 1 failed: 503; next try at 12:00:05Z"),
+            "{told:?}"
+        );
         assert_eq!(watch.attempted(&delivery), Vec::<String>::new());
     }
 
@@ -345,10 +470,20 @@ mod tests {
             refusal("b", "signature_mismatch", "2026-01-31T12:00:02Z"),
             refusal("a", "signature_missing", "2026-01-31T12:00:01Z")]});
         let answer: RecentRefusals = serde_json::from_value(answer).unwrap();
-        let mut late = Watch { begun: "2026-01-31T12:00:02Z".parse().unwrap(), ..Watch::default() };
-        assert_eq!(late.refused(&answer).len(), 1, "a refusal from before the start is not printed");
+        let mut late = Watch {
+            begun: "2026-01-31T12:00:02Z".parse().unwrap(),
+            ..Watch::default()
+        };
+        assert_eq!(
+            late.refused(&answer).len(),
+            1,
+            "a refusal from before the start is not printed"
+        );
         let told = watch.refused(&answer);
-        assert!(told[0].contains("explain --source a") && told[1].contains("explain --source b"), "{told:?}");
+        assert!(
+            told[0].contains("explain --source a") && told[1].contains("explain --source b"),
+            "{told:?}"
+        );
         assert_eq!(watch.refused(&answer), Vec::<String>::new());
     }
 
@@ -357,12 +492,18 @@ mod tests {
         let answer = |source: &str, refusals: usize| -> RecentRefusals {
             let reason = "signature_missing";
             let item = json!({"source": source, "reason": reason, "at": "2026-01-31T12:00:01Z", "size": 0, "headers": [], "released": false});
-            let (counts, items) = (json!([{"reason": reason, "refusals": refusals}]), vec![item; refusals]);
+            let (counts, items) = (
+                json!([{"reason": reason, "refusals": refusals}]),
+                vec![item; refusals],
+            );
             serde_json::from_value(json!({"counts": counts, "items": items})).unwrap()
         };
         let mut watch = Watch::default();
         let polls = [("a", 2), ("b", 1), ("a", 2), ("b", 1), ("a", 3)];
-        assert_eq!(polls.map(|(source, refusals)| watch.refused(&answer(source, refusals)).len()), [2, 1, 0, 0, 1]);
+        assert_eq!(
+            polls.map(|(source, refusals)| watch.refused(&answer(source, refusals)).len()),
+            [2, 1, 0, 0, 1]
+        );
     }
 
     #[test]

@@ -40,7 +40,11 @@ impl Settings {
     }
 
     /// Like [`Settings::load`], but parses `text` instead of a file. `{ file = … }` secrets are still read from disk.
-    pub fn from_toml(text: &str, env: &BTreeMap<String, String>, mode: Mode) -> Result<Self, ConfigError> {
+    pub fn from_toml(
+        text: &str,
+        env: &BTreeMap<String, String>,
+        mode: Mode,
+    ) -> Result<Self, ConfigError> {
         hookgate_config::Settings::from_toml(text, env, mode).map(Self)
     }
 

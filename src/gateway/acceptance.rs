@@ -6,8 +6,8 @@ use std::sync::Arc;
 use hookgate_base::condition::Pattern;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{
-    IntakeLog, Name, Order, Problem, ProcessRole, Settings, Severity, conditions_of_handler, events, events_of_handler,
-    sources_of,
+    IntakeLog, Name, Order, Problem, ProcessRole, Settings, Severity, conditions_of_handler,
+    events, events_of_handler, sources_of,
 };
 use hookgate_deliver::handler::{Handler, HandlerKind, pull, refuse_two_answers};
 use hookgate_deliver::internal::*;
@@ -35,7 +35,9 @@ impl AcceptedConfig {
         for problem in &self.remarks {
             match problem.severity {
                 Severity::Note => tracing::info!("config.note: {}", problem.sentence),
-                Severity::Warning | Severity::Error => tracing::warn!("config.problem: {}", problem.sentence),
+                Severity::Warning | Severity::Error => {
+                    tracing::warn!("config.problem: {}", problem.sentence)
+                }
             }
         }
     }
@@ -45,13 +47,19 @@ impl Program {
     /// Checks everything that can be known without opening a port or the database.
     pub(super) fn accept(&self, config: Settings) -> Result<AcceptedConfig, Error> {
         let config = self.provided.complete(config)?;
-        let mut remarks = config.refuse_contradictions().map_err(Error::configuration)?;
+        let mut remarks = config
+            .refuse_contradictions()
+            .map_err(Error::configuration)?;
         if let Some(url) = &config.database.url {
             Route::check_files(url)?;
         }
         remarks.extend(self.provided.variables.unused(&config.database));
         refuse_file_as_folder(&config)?;
-        for source in config.sources.values().filter(|source| source.repair.is_some()) {
+        for source in config
+            .sources
+            .values()
+            .filter(|source| source.repair.is_some())
+        {
             let resolver = Resolver::of_operators(&config.outbound.allow, self.names.clone());
             hookgate_repair::check(source, &config, resolver)
                 .map_err(Error::in_setting(format!("`source.{}`", source.name)))?;
@@ -61,11 +69,19 @@ impl Program {
         remarks.extend(order_in_local_log(&config, &handlers));
         remarks.extend(unhandled_tools(&config, &handlers));
         remarks.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
-        Ok(AcceptedConfig { config, handlers, proxies, remarks })
+        Ok(AcceptedConfig {
+            config,
+            handlers,
+            proxies,
+            remarks,
+        })
     }
 
     pub(super) fn proxies(&self, config: &Settings) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
-        let dialer = Dialer::of(&config.outbound, Resolver::of_operators(&config.outbound.allow, self.names.clone()));
+        let dialer = Dialer::of(
+            &config.outbound,
+            Resolver::of_operators(&config.outbound.allow, self.names.clone()),
+        );
         proxy::configured(config, &dialer)
     }
 
@@ -76,21 +92,42 @@ impl Program {
             Err(refused) => refused,
         };
         let errors = refused.to_string();
-        let errors = errors.lines().map(|line| Problem { severity: Severity::Error, sentence: line.to_owned() });
-        let remarks = self.provided.complete(config).map(|config| config.contradictions()).unwrap_or_default();
-        errors.chain(remarks.into_iter().filter(|problem| problem.severity != Severity::Error)).collect()
+        let errors = errors.lines().map(|line| Problem {
+            severity: Severity::Error,
+            sentence: line.to_owned(),
+        });
+        let remarks = self
+            .provided
+            .complete(config)
+            .map(|config| config.contradictions())
+            .unwrap_or_default();
+        errors
+            .chain(
+                remarks
+                    .into_iter()
+                    .filter(|problem| problem.severity != Severity::Error),
+            )
+            .collect()
     }
 
     /// Combines the application's Rust handlers with the configured forwards and pull handlers. Fails if two have the
     /// same name.
-    fn all_handlers(&self, config: &Settings, remarks: &mut Vec<Problem>) -> Result<Vec<Handler>, Error> {
+    fn all_handlers(
+        &self,
+        config: &Settings,
+        remarks: &mut Vec<Problem>,
+    ) -> Result<Vec<Handler>, Error> {
         let mut handlers = self.handlers.clone();
-        let dialer = Dialer::of(&config.outbound, Resolver::of_operators(&config.outbound.allow, self.names.clone()));
+        let dialer = Dialer::of(
+            &config.outbound,
+            Resolver::of_operators(&config.outbound.allow, self.names.clone()),
+        );
         let schemes = forward::OwnSchemes::of(config);
         for forward in &config.forwards {
             handlers.push(
-                forward::configured(forward, &dialer, &schemes)
-                    .map_err(|error| Error::contradiction(format!("[[forward]] `{}`: {error}", forward.name)))?,
+                forward::configured(forward, &dialer, &schemes).map_err(|error| {
+                    Error::contradiction(format!("[[forward]] `{}`: {error}", forward.name))
+                })?,
             );
         }
         handlers.extend(config.pulls.iter().map(pull::configured));
@@ -117,9 +154,16 @@ impl Program {
 /// `pull_request` is extended to match them too.
 fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Problem>) {
     // Skip an invalid pattern here, because the handler's validation reports it.
-    let Ok(from) = sources_of(handler.sources()) else { return };
+    let Ok(from) = sources_of(handler.sources()) else {
+        return;
+    };
     if handler.kind() == HandlerKind::Rust {
-        remarks.extend(events_of_handler(config, handler.name(), &from, handler.patterns()));
+        remarks.extend(events_of_handler(
+            config,
+            handler.name(),
+            &from,
+            handler.patterns(),
+        ));
         remarks.extend(conditions_of_handler(
             config,
             &format!("the handler `{}`", handler.name()),
@@ -134,8 +178,9 @@ fn of_provider(handler: &mut Handler, config: &Settings, remarks: &mut Vec<Probl
 /// Says that local intake logs keep no order between gateways. One file can't tell how many run, so this is a note.
 fn order_in_local_log(config: &Settings, handlers: &[Handler]) -> Option<Problem> {
     // Alerts wait in the database during an outage, so they keep their order.
-    let mut webhook_handlers =
-        handlers.iter().filter(|handler| handler.sources() != hookgate_config::builtin_source::SOURCE);
+    let mut webhook_handlers = handlers
+        .iter()
+        .filter(|handler| handler.sources() != hookgate_config::builtin_source::SOURCE);
     let ordered = webhook_handlers.find(|handler| handler.order() != Order::None)?;
     (config.intake.log == IntakeLog::Local).then(|| Problem {
         severity: Severity::Note,
@@ -149,8 +194,15 @@ fn order_in_local_log(config: &Settings, handlers: &[Handler]) -> Option<Problem
 }
 
 /// Another program may have the handler, so this is a warning.
-fn unhandled_tools<'a>(config: &'a Settings, handlers: &'a [Handler]) -> impl Iterator<Item = Problem> {
-    let matches = |pattern: &str, text: &str| pattern.parse::<Pattern>().is_ok_and(|pattern| pattern.matches(text));
+fn unhandled_tools<'a>(
+    config: &'a Settings,
+    handlers: &'a [Handler],
+) -> impl Iterator<Item = Problem> {
+    let matches = |pattern: &str, text: &str| {
+        pattern
+            .parse::<Pattern>()
+            .is_ok_and(|pattern| pattern.matches(text))
+    };
     config.tools.iter().filter_map(move |tool| {
         let source = tool.source.as_ref()?.as_str();
         let operation = tool.operation();
@@ -169,13 +221,22 @@ fn unhandled_tools<'a>(config: &'a Settings, handlers: &'a [Handler]) -> impl It
 
 /// Refuses a folder that the gateway would have to create, if a file is in its way.
 fn refuse_file_as_folder(config: &Settings) -> Result<(), Error> {
-    let has_log = config.intake.log == IntakeLog::Local && config.server.roles.contains(&ProcessRole::Ingest);
+    let has_log =
+        config.intake.log == IntakeLog::Local && config.server.roles.contains(&ProcessRole::Ingest);
     let folders = [
         ("intake.folder", &config.intake.folder, has_log),
-        ("database.data", &config.database.data, config.database.url.is_none()),
+        (
+            "database.data",
+            &config.database.data,
+            config.database.url.is_none(),
+        ),
     ];
     for (setting, folder, _) in folders.into_iter().filter(|(.., is_used)| *is_used) {
-        if let Some(file) = folder.ancestors().find(|path| path.exists()).filter(|path| !path.is_dir()) {
+        if let Some(file) = folder
+            .ancestors()
+            .find(|path| path.exists())
+            .filter(|path| !path.is_dir())
+        {
             return Err(Error::contradiction(format!(
                 "`{setting}` ({}) can't be used, because {} is not a folder: choose another",
                 folder.display(),

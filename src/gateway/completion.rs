@@ -76,16 +76,31 @@ impl Completion {
             let why = "the database was replaced, or has gone back in time";
             startup.enter(Stage::Waiting(why.into()));
             pools.close_idle();
-            tracing::error!("database.replaced: {why}; until keys and the file are put back, {}", self.meanwhile());
+            tracing::error!(
+                "database.replaced: {why}; until keys and the file are put back, {}",
+                self.meanwhile()
+            );
             is_again = true;
         }
     }
 
     async fn keep_marking(&self) {
-        let ProcessState { pools: Pools { operator, continuity, .. }, wake, .. } = &*self.process;
+        let ProcessState {
+            pools:
+                Pools {
+                    operator,
+                    continuity,
+                    ..
+                },
+            wake,
+            ..
+        } = &*self.process;
         loop {
             tokio::time::sleep(MARKING).await;
-            let rows = wake.lookout.along_or_on(operator, || continuity.raising()).await;
+            let rows = wake
+                .lookout
+                .along_or_on(operator, || continuity.raising())
+                .await;
             outage::noted("mark", &rows.and_then(|rows| continuity.raised(&rows)));
         }
     }
@@ -97,17 +112,27 @@ impl Completion {
         let mut told = None::<Instant>;
         let mut last = String::new();
         loop {
-            let tried = if is_again { self.watched(self.rejoin()).await } else { self.try_once().await };
+            let tried = if is_again {
+                self.watched(self.rejoin()).await
+            } else {
+                self.try_once().await
+            };
             let outage = match tried {
                 Ok(()) if self.has_waited() => {
-                    tracing::info!(seconds = began.elapsed().as_secs(), "start.complete: the database is in use");
+                    tracing::info!(
+                        seconds = began.elapsed().as_secs(),
+                        "start.complete: the database is in use"
+                    );
                     return Ok(());
                 }
                 Ok(()) => return Ok(()),
                 Err(error) if is_again || self.waits && error.is_outage() => with_causes(&error),
                 Err(error) => {
                     if self.has_waited() {
-                        tracing::error!(error = with_causes(&error), "start.failed: the gateway stops");
+                        tracing::error!(
+                            error = with_causes(&error),
+                            "start.failed: the gateway stops"
+                        );
                     }
                     return Err(error);
                 }
@@ -120,7 +145,11 @@ impl Completion {
                 let error = outage.as_str();
                 let seconds = began.elapsed().as_secs();
                 match told.replace(Instant::now()) {
-                    None => tracing::error!(error, "start.waiting: no database yet, so {}; retrying", self.meanwhile()),
+                    None => tracing::error!(
+                        error,
+                        "start.waiting: no database yet, so {}; retrying",
+                        self.meanwhile()
+                    ),
                     Some(_) => tracing::error!(error, seconds, "start.still_waiting"),
                 }
             }
@@ -143,12 +172,16 @@ impl Completion {
 
     async fn try_once(&self) -> Result<(), Error> {
         let ProcessState { config, pools, .. } = &*self.process;
-        self.holding_for(SILENT, "the database does not answer", self.reach()).await?;
+        self.holding_for(SILENT, "the database does not answer", self.reach())
+            .await?;
         if self.is_embedded || self.watched(self.must_migrate()).await? {
             let migrating = database::migrate(&pools.operator);
             // Without a log, a request that waits for the migration has a better chance than one that gets 503.
             match super::buffers(config) {
-                true => self.holding_for(SLOW, "the schema is being migrated", migrating).await?,
+                true => {
+                    self.holding_for(SLOW, "the schema is being migrated", migrating)
+                        .await?
+                }
                 false => migrating.await?,
             }
         }
@@ -172,13 +205,22 @@ impl Completion {
     }
 
     /// Runs a step. If it takes longer than `limit`, the listeners begin to serve.
-    async fn holding_for<T>(&self, limit: Duration, why: &'static str, step: impl Future<Output = T>) -> T {
+    async fn holding_for<T>(
+        &self,
+        limit: Duration,
+        why: &'static str,
+        step: impl Future<Output = T>,
+    ) -> T {
         let mut step = pin!(step);
         if let Ok(done) = tokio::time::timeout(limit, &mut step).await {
             return done;
         }
         if self.waits && !self.has_waited() {
-            tracing::warn!(why, "start.slow: until the start is complete, {}", self.meanwhile());
+            tracing::warn!(
+                why,
+                "start.slow: until the start is complete, {}",
+                self.meanwhile()
+            );
             self.process.startup.enter(Stage::Waiting(why.into()));
         }
         step.await
@@ -210,13 +252,22 @@ impl Completion {
     async fn must_migrate(&self) -> Result<bool, Error> {
         let ProcessState { config, pools, .. } = &*self.process;
         database::refuse_unwritable(&pools.operator).await?;
-        pools.replication.require(&pools.operator).await.map_err(Error::database("the database is not replicated"))?;
+        pools
+            .replication
+            .require(&pools.operator)
+            .await
+            .map_err(Error::database("the database is not replicated"))?;
         if !config.server.platform {
             return Ok(false);
         }
-        let missing = database::pending(&pools.operator).await.map_err(Error::database("the schema can't be read"))?;
+        let missing = database::pending(&pools.operator)
+            .await
+            .map_err(Error::database("the schema can't be read"))?;
         if missing > 0 {
-            tracing::info!(missing, "database.migrating: requests wait until the schema is up to date");
+            tracing::info!(
+                missing,
+                "database.migrating: requests wait until the schema is up to date"
+            );
         }
         Ok(missing > 0)
     }
@@ -259,9 +310,14 @@ impl Completion {
             .map_err(Error::database("the day partitions can't be made"))?;
         let config = self.reload.config.lock().await;
         self.open_payloads(pool).await?;
-        self.declare(pool, &config, own.lock().await.file(), is_again).await?;
-        let enrolled = query(pool, async |conn| scheduler::enrol(conn, &config, None).await);
-        enrolled.await.map_err(Error::database("the sources' repair can't be scheduled"))?;
+        self.declare(pool, &config, own.lock().await.file(), is_again)
+            .await?;
+        let enrolled = query(pool, async |conn| {
+            scheduler::enrol(conn, &config, None).await
+        });
+        enrolled
+            .await
+            .map_err(Error::database("the sources' repair can't be scheduled"))?;
         Ok(approached)
     }
 
@@ -269,8 +325,14 @@ impl Completion {
     async fn open(&self, pool: &PgPool, approached: Incarnation) -> Result<(), Error> {
         let joined = self.process.pools.continuity.join(pool, approached).await;
         if let Some(loss) = joined.map_err(Error::database("the database can't be reached"))? {
-            let lacks = if loss == Loss::Deliveries { "lacks" } else { "may lack" };
-            tracing::error!("database.went_back: it {lacks} deliveries that were acknowledged; see `hookgate status`");
+            let lacks = if loss == Loss::Deliveries {
+                "lacks"
+            } else {
+                "may lack"
+            };
+            tracing::error!(
+                "database.went_back: it {lacks} deliveries that were acknowledged; see `hookgate status`"
+            );
         }
         Ok(())
     }
@@ -279,12 +341,21 @@ impl Completion {
     async fn catch_up(&self) -> Result<(), Error> {
         self.judge().await?;
         if let Some((writer, pairing, directory)) = &self.ingest {
-            writer.catch_up().await.map_err(Error::database("the database can't be reached"))?;
+            writer
+                .catch_up()
+                .await
+                .map_err(Error::database("the database can't be reached"))?;
             if !self.reload.program.skips_housekeeping {
                 writer.warm().await;
             }
-            pairing.refresh().await.map_err(Error::database("the database can't be reached"))?;
-            directory.read().await.map_err(Error::database("the endpoints can't be read"))?;
+            pairing
+                .refresh()
+                .await
+                .map_err(Error::database("the database can't be reached"))?;
+            directory
+                .read()
+                .await
+                .map_err(Error::database("the endpoints can't be read"))?;
         }
         if let Some(worker) = &self.reload.worker {
             let introduced = deliver::introduce(worker, &self.process.pools.operator).await;
@@ -295,15 +366,25 @@ impl Completion {
 
     /// Loads the keys that encrypt payloads. Fails if the configured keys can't decrypt the stored payloads.
     async fn open_payloads(&self, pool: &PgPool) -> Result<(), Error> {
-        let ProcessState { config, data_keys, .. } = &*self.process;
+        let ProcessState {
+            config, data_keys, ..
+        } = &*self.process;
         let limits = async { configuration::limits(&mut *single(pool).await?).await };
-        let limits = limits.await.map_err(Error::database("the configuration in force can't be read"))?;
-        let kept = if limits.are_set() { limits.retention() } else { config.retention.frozen.clone() };
+        let limits = limits
+            .await
+            .map_err(Error::database("the configuration in force can't be read"))?;
+        let kept = if limits.are_set() {
+            limits.retention()
+        } else {
+            config.retention.frozen.clone()
+        };
         let longest = kept.short.max(kept.standard).max(kept.long);
-        key_rotation::start(data_keys, pool, longest).await.map_err(|why| match why {
-            Unusable::Database(error) => Error::database("the data keys can't be read")(error),
-            Unusable::Unreadable { .. } => Error::contradiction(why.to_string()),
-        })
+        key_rotation::start(data_keys, pool, longest)
+            .await
+            .map_err(|why| match why {
+                Unusable::Database(error) => Error::database("the data keys can't be read")(error),
+                Unusable::Unreadable { .. } => Error::contradiction(why.to_string()),
+            })
     }
 
     /// Registers the sources if this process has the ingest role, and the handlers if it has the worker role.
@@ -314,10 +395,19 @@ impl Completion {
         file: &FileSettings,
         is_again: bool,
     ) -> Result<(), Error> {
-        if let Some(worker) = self.reload.worker.as_ref().filter(|_| !config.forwards.is_empty()) {
+        if let Some(worker) = self
+            .reload
+            .worker
+            .as_ref()
+            .filter(|_| !config.forwards.is_empty())
+        {
             let handlers = worker.definitions();
-            let forgotten = query(pool, async |conn| forget_former_breakers(conn, config, &handlers).await);
-            forgotten.await.map_err(Error::database("the breakers of former destinations can't be deleted"))?;
+            let forgotten = query(pool, async |conn| {
+                forget_former_breakers(conn, config, &handlers).await
+            });
+            forgotten.await.map_err(Error::database(
+                "the breakers of former destinations can't be deleted",
+            ))?;
         }
         // Transaction: the sources, handlers and limits commit together.
         let declared = async {
@@ -329,7 +419,9 @@ impl Completion {
             }
             tx.commit().await
         };
-        declared.await.map_err(Error::database("sources and handlers can't be declared"))
+        declared
+            .await
+            .map_err(Error::database("sources and handlers can't be declared"))
     }
 
     /// Compares the file with the configuration in force.
@@ -338,11 +430,13 @@ impl Completion {
     /// outage do that about now. So a process without a worker gives them time, before it records all that it buffered.
     async fn judge(&self) -> Result<(), Error> {
         let ProcessState { config, own, .. } = &*self.process;
-        let is_patient = self.has_waited() && super::buffers(config) && self.reload.worker.is_none();
+        let is_patient =
+            self.has_waited() && super::buffers(config) && self.reload.worker.is_none();
         let began = Instant::now();
         loop {
             let verdict = own.judge(&mut *own.lock().await).await;
-            let verdict = verdict.map_err(Error::database("the configuration in force can't be read"))?;
+            let verdict =
+                verdict.map_err(Error::database("the configuration in force can't be read"))?;
             if !(is_patient && verdict.lacks_handlers) || began.elapsed() >= FOR_WORKERS {
                 return Ok(());
             }

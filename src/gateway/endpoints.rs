@@ -7,7 +7,9 @@ use arc_swap::ArcSwap;
 use hookgate_base::Startup;
 use hookgate_operations::admin::Settings;
 use hookgate_operations::features::endpoints::api::{Effect, EndpointChanged, EndpointShown};
-use hookgate_operations::features::endpoints::{self as actions, Asked, Change, Refusal, Selection, Values};
+use hookgate_operations::features::endpoints::{
+    self as actions, Asked, Change, Refusal, Selection, Values,
+};
 use hookgate_store::database::single;
 use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 use serde_json::{Map, Value};
@@ -40,19 +42,29 @@ pub struct Endpoints {
 
 impl std::fmt::Debug for Endpoints {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Endpoints").field("actor", &self.actor).finish_non_exhaustive()
+        f.debug_struct("Endpoints")
+            .field("actor", &self.actor)
+            .finish_non_exhaustive()
     }
 }
 
 impl Endpoints {
     pub(super) fn new(pool: PgPool, settings: Arc<ArcSwap<Settings>>, startup: Startup) -> Self {
-        Self { pool, settings, startup, actor: PROGRAM.into() }
+        Self {
+            pool,
+            settings,
+            startup,
+            actor: PROGRAM.into(),
+        }
     }
 
     /// Makes changes under this name in the audit trail, instead of `program`.
     #[must_use]
     pub fn by(&self, actor: &str) -> Self {
-        Self { actor: hookgate_store::sql::storable(actor, 256).into(), ..self.clone() }
+        Self {
+            actor: hookgate_store::sql::storable(actor, 256).into(),
+            ..self.clone()
+        }
     }
 
     /// Creates an endpoint or changes it. What `spec` leaves out stays as it is. A repeat returns the same URL.
@@ -69,7 +81,10 @@ impl Endpoints {
         let settings = self.ready()?;
         let asked: Vec<Asked> = specs.into_iter().map(EndpointSpec::asked).collect();
         let done = actions::apply(&self.pool, &settings.configured, &self.actor, &asked).await?;
-        Ok(done.into_iter().map(|one| one.map(Endpoint).map_err(refused)).collect())
+        Ok(done
+            .into_iter()
+            .map(|one| one.map(Endpoint).map_err(refused))
+            .collect())
     }
 
     /// Sets the secret of an endpoint that exists. Its former secrets stay valid for `overlap`, at most 30 days.
@@ -79,13 +94,22 @@ impl Endpoints {
         secret: impl Into<String>,
         overlap: Duration,
     ) -> Result<Endpoint, EndpointError> {
-        let values = EndpointSpec::new(name).secret(secret).overlap(overlap).values;
-        self.change(actions::asked(name, Change::Update(values))).await
+        let values = EndpointSpec::new(name)
+            .secret(secret)
+            .overlap(overlap)
+            .values;
+        self.change(actions::asked(name, Change::Update(values)))
+            .await
     }
 
     /// Gives an endpoint a new URL, with each call. Its former URLs work for `overlap`, at most 30 days.
-    pub async fn rotate_url(&self, name: &str, overlap: Duration) -> Result<Endpoint, EndpointError> {
-        self.change(actions::asked(name, Change::RotateUrl(Some(overlap)))).await
+    pub async fn rotate_url(
+        &self,
+        name: &str,
+        overlap: Duration,
+    ) -> Result<Endpoint, EndpointError> {
+        self.change(actions::asked(name, Change::RotateUrl(Some(overlap))))
+            .await
     }
 
     /// Makes an endpoint answer 404 until it is enabled. Its queued jobs still run.
@@ -107,11 +131,15 @@ impl Endpoints {
     /// The endpoint of this name, unless there is none or it is deleted.
     pub async fn get(&self, name: &str) -> Result<Option<Endpoint>, EndpointError> {
         let settings = self.ready()?;
-        let name = name.parse::<EndpointName>().map_err(|why| EndpointError::Invalid(why.into()))?;
+        let name = name
+            .parse::<EndpointName>()
+            .map_err(|why| EndpointError::Invalid(why.into()))?;
         let mut conn = single(&self.pool).await?;
         let shown = actions::show(&mut conn, &settings.configured, &name, true).await?;
         conn.done().await?;
-        Ok(shown.filter(|shown| shown.state != EndpointState::Deleted).map(Endpoint::read))
+        Ok(shown
+            .filter(|shown| shown.state != EndpointState::Deleted)
+            .map(Endpoint::read))
     }
 
     /// Up to 1,000 endpoints that are not deleted, in the order of their names. For the next ones, pass the last name
@@ -131,7 +159,11 @@ impl Endpoints {
     }
 
     fn ready(&self) -> Result<Arc<Settings>, EndpointError> {
-        if self.startup.is_complete() { Ok(self.settings.load_full()) } else { Err(EndpointError::Starting) }
+        if self.startup.is_complete() {
+            Ok(self.settings.load_full())
+        } else {
+            Err(EndpointError::Starting)
+        }
     }
 }
 
@@ -148,7 +180,11 @@ pub struct EndpointSpec {
 impl EndpointSpec {
     /// `name` is `TEMPLATE.ID`. The ID has 1 to 100 of `A-Z a-z 0-9 . _ -`.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), values: Values::default(), mistake: None }
+        Self {
+            name: name.into(),
+            values: Values::default(),
+            mistake: None,
+        }
     }
 
     /// The customer: 1 to 128 of `A-Z a-z 0-9 . _ : @ -`. The default is the ID. It never changes.
@@ -178,7 +214,10 @@ impl EndpointSpec {
 
     /// Turns repair on. `options` is a JSON object with the endpoint's own options, such as `token`.
     pub fn repair(mut self, options: Value) -> Self {
-        self.values.repair = Some(self.object(options, "repair: it must be a JSON object").map(RepairOptions::from));
+        self.values.repair = Some(
+            self.object(options, "repair: it must be a JSON object")
+                .map(RepairOptions::from),
+        );
         self
     }
 
@@ -212,28 +251,47 @@ pub struct EndpointFilter(Selection);
 impl EndpointFilter {
     /// Only endpoints of this template.
     pub fn template(self, template: impl Into<String>) -> Self {
-        Self(Selection { template: Some(template.into()), ..self.0 })
+        Self(Selection {
+            template: Some(template.into()),
+            ..self.0
+        })
     }
 
     /// Only endpoints of this tenant.
     pub fn tenant(self, tenant: impl Into<String>) -> Self {
-        Self(Selection { tenant: Some(tenant.into()), ..self.0 })
+        Self(Selection {
+            tenant: Some(tenant.into()),
+            ..self.0
+        })
     }
 
     /// Only endpoints that are enabled, or only those that are disabled.
     pub fn enabled(self, is_enabled: bool) -> Self {
-        let state = if is_enabled { EndpointState::Enabled } else { EndpointState::Disabled };
-        Self(Selection { state: Some(state), ..self.0 })
+        let state = if is_enabled {
+            EndpointState::Enabled
+        } else {
+            EndpointState::Disabled
+        };
+        Self(Selection {
+            state: Some(state),
+            ..self.0
+        })
     }
 
     /// Only endpoints whose name begins with this.
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self(Selection { prefix: prefix.into(), ..self.0 })
+        Self(Selection {
+            prefix: prefix.into(),
+            ..self.0
+        })
     }
 
     /// Only endpoints whose name comes after this one.
     pub fn after(self, name: impl Into<String>) -> Self {
-        Self(Selection { after: name.into(), ..self.0 })
+        Self(Selection {
+            after: name.into(),
+            ..self.0
+        })
     }
 }
 
@@ -243,7 +301,10 @@ pub struct Endpoint(EndpointChanged);
 
 impl Endpoint {
     fn read(endpoint: EndpointShown) -> Self {
-        Self(EndpointChanged { result: Effect::Unchanged, endpoint })
+        Self(EndpointChanged {
+            result: Effect::Unchanged,
+            endpoint,
+        })
     }
 
     /// `TEMPLATE.ID`, which is also the source of its deliveries.
@@ -295,7 +356,12 @@ impl Endpoint {
 
 impl std::fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let EndpointShown { name, tenant, state, .. } = &self.0.endpoint;
+        let EndpointShown {
+            name,
+            tenant,
+            state,
+            ..
+        } = &self.0.endpoint;
         f.debug_struct("Endpoint")
             .field("name", name)
             .field("tenant", tenant)

@@ -86,8 +86,13 @@ pub(super) async fn start(
     let (ingest, mut ingest_state, tasks) = ingest(process, table, test_server).await?;
     let ingest = Arc::new(ingest);
     ingest_state.receiving = Receiving::of(&ingest);
-    ingest_state.receiving.logs.own.clone_from(&ingest_state.intake);
-    ingest_state.receiving.logs.leftover = super::intake_logs::empty_leftover(process, running, &ingest.writer).await;
+    ingest_state
+        .receiving
+        .logs
+        .own
+        .clone_from(&ingest_state.intake);
+    ingest_state.receiving.logs.leftover =
+        super::intake_logs::empty_leftover(process, running, &ingest.writer).await;
     let pool = &process.pools.ingest;
     let lookout = &process.wake.lookout;
     running.background(respond::poll_answers(
@@ -96,17 +101,42 @@ pub(super) async fn start(
         pool.clone(),
         process.pools.replication.clone(),
     ));
-    running.background(database_clock::sync_forever(Arc::clone(&ingest.clock), pool.clone(), lookout.clone()));
-    running.background(pairing_handshake::refresh_forever(Arc::clone(&ingest.pairing)));
-    running.background(directory::follow_forever(Arc::clone(&ingest.directory), lookout.clone()));
+    running.background(database_clock::sync_forever(
+        Arc::clone(&ingest.clock),
+        pool.clone(),
+        lookout.clone(),
+    ));
+    running.background(pairing_handshake::refresh_forever(Arc::clone(
+        &ingest.pairing,
+    )));
+    running.background(directory::follow_forever(
+        Arc::clone(&ingest.directory),
+        lookout.clone(),
+    ));
     let uses = Arc::clone(&ingest.uses);
     let operators = process.pools.operator.clone();
-    running.background(secret_usage::store_forever(Arc::clone(&uses), operators.clone()));
-    running.background(strays::store_forever(Arc::clone(&ingest.strays.list), operators.clone()));
+    running.background(secret_usage::store_forever(
+        Arc::clone(&uses),
+        operators.clone(),
+    ));
+    running.background(strays::store_forever(
+        Arc::clone(&ingest.strays.list),
+        operators.clone(),
+    ));
     let grace = process.config.server.shutdown_grace;
     let startup = process.startup.clone();
-    let writers = Writers { tasks, uses, pool: operators, grace, startup };
-    let unfinished = (Arc::clone(&ingest.writer), Arc::clone(&ingest.pairing), Arc::clone(&ingest.directory));
+    let writers = Writers {
+        tasks,
+        uses,
+        pool: operators,
+        grace,
+        startup,
+    };
+    let unfinished = (
+        Arc::clone(&ingest.writer),
+        Arc::clone(&ingest.pairing),
+        Arc::clone(&ingest.directory),
+    );
     let router = receive::router(Arc::clone(&ingest));
     #[cfg(feature = "mcp")]
     let router = hookgate_proxy::mcp::beside_sources(
@@ -115,7 +145,15 @@ pub(super) async fn start(
         ingest.limits.clone(),
         Arc::clone(&process.own.other_guards),
     );
-    Ok((Receiver { router, ingest: Arc::downgrade(&ingest), writers, unfinished }, ingest_state))
+    Ok((
+        Receiver {
+            router,
+            ingest: Arc::downgrade(&ingest),
+            writers,
+            unfinished,
+        },
+        ingest_state,
+    ))
 }
 
 /// Builds the ingest listener's shared state, `Ingest`, without the database. The returned tasks exit when the `Ingest`
@@ -125,7 +163,18 @@ async fn ingest(
     table: RoutingTable,
     test_server: Option<TestServer>,
 ) -> Result<(Ingest, IngestState, JoinSet<()>), Error> {
-    let ProcessState { config, pools, wake, answers, data_keys, own, sources, tracer, startup, .. } = process;
+    let ProcessState {
+        config,
+        pools,
+        wake,
+        answers,
+        data_keys,
+        own,
+        sources,
+        tracer,
+        startup,
+        ..
+    } = process;
     let clock = Arc::new(DatabaseClock::new(chrono::Utc::now()));
     let writer = Writer::new(
         pools.ingest.clone(),
@@ -135,13 +184,20 @@ async fn ingest(
         Arc::clone(wake),
         Arc::clone(data_keys),
     );
-    let writer =
-        Arc::new(writer.confirmed_by(pools.replication.clone()).during(startup.clone(), Arc::clone(&pools.continuity)));
+    let writer = Arc::new(
+        writer
+            .confirmed_by(pools.replication.clone())
+            .during(startup.clone(), Arc::clone(&pools.continuity)),
+    );
     let (recorder, mut writers) = Recorder::start(&config.recorder, Arc::clone(&writer));
     let recording = Arc::clone(&writer.recording);
     let commands = Commands::new(Arc::clone(&writer), &mut writers);
     let intake = intake(process, recorder, Arc::clone(&writer), &mut writers).await?;
-    let ingest_state = IngestState { recording, intake: intake.occupancy(), ..IngestState::default() };
+    let ingest_state = IngestState {
+        recording,
+        intake: intake.occupancy(),
+        ..IngestState::default()
+    };
     // The quarantine uses the operator pool, so that refused requests can't take connections from valid ones.
     let pool = pools.operator.clone();
     let keys = Arc::clone(data_keys);
@@ -155,16 +211,32 @@ async fn ingest(
         Arc::clone(sources),
     );
     let pairing = Arc::new(pairing);
-    let directory = Directory::new(Arc::clone(sources), Arc::clone(&writer), config.secrets.endpoint_keys().clone());
-    let scheme = if config.server.tls.is_some() { "https" } else { "http" };
+    let directory = Directory::new(
+        Arc::clone(sources),
+        Arc::clone(&writer),
+        config.secrets.endpoint_keys().clone(),
+    );
+    let scheme = if config.server.tls.is_some() {
+        "https"
+    } else {
+        "http"
+    };
     let ingest = Ingest {
         sources: Arc::clone(sources),
         directory: Arc::new(directory),
         pairing,
         listens_at: format!("{scheme}://{}", config.server.ingest),
         trusted_proxies: config.server.trusted_proxies.clone(),
-        sender_header: config.server.sender_header.as_deref().map(str::to_ascii_lowercase),
-        limits: BodyLimits::new(config.server.bytes_in_flight, config.server.body_timeout, config.server.stall_timeout),
+        sender_header: config
+            .server
+            .sender_header
+            .as_deref()
+            .map(str::to_ascii_lowercase),
+        limits: BodyLimits::new(
+            config.server.bytes_in_flight,
+            config.server.body_timeout,
+            config.server.stall_timeout,
+        ),
         clock,
         writer,
         intake,
@@ -184,7 +256,14 @@ async fn ingest(
 /// Builds the component that stores verified requests. Its background tasks are added to `tasks`, and exit when the
 /// component is dropped.
 async fn intake(
-    process @ ProcessState { config, sources, pools, open_logs, stores, .. }: &ProcessState,
+    process @ ProcessState {
+        config,
+        sources,
+        pools,
+        open_logs,
+        stores,
+        ..
+    }: &ProcessState,
     recorder: Recorder,
     writer: Arc<Writer>,
     tasks: &mut JoinSet<()>,
@@ -196,22 +275,38 @@ async fn intake(
         batch: (config.recorder.batch, config.recorder.batch_bytes),
     };
     if let Some(bucket) = super::stores::bucket_log(config, stores)? {
-        let unusable = |why: &dyn std::fmt::Display| Error::contradiction(format!("`intake.url`: {why}"));
+        let unusable =
+            |why: &dyn std::fmt::Display| Error::contradiction(format!("`intake.url`: {why}"));
         let log = (bucket, pools.operator.clone());
-        let with_bucket = Intake::with_bucket(recorder, writer, log, Arc::clone(sources), settings, tasks);
+        let with_bucket =
+            Intake::with_bucket(recorder, writer, log, Arc::clone(sources), settings, tasks);
         return with_bucket.await.map_err(|error| unusable(&error));
     }
-    let Some(folder) = super::intake_logs::folder(process).filter(|_| config.intake.log == IntakeLog::Local) else {
+    let Some(folder) =
+        super::intake_logs::folder(process).filter(|_| config.intake.log == IntakeLog::Local)
+    else {
         return Ok(Intake::without_log(recorder));
     };
     let unusable = |why: &dyn std::fmt::Display| {
-        Error::contradiction(format!("the intake log in {} can't be used: {why}", config.intake.folder.display()))
+        Error::contradiction(format!(
+            "the intake log in {} can't be used: {why}",
+            config.intake.folder.display()
+        ))
     };
     // Use a blocking thread, because opening the log after a crash reads the whole file.
     let path = folder.path.clone();
     let token = open_logs.token();
     let opened = tokio::task::spawn_blocking(move || Local::open(&path, token)).await;
-    let log = opened.map_err(|error| unusable(&error))?.map_err(|error| unusable(&error))?;
-    let with_log = Intake::with_log(recorder, writer, (log, folder), Arc::clone(sources), settings, tasks);
+    let log = opened
+        .map_err(|error| unusable(&error))?
+        .map_err(|error| unusable(&error))?;
+    let with_log = Intake::with_log(
+        recorder,
+        writer,
+        (log, folder),
+        Arc::clone(sources),
+        settings,
+        tasks,
+    );
     with_log.await.map_err(|error| unusable(&error))
 }

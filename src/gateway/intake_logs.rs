@@ -17,22 +17,43 @@ pub(super) fn inspect(
     running: &mut Running,
     own: Option<Arc<Occupancy>>,
 ) -> Result<Option<Arc<Inspector>>, Error> {
-    let ProcessState { config, data_keys, sources, stores, .. } = process;
-    let Some(bucket) = super::stores::bucket_log(config, stores)? else { return Ok(None) };
+    let ProcessState {
+        config,
+        data_keys,
+        sources,
+        stores,
+        ..
+    } = process;
+    let Some(bucket) = super::stores::bucket_log(config, stores)? else {
+        return Ok(None);
+    };
     let limit = config.intake.size as u64;
-    let inspector = Arc::new(Inspector::new(bucket, Arc::clone(data_keys), Arc::clone(sources), limit));
+    let inspector = Arc::new(Inspector::new(
+        bucket,
+        Arc::clone(data_keys),
+        Arc::clone(sources),
+        limit,
+    ));
     running.at_once(Arc::clone(&inspector).watch(own));
     Ok(Some(inspector))
 }
 
 /// `intake.folder`, if the process has the ingest role.
 pub(super) fn folder(ProcessState { config, stores, .. }: &ProcessState) -> Option<Folder> {
-    Some(Folder { path: config.intake.folder.clone(), ownership: stores.folder.clone()? })
+    Some(Folder {
+        path: config.intake.folder.clone(),
+        ownership: stores.folder.clone()?,
+    })
 }
 
 /// Starts recording what `intake.folder` still holds, unless that is the log in use.
 pub(super) async fn empty_leftover(
-    process @ ProcessState { config, sources, open_logs, .. }: &ProcessState,
+    process @ ProcessState {
+        config,
+        sources,
+        open_logs,
+        ..
+    }: &ProcessState,
     running: &mut Running,
     writer: &Arc<Writer>,
 ) -> Option<Arc<Leftover>> {
@@ -42,7 +63,13 @@ pub(super) async fn empty_leftover(
     let batch = (config.recorder.batch, config.recorder.batch_bytes);
     // A gateway without any log may merely share its working directory with one that has a local log.
     let successor = config.intake.bucket().is_some();
-    let finding = Leftover::find(folder(process)?, open_logs.clone(), (writer, sources), batch, successor);
+    let finding = Leftover::find(
+        folder(process)?,
+        open_logs.clone(),
+        (writer, sources),
+        batch,
+        successor,
+    );
     let (leftover, emptying) = finding.await?;
     running.background(emptying);
     Some(leftover)

@@ -26,15 +26,27 @@ pub(super) struct Listeners {
 impl Listeners {
     /// The address that tells this process from others on its host.
     pub(super) fn address(&self) -> Option<SocketAddr> {
-        self.operator.as_ref().or(self.public.as_ref())?.local_addr().ok()
+        self.operator
+            .as_ref()
+            .or(self.public.as_ref())?
+            .local_addr()
+            .ok()
     }
 
     pub(super) fn bind(server: &ServerSettings) -> Result<Self, Error> {
         let bind = |setting: &str, address: Option<SocketAddr>| {
-            let Some(address) = address else { return Ok(None) };
+            let Some(address) = address else {
+                return Ok(None);
+            };
             let is_everywhere = server.platform && address.ip() == Ipv4Addr::UNSPECIFIED;
-            let listener = if is_everywhere { listen_everywhere(address) } else { listen(address) };
-            listener.map(Some).map_err(|error| Error::listener(setting, address, error))
+            let listener = if is_everywhere {
+                listen_everywhere(address)
+            } else {
+                listen(address)
+            };
+            listener
+                .map(Some)
+                .map_err(|error| Error::listener(setting, address, error))
         };
         Ok(Self {
             public: bind("server.ingest", server.public_listener())?,
@@ -46,16 +58,29 @@ impl Listeners {
 
     /// A proxy takes every path, so it has a listener even if the program serves the other routers itself.
     pub(super) fn bind_proxies(&mut self, config: &Settings) -> Result<(), Error> {
-        for (name, proxy) in config.proxies.iter().filter(|_| config.server.roles.contains(&ProcessRole::Ingest)) {
-            let refused = |error| Error::listener(&format!("proxy.{name}.listen"), proxy.listen, error);
-            self.proxies.push((name.clone(), listen(proxy.listen).map_err(refused)?));
+        for (name, proxy) in config
+            .proxies
+            .iter()
+            .filter(|_| config.server.roles.contains(&ProcessRole::Ingest))
+        {
+            let refused =
+                |error| Error::listener(&format!("proxy.{name}.listen"), proxy.listen, error);
+            self.proxies
+                .push((name.clone(), listen(proxy.listen).map_err(refused)?));
         }
         Ok(())
     }
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    listen_with(if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, address)
+    listen_with(
+        if address.is_ipv4() {
+            TcpSocket::new_v4()?
+        } else {
+            TcpSocket::new_v6()?
+        },
+        address,
+    )
 }
 
 /// Listens on IPv6 too, if this machine has it. Heroku's Fir routes over IPv6 only:

@@ -40,34 +40,55 @@ pub(super) fn start(
     let shares_port = process.config.server.platform && !reload.program.provided.server;
     let samples_gauges = !reload.program.skips_housekeeping;
     let operator = Arc::new(operator(process, ingest_state, Arc::clone(&reload))?);
-    let reloader = Reloader(Arc::new(move |actor, asked| Box::pin(Arc::clone(&reload).run(actor, asked))));
+    let reloader = Reloader(Arc::new(move |actor, asked| {
+        Box::pin(Arc::clone(&reload).run(actor, asked))
+    }));
     let settings = process.config.server.clone();
     let stop = running.stop_operator.clone();
     if samples_gauges {
         running.background(admin::sample_forever(Arc::clone(&operator), stop.clone()));
     }
-    running.at_once(admin::miss_samples(Arc::clone(&operator), process.startup.clone()));
+    running.at_once(admin::miss_samples(
+        Arc::clone(&operator),
+        process.startup.clone(),
+    ));
     let router = admin::router(Arc::clone(&operator)).layer(axum::Extension(reloader));
     let router = router.layer(axum::Extension(process.startup.clone()));
     if shares_port {
-        return Ok(Some(admin::shared_port::guarded(router, operator, &settings)));
+        return Ok(Some(admin::shared_port::guarded(
+            router, operator, &settings,
+        )));
     }
     let Some(listener) = listener else {
         running.operator_router = Some(router);
         return Ok(None);
     };
     running.operator_addr = listener.local_addr().ok();
-    let serving = process.startup.serving(async move { serve::serve(listener, router, &settings, None, stop).await });
+    let serving = process
+        .startup
+        .serving(async move { serve::serve(listener, router, &settings, None, stop).await });
     running.operator = Some(running.watched(serving));
     Ok(None)
 }
 
 fn operator(
     process: &ProcessState,
-    IngestState { refusals, receiving, recording, intake }: IngestState,
+    IngestState {
+        refusals,
+        receiving,
+        recording,
+        intake,
+    }: IngestState,
     reload: Arc<Reload>,
 ) -> Result<Operator, Error> {
-    let ProcessState { config, pools, wake, data_keys, api_settings, .. } = process;
+    let ProcessState {
+        config,
+        pools,
+        wake,
+        data_keys,
+        api_settings,
+        ..
+    } = process;
     let wake = Arc::clone(wake);
     Ok(Operator {
         searches: Searches::in_half_of(&pools.operator),

@@ -90,15 +90,25 @@ pub(super) async fn start(
 ) -> Result<Running, Error> {
     let archive = Archive::start(&config).await?;
     let proxies = program.proxies(&config)?.into_iter();
-    let proxies = proxies.map(|(name, proxy)| (name, Arc::new(ArcSwap::new(proxy)))).collect();
+    let proxies = proxies
+        .map(|(name, proxy)| (name, Arc::new(ArcSwap::new(proxy))))
+        .collect();
     let pools = database.pools.clone();
     let route = Arc::clone(&database.route);
     let startup = Startup::begin();
-    let data_keys = Arc::new(DataKeys::new(config.secrets.keys().clone(), config.secrets.seal_payloads));
+    let data_keys = Arc::new(DataKeys::new(
+        config.secrets.keys().clone(),
+        config.secrets.seal_payloads,
+    ));
     let rows: Vec<_> = handlers.iter().map(Handler::row).collect();
     let table = RoutingTable::provisional(&config, &rows);
     let file = FileSettings::of(&config, rows);
-    let own = Arc::new(OwnProcess::new(pools.operator.clone(), file, listeners.address(), program.loader.is_some()));
+    let own = Arc::new(OwnProcess::new(
+        pools.operator.clone(),
+        file,
+        listeners.address(),
+        program.loader.is_some(),
+    ));
 
     let watch = database.embedded.as_ref().map(Embedded::keep);
     let is_embedded = watch.is_some();
@@ -112,11 +122,18 @@ pub(super) async fn start(
     let archive = archive.map(|archive| archive.among(&stores));
     let wake = Arc::<Wake>::default();
     let lookout = wake.lookout.clone();
-    running.background(lookout.clone().run(pools.operator.clone(), config.worker.lease));
+    running.background(
+        lookout
+            .clone()
+            .run(pools.operator.clone(), config.worker.lease),
+    );
     running.background(Arc::clone(&own).follow(lookout.clone()));
     // `recorder.queue` also limits how many requests may wait for a handler's response. That limit has no setting of
     // its own.
-    let answers = Arc::new(Answers::new(config.recorder.queue, running.stop_ingest.clone()));
+    let answers = Arc::new(Answers::new(
+        config.recorder.queue,
+        running.stop_ingest.clone(),
+    ));
     let api_settings = Arc::new(ArcSwap::from_pointee(admin::Settings::of(&config)));
     running.api_settings = Arc::clone(&api_settings);
     let sources = Arc::new(Sources::new(&config));
@@ -156,11 +173,15 @@ pub(super) async fn start(
         recording: Arc::new(Recording::new(process.pools.replication.clone())),
         ..IngestState::default()
     });
-    let inspector = super::intake_logs::inspect(&process, &mut running, ingest_state.intake.clone())?;
+    let inspector =
+        super::intake_logs::inspect(&process, &mut running, ingest_state.intake.clone())?;
     ingest_state.receiving.logs.bucket.clone_from(&inspector);
     ingest_state.receiving.stores.clone_from(&process.stores);
     ingest_state.receiving.data_keys = Some(Arc::clone(&process.data_keys));
-    process.own.logs.get_or_init(|| ingest_state.receiving.logs.clone());
+    process
+        .own
+        .logs
+        .get_or_init(|| ingest_state.receiving.logs.clone());
     let vitals = Vitals {
         pool: process.pools.operator.clone(),
         recording: Arc::clone(&ingest_state.recording),
@@ -169,37 +190,71 @@ pub(super) async fn start(
         worker_lease: runs(ProcessRole::Worker).then_some(process.config.worker.lease),
         startup: process.startup.clone(),
     };
-    let worker = runs(ProcessRole::Worker).then(|| worker::start(&process, &mut running, handlers, state));
+    let worker =
+        runs(ProcessRole::Worker).then(|| worker::start(&process, &mut running, handlers, state));
     let config = Mutex::new(Arc::clone(&process.config));
-    let reload = Arc::new(Reload { program, config, process: Arc::clone(&process), worker });
+    let reload = Arc::new(Reload {
+        program,
+        config,
+        process: Arc::clone(&process),
+        worker,
+    });
     running.reload = Some(Arc::clone(&reload));
     running.complete(Completion {
         process: Arc::clone(&process),
         route,
         is_embedded,
         waits,
-        ingest: receiver.as_ref().map(|receiver| receiver.unfinished.clone()),
+        ingest: receiver
+            .as_ref()
+            .map(|receiver| receiver.unfinished.clone()),
         reload: Arc::clone(&reload),
     });
     let active = Arc::clone(&reload);
     let forwards: alerts::Forwards = Box::new(move || Arc::clone(&active).alert_forwards().boxed());
     let lease = process.config.worker.lease;
-    let monitor = alerts::Monitor::new(process.pools.clone(), vitals.clone(), lookout.clone(), lease, forwards);
+    let monitor = alerts::Monitor::new(
+        process.pools.clone(),
+        vitals.clone(),
+        lookout.clone(),
+        lease,
+        forwards,
+    );
     running.at_once(monitor.run().boxed());
-    running.background(hookgate_store::outage::examine(process.pools.operator.clone()));
+    running.background(hookgate_store::outage::examine(
+        process.pools.operator.clone(),
+    ));
     let pool = process.pools.operator.clone();
     let receiving = ingest_state.receiving.clone();
     let active = Arc::clone(&reload);
     let dashboard = async move || active.dashboard_url().await;
-    running.background(maintenance::approval_alerts::watch(pool, receiving, lookout.clone(), dashboard));
-    let repairing = Arc::clone(&process.repair).run(ingest_state.receiving.clone(), lookout.clone());
-    let repairing = running.stop_ingest.clone().run_until_cancelled_owned(repairing);
+    running.background(maintenance::approval_alerts::watch(
+        pool,
+        receiving,
+        lookout.clone(),
+        dashboard,
+    ));
+    let repairing =
+        Arc::clone(&process.repair).run(ingest_state.receiving.clone(), lookout.clone());
+    let repairing = running
+        .stop_ingest
+        .clone()
+        .run_until_cancelled_owned(repairing);
     running.background(repairing.map(drop));
     let operator = match runs(ProcessRole::Operator) {
-        true => operator_role::start(&process, &mut running, listeners.operator, ingest_state, reload)?,
+        true => operator_role::start(
+            &process,
+            &mut running,
+            listeners.operator,
+            ingest_state,
+            reload,
+        )?,
         false => None,
     };
-    let ingest = receiver.as_ref().map(|receiver| receiver.ingest.clone()).unwrap_or_default();
+    let ingest = receiver
+        .as_ref()
+        .map(|receiver| receiver.ingest.clone())
+        .unwrap_or_default();
     super::proxies::start(&process, &mut running, listeners.proxies, &ingest)?;
     if let Some(listener) = listeners.health {
         public_port::start_health(&process, &mut running, listener, vitals.clone());
@@ -211,11 +266,32 @@ pub(super) async fn start(
         (None, Some(receiver)) => receiver.hand_over(&mut running),
         (None, None) => {}
     }
-    let ProcessState { config, pools, wake, data_keys, own, tracer, .. } = &*process;
+    let ProcessState {
+        config,
+        pools,
+        wake,
+        data_keys,
+        own,
+        tracer,
+        ..
+    } = &*process;
     let pool = &pools.operator;
-    running.background(bulk_replay::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake)));
-    running.background(catch_up::search(pool.clone(), Arc::clone(data_keys), Arc::clone(wake)));
-    running.background(misread::search(pool.clone(), Arc::clone(data_keys), Arc::clone(wake), Arc::clone(own)));
+    running.background(bulk_replay::run(
+        pool.clone(),
+        Arc::clone(data_keys),
+        Arc::clone(wake),
+    ));
+    running.background(catch_up::search(
+        pool.clone(),
+        Arc::clone(data_keys),
+        Arc::clone(wake),
+    ));
+    running.background(misread::search(
+        pool.clone(),
+        Arc::clone(data_keys),
+        Arc::clone(wake),
+        Arc::clone(own),
+    ));
     running.background(erasure::run(
         pool.clone(),
         Arc::clone(data_keys),
@@ -230,16 +306,31 @@ pub(super) async fn start(
             lookout.clone(),
         ));
     }
-    running.background(outbox::run(pool.clone(), Arc::clone(data_keys), Arc::clone(wake), tracer.clone()));
+    running.background(outbox::run(
+        pool.clone(),
+        Arc::clone(data_keys),
+        Arc::clone(wake),
+        tracer.clone(),
+    ));
     if config.database.listen {
         running.background(wake::announce(pool.clone(), Arc::clone(wake)));
     }
     if config.database.replicated {
         running.background(maintenance::watch_standbys(pools.clone()));
     }
-    running.background(key_rotation::keep(Arc::clone(data_keys), pool.clone(), Arc::clone(&pools.continuity)));
+    running.background(key_rotation::keep(
+        Arc::clone(data_keys),
+        pool.clone(),
+        Arc::clone(&pools.continuity),
+    ));
     let config::Worker { lease, rescues, .. } = *config.worker;
-    running.background(maintenance::watch_jobs(pool.clone(), lookout, lease, rescues, process.startup.clone()));
+    running.background(maintenance::watch_jobs(
+        pool.clone(),
+        lookout,
+        lease,
+        rescues,
+        process.startup.clone(),
+    ));
     if runs_housekeeping {
         running.background(maintenance::run_housekeeping(
             pools.clone(),
@@ -267,7 +358,14 @@ pub(super) async fn forget_former_breakers(
     config: &Settings,
     handlers: &[Handler],
 ) -> sqlx::Result<()> {
-    let forwards: Vec<&str> = config.forwards.iter().map(|forward| forward.name.as_str()).collect();
-    let current: Vec<&str> = handlers.iter().filter_map(|handler| handler.breaker()).collect();
+    let forwards: Vec<&str> = config
+        .forwards
+        .iter()
+        .map(|forward| forward.name.as_str())
+        .collect();
+    let current: Vec<&str> = handlers
+        .iter()
+        .filter_map(|handler| handler.breaker())
+        .collect();
     breakers::forget_former(conn, &forwards, &current, &destination::schemes()).await
 }

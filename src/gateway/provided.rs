@@ -41,7 +41,10 @@ impl Provided {
         }
         // Without a token or a sign-in, every caller of the operator API is an admin. That is safe only on
         // loopback, and hookgate can't control where the program's server listens.
-        if self.server && config.server.roles.contains(&ProcessRole::Operator) && !config.operator.is_guarded() {
+        if self.server
+            && config.server.roles.contains(&ProcessRole::Operator)
+            && !config.operator.is_guarded()
+        {
             return Err(Error::contradiction(
                 "the operator API would be open to everybody who reaches the program: add an `[[operator.token]]`, or leave \
                  \"operator\" out of `server.roles`",

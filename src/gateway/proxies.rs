@@ -26,8 +26,16 @@ pub(super) fn start(
     }
     let server = &process.config.server;
     let shared = Arc::new(proxy::Shared {
-        keys: ProxyKeys::start(&process.pools, Arc::clone(&process.data_keys), process.startup.clone()),
-        limits: BodyLimits::new(server.bytes_in_flight, server.body_timeout, server.stall_timeout),
+        keys: ProxyKeys::start(
+            &process.pools,
+            Arc::clone(&process.data_keys),
+            process.startup.clone(),
+        ),
+        limits: BodyLimits::new(
+            server.bytes_in_flight,
+            server.body_timeout,
+            server.stall_timeout,
+        ),
         keyed: TaskTracker::new(),
         stop: running.stop_ingest.clone(),
         in_force: Arc::clone(&process.own.other_guards),
@@ -35,7 +43,12 @@ pub(super) fn start(
         listeners: tokio::sync::Semaphore::new(proxy::LISTENERS),
     });
     for (name, listener) in listeners {
-        let Some((settings, current)) = process.config.proxies.get(&name).zip(process.proxies.get(&name)) else {
+        let Some((settings, current)) = process
+            .config
+            .proxies
+            .get(&name)
+            .zip(process.proxies.get(&name))
+        else {
             continue;
         };
         let tls = server.tls.as_ref().filter(|_| settings.listen_tls);

@@ -26,12 +26,20 @@ pub(super) fn start(
     mut vitals: Vitals,
 ) -> Result<(), Error> {
     let settings = process.config.server.clone();
-    let certificates = settings.tls.as_ref().map(Certificates::open).transpose()?.map(Arc::new);
+    let certificates = settings
+        .tls
+        .as_ref()
+        .map(Certificates::open)
+        .transpose()?
+        .map(Arc::new);
     if let Some(certificates) = &certificates {
         running.at_once(Arc::clone(certificates).keep());
     }
     // The socket's own address may be `::`, although `::1` can't be reached, as in many containers.
-    let address = listener.local_addr().ok().map(|bound| SocketAddr::new(settings.ingest.ip(), bound.port()));
+    let address = listener
+        .local_addr()
+        .ok()
+        .map(|bound| SocketAddr::new(settings.ingest.ip(), bound.port()));
     let mut router = Router::new();
     let mut writers = None;
     let mut ingest = Weak::new();
@@ -49,10 +57,13 @@ pub(super) fn start(
             running.operator_addr = address.filter(|_| process.api_settings.load().has_logins());
             shared_port::together(router, operator.layer(strays))
         }
-        None => router.fallback_service(Router::new().fallback(receive::unknown_path).layer(strays)),
+        None => {
+            router.fallback_service(Router::new().fallback(receive::unknown_path).layer(strays))
+        }
     };
-    let serving =
-        process.startup.serving(async move { serve::serve(listener, router, &settings, certificates, stop).await });
+    let serving = process.startup.serving(async move {
+        serve::serve(listener, router, &settings, certificates, stop).await
+    });
     running.ingest = Some(running.watched(async move {
         serving.await;
         if let Some(writers) = writers {
@@ -63,10 +74,19 @@ pub(super) fn start(
 }
 
 /// Starts the listener at `server.health`. It answers until the process has stopped.
-pub(super) fn start_health(process: &ProcessState, running: &mut Running, listener: TcpListener, vitals: Vitals) {
-    let router = probes::router(vitals, running.stop_ingest.clone()).fallback(receive::unknown_path);
+pub(super) fn start_health(
+    process: &ProcessState,
+    running: &mut Running,
+    listener: TcpListener,
+    vitals: Vitals,
+) {
+    let router =
+        probes::router(vitals, running.stop_ingest.clone()).fallback(receive::unknown_path);
     let settings = process.config.server.clone();
     let stop = running.stop_operator.clone();
-    running
-        .at_once(process.startup.serving(async move { serve::serve(listener, router, &settings, None, stop).await }));
+    running.at_once(
+        process
+            .startup
+            .serving(async move { serve::serve(listener, router, &settings, None, stop).await }),
+    );
 }

@@ -61,7 +61,11 @@ enum Occasion {
 
 impl Reload {
     /// Reads the configuration again and applies it. Returns a line for each change.
-    pub(super) async fn run(self: Arc<Self>, actor: String, asked: ReloadRequest) -> Result<Reloaded, Error> {
+    pub(super) async fn run(
+        self: Arc<Self>,
+        actor: String,
+        asked: ReloadRequest,
+    ) -> Result<Reloaded, Error> {
         // Spawn a task, so that the reload is not cancelled halfway if the requesting client disconnects.
         let applied = tokio::spawn(async move {
             let applied = self.apply(&actor, asked, Occasion::Asked).await;
@@ -69,21 +73,42 @@ impl Reload {
                 Ok(done) if done.changes.is_empty() && !asked.force => {
                     tracing::info!(by = actor, "config.reloaded: nothing had changed")
                 }
-                Ok(done) => tracing::info!(by = actor, changes = done.changes.join("; "), "config.reloaded"),
-                Err(error) => tracing::error!(by = actor, %error, "config.reload_refused: nothing was changed"),
+                Ok(done) => tracing::info!(
+                    by = actor,
+                    changes = done.changes.join("; "),
+                    "config.reloaded"
+                ),
+                Err(error) => {
+                    tracing::error!(by = actor, %error, "config.reload_refused: nothing was changed")
+                }
             }
             applied
         });
-        applied.await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
+        applied
+            .await
+            .unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
     }
 
     /// Like [`Self::run`], for a file that was only saved, and may be incomplete. The caller reports the result.
-    pub(super) async fn run_unasked(self: Arc<Self>, actor: &'static str) -> Result<Reloaded, Error> {
-        let applied = tokio::spawn(async move { self.apply(actor, ReloadRequest::default(), Occasion::Saved).await });
-        applied.await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
+    pub(super) async fn run_unasked(
+        self: Arc<Self>,
+        actor: &'static str,
+    ) -> Result<Reloaded, Error> {
+        let applied = tokio::spawn(async move {
+            self.apply(actor, ReloadRequest::default(), Occasion::Saved)
+                .await
+        });
+        applied
+            .await
+            .unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
     }
 
-    async fn apply(self: &Arc<Self>, actor: &str, asked: ReloadRequest, occasion: Occasion) -> Result<Reloaded, Error> {
+    async fn apply(
+        self: &Arc<Self>,
+        actor: &str,
+        asked: ReloadRequest,
+        occasion: Occasion,
+    ) -> Result<Reloaded, Error> {
         let mut config = self.config.lock().await;
         self.loader()?;
         if !self.process.startup.is_complete() {
@@ -94,22 +119,40 @@ impl Reload {
         // With thousands of sources this takes long, and requests must not wait for the thread.
         let this = Arc::clone(self);
         let before = Arc::clone(&config);
-        let prepared = match tokio::task::spawn_blocking(move || this.prepare(&before, occasion)).await {
-            Ok(prepared) => prepared?,
-            Err(ended) => resume_unwind(ended.into_panic()),
-        };
+        let prepared =
+            match tokio::task::spawn_blocking(move || this.prepare(&before, occasion)).await {
+                Ok(prepared) => prepared?,
+                Err(ended) => resume_unwind(ended.into_panic()),
+            };
         if occasion == Occasion::Saved {
             refuse_removals(&prepared.changes)?;
         }
         prepared.accepted.log_remarks();
-        let mut warnings = self.consequences(&config, &prepared.accepted.config, asked.yes).await?;
+        let mut warnings = self
+            .consequences(&config, &prepared.accepted.config, asked.yes)
+            .await?;
         let mut own = self.process.own.lock().await;
         if asked.force || !prepared.changes.lines.is_empty() {
-            with_timeout(TIME_LIMIT, self.declare(&config, &prepared, actor, asked.force))
-                .await
-                .map_err(Error::database("the database did not take the new sources and handlers: reload again"))?;
-            let AcceptedConfig { config: next, handlers, proxies, .. } = prepared.accepted;
-            self.replace(&next, &prepared.file.fingerprint, handlers, &prepared.changes);
+            with_timeout(
+                TIME_LIMIT,
+                self.declare(&config, &prepared, actor, asked.force),
+            )
+            .await
+            .map_err(Error::database(
+                "the database did not take the new sources and handlers: reload again",
+            ))?;
+            let AcceptedConfig {
+                config: next,
+                handlers,
+                proxies,
+                ..
+            } = prepared.accepted;
+            self.replace(
+                &next,
+                &prepared.file.fingerprint,
+                handlers,
+                &prepared.changes,
+            );
             for (name, proxy) in proxies {
                 if let Some(current) = self.process.proxies.get(&name) {
                     current.store(proxy);
@@ -118,21 +161,38 @@ impl Reload {
             own.replace(prepared.file);
             *config = Arc::new(next);
             // If this fails, the next mark follows within seconds.
-            let _ = polled(self.process.pools.continuity.raise(&self.process.pools.operator)).await;
+            let _ = polled(
+                self.process
+                    .pools
+                    .continuity
+                    .raise(&self.process.pools.operator),
+            )
+            .await;
         }
         if occasion == Occasion::Asked {
             for warning in &warnings {
                 tracing::warn!(by = actor, "config.consequence: {warning}");
             }
         }
-        warnings.extend(prepared.changes.lines.iter().map(String::as_str).filter_map(left_behind));
+        warnings.extend(
+            prepared
+                .changes
+                .lines
+                .iter()
+                .map(String::as_str)
+                .filter_map(left_behind),
+        );
         // The reload has happened, so a failure from here on must not be reported as its refusal.
-        let verdict = with_timeout(TIME_LIMIT, self.process.own.judge(&mut own)).await.ok();
+        let verdict = with_timeout(TIME_LIMIT, self.process.own.judge(&mut own))
+            .await
+            .ok();
         match &verdict {
             // The judgement has logged the notices that are new.
             Some(verdict) if occasion == Occasion::Saved && verdict.is_in_force => {}
             Some(verdict) => warnings.extend(verdict.notices.iter().map(Notice::line)),
-            None => warnings.push("the database did not say whether this file is in force: reload again".to_owned()),
+            None => warnings.push(
+                "the database did not say whether this file is in force: reload again".to_owned(),
+            ),
         }
         Ok(Reloaded {
             changes: prepared.changes.lines,
@@ -174,32 +234,64 @@ impl Reload {
 
     /// Does all that needs no database. None of it may be left until the registry is locked, which stops recording.
     fn prepare(&self, before: &Settings, occasion: Occasion) -> Result<Prepared, Error> {
-        let mut accepted = self.program.accept((self.loader()?.0)().map_err(Error::configuration)?)?;
+        let mut accepted = self
+            .program
+            .accept((self.loader()?.0)().map_err(Error::configuration)?)?;
         if occasion == Occasion::Saved {
             let told = self.program.problems(before.clone());
-            accepted.remarks.retain(|remark| told.iter().all(|it| it.sentence != remark.sentence));
+            accepted
+                .remarks
+                .retain(|remark| told.iter().all(|it| it.sentence != remark.sentence));
         }
-        let changes = before.changes_to(&accepted.config).map_err(Error::configuration)?;
-        let file = FileSettings::of(&accepted.config, accepted.handlers.iter().map(Handler::row).collect());
-        Ok(Prepared { accepted, changes, file, former_fingerprint: before.fingerprint() })
+        let changes = before
+            .changes_to(&accepted.config)
+            .map_err(Error::configuration)?;
+        let file = FileSettings::of(
+            &accepted.config,
+            accepted.handlers.iter().map(Handler::row).collect(),
+        );
+        Ok(Prepared {
+            accepted,
+            changes,
+            file,
+            former_fingerprint: before.fingerprint(),
+        })
     }
 
     /// Says whom the new configuration turns away or lets in. Fails if that needs a `yes` which was not given. A source
     /// that has never received an event has no senders to turn away.
-    async fn consequences(&self, before: &Settings, next: &Settings, yes: bool) -> Result<Vec<String>, Error> {
+    async fn consequences(
+        &self,
+        before: &Settings,
+        next: &Settings,
+        yes: bool,
+    ) -> Result<Vec<String>, Error> {
         let mut found = before.consequences_of(next);
         let sources: Vec<String> = found.iter().filter_map(|one| one.source.clone()).collect();
         if !sources.is_empty() {
-            let used = async { configuration::used(&mut *single(&self.process.pools.operator).await?, &sources).await };
+            let used = async {
+                configuration::used(&mut *single(&self.process.pools.operator).await?, &sources)
+                    .await
+            };
             let used = with_timeout(TIME_LIMIT, used).await;
-            let used =
-                used.map_err(Error::database("the database did not say which sources are in use: reload again"))?;
+            let used = used.map_err(Error::database(
+                "the database did not say which sources are in use: reload again",
+            ))?;
             let used = BTreeSet::from_iter(used);
-            found.retain(|one| one.source.as_ref().is_none_or(|source| used.contains(source)));
+            found.retain(|one| {
+                one.source
+                    .as_ref()
+                    .is_none_or(|source| used.contains(source))
+            });
         }
         let unconfirmed = found.iter().filter(|one| one.needs_yes && !yes);
         let unconfirmed: Vec<String> = unconfirmed
-            .map(|one| format!("{}: if that is intended, run `hookgate reload --yes`", one.sentence))
+            .map(|one| {
+                format!(
+                    "{}: if that is intended, run `hookgate reload --yes`",
+                    one.sentence
+                )
+            })
             .collect();
         if !unconfirmed.is_empty() {
             return Err(Error::contradiction(unconfirmed.join("\n")));
@@ -210,12 +302,28 @@ impl Reload {
     /// Registers the new configuration in the database.
     ///
     /// Transaction: the sources and handlers, their breakers and repair, the worker's row and the audit entry commit together.
-    async fn declare(&self, before: &Settings, prepared: &Prepared, actor: &str, force: bool) -> sqlx::Result<()> {
-        let Prepared { accepted: AcceptedConfig { config, handlers, .. }, changes, file, former_fingerprint } =
-            prepared;
+    async fn declare(
+        &self,
+        before: &Settings,
+        prepared: &Prepared,
+        actor: &str,
+        force: bool,
+    ) -> sqlx::Result<()> {
+        let Prepared {
+            accepted: AcceptedConfig {
+                config, handlers, ..
+            },
+            changes,
+            file,
+            former_fingerprint,
+        } = prepared;
         let mut tx = begin(&self.process.pools.operator).await?;
         in_force::put(&mut tx, file, force).await?;
-        let mut removed = if force { report::lost_sources(&mut tx).await? } else { Vec::new() };
+        let mut removed = if force {
+            report::lost_sources(&mut tx).await?
+        } else {
+            Vec::new()
+        };
         if config.server.roles.contains(&ProcessRole::Ingest) {
             removed.extend(before.sources.keys().map(ToString::to_string));
         }
@@ -225,37 +333,69 @@ impl Reload {
         scheduler::enrol(&mut tx, config, Some((before, &changes.sources))).await?;
         if let Some(worker) = &self.worker {
             forget_former_breakers(&mut tx, before, handlers).await?;
-            let names = handlers.iter().map(|handler| handler.name().to_string()).collect();
-            let row = worker.introduction_of(names, config.registry.release, file.fingerprint.clone());
+            let names = handlers
+                .iter()
+                .map(|handler| handler.name().to_string())
+                .collect();
+            let row =
+                worker.introduction_of(names, config.registry.release, file.fingerprint.clone());
             workers::introduce(&mut tx, &row).await?;
         }
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let host = rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned();
         let before = former_fingerprint;
         let after = &file.fingerprint;
-        let detail = json!({ "changes": changes.lines, "before": before, "after": after, "force": force });
+        let detail =
+            json!({ "changes": changes.lines, "before": before, "after": after, "force": force });
         audit(&mut tx, actor, "config.reload", &host, &detail).await?;
         tx.commit().await
     }
 
-    fn replace(&self, config: &Settings, fingerprint: &str, handlers: Vec<Handler>, changes: &Changes) {
+    fn replace(
+        &self,
+        config: &Settings,
+        fingerprint: &str,
+        handlers: Vec<Handler>,
+        changes: &Changes,
+    ) {
         if let Some(worker) = &self.worker {
-            worker.breakers.follow(hookgate_config::Breaker::clone(&config.breaker));
-            let handlers = handlers.into_iter().map(|handler| worker::limited(handler, config)).collect();
-            worker.set_handlers(handlers, &changes.forwards, config.registry.release, fingerprint.to_owned());
+            worker
+                .breakers
+                .follow(hookgate_config::Breaker::clone(&config.breaker));
+            let handlers = handlers
+                .into_iter()
+                .map(|handler| worker::limited(handler, config))
+                .collect();
+            worker.set_handlers(
+                handlers,
+                &changes.forwards,
+                config.registry.release,
+                fingerprint.to_owned(),
+            );
             worker.wake.notify_local();
         }
         self.process.sources.replace(config, &changes.sources);
         #[cfg(feature = "mcp")]
         self.process.tools.replace(config);
         let resolver = Resolver::of_operators(&config.outbound.allow, self.program.names.clone());
-        self.process.repair.follow(config, &resolver, &changes.sources);
-        self.process.api_settings.store(Arc::new(admin::Settings::of(config)));
+        self.process
+            .repair
+            .follow(config, &resolver, &changes.sources);
+        self.process
+            .api_settings
+            .store(Arc::new(admin::Settings::of(config)));
     }
 }
 
 /// The first half of a file is often a valid file, without its last sources and handlers.
 fn refuse_removals(changes: &Changes) -> Result<(), Error> {
-    let removed: Vec<&str> = changes.lines.iter().filter_map(|line| line.strip_prefix("- ")).collect();
+    let removed: Vec<&str> = changes
+        .lines
+        .iter()
+        .filter_map(|line| line.strip_prefix("- "))
+        .collect();
     if removed.is_empty() {
         return Ok(());
     }
@@ -267,7 +407,9 @@ fn refuse_removals(changes: &Changes) -> Result<(), Error> {
 
 /// The warning for a change that removes a handler from the file, which does not retire it.
 fn left_behind(change: &str) -> Option<String> {
-    let name = change.strip_prefix("- forward ").or_else(|| change.strip_prefix("- pull "))?;
+    let name = change
+        .strip_prefix("- forward ")
+        .or_else(|| change.strip_prefix("- pull "))?;
     Some(format!(
         "{name} keeps its jobs, and may get new ones: if it is gone for good, run `hookgate handlers retire {name}`, which cancels its jobs; \
              after a rename, first run `hookgate handlers redrive {name} --to NEW`"
@@ -280,7 +422,11 @@ mod tests {
 
     #[test]
     fn only_a_removed_handler_is_to_be_retired() {
-        assert!(left_behind("- forward app").unwrap().contains("`hookgate handlers retire app`"));
+        assert!(
+            left_behind("- forward app")
+                .unwrap()
+                .contains("`hookgate handlers retire app`")
+        );
         assert_eq!(left_behind("+ forward app"), None);
         assert_eq!(left_behind("- source app"), None);
     }

@@ -65,7 +65,8 @@ impl Running {
     pub(super) fn new(database: Database, startup: Startup, grace: Duration) -> Self {
         let [stop_ingest, stop_worker, stop_operator] = [(); 3].map(|()| CancellationToken::new());
         Self {
-            _stop: [&stop_ingest, &stop_worker, &stop_operator].map(|stop| stop.clone().drop_guard()),
+            _stop: [&stop_ingest, &stop_worker, &stop_operator]
+                .map(|stop| stop.clone().drop_guard()),
             ingest_addr: None,
             operator_addr: None,
             ingest_router: None,
@@ -111,7 +112,9 @@ impl Running {
                 Ok(None) if startup.is_complete() => return,
                 Ok(Some(error)) => error,
                 Ok(None) => Error::outage("the gateway was stopped before its start was complete"),
-                Err(panicked) => Error::database("the start has crashed, which is a bug in hookgate")(panicked),
+                Err(panicked) => {
+                    Error::database("the start has crashed, which is a bug in hookgate")(panicked)
+                }
             };
             startup.enter(Stage::Failed(Arc::new(error)));
             stop.cancel();
@@ -120,7 +123,10 @@ impl Running {
     }
 
     /// Runs a role's task. When the task ends, [`Running::stopped`] returns.
-    pub(super) fn watched(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    pub(super) fn watched(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
         let end = self.stopped.clone().drop_guard();
         tokio::spawn(async move {
             // This guard signals that the task has ended, even after a panic.
@@ -135,8 +141,13 @@ impl Running {
         let running = self.watched(self.startup.then(async move {
             let ended = Arc::clone(&polling).spawn(grace).await;
             if !polling.stop.is_cancelled() {
-                let why = ended.err().map_or_else(|| "it ended".to_owned(), |error| error.to_string());
-                tracing::error!(why, "worker.crashed: this process claims no more jobs; restart it");
+                let why = ended
+                    .err()
+                    .map_or_else(|| "it ended".to_owned(), |error| error.to_string());
+                tracing::error!(
+                    why,
+                    "worker.crashed: this process claims no more jobs; restart it"
+                );
                 let _ = polling.crashed.set(why);
             }
         }));
@@ -156,14 +167,24 @@ impl Running {
 
     /// The address of `[proxy.NAME]`, if this process serves it.
     pub fn proxy_addr(&self, name: &str) -> Option<SocketAddr> {
-        self.proxies.iter().find(|(known, ..)| known.as_str() == name).map(|(_, address, _)| *address)
+        self.proxies
+            .iter()
+            .find(|(known, ..)| known.as_str() == name)
+            .map(|(_, address, _)| *address)
     }
 
     /// Each proxy's name and address, and whether it serves TLS.
     pub(crate) fn proxy_listeners(&self) -> impl Iterator<Item = (&str, SocketAddr, bool)> {
         self.proxies.iter().map(|(name, address, _)| {
-            let settings = self.reload.as_ref().and_then(|reload| reload.process.config.proxies.get(name));
-            (name.as_str(), *address, settings.is_some_and(|settings| settings.listen_tls))
+            let settings = self
+                .reload
+                .as_ref()
+                .and_then(|reload| reload.process.config.proxies.get(name));
+            (
+                name.as_str(),
+                *address,
+                settings.is_some_and(|settings| settings.listen_tls),
+            )
         })
     }
 
@@ -189,7 +210,11 @@ impl Running {
 
     /// Creates and changes the endpoints of templates, whatever roles this gateway has.
     pub fn endpoints(&self) -> Endpoints {
-        Endpoints::new(self.database.pools.operator.clone(), Arc::clone(&self.api_settings), self.startup.clone())
+        Endpoints::new(
+            self.database.pools.operator.clone(),
+            Arc::clone(&self.api_settings),
+            self.startup.clone(),
+        )
     }
 
     /// Waits until the start is complete. That is at once, unless the gateway [waits for its
@@ -207,7 +232,9 @@ impl Running {
 
     /// Whether the gateway has an intake log.
     pub(crate) fn buffers(&self) -> bool {
-        self.reload.as_ref().is_some_and(|reload| super::buffers(&reload.process.config))
+        self.reload
+            .as_ref()
+            .is_some_and(|reload| super::buffers(&reload.process.config))
     }
 
     /// Waits until one of the gateway's main tasks exits unexpectedly, or [its start](Running::started) fails. The log
@@ -228,7 +255,9 @@ impl Running {
 
     /// Whether `server.platform` is on.
     fn is_on_platform(&self) -> bool {
-        self.reload.as_ref().is_some_and(|reload| reload.process.config.server.platform)
+        self.reload
+            .as_ref()
+            .is_some_and(|reload| reload.process.config.server.platform)
     }
 
     /// The longest time that [`Running::shutdown`] waits for each of its steps.
@@ -246,7 +275,11 @@ impl Running {
     /// A change that turns senders away or opens the operator API is applied, with a warning in the log. So is a file
     /// that does not come into force, and a shorter retention is only announced.
     pub async fn reload(&self) -> Result<Vec<String>, Error> {
-        self.reload_as(ReloadRequest { yes: true, force: false }).await
+        self.reload_as(ReloadRequest {
+            yes: true,
+            force: false,
+        })
+        .await
     }
 
     /// Like [`Running::reload`], but refuses a change that turns senders away or opens the operator API, as
@@ -257,14 +290,19 @@ impl Running {
 
     /// Like [`Running::reload_if_harmless`], but also refuses to remove anything.
     pub(crate) async fn reload_saved(&self) -> Result<admin::Reloaded, Error> {
-        let reload =
-            self.reload.clone().ok_or_else(|| Error::contradiction("this gateway can't reload: restart it"))?;
+        let reload = self
+            .reload
+            .clone()
+            .ok_or_else(|| Error::contradiction("this gateway can't reload: restart it"))?;
         reload.run_unasked(SELF).await
     }
 
     async fn reload_as(&self, asked: ReloadRequest) -> Result<Vec<String>, Error> {
         match &self.reload {
-            Some(reload) => Ok(Arc::clone(reload).run(SELF.to_owned(), asked).await?.changes),
+            Some(reload) => Ok(Arc::clone(reload)
+                .run(SELF.to_owned(), asked)
+                .await?
+                .changes),
             None => Ok(Vec::new()),
         }
     }
@@ -293,17 +331,30 @@ impl Running {
         ended("worker", working).await;
         self.stop_operator.cancel();
         ended("operator", self.operator.take()).await;
-        if let Some(tracer) = self.reload.as_ref().and_then(|reload| reload.process.tracer.as_ref()) {
+        if let Some(tracer) = self
+            .reload
+            .as_ref()
+            .and_then(|reload| reload.process.tracer.as_ref())
+        {
             tracer.flush().await;
         }
-        let within = if worker.as_deref().is_some_and(Worker::is_cut_off) { LEAVING_UNHEARD } else { LEAVING };
+        let within = if worker.as_deref().is_some_and(Worker::is_cut_off) {
+            LEAVING_UNHEARD
+        } else {
+            LEAVING
+        };
         self.background.shutdown().await;
         if let Some(reload) = &self.reload {
             reload.process.stores.leave().await;
         }
         self.open_logs.close();
-        if tokio::time::timeout(self.grace, self.open_logs.wait()).await.is_err() {
-            tracing::warn!("intake.grace_over: the intake log was still in use after `server.shutdown_grace`");
+        if tokio::time::timeout(self.grace, self.open_logs.wait())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                "intake.grace_over: the intake log was still in use after `server.shutdown_grace`"
+            );
         }
         // A start that never had its database has nobody to take leave of.
         if !self.startup.completed().await {
@@ -313,8 +364,13 @@ impl Running {
         // again.
         let as_worker = async {
             if let Some(worker) = worker
-                && let Err(error) =
-                    with_timeout(within, query(&worker.pool, async |conn| workers::leave(conn, worker.id).await)).await
+                && let Err(error) = with_timeout(
+                    within,
+                    query(&worker.pool, async |conn| {
+                        workers::leave(conn, worker.id).await
+                    }),
+                )
+                .await
             {
                 tracing::warn!(%error, "worker.leave_failed: its row goes when its lease is over");
             }
@@ -336,7 +392,8 @@ impl Running {
         };
         let as_witness = async {
             let pools = &self.database.pools;
-            if let Err(error) = with_timeout(within, pools.continuity.leave(&pools.operator)).await {
+            if let Err(error) = with_timeout(within, pools.continuity.leave(&pools.operator)).await
+            {
                 tracing::debug!(%error, "mark.leave_failed: its row stops counting in 30 seconds");
             }
         };
@@ -362,11 +419,18 @@ mod tests {
 
     #[tokio::test]
     async fn a_role_that_panics_is_told_to_the_program() {
-        let settings = Settings::from_toml("", &Default::default(), Mode::Dev).unwrap().database;
-        let database = Database::on((&PgConnectOptions::new_without_pgpass()).into(), &settings, None);
+        let settings = Settings::from_toml("", &Default::default(), Mode::Dev)
+            .unwrap()
+            .database;
+        let database = Database::on(
+            (&PgConnectOptions::new_without_pgpass()).into(),
+            &settings,
+            None,
+        );
         let running = Running::new(database, Startup::default(), Duration::ZERO);
         let (go_on, told) = tokio::sync::oneshot::channel::<()>();
-        let role = running.watched(async move { told.await.expect("a role ends like this if it has a bug") });
+        let role = running
+            .watched(async move { told.await.expect("a role ends like this if it has a bug") });
         tokio::select! {
             biased;
             () = running.stopped() => panic!("nothing has ended"),

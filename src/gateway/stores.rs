@@ -31,10 +31,18 @@ pub(super) fn start(
         let ownership = of_bucket_log(url, pools);
         let bucket = open(url, config)?;
         stores.bucket = Some(ownership.clone());
-        running.at_once(async move { ownership.keep(Shelf::Bucket(bucket, DEED.to_owned()), || false).await });
+        running.at_once(async move {
+            ownership
+                .keep(Shelf::Bucket(bucket, DEED.to_owned()), || false)
+                .await
+        });
     }
     if let Some(bucket) = archive.map(|archive| archive.bucket().clone()) {
-        let ownership = Ownership::new("archive.url", format!("the archive {}", bucket.url()), pools);
+        let ownership = Ownership::new(
+            "archive.url",
+            format!("the archive {}", bucket.url()),
+            pools,
+        );
         stores.archive = Some(ownership.clone());
         let pool = pools.operator.clone();
         running.background(async move {
@@ -45,7 +53,12 @@ pub(super) fn start(
                     Err(_) => tokio::time::sleep(PAUSE).await,
                 }
             };
-            ownership.keep(Shelf::Bucket(bucket, format!("{DEED}-{deployment}")), || false).await;
+            ownership
+                .keep(
+                    Shelf::Bucket(bucket, format!("{DEED}-{deployment}")),
+                    || false,
+                )
+                .await;
         });
     }
     Ok(stores)
@@ -56,21 +69,31 @@ fn of_bucket_log(url: &BucketUrl, pools: &Pools) -> std::sync::Arc<Ownership> {
 }
 
 fn open(url: &BucketUrl, config: &Settings) -> Result<Bucket, Error> {
-    Bucket::open(url, &config.s3, &config.outbound).map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))
+    Bucket::open(url, &config.s3, &config.outbound)
+        .map_err(|why| Error::contradiction(format!("`intake.url`: {why}")))
 }
 
 /// Opens the bucket of the intake log, if there is one.
 pub(super) fn bucket_log(config: &Settings, stores: &Stores) -> Result<Option<Bucket>, Error> {
-    let Some((url, ownership)) = config.intake.bucket().zip(stores.bucket.as_ref()) else { return Ok(None) };
+    let Some((url, ownership)) = config.intake.bucket().zip(stores.bucket.as_ref()) else {
+        return Ok(None);
+    };
     Ok(Some(open(url, config)?.guarded_log(ownership.standing())))
 }
 
 /// Like [`bucket_log`], for a command that runs no gateway.
-pub(super) async fn bucket_log_once(config: &Settings, pools: &Pools) -> Result<Option<Bucket>, Error> {
-    let Some(url) = config.intake.bucket() else { return Ok(None) };
+pub(super) async fn bucket_log_once(
+    config: &Settings,
+    pools: &Pools,
+) -> Result<Option<Bucket>, Error> {
+    let Some(url) = config.intake.bucket() else {
+        return Ok(None);
+    };
     let ownership = of_bucket_log(url, pools);
     let bucket = open(url, config)?;
-    let judged = ownership.glance(&Shelf::Bucket(bucket.clone(), DEED.to_owned())).await;
+    let judged = ownership
+        .glance(&Shelf::Bucket(bucket.clone(), DEED.to_owned()))
+        .await;
     judged.map_err(|why| Error::contradiction(why.to_string()))?;
     Ok(Some(bucket.guarded(ownership.standing())))
 }

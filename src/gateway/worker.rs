@@ -22,8 +22,19 @@ pub(super) fn start(
     handlers: Vec<Handler>,
     state: Arc<SharedState>,
 ) -> Arc<Worker> {
-    let ProcessState { config, pools, wake, answers, data_keys, tracer, .. } = process;
-    let handlers = handlers.into_iter().map(|handler| limited(handler, config)).collect();
+    let ProcessState {
+        config,
+        pools,
+        wake,
+        answers,
+        data_keys,
+        tracer,
+        ..
+    } = process;
+    let handlers = handlers
+        .into_iter()
+        .map(|handler| limited(handler, config))
+        .collect();
     let shared = deliver::Shared {
         state,
         wake: Arc::clone(wake),
@@ -39,9 +50,15 @@ pub(super) fn start(
         async move { deliver::beat(&worker, &pool).await }
     });
     running.background(deliver::watch(Arc::clone(&worker), pools.operator.clone()));
-    running.background(deliver::store_streaks(Arc::clone(&worker), pools.operator.clone()));
+    running.background(deliver::store_streaks(
+        Arc::clone(&worker),
+        pools.operator.clone(),
+    ));
     running.background(deliver::scout(Arc::clone(&worker)));
-    running.background(deliver::dead_calls::follow(Arc::clone(&worker), pools.operator.clone()));
+    running.background(deliver::dead_calls::follow(
+        Arc::clone(&worker),
+        pools.operator.clone(),
+    ));
     if config.database.listen {
         running.background(wake::listen(pools.clone(), Arc::clone(wake)));
     }
@@ -66,7 +83,11 @@ fn settings(config: &Settings) -> deliver::Settings {
         memory: config.server.bytes_in_flight / RUNNING_PART,
         release: config.registry.release,
         config_hash: config.fingerprint(),
-        shares: [config.worker.shares.live, config.worker.shares.retry, config.worker.shares.replay],
+        shares: [
+            config.worker.shares.live,
+            config.worker.shares.retry,
+            config.worker.shares.replay,
+        ],
         breaker: config::Breaker::clone(&config.breaker),
     }
 }

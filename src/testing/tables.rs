@@ -27,13 +27,22 @@ impl Tables {
                 and n.nspname <> 'information_schema' and n.nspname !~ '^pg_'
               order by 1";
         let names: Vec<(String, Option<String>)> = sql!(query).all(conn).await?;
-        let names = names.into_iter().filter(|(_, in_schema)| !in_schema.as_deref().is_some_and(is_own));
+        let names = names
+            .into_iter()
+            .filter(|(_, in_schema)| !in_schema.as_deref().is_some_and(is_own));
         let mut tables = BTreeMap::new();
         for (name, _) in names {
             // It is safe to interpolate `name`, because Postgres has already quoted it as an identifier.
-            let rows: Vec<Value> =
-                sql!(AssertSqlSafe(format!("select to_jsonb(t) from {name} t"))).values(conn).await?;
-            let rows = rows.into_iter().filter_map(|row| if let Value::Object(row) = row { Some(row) } else { None });
+            let rows: Vec<Value> = sql!(AssertSqlSafe(format!("select to_jsonb(t) from {name} t")))
+                .values(conn)
+                .await?;
+            let rows = rows.into_iter().filter_map(|row| {
+                if let Value::Object(row) = row {
+                    Some(row)
+                } else {
+                    None
+                }
+            });
             tables.insert(name, rows.collect());
         }
         Ok(Self(tables))
@@ -60,18 +69,29 @@ impl Tables {
         self.0.iter().find_map(|(name, rows)| {
             let others = other.0.get(name).map_or(&[][..], Vec::as_slice);
             if rows.len() != others.len() {
-                return Some(format!("table `{name}` has {} rows instead of {}", others.len(), rows.len()));
+                return Some(format!(
+                    "table `{name}` has {} rows instead of {}",
+                    others.len(),
+                    rows.len()
+                ));
             }
             let (expected, seen) = (volatile.stable(name, rows), volatile.stable(name, others));
-            let (expected, seen) = expected.into_iter().zip(seen).find(|(expected, seen)| expected != seen)?;
-            Some(format!("table `{name}` has the row {seen} instead of {expected}"))
+            let (expected, seen) = expected
+                .into_iter()
+                .zip(seen)
+                .find(|(expected, seen)| expected != seen)?;
+            Some(format!(
+                "table `{name}` has the row {seen} instead of {expected}"
+            ))
         })
     }
 }
 
 /// Whether `name` is one of hookgate's own tables, rather than a user's table in the same schema.
 fn is_own(name: &str) -> bool {
-    let mut made = OWN.lines().filter_map(|line| line.strip_prefix("table ")?.split(' ').next());
+    let mut made = OWN
+        .lines()
+        .filter_map(|line| line.strip_prefix("table ")?.split(' ').next());
     name == "migrations" || made.any(|own| own == name)
 }
 
@@ -81,7 +101,11 @@ impl Volatile {
         let is_stable = |column: &String| !self.0.contains(&(table.to_owned(), column.clone()));
         let stable = |row: &Map<String, Value>| -> Value {
             let columns = row.iter().filter(|(column, _)| is_stable(column));
-            Value::Object(columns.map(|(column, value)| (column.clone(), value.clone())).collect())
+            Value::Object(
+                columns
+                    .map(|(column, value)| (column.clone(), value.clone()))
+                    .collect(),
+            )
         };
         let mut rows: Vec<String> = rows.iter().map(|row| stable(row).to_string()).collect();
         rows.sort_unstable();
@@ -90,7 +114,11 @@ impl Volatile {
 }
 
 fn values(rows: &[Map<String, Value>], column: &str) -> Vec<String> {
-    let mut values: Vec<String> = rows.iter().filter_map(|row| row.get(column)).map(Value::to_string).collect();
+    let mut values: Vec<String> = rows
+        .iter()
+        .filter_map(|row| row.get(column))
+        .map(Value::to_string)
+        .collect();
     values.sort_unstable();
     values
 }

@@ -92,29 +92,53 @@ impl fmt::Debug for Torn {
 /// ```
 pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<usize, Torn> {
     let other = OtherSystem::of(&event.state);
-    let trial = Trial { handler, delivery: event.delivery, state: Arc::new(event.state), pool };
-    let clean = trial.effects(Rehearsal::default(), 1, "without a crash").await?;
-    let again = trial.effects(Rehearsal::default(), 1, "when it runs a second time").await?;
+    let trial = Trial {
+        handler,
+        delivery: event.delivery,
+        state: Arc::new(event.state),
+        pool,
+    };
+    let clean = trial
+        .effects(Rehearsal::default(), 1, "without a crash")
+        .await?;
+    let again = trial
+        .effects(Rehearsal::default(), 1, "when it runs a second time")
+        .await?;
     let volatile = clean.tables.volatile(&again.tables);
     let exact = clean.messages == again.messages;
-    let compare = |when: String, effects: &Effects| match clean.difference(effects, &volatile, exact) {
-        Some(difference) if !effects.is_held => Err(Torn::Differs { when, difference }),
-        _ => Ok(()),
-    };
+    let compare =
+        |when: String, effects: &Effects| match clean.difference(effects, &volatile, exact) {
+            Some(difference) if !effects.is_held => Err(Torn::Differs { when, difference }),
+            _ => Ok(()),
+        };
     // Compare the two clean runs. The job's transaction was rolled back after the first run. So if the second run ends
     // with more rows, the handler wrote them outside that transaction.
-    compare("it writes outside `cx.tx()` and ran twice".to_owned(), &again)?;
+    compare(
+        "it writes outside `cx.tx()` and ran twice".to_owned(),
+        &again,
+    )?;
     if let Some(difference) = other.ignored_key(&clean.records.answers, &again.records.answers) {
-        return Err(Torn::Differs { when: "it ran twice".to_owned(), difference });
+        return Err(Torn::Differs {
+            when: "it ran twice".to_owned(),
+            difference,
+        });
     }
     for (number, boundary) in clean.records.reached.iter().enumerate() {
         let when = format!("it crashed {boundary}");
-        let effects = trial.effects(Rehearsal::crashing_at(number), 1, &format!("after {when}")).await?;
+        let effects = trial
+            .effects(Rehearsal::crashing_at(number), 1, &format!("after {when}"))
+            .await?;
         compare(when, &effects)?;
     }
     for (number, boundary) in clean.records.reached.iter().enumerate() {
         let when = format!("it crashed {boundary}, and the other system forgot the key");
-        let effects = trial.effects(Rehearsal::crashing_at(number).forgetting(), 1, &format!("after {when}")).await?;
+        let effects = trial
+            .effects(
+                Rehearsal::crashing_at(number).forgetting(),
+                1,
+                &format!("after {when}"),
+            )
+            .await?;
         compare(when, &effects)?;
     }
     for (number, boundary) in clean.records.reached.iter().enumerate() {
@@ -129,7 +153,12 @@ pub async fn torture(handler: &Handler, event: Event, pool: &PgPool) -> Result<u
         }
     }
     let when = "the event was replayed by force (`cx.once()` guards against that)";
-    compare(when.to_owned(), &trial.effects(Rehearsal::default(), 2, "when the event is replayed").await?)?;
+    compare(
+        when.to_owned(),
+        &trial
+            .effects(Rehearsal::default(), 2, "when the event is replayed")
+            .await?,
+    )?;
     Ok(clean.records.reached.len())
 }
 
@@ -156,8 +185,14 @@ impl Effects {
             ));
         }
         let calls = || {
-            let (name, _) = self.records.calls.symmetric_difference(&other.records.calls).next()?;
-            Some(format!("step `{name}` made its call with another idempotency key, or not at all"))
+            let (name, _) = self
+                .records
+                .calls
+                .symmetric_difference(&other.records.calls)
+                .next()?;
+            Some(format!(
+                "step `{name}` made its call with another idempotency key, or not at all"
+            ))
         };
         let messages = || {
             // A message's id can depend on its payload. So if payloads vary, count the messages of each topic.
@@ -167,18 +202,32 @@ impl Effects {
                 for (id, topic, payload) in &effects.messages {
                     let number = before.entry(topic).or_default();
                     *number += 1;
-                    told.insert((topic.clone(), if exact { format!("{id} {payload}") } else { number.to_string() }));
+                    told.insert((
+                        topic.clone(),
+                        if exact {
+                            format!("{id} {payload}")
+                        } else {
+                            number.to_string()
+                        },
+                    ));
                 }
                 told
             };
-            let (topic, _) = told(self).symmetric_difference(&told(other)).next()?.clone();
+            let (topic, _) = told(self)
+                .symmetric_difference(&told(other))
+                .next()?
+                .clone();
             Some(format!(
                 "a message on `{topic}` is missing, is unexpected, or has a different id or payload: if its payload \
                  changes between runs, name it with `.id(…)`"
             ))
         };
         let counted = || other_system::too_many(self.counted, other.counted);
-        self.tables.difference(&other.tables, volatile).or_else(messages).or_else(calls).or_else(counted)
+        self.tables
+            .difference(&other.tables, volatile)
+            .or_else(messages)
+            .or_else(calls)
+            .or_else(counted)
     }
 }
 
@@ -188,19 +237,39 @@ impl Trial<'_> {
     async fn effects(&self, rehearsal: Rehearsal, times: i32, when: &str) -> Result<Effects, Torn> {
         let other = OtherSystem::of(&self.state);
         let before = other.count();
-        let effects = self.effects_from(1, &Arc::new(rehearsal), times, when).await?;
-        Ok(Effects { counted: other.count().saturating_sub(before), ..effects })
+        let effects = self
+            .effects_from(1, &Arc::new(rehearsal), times, when)
+            .await?;
+        Ok(Effects {
+            counted: other.count().saturating_sub(before),
+            ..effects
+        })
     }
 
     /// Stalls the first attempt at the crash point with index `boundary`, while a second attempt completes the job.
     /// Returns `None` if the handler finishes without reaching that point.
-    async fn rivalled(&self, boundary: usize, volatile: &Volatile, when: &str) -> Result<Option<Effects>, Torn> {
+    async fn rivalled(
+        &self,
+        boundary: usize,
+        volatile: &Volatile,
+        when: &str,
+    ) -> Result<Option<Effects>, Torn> {
         let rehearsal = Arc::new(Rehearsal::crashing_at(boundary));
-        let mut cx = Context::new(self.parts(&rehearsal, false, 1, Token { worker: Uuid::now_v7(), n: 1 }));
+        let mut cx = Context::new(self.parts(
+            &rehearsal,
+            false,
+            1,
+            Token {
+                worker: Uuid::now_v7(),
+                n: 1,
+            },
+        ));
         let mut stalled = Box::pin(async move {
             // Ignore the stalled attempt's result. In production, the second attempt would have taken over the job, so
             // this result would be refused.
-            let _ = tokio::time::timeout(self.handler.timeout(), self.handler.runner().run(&mut cx)).await;
+            let _ =
+                tokio::time::timeout(self.handler.timeout(), self.handler.runner().run(&mut cx))
+                    .await;
             match cx.into_transaction() {
                 Some(transaction) => transaction.rollback().await,
                 None => Ok(()),
@@ -213,7 +282,9 @@ impl Trial<'_> {
         }
         let after = format!("after {when}");
         let mut rival = Box::pin(self.effects_from(2, &rehearsal, 1, &after));
-        let Ok(effects) = tokio::time::timeout(STALL.min(self.handler.timeout() / 2), &mut rival).await else {
+        let Ok(effects) =
+            tokio::time::timeout(STALL.min(self.handler.timeout() / 2), &mut rival).await
+        else {
             drop(stalled);
             return rival.await.map(Some);
         };
@@ -221,9 +292,15 @@ impl Trial<'_> {
         let before = self.committed().await?;
         rehearsal.resume();
         stalled.await?;
-        if let Some(difference) = before.difference(&self.committed().await?, volatile).filter(|_| !effects.is_held) {
+        if let Some(difference) = before
+            .difference(&self.committed().await?, volatile)
+            .filter(|_| !effects.is_held)
+        {
             let difference = format!("the fenced attempt wrote outside `cx.tx()`: {difference}");
-            return Err(Torn::Differs { when: when.to_owned(), difference });
+            return Err(Torn::Differs {
+                when: when.to_owned(),
+                difference,
+            });
         }
         effects.records.calls = rehearsal.records().calls;
         Ok(Some(effects))
@@ -244,12 +321,23 @@ impl Trial<'_> {
         let mut transaction = self.pool.begin().await?;
         let mut is_held = false;
         for run in 0..times {
-            (transaction, is_held) = self.until_done(rehearsal, run, first, transaction, when).await?;
+            (transaction, is_held) = self
+                .until_done(rehearsal, run, first, transaction, when)
+                .await?;
         }
         let tables = Tables::read(&mut transaction).await?;
         transaction.rollback().await?;
-        let messages = rehearsal.messages().into_iter().map(|message| (message.id, message.topic, message.payload));
-        Ok(Effects { tables, messages: messages.collect(), records: rehearsal.records(), counted: 0, is_held })
+        let messages = rehearsal
+            .messages()
+            .into_iter()
+            .map(|message| (message.id, message.topic, message.payload));
+        Ok(Effects {
+            tables,
+            messages: messages.collect(),
+            records: rehearsal.records(),
+            counted: 0,
+            is_held,
+        })
     }
 
     /// Runs a job's attempts, using a savepoint in place of each attempt's transaction. The returned flag says whether
@@ -262,16 +350,27 @@ impl Trial<'_> {
         mut transaction: Transaction<'static, Postgres>,
         when: &str,
     ) -> Result<(Transaction<'static, Postgres>, bool), Torn> {
-        let fails = |error: String| Torn::Fails { when: when.to_owned(), error };
+        let fails = |error: String| Torn::Fails {
+            when: when.to_owned(),
+            error,
+        };
         for attempt in first..=ATTEMPTS {
-            let token = Token { worker: Uuid::now_v7(), n: 1 };
+            let token = Token {
+                worker: Uuid::now_v7(),
+                n: 1,
+            };
             transaction.execute("savepoint torture").await?;
             let mark = handler_tx::mark(token, self.handler.timeout());
-            sqlx::raw_sql(AssertSqlSafe(mark)).execute(&mut *transaction).await?;
-            let mut cx = Context::within(self.parts(rehearsal, run > 0, attempt, token), transaction);
+            sqlx::raw_sql(AssertSqlSafe(mark))
+                .execute(&mut *transaction)
+                .await?;
+            let mut cx =
+                Context::within(self.parts(rehearsal, run > 0, attempt, token), transaction);
             let whole = async {
                 self.handler.runner().run(&mut cx).await?;
-                rehearsal.reach("before its transaction was committed".to_owned()).await;
+                rehearsal
+                    .reach("before its transaction was committed".to_owned())
+                    .await;
                 Ok::<(), HandlerError>(())
             };
             let ended = tokio::select! {
@@ -290,17 +389,26 @@ impl Trial<'_> {
                 }
                 Some(Ok(Ok(()))) => {
                     if !handler_tx::is_marked(&mut transaction, token).await? {
-                        return Err(fails("it ended the transaction that was lent to it".to_owned()));
+                        return Err(fails(
+                            "it ended the transaction that was lent to it".to_owned(),
+                        ));
                     }
                     transaction.execute("release savepoint torture").await?;
                     rehearsal.end(true);
                     return Ok((transaction, false));
                 }
-                Some(Ok(Err(error))) if attempt > 1 && matches!(error.outcome(), Outcome::Held { .. }) => {
+                Some(Ok(Err(error)))
+                    if attempt > 1 && matches!(error.outcome(), Outcome::Held { .. }) =>
+                {
                     return Ok((transaction, true));
                 }
                 Some(Ok(Err(error))) => return Err(fails(error.describe())),
-                Some(Err(_)) => return Err(fails(format!("timed out after {:?}", self.handler.timeout()))),
+                Some(Err(_)) => {
+                    return Err(fails(format!(
+                        "timed out after {:?}",
+                        self.handler.timeout()
+                    )));
+                }
             }
         }
         Err(fails("it crashed twice".to_owned()))

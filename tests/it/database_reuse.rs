@@ -21,7 +21,11 @@ async fn rows_sequences_defaults_and_added_tables_are_reset() {
     execute(&pool, changes).await;
     pool.close().await;
 
-    let pool = reuse::renew_last().await.expect("the database is reused").pool().await;
+    let pool = reuse::renew_last()
+        .await
+        .expect("the database is reused")
+        .pool()
+        .await;
 
     assert_eq!(number(&pool, state).await, initial_state);
     assert_eq!(count(&pool, "once").await, 0);
@@ -34,21 +38,50 @@ async fn a_session_is_reused_without_its_settings_locks_and_transaction() {
                                (select count(*) from pg_listening_channels()),
                                (select count(*) from pg_locks where locktype = 'advisory' and pid = pg_backend_pid()))";
     let first = reuse::database().await;
-    let mut connection = first.options().application_name("reused").connect().await.unwrap();
-    let initial_state: String = sqlx::query_scalar(state).fetch_one(&mut connection).await.unwrap();
-    connection.execute("set work_mem = '123kB'; listen channel; select pg_advisory_lock(1)").await.unwrap();
-    connection.execute("begin; delete from hookgate.registry").await.unwrap();
+    let mut connection = first
+        .options()
+        .application_name("reused")
+        .connect()
+        .await
+        .unwrap();
+    let initial_state: String = sqlx::query_scalar(state)
+        .fetch_one(&mut connection)
+        .await
+        .unwrap();
+    connection
+        .execute("set work_mem = '123kB'; listen channel; select pg_advisory_lock(1)")
+        .await
+        .unwrap();
+    connection
+        .execute("begin; delete from hookgate.registry")
+        .await
+        .unwrap();
 
     let second = reuse::renew_last().await.expect("the database is reused");
     assert!(connection.ping().await.is_err() && first.options().connect().await.is_err());
 
-    let mut connection = second.options().application_name("reused").connect().await.unwrap();
-    assert_eq!(sqlx::query_scalar::<_, String>(state).fetch_one(&mut connection).await.unwrap(), initial_state);
+    let mut connection = second
+        .options()
+        .application_name("reused")
+        .connect()
+        .await
+        .unwrap();
+    assert_eq!(
+        sqlx::query_scalar::<_, String>(state)
+            .fetch_one(&mut connection)
+            .await
+            .unwrap(),
+        initial_state
+    );
 }
 
 #[tokio::test]
 async fn a_database_with_an_altered_table_is_not_reused() {
-    execute(&reuse::database().await.pool().await, "alter table hookgate.jobs add column added int").await;
+    execute(
+        &reuse::database().await.pool().await,
+        "alter table hookgate.jobs add column added int",
+    )
+    .await;
 
     assert!(reuse::renew_last().await.is_none());
 }

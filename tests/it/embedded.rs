@@ -25,7 +25,10 @@ impl Place {
     fn new() -> Self {
         let folder = fresh_folder();
         let watchdog = Watchdog::over(&folder);
-        Self { folder, _watchdog: watchdog }
+        Self {
+            folder,
+            _watchdog: watchdog,
+        }
     }
 
     /// Leaves fsync on, as a real gateway does, because these tests check crash recovery.
@@ -42,7 +45,8 @@ fn is_root() -> bool {
 }
 
 fn postmaster_pid(server: &Embedded) -> i32 {
-    let file = fs::read_to_string(server.data_folder().join("postgres/postmaster.pid")).expect("a pid file");
+    let file = fs::read_to_string(server.data_folder().join("postgres/postmaster.pid"))
+        .expect("a pid file");
     file.lines().next().expect("a line").parse().expect("a pid")
 }
 
@@ -51,20 +55,33 @@ async fn connect(server: &Embedded) -> PgConnection {
 }
 
 async fn setting(connection: &mut PgConnection, name: &'static str) -> String {
-    let row = sqlx::query("select current_setting($1)").bind(name).fetch_one(connection).await.expect("a setting");
+    let row = sqlx::query("select current_setting($1)")
+        .bind(name)
+        .fetch_one(connection)
+        .await
+        .expect("a setting");
     row.get(0)
 }
 
 async fn write_a_row(server: &Embedded) {
     let mut connection = connect(server).await;
-    connection.execute("create table kept (n int)").await.expect("create");
-    connection.execute("insert into kept values (42)").await.expect("insert");
+    connection
+        .execute("create table kept (n int)")
+        .await
+        .expect("create");
+    connection
+        .execute("insert into kept values (42)")
+        .await
+        .expect("insert");
     connection.close().await.expect("close");
 }
 
 async fn rows_kept(server: &Embedded) -> i64 {
     let mut connection = connect(server).await;
-    let row = connection.fetch_one("select count(*) from kept where n = 42").await.expect("count");
+    let row = connection
+        .fetch_one("select count(*) from kept where n = 42")
+        .await
+        .expect("count");
     row.get(0)
 }
 
@@ -88,8 +105,15 @@ async fn a_fresh_folder_becomes_a_durable_server_on_a_private_socket() {
         assert_eq!(setting(&mut connection, name).await, expected, "{name}");
     }
     assert_ne!(setting(&mut connection, "wal_compression").await, "off");
-    let socket = server.connect_options().get_socket().expect("a socket").clone();
-    assert_eq!(fs::metadata(socket).expect("the socket's folder").mode() & 0o777, 0o700);
+    let socket = server
+        .connect_options()
+        .get_socket()
+        .expect("a socket")
+        .clone();
+    assert_eq!(
+        fs::metadata(socket).expect("the socket's folder").mode() & 0o777,
+        0o700
+    );
 
     drop(connection);
     let pid = postmaster_pid(&server);
@@ -104,7 +128,11 @@ async fn two_gateways_starting_at_once_share_one_server_and_the_last_to_leave_st
     let options = place.options();
     let (one, two) = tokio::join!(Embedded::start(&options), Embedded::start(&options));
     let (one, two) = (one.expect("start"), two.expect("start"));
-    assert_ne!(one.attached(), two.attached(), "one starts it, the other attaches");
+    assert_ne!(
+        one.attached(),
+        two.attached(),
+        "one starts it, the other attaches"
+    );
     assert_eq!(postmaster_pid(&one), postmaster_pid(&two));
 
     let pid = postmaster_pid(&one);
@@ -130,14 +158,29 @@ async fn as_root_a_folder_the_server_cannot_reach_is_replaced_and_stays_replaced
 
     let server = Embedded::start(&options).await.expect("start");
     let used = server.data_folder().to_owned();
-    assert!(used.starts_with(place.folder.join("fallback").canonicalize().expect("the fallback")));
-    assert!(!options.data.exists(), "nothing is left in the closed folder");
+    assert!(
+        used.starts_with(
+            place
+                .folder
+                .join("fallback")
+                .canonicalize()
+                .expect("the fallback")
+        )
+    );
+    assert!(
+        !options.data.exists(),
+        "nothing is left in the closed folder"
+    );
     write_a_row(&server).await;
     server.stop().await.expect("stop");
 
     fs::set_permissions(&closed, Permissions::from_mode(0o755)).expect("open");
     let server = Embedded::start(&options).await.expect("start again");
-    assert_eq!(server.data_folder(), used, "data does not vanish because a permission changed");
+    assert_eq!(
+        server.data_folder(),
+        used,
+        "data does not vanish because a permission changed"
+    );
     assert_eq!(rows_kept(&server).await, 1);
     server.stop().await.expect("stop");
 }
@@ -153,25 +196,51 @@ async fn a_restored_folder_is_used_or_refused_but_never_passed_over() {
     write_a_row(&server).await;
     server.stop().await.expect("stop");
     let shell = |line: &str| {
-        assert!(Command::new("sh").args(["-c", line]).current_dir(&place.folder).status().expect("sh").success());
+        assert!(
+            Command::new("sh")
+                .args(["-c", line])
+                .current_dir(&place.folder)
+                .status()
+                .expect("sh")
+                .success()
+        );
     };
     let at = |data: &str| {
         let mut options = place.options();
         options.data = place.folder.join(data);
         options
     };
-    let refusal = async |data| Embedded::start(&at(data)).await.expect_err("it starts").to_string();
+    let refusal = async |data| {
+        Embedded::start(&at(data))
+            .await
+            .expect_err("it starts")
+            .to_string()
+    };
 
-    shell("cp -r data copy && mkdir -m 700 closed && cp -a data closed && mkdir outer && cp -a data outer");
+    shell(
+        "cp -r data copy && mkdir -m 700 closed && cp -a data closed && mkdir outer && cp -a data outer",
+    );
     assert!(refusal("closed/data").await.contains("cannot enter"));
     for beside in ["outer", "outer/data/postgres"] {
         let said = refusal(beside).await;
-        assert!(said.contains("database.data") && said.ends_with("outer/data"), "{said}");
+        assert!(
+            said.contains("database.data") && said.ends_with("outer/data"),
+            "{said}"
+        );
     }
     let said = refusal("copy").await;
-    assert!(!place.folder.join("fallback").exists(), "no other database was made");
-    shell(said.split('`').find(|part| part.starts_with("chown ")).unwrap_or_else(|| panic!("{said}")));
-    let server = Embedded::start(&at("copy")).await.expect("start on the copy");
+    assert!(
+        !place.folder.join("fallback").exists(),
+        "no other database was made"
+    );
+    shell(
+        said.split('`')
+            .find(|part| part.starts_with("chown "))
+            .unwrap_or_else(|| panic!("{said}")),
+    );
+    let server = Embedded::start(&at("copy"))
+        .await
+        .expect("start on the copy");
     assert_eq!(rows_kept(&server).await, 1);
     server.stop().await.expect("stop");
 }
@@ -184,7 +253,9 @@ async fn as_root_the_server_runs_as_the_owner_of_its_data() {
     }
     let place = Place::new();
     let server = Embedded::start(&place.options()).await.expect("start");
-    let owner = fs::metadata(server.data_folder().join("postgres")).expect("the cluster").uid();
+    let owner = fs::metadata(server.data_folder().join("postgres"))
+        .expect("the cluster")
+        .uid();
     assert_ne!(owner, 0);
     let process = fs::metadata(format!("/proc/{}", postmaster_pid(&server)));
     if let Ok(process) = process {
@@ -199,9 +270,16 @@ async fn a_folder_too_deep_for_a_socket_address_gets_a_short_one() {
     let mut options = place.options();
     options.data = place.folder.join("d".repeat(100));
     let server = Embedded::start(&options).await.expect("start");
-    let socket = server.connect_options().get_socket().expect("a socket").clone();
+    let socket = server
+        .connect_options()
+        .get_socket()
+        .expect("a socket")
+        .clone();
     assert!(socket.starts_with("/tmp"), "{}", socket.display());
-    assert_eq!(fs::metadata(&socket).expect("the socket's folder").mode() & 0o777, 0o700);
+    assert_eq!(
+        fs::metadata(&socket).expect("the socket's folder").mode() & 0o777,
+        0o700
+    );
     connect(&server).await.ping().await.expect("it answers");
     server.stop().await.expect("stop");
     let _ = fs::remove_dir_all(&socket);
@@ -213,8 +291,13 @@ async fn a_cluster_of_another_major_version_is_refused_by_its_number() {
     let cluster = place.folder.join("data/postgres");
     fs::create_dir_all(&cluster).expect("make");
     fs::write(cluster.join("PG_VERSION"), "11\n").expect("write");
-    let error = Embedded::start(&place.options()).await.expect_err("no Postgres 11 here");
-    assert!(matches!(error, EmbeddedError::WrongVersion { needs: 11, .. }), "{error}");
+    let error = Embedded::start(&place.options())
+        .await
+        .expect_err("no Postgres 11 here");
+    assert!(
+        matches!(error, EmbeddedError::WrongVersion { needs: 11, .. }),
+        "{error}"
+    );
     assert!(error.to_string().contains("Install Postgres 11"), "{error}");
 }
 
@@ -224,8 +307,13 @@ async fn files_that_are_no_cluster_are_left_alone() {
     let cluster = place.folder.join("data/postgres");
     fs::create_dir_all(&cluster).expect("make");
     fs::write(cluster.join("letter.txt"), "dear").expect("write");
-    let error = Embedded::start(&place.options()).await.expect_err("not a cluster");
-    assert!(matches!(error, EmbeddedError::NotACluster { .. }), "{error}");
+    let error = Embedded::start(&place.options())
+        .await
+        .expect_err("not a cluster");
+    assert!(
+        matches!(error, EmbeddedError::NotACluster { .. }),
+        "{error}"
+    );
     assert!(cluster.join("letter.txt").exists());
 }
 
@@ -234,10 +322,20 @@ async fn without_a_server_one_error_names_every_way_out() {
     let place = Place::new();
     let mut options = place.options();
     options.pg_bin = Some(place.folder.clone());
-    let error = Embedded::start(&options).await.expect_err("no server there");
+    let error = Embedded::start(&options)
+        .await
+        .expect_err("no server there");
     assert!(matches!(error, EmbeddedError::NoServer { .. }), "{error}");
-    for way_out in ["apt-get install", "brew install", "HOOKGATE_PG_BIN", "database.url"] {
-        assert!(error.to_string().contains(way_out), "{way_out} is missing: {error}");
+    for way_out in [
+        "apt-get install",
+        "brew install",
+        "HOOKGATE_PG_BIN",
+        "database.url",
+    ] {
+        assert!(
+            error.to_string().contains(way_out),
+            "{way_out} is missing: {error}"
+        );
     }
 }
 
@@ -246,20 +344,34 @@ async fn each_test_gets_a_database_of_its_own() {
     let (one, two) = tokio::join!(database(), database());
     assert_ne!(one.name(), two.name());
     let pool = one.pool().await;
-    pool.execute("create table only_here ()").await.expect("create");
-    let other = two.pool().await.fetch_one("select to_regclass('only_here') is null").await.expect("look");
+    pool.execute("create table only_here ()")
+        .await
+        .expect("create");
+    let other = two
+        .pool()
+        .await
+        .fetch_one("select to_regclass('only_here') is null")
+        .await
+        .expect("look");
     assert!(other.get::<bool, _>(0));
 
-    let by_url = PgConnection::connect(&one.url()).await.expect("connect by URL");
+    let by_url = PgConnection::connect(&one.url())
+        .await
+        .expect("connect by URL");
     by_url.close().await.expect("close");
 }
 
 fn signal(which: &str, pid: i32) -> bool {
-    Command::new("kill").args([which, "--", &pid.to_string()]).status().expect("kill").success()
+    Command::new("kill")
+        .args([which, "--", &pid.to_string()])
+        .status()
+        .expect("kill")
+        .success()
 }
 
 /// Returns whether the process is running. A zombie counts as not running.
 fn is_running(pid: i32) -> bool {
-    let ended = fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline")).is_ok_and(|words| words.is_empty());
+    let ended = fs::read(Path::new("/proc").join(pid.to_string()).join("cmdline"))
+        .is_ok_and(|words| words.is_empty());
     !ended && signal("-0", pid)
 }

@@ -19,7 +19,9 @@ const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
 /// A configuration that names no database.
 fn without_url(database: &TestDatabase) -> Config {
-    let token = format!("[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = {{ literal = '{TOKEN}' }}");
+    let token = format!(
+        "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = {{ literal = '{TOKEN}' }}"
+    );
     let mut config = config(database, &token);
     config.database.url = None;
     config
@@ -29,33 +31,64 @@ fn without_url(database: &TestDatabase) -> Config {
 async fn a_program_serves_the_gateway_on_its_own_router_and_its_pools_database() {
     let database = database().await;
     let pool = database.pool().await;
-    let builder = Gateway::builder().config(without_url(&database)).pool(&pool).without_listeners();
+    let builder = Gateway::builder()
+        .config(without_url(&database))
+        .pool(&pool)
+        .without_listeners();
     let gateway = builder.start().await.expect("start");
-    assert_eq!((gateway.ingest_addr(), gateway.operator_addr()), (None, None));
+    assert_eq!(
+        (gateway.ingest_addr(), gateway.operator_addr()),
+        (None, None)
+    );
 
     let app = Router::new()
         .route("/", get(async || "home"))
         .fallback(async || "mine")
         .merge(gateway.ingest_router().expect("it receives"))
-        .nest("/hookgate", gateway.operator_router().expect("it has the API"));
+        .nest(
+            "/hookgate",
+            gateway.operator_router().expect("it has the API"),
+        );
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();
-    let serving = axum::serve(listener, app.into_make_service_with_connect_info::<SocketAddr>());
+    let serving = axum::serve(
+        listener,
+        app.into_make_service_with_connect_info::<SocketAddr>(),
+    );
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(serving.with_graceful_shutdown(async { drop(stopped.await) }).into_future());
+    let serving = tokio::spawn(
+        serving
+            .with_graceful_shutdown(async { drop(stopped.await) })
+            .into_future(),
+    );
 
     let answer = Signed::github("d-1", "push", "{}").send(at).await;
     assert_eq!(answer.status, 202, "{}", answer.text);
-    assert_eq!(number(&pool, "select count(*) from hookgate.deliveries").await, 1);
+    assert_eq!(
+        number(&pool, "select count(*) from hookgate.deliveries").await,
+        1
+    );
     let ask = async |path: &str, token: &str| {
-        let asked = client().get(format!("http://{at}{path}")).bearer_auth(token).send().await.unwrap();
+        let asked = client()
+            .get(format!("http://{at}{path}"))
+            .bearer_auth(token)
+            .send()
+            .await
+            .unwrap();
         (asked.status().as_u16(), asked.text().await.unwrap())
     };
     let (status, list) = ask("/hookgate/api/v1/deliveries", TOKEN).await;
     let list: Value = serde_json::from_str(&list).unwrap();
-    assert_eq!((status, &list["items"][0]["id"]), (200, &json!(answer.id())));
+    assert_eq!(
+        (status, &list["items"][0]["id"]),
+        (200, &json!(answer.id()))
+    );
     assert_eq!(ask("/hookgate/api/v1/deliveries", "another").await.0, 401);
-    assert_eq!(ask("/elsewhere", "").await, (200, "mine".to_owned()), "the program's own fallback stays");
+    assert_eq!(
+        ask("/elsewhere", "").await,
+        (200, "mine".to_owned()),
+        "the program's own fallback stays"
+    );
 
     stop.send(()).unwrap();
     serving.await.unwrap().unwrap();
@@ -66,10 +99,26 @@ async fn a_program_serves_the_gateway_on_its_own_router_and_its_pools_database()
 async fn what_would_leave_the_database_or_the_api_unclear_is_refused_with_what_to_do() {
     let database = database().await;
     let pool = database.pool().await;
-    let both = Gateway::builder().config(config(&database, "")).pool(&pool).start().await.unwrap_err();
-    assert!(both.is_configuration() && both.to_string().contains("remove one of them"), "{both}");
-    let open = Gateway::builder().config(config(&database, "")).without_listeners().start().await.unwrap_err();
-    assert!(open.is_configuration() && open.to_string().contains("[[operator.token]]"), "{open}");
+    let both = Gateway::builder()
+        .config(config(&database, ""))
+        .pool(&pool)
+        .start()
+        .await
+        .unwrap_err();
+    assert!(
+        both.is_configuration() && both.to_string().contains("remove one of them"),
+        "{both}"
+    );
+    let open = Gateway::builder()
+        .config(config(&database, ""))
+        .without_listeners()
+        .start()
+        .await
+        .unwrap_err();
+    assert!(
+        open.is_configuration() && open.to_string().contains("[[operator.token]]"),
+        "{open}"
+    );
 }
 
 #[tokio::test]
@@ -77,21 +126,34 @@ async fn closures_are_handlers() {
     let pool = database().await.pool().await;
     let called = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&called);
-    let counts = on("stripe", &["*"]).name("counts").run_boxed(move |_: Raw, cx| {
-        let counter = Arc::clone(&counter);
-        Box::pin(async move {
-            sqlx::query("select 1").execute(cx.tx().await?).await?;
-            counter.fetch_add(1, Ordering::Relaxed);
-            Ok(())
-        })
-    });
-    let plain = on("stripe", &["*"]).name("plain").run(async |event: Value, cx: &mut Context| {
-        hookgate::sqlx::query("select 1").execute(cx.tx().await?).await?;
-        if event["paid"] == true { Ok(()) } else { Err(anyhow::anyhow!("not paid"))? }
-    });
+    let counts = on("stripe", &["*"])
+        .name("counts")
+        .run_boxed(move |_: Raw, cx| {
+            let counter = Arc::clone(&counter);
+            Box::pin(async move {
+                sqlx::query("select 1").execute(cx.tx().await?).await?;
+                counter.fetch_add(1, Ordering::Relaxed);
+                Ok(())
+            })
+        });
+    let plain = on("stripe", &["*"])
+        .name("plain")
+        .run(async |event: Value, cx: &mut Context| {
+            hookgate::sqlx::query("select 1")
+                .execute(cx.tx().await?)
+                .await?;
+            if event["paid"] == true {
+                Ok(())
+            } else {
+                Err(anyhow::anyhow!("not paid"))?
+            }
+        });
     for handler in [counts, plain] {
         let event = testing::event("stripe", "invoice.paid", json!({ "paid": true }));
-        assert_eq!(testing::run(&handler, event, &pool).await.unwrap().outcome, Outcome::Ok);
+        assert_eq!(
+            testing::run(&handler, event, &pool).await.unwrap().outcome,
+            Outcome::Ok
+        );
     }
     assert_eq!(called.load(Ordering::Relaxed), 1);
 }

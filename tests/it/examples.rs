@@ -18,13 +18,18 @@ use crate::support::work::{execute, number};
 fn the_tutorial_shows_the_quickstart_as_it_is() {
     let code = include_str!("../../examples/quickstart.rs");
     let code = code.split_once("\n\n").expect("code after the head").1;
-    assert!(include_str!("../../docs/handle/rust.md").contains(code), "copy examples/quickstart.rs into the tutorial");
+    assert!(
+        include_str!("../../docs/handle/rust.md").contains(code),
+        "copy examples/quickstart.rs into the tutorial"
+    );
 }
 
 #[test]
 fn every_test_that_a_page_names_is_there() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let crates = fs::read_dir(root.join("crates")).unwrap().map(|folder| folder.unwrap().path());
+    let crates = fs::read_dir(root.join("crates"))
+        .unwrap()
+        .map(|folder| folder.unwrap().path());
     let packages: Vec<_> = crates.chain([root.to_owned()]).collect();
     let mut named = 0;
     for page in [
@@ -34,16 +39,28 @@ fn every_test_that_a_page_names_is_there() {
         "docs/contributing/reliability/failure-modes.md",
     ] {
         let text = fs::read_to_string(root.join(page)).unwrap();
-        for word in
-            text.lines().filter(|line| line.starts_with('|')).flat_map(|line| line.split([' ', ',', ';', '(', ')']))
+        for word in text
+            .lines()
+            .filter(|line| line.starts_with('|'))
+            .flat_map(|line| line.split([' ', ',', ';', '(', ')']))
         {
             let word = word.trim_start_matches("../");
             if word.starts_with("tests/") || word.starts_with("crates/") {
-                assert!(packages.iter().any(|package| package.join(word).exists()), "{page}: {word}");
+                assert!(
+                    packages.iter().any(|package| package.join(word).exists()),
+                    "{page}: {word}"
+                );
             } else if let Some((file, name)) = word.split_once("::") {
-                let files = [format!("tests/it/{file}.rs"), format!("tests/it/{file}/mod.rs")];
-                let mut places = packages.iter().flat_map(|package| files.iter().map(|file| package.join(file)));
-                let code = places.find_map(|place| fs::read_to_string(place).ok()).unwrap_or_default();
+                let files = [
+                    format!("tests/it/{file}.rs"),
+                    format!("tests/it/{file}/mod.rs"),
+                ];
+                let mut places = packages
+                    .iter()
+                    .flat_map(|package| files.iter().map(|file| package.join(file)));
+                let code = places
+                    .find_map(|place| fs::read_to_string(place).ok())
+                    .unwrap_or_default();
                 assert!(code.contains(&format!("fn {name}(")), "{page}: {word}");
             } else {
                 continue;
@@ -58,14 +75,25 @@ fn every_test_that_a_page_names_is_there() {
 #[test]
 fn every_file_that_the_architecture_and_design_pages_name_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let design = fs::read_dir(root.join("docs/contributing/design")).unwrap().map(|page| page.unwrap().path());
-    for page in design.chain(["docs/ARCHITECTURE.md", "docs/contributing/design.md"].map(|page| root.join(page))) {
+    let design = fs::read_dir(root.join("docs/contributing/design"))
+        .unwrap()
+        .map(|page| page.unwrap().path());
+    for page in design
+        .chain(["docs/ARCHITECTURE.md", "docs/contributing/design.md"].map(|page| root.join(page)))
+    {
         let text = fs::read_to_string(&page).unwrap();
         let words = text.split(|c: char| !c.is_alphanumeric() && !"_/.".contains(c));
-        let files = words.filter(|word| word.contains('/') && (word.ends_with(".rs") || word.ends_with(".sql")));
-        let places =
-            |file: &str| [file.to_owned(), format!("src/{file}"), format!("crates/{}", file.replacen('/', "/src/", 1))];
-        let missing = files.filter(|file| !places(file).iter().any(|place| root.join(place).exists()));
+        let files = words
+            .filter(|word| word.contains('/') && (word.ends_with(".rs") || word.ends_with(".sql")));
+        let places = |file: &str| {
+            [
+                file.to_owned(),
+                format!("src/{file}"),
+                format!("crates/{}", file.replacen('/', "/src/", 1)),
+            ]
+        };
+        let missing =
+            files.filter(|file| !places(file).iter().any(|place| root.join(place).exists()));
         assert_eq!(missing.collect::<Vec<_>>(), [""; 0], "{}", page.display());
     }
 }
@@ -75,15 +103,25 @@ fn every_file_that_the_architecture_and_design_pages_name_exists() {
 #[test]
 fn every_mutant_fits_the_code_as_it_is() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for patch in fs::read_dir(root.join("tests/long/mutants")).unwrap().map(|file| file.unwrap().path()) {
+    for patch in fs::read_dir(root.join("tests/long/mutants"))
+        .unwrap()
+        .map(|file| file.unwrap().path())
+    {
         let text = fs::read_to_string(&patch).unwrap();
         for change in text.split("\n--- a/").skip(1) {
             let (file, hunks) = change.split_once('\n').unwrap();
             let code = fs::read_to_string(root.join(file)).unwrap();
             for hunk in hunks.split("\n@@ ").skip(1) {
-                let before = hunk.lines().skip(1).filter_map(|line| line.strip_prefix([' ', '-']));
+                let before = hunk
+                    .lines()
+                    .skip(1)
+                    .filter_map(|line| line.strip_prefix([' ', '-']));
                 let before = before.collect::<Vec<_>>().join("\n");
-                assert!(code.contains(&before), "{}: make it anew, {file} has no longer\n{before}", patch.display());
+                assert!(
+                    code.contains(&before),
+                    "{}: make it anew, {file} has no longer\n{before}",
+                    patch.display()
+                );
             }
         }
     }
@@ -106,8 +144,14 @@ async fn the_quickstart_credits_an_invoice_once_however_often_it_comes() {
         .spawn()
         .expect("start the quickstart");
     let mut line = String::new();
-    BufReader::new(gateway.stdout.take().expect("its output")).read_line(&mut line).expect("a line");
-    let ingest = line.split("http://").nth(1).and_then(|rest| rest.split('/').next()).expect("where it receives");
+    BufReader::new(gateway.stdout.take().expect("its output"))
+        .read_line(&mut line)
+        .expect("a line");
+    let ingest = line
+        .split("http://")
+        .nth(1)
+        .and_then(|rest| rest.split('/').next())
+        .expect("where it receives");
     let ingest = ingest.parse().expect("an address");
     let paid = serde_json::json!({
         "id": "evt_1", "object": "event", "type": "invoice.paid", "created": 1_700_000_000,

@@ -17,8 +17,15 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::work::execute;
 
 fn load(variables: &[(&str, &str)]) -> Result<Settings, ConfigError> {
-    let env: BTreeMap<_, _> = variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    Settings::load(&LoadOptions { file: None, env, mode: Mode::Dev })
+    let env: BTreeMap<_, _> = variables
+        .iter()
+        .map(|(name, value)| ((*name).into(), (*value).into()))
+        .collect();
+    Settings::load(&LoadOptions {
+        file: None,
+        env,
+        mode: Mode::Dev,
+    })
 }
 
 async fn empty_database() -> TestDatabase {
@@ -40,16 +47,32 @@ fn free_address() -> SocketAddr {
 }
 
 async fn status(at: SocketAddr, path: &str) -> u16 {
-    client().get(format!("http://{at}{path}")).send().await.unwrap().status().as_u16()
+    client()
+        .get(format!("http://{at}{path}"))
+        .send()
+        .await
+        .unwrap()
+        .status()
+        .as_u16()
 }
 
 /// Runs the program in an empty folder with only these variables. Returns its exit code and all that it printed.
 async fn run(line: &str, variables: &[(&str, &str)]) -> (i32, String) {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    command.current_dir(folder.path()).env_clear().envs(variables.iter().copied()).args(line.split_whitespace());
-    let done = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    command
+        .current_dir(folder.path())
+        .env_clear()
+        .envs(variables.iter().copied())
+        .args(line.split_whitespace());
+    let done = tokio::task::spawn_blocking(move || command.output())
+        .await
+        .unwrap()
+        .unwrap();
     let said = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
-    assert!(!folder.path().join("hookgate-data/socket").exists(), "it started a Postgres: {said}");
+    assert!(
+        !folder.path().join("hookgate-data/socket").exists(),
+        "it started a Postgres: {said}"
+    );
     (done.status.code().unwrap(), said)
 }

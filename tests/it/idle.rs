@@ -46,16 +46,32 @@ impl Counter {
     fn before(database: &TestDatabase) -> (Self, TestDatabase) {
         let record = Arc::<Record>::default();
         let noted = Arc::clone(&record);
-        (Self { record }, database.proxied(move |client, server| carry(client, server, Arc::clone(&noted))))
+        (
+            Self { record },
+            database.proxied(move |client, server| carry(client, server, Arc::clone(&noted))),
+        )
     }
 
     /// Waits for [`LOOKS`] transactions of the lookout with no other in between, and returns them.
     async fn until_only_looks(&self) -> Vec<Transaction> {
         let deadline = tokio::time::Instant::now() + TIME_LIMIT;
         loop {
-            let last: Vec<_> =
-                self.record.transactions.lock().unwrap().iter().rev().take(LOOKS).rev().cloned().collect();
-            if last.len() == LOOKS && last.iter().all(|it| it.session.starts_with("hookgate lookout")) {
+            let last: Vec<_> = self
+                .record
+                .transactions
+                .lock()
+                .unwrap()
+                .iter()
+                .rev()
+                .take(LOOKS)
+                .rev()
+                .cloned()
+                .collect();
+            if last.len() == LOOKS
+                && last
+                    .iter()
+                    .all(|it| it.session.starts_with("hookgate lookout"))
+            {
                 return last;
             }
             let grown = tokio::time::timeout_at(deadline, self.record.grown.notified()).await;
@@ -65,7 +81,11 @@ impl Counter {
 }
 
 /// Reads the server's messages: <https://www.postgresql.org/docs/current/protocol-message-formats.html>
-async fn carry(client: TcpStream, server: TestDatabase, record: Arc<Record>) -> std::io::Result<()> {
+async fn carry(
+    client: TcpStream,
+    server: TestDatabase,
+    record: Arc<Record>,
+) -> std::io::Result<()> {
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = tokio::io::split(server.dial().await?);
     tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
@@ -83,8 +103,10 @@ async fn carry(client: TcpStream, server: TestDatabase, record: Arc<Record>) -> 
             // A statement is complete, has given the one row that was asked for, or has failed.
             b'C' | b's' | b'E' => statements += 1,
             b'Z' if body == b"I" && statements > 0 => {
-                let (session, statements) =
-                    (session.take().unwrap_or_else(|| name.clone()), std::mem::take(&mut statements));
+                let (session, statements) = (
+                    session.take().unwrap_or_else(|| name.clone()),
+                    std::mem::take(&mut statements),
+                );
                 record.transactions.lock().unwrap().push(Transaction {
                     session,
                     pool: name.clone(),
@@ -95,7 +117,9 @@ async fn carry(client: TcpStream, server: TestDatabase, record: Arc<Record>) -> 
             }
             _ => {}
         }
-        to_client.write_all(&[&[kind][..], &length.to_be_bytes()[..], &body[..]].concat()).await?;
+        to_client
+            .write_all(&[&[kind][..], &length.to_be_bytes()[..], &body[..]].concat())
+            .await?;
     }
 }
 
@@ -103,7 +127,9 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
     let database = database().await;
     let (counter, through) = Counter::before(&database);
     let mut resting = config(&through, "");
-    resting.worker = Config::from_toml("", &Default::default(), Mode::Dev).unwrap().worker;
+    resting.worker = Config::from_toml("", &Default::default(), Mode::Dev)
+        .unwrap()
+        .worker;
     (resting.database.pooler, resting.database.listen) = (pooler, !pooler);
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("rested"));
     let gateway = start_with(resting, vec![handler]).await;
@@ -111,16 +137,29 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
     let looks = counter.until_only_looks().await;
     // Two looks fewer, because the worker's first one falls between the others, and the proxy may note one late.
     let span = looks[LOOKS - 1].at - looks[0].at;
-    assert!(span >= Duration::from_secs(LOOKS as u64 - 3), "more than one look a second: {looks:#?}");
-    assert!(looks.iter().all(|look| look.pool.starts_with("hookgate operator")), "a connection more: {looks:#?}");
+    assert!(
+        span >= Duration::from_secs(LOOKS as u64 - 3),
+        "more than one look a second: {looks:#?}"
+    );
+    assert!(
+        looks
+            .iter()
+            .all(|look| look.pool.starts_with("hookgate operator")),
+        "a connection more: {looks:#?}"
+    );
     // The look and three errands, in a transaction that sets its name and ten limits.
     let most = if pooler { 18 } else { 17 };
-    assert!(looks.iter().all(|look| look.statements <= most), "{looks:#?}");
+    assert!(
+        looks.iter().all(|look| look.statements <= most),
+        "{looks:#?}"
+    );
 
     let mut silent = config(&database, "");
     (silent.server.roles, silent.database.listen) = ([ProcessRole::Ingest].into(), false);
     let receiving = start_with(silent, Vec::new()).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(receiving.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(receiving.ingest_addr().unwrap())
+        .await;
     calls.next().await.succeed();
     receiving.shutdown().await;
     gateway.shutdown().await;
@@ -129,7 +168,10 @@ async fn rests_and_finds_work_that_nobody_announces(pooler: bool) {
 #[tokio::test]
 #[ignore = "system: measures an idle process"]
 async fn an_idle_gateway_makes_one_transaction_a_second_and_finds_work_that_nobody_announces() {
-    tokio::join!(rests_and_finds_work_that_nobody_announces(false), rests_and_finds_work_that_nobody_announces(true));
+    tokio::join!(
+        rests_and_finds_work_that_nobody_announces(false),
+        rests_and_finds_work_that_nobody_announces(true)
+    );
 }
 
 #[tokio::test]
@@ -139,6 +181,13 @@ async fn a_lookout_that_keeps_failing_says_so() {
     let gateway = Ledger::start(&database);
     // Without an archive, no background task of its own reads this table each second.
     execute(&pool, "alter table hookgate.restores rename to gone").await;
-    let is_it = |line: &str| ["step.failing", "lookout", "restores"].iter().all(|word| line.contains(word));
-    eventually("the log names the cause", true, async || gateway.log().lines().any(is_it)).await;
+    let is_it = |line: &str| {
+        ["step.failing", "lookout", "restores"]
+            .iter()
+            .all(|word| line.contains(word))
+    };
+    eventually("the log names the cause", true, async || {
+        gateway.log().lines().any(is_it)
+    })
+    .await;
 }

@@ -56,7 +56,10 @@ select string_agg(case part when 0 then E'\n' else '' end || text, E'\n' order b
 #[tokio::test]
 async fn the_migrations_make_the_schema_that_is_committed() {
     let pool = database().await.pool().await;
-    let schema: String = sqlx::query_scalar(SCHEMA).fetch_one(&pool).await.expect("the schema");
+    let schema: String = sqlx::query_scalar(SCHEMA)
+        .fetch_one(&pool)
+        .await
+        .expect("the schema");
     let schema = format!(
         "What all migrations make together, by the catalog. Renewed with\n    HOOKGATE_RENEW=1 cargo test --test it migrations::\n{schema}\n"
     );
@@ -64,7 +67,10 @@ async fn the_migrations_make_the_schema_that_is_committed() {
         std::fs::write(FILE, &schema).expect("write the schema");
     }
     let committed = std::fs::read_to_string(Path::new(FILE)).unwrap_or_default();
-    let differs = schema.lines().zip(committed.lines()).find(|(made, kept)| made != kept);
+    let differs = schema
+        .lines()
+        .zip(committed.lines())
+        .find(|(made, kept)| made != kept);
     assert!(
         schema == committed,
         "migrations/schema.golden is stale, first at {differs:?}: renew it with\n    HOOKGATE_RENEW=1 cargo test --test it migrations::"

@@ -35,14 +35,25 @@ fn dashboard() -> Value {
 
 fn alerts() -> Vec<String> {
     let rules = read("prometheus/hookgate.rules.yml");
-    rules.lines().filter_map(|line| line.trim().strip_prefix("expr: ")).map(str::to_owned).collect()
+    rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("expr: "))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The queries of all panels.
 fn panels() -> Vec<String> {
     let dashboard = dashboard();
-    let targets = dashboard["panels"].as_array().unwrap().iter().filter_map(|panel| panel["targets"].as_array());
-    targets.flatten().map(|target| target["expr"].as_str().unwrap().to_owned()).collect()
+    let targets = dashboard["panels"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|panel| panel["targets"].as_array());
+    targets
+        .flatten()
+        .map(|target| target["expr"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 /// A metric that a query uses, with the labels that it selects by or groups by.
@@ -58,22 +69,39 @@ fn uses(query: &str) -> Vec<Use> {
     if let Some((condition, exception)) = query.split_once(" unless ") {
         return uses(condition).into_iter().chain(uses(exception)).collect();
     }
-    let groups = query.split("by (").skip(1).filter_map(|after| after.split(')').next());
-    let grouped: BTreeSet<String> =
-        groups.flat_map(|group| group.split(',')).map(|label| label.trim().to_owned()).collect();
+    let groups = query
+        .split("by (")
+        .skip(1)
+        .filter_map(|after| after.split(')').next());
+    let grouped: BTreeSet<String> = groups
+        .flat_map(|group| group.split(','))
+        .map(|label| label.trim().to_owned())
+        .collect();
     let mut found = Vec::new();
     for (at, _) in query.match_indices("hookgate_") {
         let after = &query[at..];
-        let end = after.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(after.len());
+        let end = after
+            .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+            .unwrap_or(after.len());
         let (metric, rest) = after.split_at(end);
         let (mut labels, mut values) = (grouped.clone(), Vec::new());
-        let selectors = rest.strip_prefix('{').and_then(|rest| rest.split('}').next()).unwrap_or_default();
+        let selectors = rest
+            .strip_prefix('{')
+            .and_then(|rest| rest.split('}').next())
+            .unwrap_or_default();
         for selector in selectors.split(',').filter(|selector| !selector.is_empty()) {
             let (label, value) = selector.split_once('=').unwrap();
             labels.insert(label.trim_end_matches('!').to_owned());
-            values.extend(Some(value.trim_matches(['~', '"']).to_owned()).filter(|value| !value.starts_with('$')));
+            values.extend(
+                Some(value.trim_matches(['~', '"']).to_owned())
+                    .filter(|value| !value.starts_with('$')),
+            );
         }
-        found.push(Use { metric: metric.to_owned(), labels, values });
+        found.push(Use {
+            metric: metric.to_owned(),
+            labels,
+            values,
+        });
     }
     found
 }
@@ -84,7 +112,10 @@ fn exported(text: &str) -> BTreeMap<&str, BTreeSet<&str>> {
     for line in text.lines().filter(|line| line.starts_with("hookgate_")) {
         let (series, _) = line.rsplit_once(' ').unwrap();
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-        let labels = labels.split("\",").filter_map(|label| label.split_once('=')).map(|(label, _)| label);
+        let labels = labels
+            .split("\",")
+            .filter_map(|label| label.split_once('='))
+            .map(|(label, _)| label);
         exported.entry(name).or_default().extend(labels);
     }
     exported
@@ -109,17 +140,43 @@ async fn metrics_after_trouble() -> String {
          [[forward]]\nname = 'down'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n",
         broken.url()
     );
-    let halting = on("stripe", &["*"]).name("halting").order(Order::Lane).on_failure(OnFailure::Halt).run(fail);
-    let (dying, working) = (on("github", &["*"]).name("dying"), on("github", &["*"]).name("working"));
-    let gateway = start(&through, &settings, vec![halting, dying.run(fail), working.run(succeed)]).await;
+    let halting = on("stripe", &["*"])
+        .name("halting")
+        .order(Order::Lane)
+        .on_failure(OnFailure::Halt)
+        .run(fail);
+    let (dying, working) = (
+        on("github", &["*"]).name("dying"),
+        on("github", &["*"]).name("working"),
+    );
+    let gateway = start(
+        &through,
+        &settings,
+        vec![halting, dying.run(fail), working.run(succeed)],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(to).await;
+    Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(to)
+        .await;
     for body in ["{}", "[]"] {
         Signed::github("1", "push", body).send(to).await;
     }
-    assert_eq!(Signed { body: b"forged".into(), ..Signed::github("2", "push", "{}") }.send(to).await.status, 401);
+    assert_eq!(
+        Signed {
+            body: b"forged".into(),
+            ..Signed::github("2", "push", "{}")
+        }
+        .send(to)
+        .await
+        .status,
+        401
+    );
     proxy.cut();
-    assert_eq!(Signed::github("3", "push", "{}").send(to).await.outcome(), "spooled");
+    assert_eq!(
+        Signed::github("3", "push", "{}").send(to).await.outcome(),
+        "spooled"
+    );
     proxy.open();
     for (what, count) in [
         ("dead", 3),
@@ -127,18 +184,27 @@ async fn metrics_after_trouble() -> String {
         ("lanes where state = 'halted'", 1),
         ("breakers where state = 'open'", 1),
     ] {
-        eventually(what, count, async || number(&pool, &format!("select count(*) from hookgate.{what}")).await).await;
+        eventually(what, count, async || {
+            number(&pool, &format!("select count(*) from hookgate.{what}")).await
+        })
+        .await;
     }
     gateway.shutdown().await;
 
     let s3 = S3::start().await;
     let key = format!("{}=", "A".repeat(43));
-    let log =
-        format!("{}[secrets]\nsealing_key = {key:?}\n[intake]\nlog = 's3'\nurl = 's3://hooks/intake'", s3.section());
+    let log = format!(
+        "{}[secrets]\nsealing_key = {key:?}\n[intake]\nlog = 's3'\nurl = 's3://hooks/intake'",
+        s3.section()
+    );
     let provider = Served::<Stripe>::start().await;
     let gateway = provider.gateway(&database, &log, Vec::new()).await;
     metrics_with("hookgate_repair_gaps", gateway.operator_addr().unwrap()).await;
-    metrics_with("hookgate_intake_bucket_away", gateway.operator_addr().unwrap()).await;
+    metrics_with(
+        "hookgate_intake_bucket_away",
+        gateway.operator_addr().unwrap(),
+    )
+    .await;
     gateway.shutdown().await;
 
     // Start gateways without the worker role, so that the next event's jobs stay queued.
@@ -148,9 +214,15 @@ async fn metrics_after_trouble() -> String {
         config
     };
     let receiver = start_with(with_role(ProcessRole::Ingest), Vec::new()).await;
-    Signed::github("4", "push", "{}").send(receiver.ingest_addr().unwrap()).await;
+    Signed::github("4", "push", "{}")
+        .send(receiver.ingest_addr().unwrap())
+        .await;
     receiver.shutdown().await;
-    execute(&pool, "update hookgate.handlers set unserved_since = now() - interval '1 hour'").await;
+    execute(
+        &pool,
+        "update hookgate.handlers set unserved_since = now() - interval '1 hour'",
+    )
+    .await;
     // A gateway with the `operator` role collects metrics from the database at startup. Start two in turn, and rename a
     // table in between. The second then fails to collect, and exports `hookgate_sample_failures_total`.
     let operator = start_with(with_role(ProcessRole::Operator), Vec::new()).await;
@@ -158,7 +230,11 @@ async fn metrics_after_trouble() -> String {
     operator.shutdown().await;
     execute(&pool, "alter table hookgate.breakers rename to hidden").await;
     let operator = start_with(with_role(ProcessRole::Operator), Vec::new()).await;
-    let text = metrics_with("hookgate_sample_failures_total", operator.operator_addr().unwrap()).await;
+    let text = metrics_with(
+        "hookgate_sample_failures_total",
+        operator.operator_addr().unwrap(),
+    )
+    .await;
     operator.shutdown().await;
     std::fs::remove_dir_all(folder).unwrap();
     text
@@ -166,10 +242,17 @@ async fn metrics_after_trouble() -> String {
 
 async fn metrics_with(metric: &str, operator: std::net::SocketAddr) -> String {
     let get = async || {
-        let answer = client().get(format!("http://{operator}/metrics")).send().await.unwrap();
+        let answer = client()
+            .get(format!("http://{operator}/metrics"))
+            .send()
+            .await
+            .unwrap();
         answer.text().await.unwrap()
     };
-    eventually(metric, true, async || get().await.lines().any(|line| line.starts_with(metric))).await;
+    eventually(metric, true, async || {
+        get().await.lines().any(|line| line.starts_with(metric))
+    })
+    .await;
     get().await
 }
 
@@ -179,28 +262,54 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
     enable_housekeeping();
     let text = metrics_after_trouble().await;
     let exported = exported(&text);
-    let page = std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
+    let page =
+        std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
     let mut variables = Vec::new();
     for variable in dashboard()["templating"]["list"].as_array().unwrap() {
-        let query = variable["query"].as_str().unwrap().strip_prefix("label_values(");
+        let query = variable["query"]
+            .as_str()
+            .unwrap()
+            .strip_prefix("label_values(");
         // Turn `label_values(metric, label)` into `by (label) metric`, so that it is checked like any other query. The
         // closing parenthesis is already at the end of `label`.
         variables.extend(
-            query.and_then(|query| query.split_once(", ")).map(|(metric, label)| format!("by ({label} {metric}")),
+            query
+                .and_then(|query| query.split_once(", "))
+                .map(|(metric, label)| format!("by ({label} {metric}")),
         );
     }
     assert_eq!(variables.len(), 2);
     let queries: Vec<String> = [alerts(), panels(), variables].concat();
     let mut count = 0;
-    for (query, used) in queries.iter().flat_map(|query| uses(query).into_iter().map(move |used| (query, used))) {
-        let Use { metric, labels, values } = used;
-        let has = exported.get(&*metric).unwrap_or_else(|| panic!("no gateway exports {metric}: {query}"));
-        for label in labels.iter().filter(|label| !["instance", "job"].contains(&label.as_str())) {
-            assert!(has.contains(&**label), "{metric} has no label {label}: {query}");
+    for (query, used) in queries
+        .iter()
+        .flat_map(|query| uses(query).into_iter().map(move |used| (query, used)))
+    {
+        let Use {
+            metric,
+            labels,
+            values,
+        } = used;
+        let has = exported
+            .get(&*metric)
+            .unwrap_or_else(|| panic!("no gateway exports {metric}: {query}"));
+        for label in labels
+            .iter()
+            .filter(|label| !["instance", "job"].contains(&label.as_str()))
+        {
+            assert!(
+                has.contains(&**label),
+                "{metric} has no label {label}: {query}"
+            );
         }
-        let row = page.lines().find(|line| line.starts_with(&format!("| `{metric}`")));
+        let row = page
+            .lines()
+            .find(|line| line.starts_with(&format!("| `{metric}`")));
         for value in values {
-            assert!(row.is_some_and(|row| row.contains(&format!("`{value}`"))), "{metric} is never {value}: {query}");
+            assert!(
+                row.is_some_and(|row| row.contains(&format!("`{value}`"))),
+                "{metric} is never {value}: {query}"
+            );
         }
         count += 1;
     }
@@ -209,9 +318,16 @@ async fn alerts_and_panels_use_only_metrics_and_labels_that_a_gateway_exports() 
 
 #[test]
 fn the_page_about_metrics_has_the_alerts_of_the_rules() {
-    let page = std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
-    for alert in alerts().iter().filter(|alert| !alert.contains("(hookgate_incidents")) {
-        assert!(page.contains(&format!("| `{alert}` |")), "docs/reference/alerts-metrics.md lacks {alert}");
+    let page =
+        std::fs::read_to_string(deploy().join("../docs/reference/alerts-metrics.md")).unwrap();
+    for alert in alerts()
+        .iter()
+        .filter(|alert| !alert.contains("(hookgate_incidents"))
+    {
+        assert!(
+            page.contains(&format!("| `{alert}` |")),
+            "docs/reference/alerts-metrics.md lacks {alert}"
+        );
     }
 }
 
@@ -219,7 +335,9 @@ fn the_page_about_metrics_has_the_alerts_of_the_rules() {
 #[ignore = "system: needs promtool"]
 fn prometheus_accepts_the_rules_the_queries_and_the_configuration() {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let Some(promtool) = std::env::split_paths(&path).map(|folder| folder.join("promtool")).find(|file| file.is_file())
+    let Some(promtool) = std::env::split_paths(&path)
+        .map(|folder| folder.join("promtool"))
+        .find(|file| file.is_file())
     else {
         return skipped("no promtool is installed (apt-get install prometheus)");
     };
@@ -240,9 +358,19 @@ fn prometheus_accepts_the_rules_the_queries_and_the_configuration() {
         &["test", "rules", "hookgate.test.yml"],
         &["check", "config", "--syntax-only", "prometheus.yml"],
     ] {
-        let ran = Command::new(&promtool).args(arguments).current_dir(deploy().join("prometheus")).output().unwrap();
-        let said = [ran.stdout, ran.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-        assert!(ran.status.success(), "promtool {}: {said}", arguments.join(" "));
+        let ran = Command::new(&promtool)
+            .args(arguments)
+            .current_dir(deploy().join("prometheus"))
+            .output()
+            .unwrap();
+        let said = [ran.stdout, ran.stderr]
+            .map(|text| String::from_utf8_lossy(&text).into_owned())
+            .concat();
+        assert!(
+            ran.status.success(),
+            "promtool {}: {said}",
+            arguments.join(" ")
+        );
     }
 }
 
@@ -257,16 +385,33 @@ fn the_dashboard_has_the_shape_that_grafana_documents() {
     let (mut ids, mut taken) = (BTreeSet::new(), BTreeSet::new());
     for panel in dashboard["panels"].as_array().unwrap() {
         let title = panel["title"].as_str().unwrap();
-        assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title} has another panel's id");
-        assert!(["row", "stat", "timeseries"].contains(&panel["type"].as_str().unwrap()), "{title}");
-        let [x, y, w, h] = ["x", "y", "w", "h"].map(|side| panel["gridPos"][side].as_u64().unwrap());
-        assert!((1..=24).contains(&w) && x + w <= 24 && h > 0, "{title} is outside the 24 columns");
+        assert!(
+            ids.insert(panel["id"].as_u64().unwrap()),
+            "{title} has another panel's id"
+        );
+        assert!(
+            ["row", "stat", "timeseries"].contains(&panel["type"].as_str().unwrap()),
+            "{title}"
+        );
+        let [x, y, w, h] =
+            ["x", "y", "w", "h"].map(|side| panel["gridPos"][side].as_u64().unwrap());
+        assert!(
+            (1..=24).contains(&w) && x + w <= 24 && h > 0,
+            "{title} is outside the 24 columns"
+        );
         for cell in (x..x + w).flat_map(|x| (y..y + h).map(move |y| (x, y))) {
             assert!(taken.insert(cell), "{title} covers another panel");
         }
         for target in panel["targets"].as_array().into_iter().flatten() {
-            assert_eq!(target["datasource"], json!({ "type": "prometheus", "uid": "${datasource}" }), "{title}");
-            assert!(target["refId"].is_string() && target["expr"].is_string(), "{title}");
+            assert_eq!(
+                target["datasource"],
+                json!({ "type": "prometheus", "uid": "${datasource}" }),
+                "{title}"
+            );
+            assert!(
+                target["refId"].is_string() && target["expr"].is_string(),
+                "{title}"
+            );
         }
     }
 }

@@ -9,11 +9,19 @@ mod gateway {
     use hookgate::{Compensation, DefinitionError, Raw, config, telemetry, testing};
 
     fn breaker(it: config::Breaker) {
-        let config::Breaker { failures: _, within: _, open_for: _, longest: _ } = it;
+        let config::Breaker {
+            failures: _,
+            within: _,
+            open_for: _,
+            longest: _,
+        } = it;
     }
 
     fn problem(it: config::Problem) {
-        let config::Problem { severity: _, sentence: _ } = it;
+        let config::Problem {
+            severity: _,
+            sentence: _,
+        } = it;
     }
 
     fn severity(it: config::Severity) {
@@ -58,18 +66,34 @@ mod gateway {
     }
 
     fn static_header(it: config::StaticHeader) {
-        let config::StaticHeader { name: _, value: _, reference: _ } = it;
+        let config::StaticHeader {
+            name: _,
+            value: _,
+            reference: _,
+        } = it;
     }
 
     fn signing(it: config::Signing) {
         use config::Signing as It;
         match it {
-            It::StandardWebhooks { secret: _ } | It::Provider { provider: _, secret: _, key: _ } | It::None => {}
+            It::StandardWebhooks { secret: _ }
+            | It::Provider {
+                provider: _,
+                secret: _,
+                key: _,
+            }
+            | It::None => {}
         }
     }
 
     fn connection(it: config::Connection) {
-        let config::Connection { connect_timeout: _, http2: _, tls: _, proxy: _, proxy_auth: _ } = it;
+        let config::Connection {
+            connect_timeout: _,
+            http2: _,
+            tls: _,
+            proxy: _,
+            proxy_auth: _,
+        } = it;
     }
 
     fn http2(it: config::Http2) {
@@ -80,11 +104,20 @@ mod gateway {
     }
 
     fn forward_tls(it: config::ForwardTls) {
-        let config::ForwardTls { client_cert: _, client_key: _, ca: _ } = it;
+        let config::ForwardTls {
+            client_cert: _,
+            client_key: _,
+            ca: _,
+        } = it;
     }
 
     fn intake(it: config::Intake) {
-        let config::Intake { log: _, folder: _, size: _, overload: _ } = it;
+        let config::Intake {
+            log: _,
+            folder: _,
+            size: _,
+            overload: _,
+        } = it;
     }
 
     fn intake_log(it: config::IntakeLog) {
@@ -95,7 +128,11 @@ mod gateway {
     }
 
     fn load_options(it: config::LoadOptions) {
-        let config::LoadOptions { file: _, env: _, mode: _ } = it;
+        let config::LoadOptions {
+            file: _,
+            env: _,
+            mode: _,
+        } = it;
     }
 
     fn config(it: config::Config) {
@@ -133,7 +170,11 @@ mod gateway {
     }
 
     fn token(it: config::Token) {
-        let config::Token { name: _, role: _, secret: _ } = it;
+        let config::Token {
+            name: _,
+            role: _,
+            secret: _,
+        } = it;
     }
 
     fn token_role(it: config::TokenRole) {
@@ -183,7 +224,11 @@ mod gateway {
     }
 
     fn reply(it: config::Reply) {
-        let config::Reply { status: _, body: _, content_type: _ } = it;
+        let config::Reply {
+            status: _,
+            body: _,
+            content_type: _,
+        } = it;
     }
 
     fn reference(it: config::Reference) {
@@ -222,15 +267,34 @@ mod gateway {
     }
 
     fn recorder(it: config::Recorder) {
-        let config::Recorder { batch: _, batch_bytes: _, queue: _, queue_bytes: _, writers: _, timeout: _ } = it;
+        let config::Recorder {
+            batch: _,
+            batch_bytes: _,
+            queue: _,
+            queue_bytes: _,
+            writers: _,
+            timeout: _,
+        } = it;
     }
 
     fn worker(it: config::Worker) {
-        let config::Worker { poll: _, heartbeat: _, lease: _, rescues: _, lane_claim: _, lane_turn: _, shares: _ } = it;
+        let config::Worker {
+            poll: _,
+            heartbeat: _,
+            lease: _,
+            rescues: _,
+            lane_claim: _,
+            lane_turn: _,
+            shares: _,
+        } = it;
     }
 
     fn shares(it: config::Shares) {
-        let config::Shares { live: _, retry: _, replay: _ } = it;
+        let config::Shares {
+            live: _,
+            retry: _,
+            replay: _,
+        } = it;
     }
 
     fn outbound(it: config::Outbound) {
@@ -238,7 +302,12 @@ mod gateway {
     }
 
     fn retention(it: config::Retention) {
-        let config::Retention { receipts: _, short: _, standard: _, long: _ } = it;
+        let config::Retention {
+            receipts: _,
+            short: _,
+            standard: _,
+            long: _,
+        } = it;
     }
 
     fn retention_class(it: config::RetentionClass) {
@@ -253,7 +322,10 @@ mod gateway {
     }
 
     fn log(it: config::Log) {
-        let config::Log { format: _, level: _ } = it;
+        let config::Log {
+            format: _,
+            level: _,
+        } = it;
     }
 
     fn log_format(it: config::LogFormat) {
@@ -318,7 +390,12 @@ mod gateway {
     }
 
     fn compensation(it: Compensation<(), ()>) {
-        let Compensation { step: _, key: _, result: _, payload: _ } = it;
+        let Compensation {
+            step: _,
+            key: _,
+            result: _,
+            payload: _,
+        } = it;
     }
 
     fn raw(Raw(_): Raw) {}
@@ -327,18 +404,32 @@ mod gateway {
         use DefinitionError as It;
         match it {
             It::Name(..)
-            | It::From { handler: _, from: _ }
+            | It::From {
+                handler: _,
+                from: _,
+            }
             | It::NoPattern(..)
             | It::Pattern { handler: _, why: _ }
             | It::Condition { handler: _, why: _ }
             | It::RespondsInOrder(..)
             | It::TwoAnswers { one: _, other: _ }
-            | It::Zero { handler: _, option: _ }
+            | It::Zero {
+                handler: _,
+                option: _,
+            }
             | It::Burst(..)
             | It::Backoff(..)
-            | It::NoOrder { handler: _, option: _, order: _ }
+            | It::NoOrder {
+                handler: _,
+                option: _,
+                order: _,
+            }
             | It::Window(..)
-            | It::Place { handler: _, option: _, why: _ } => {}
+            | It::Place {
+                handler: _,
+                option: _,
+                why: _,
+            } => {}
         }
     }
 
@@ -352,7 +443,12 @@ mod gateway {
     fn telemetry_error(it: telemetry::TelemetryError) {
         use telemetry::TelemetryError as It;
         match it {
-            It::Filter { filter: _, source: _ } | It::Subscriber(..) | It::Recorder(..) => {}
+            It::Filter {
+                filter: _,
+                source: _,
+            }
+            | It::Subscriber(..)
+            | It::Recorder(..) => {}
         }
     }
 
@@ -401,15 +497,33 @@ mod providers {
     }
 
     fn refused(it: providers::Refused<'_>) {
-        let providers::Refused { provider: _, request: _, secrets: _, retired: _, keys: _, others: _, now: _ } = it;
+        let providers::Refused {
+            provider: _,
+            request: _,
+            secrets: _,
+            retired: _,
+            keys: _,
+            others: _,
+            now: _,
+        } = it;
     }
 
     fn handshake(it: providers::Handshake) {
-        let providers::Handshake { when: _, proof: _, answer: _ } = it;
+        let providers::Handshake {
+            when: _,
+            proof: _,
+            answer: _,
+        } = it;
     }
 
     fn reply(it: providers::Reply) {
-        let providers::Reply { status: _, headers: _, body: _, visit: _, offers: _ } = it;
+        let providers::Reply {
+            status: _,
+            headers: _,
+            body: _,
+            visit: _,
+            offers: _,
+        } = it;
     }
 
     fn one_or_more(it: providers::OneOrMore) {
@@ -420,15 +534,26 @@ mod providers {
     }
 
     fn overrides(it: providers::Overrides) {
-        let providers::Overrides { delivery_id: _, event_type: _, ordering_key: _, version: _ } = it;
+        let providers::Overrides {
+            delivery_id: _,
+            event_type: _,
+            ordering_key: _,
+            version: _,
+        } = it;
     }
 
     fn places(it: providers::Places<'_>) {
-        let providers::Places { ordering_key: _, version: _ } = it;
+        let providers::Places {
+            ordering_key: _,
+            version: _,
+        } = it;
     }
 
     fn placed(it: providers::Placed) {
-        let providers::Placed { ordering_key: _, version: _ } = it;
+        let providers::Placed {
+            ordering_key: _,
+            version: _,
+        } = it;
     }
 
     fn provider(it: providers::Provider) {
@@ -467,7 +592,11 @@ mod providers {
     }
 
     fn type_sign(it: providers::TypeSign) {
-        let providers::TypeSign { at: _, begins: _, types: _ } = it;
+        let providers::TypeSign {
+            at: _,
+            begins: _,
+            types: _,
+        } = it;
     }
 
     fn id_names(it: providers::IdNames) {
@@ -489,15 +618,30 @@ mod providers {
     }
 
     fn coverage(it: providers::Coverage) {
-        let providers::Coverage { body: _, id: _, event_type: _, time: _ } = it;
+        let providers::Coverage {
+            body: _,
+            id: _,
+            event_type: _,
+            time: _,
+        } = it;
     }
 
     fn request(it: providers::Request<'_>) {
-        let providers::Request { method: _, url: _, headers: _, body: _ } = it;
+        let providers::Request {
+            method: _,
+            url: _,
+            headers: _,
+            body: _,
+        } = it;
     }
 
     fn sample(it: providers::Sample) {
-        let providers::Sample { event: _, headers: _, body: _, object: _ } = it;
+        let providers::Sample {
+            event: _,
+            headers: _,
+            body: _,
+            object: _,
+        } = it;
     }
 
     fn jwt(it: scheme::Jwt) {
@@ -549,19 +693,38 @@ mod providers {
     }
 
     fn standard_webhooks(it: scheme::StandardWebhooks) {
-        let scheme::StandardWebhooks { tolerance_s: _, shared: _ } = it;
+        let scheme::StandardWebhooks {
+            tolerance_s: _,
+            shared: _,
+        } = it;
     }
 
     fn timestamp(it: scheme::Timestamp) {
-        let scheme::Timestamp { at: _, unit: _, tolerance_s: _, ahead_s: _ } = it;
+        let scheme::Timestamp {
+            at: _,
+            unit: _,
+            tolerance_s: _,
+            ahead_s: _,
+        } = it;
     }
 
     fn token(it: scheme::Token) {
-        let scheme::Token { at: _, prefix: _, in_each: _ } = it;
+        let scheme::Token {
+            at: _,
+            prefix: _,
+            in_each: _,
+        } = it;
     }
 
     fn unsigned(it: providers::Unsigned<'_>) {
-        let providers::Unsigned { method: _, url: _, headers: _, body: _, id: _, now: _ } = it;
+        let providers::Unsigned {
+            method: _,
+            url: _,
+            headers: _,
+            body: _,
+            id: _,
+            now: _,
+        } = it;
     }
 
     fn verdict(it: providers::Verdict) {
@@ -576,11 +739,23 @@ mod idempotency {
     use hookgate_idempotency as idempotency;
 
     fn horizons(it: idempotency::Horizons) {
-        let idempotency::Horizons { client_retries: _, queue: _, webhooks: _, operator_replay: _, settlement: _ } = it;
+        let idempotency::Horizons {
+            client_retries: _,
+            queue: _,
+            webhooks: _,
+            operator_replay: _,
+            settlement: _,
+        } = it;
     }
 
     fn uncertain(it: idempotency::Uncertain) {
-        let idempotency::Uncertain { downstream_key: _, tenant: _, operation: _, key: _, age: _ } = it;
+        let idempotency::Uncertain {
+            downstream_key: _,
+            tenant: _,
+            operation: _,
+            key: _,
+            age: _,
+        } = it;
     }
 }
 
@@ -590,7 +765,11 @@ mod probe {
     fn refused(it: probe::Refused) {
         use probe::Refused as It;
         match it {
-            It::Text { line: _, message: _ } | It::Settings(..) => {}
+            It::Text {
+                line: _,
+                message: _,
+            }
+            | It::Settings(..) => {}
         }
     }
 
@@ -602,6 +781,11 @@ mod probe {
     }
 
     fn surroundings(it: probe::Surroundings) {
-        let probe::Surroundings { env: _, folder: _, url: _, allowed_hosts: _ } = it;
+        let probe::Surroundings {
+            env: _,
+            folder: _,
+            url: _,
+            allowed_hosts: _,
+        } = it;
     }
 }

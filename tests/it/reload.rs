@@ -35,8 +35,17 @@ impl Reloaded {
             move || Config::from_toml(&text.lock().expect("no panic"), &BTreeMap::new(), Mode::Dev)
         };
         let config = read().expect("a configuration");
-        let running = gateway_builder().config(config).reload_with(read).start().await.expect("start the gateway");
-        Self { database, text, running }
+        let running = gateway_builder()
+            .config(config)
+            .reload_with(read)
+            .start()
+            .await
+            .expect("start the gateway");
+        Self {
+            database,
+            text,
+            running,
+        }
     }
 
     fn write(&self, more: &str) {
@@ -56,13 +65,25 @@ impl Reloaded {
     }
 
     async fn send(&self, request: &Signed) -> u16 {
-        request.send(self.running.ingest_addr().expect("it receives")).await.status
+        request
+            .send(self.running.ingest_addr().expect("it receives"))
+            .await
+            .status
     }
 
     /// `POST /api/v1/reload` with this token.
     async fn post(&self, token: &str) -> (StatusCode, Value) {
-        let url = format!("http://{}/api/v1/reload", self.running.operator_addr().expect("it has an API"));
-        let answer = client().post(url).bearer_auth(token).json(&json!({})).send().await.expect("an answer");
+        let url = format!(
+            "http://{}/api/v1/reload",
+            self.running.operator_addr().expect("it has an API")
+        );
+        let answer = client()
+            .post(url)
+            .bearer_auth(token)
+            .json(&json!({}))
+            .send()
+            .await
+            .expect("an answer");
         (answer.status(), answer.json().await.expect("JSON"))
     }
 
@@ -99,7 +120,10 @@ async fn held(listener: &TcpListener) -> TcpStream {
 }
 
 async fn answer(mut request: TcpStream) {
-    request.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.expect("answered");
+    request
+        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+        .await
+        .expect("answered");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,10 +137,12 @@ async fn a_new_secret_works_at_once_and_the_old_one_no_more() {
     assert_eq!(changes, ["~ source github: 1 secret new, 1 secret gone"]);
     assert_eq!(gateway.send(&push_with("the new one", "2")).await, 202);
     assert_eq!(gateway.send(&push("3")).await, 401);
-    assert!(gateway.running.reload().await.expect("reloaded").is_empty(), "nothing changed since");
+    assert!(
+        gateway.running.reload().await.expect("reloaded").is_empty(),
+        "nothing changed since"
+    );
 
-    let audited =
-        "select count(*) from hookgate.audit where action = 'config.reload' and detail::text like '%1 secret%'";
+    let audited = "select count(*) from hookgate.audit where action = 'config.reload' and detail::text like '%1 secret%'";
     assert_eq!(number(&gateway.pool().await, audited).await, 1);
     gateway.running.shutdown().await;
 }
@@ -128,10 +154,20 @@ async fn a_source_comes_and_goes_and_the_others_keep_their_limits() {
     let gateway = Reloaded::start(limited).await;
     assert_eq!(gateway.send(&push("1").to("few")).await, 202);
     assert_eq!(gateway.send(&push("1").to("shop")).await, 404);
-    assert_eq!(gateway.reload(&format!("{limited}{shop}")).await, ["+ source shop"]);
+    assert_eq!(
+        gateway.reload(&format!("{limited}{shop}")).await,
+        ["+ source shop"]
+    );
     assert_eq!(gateway.send(&push("1").to("shop")).await, 202);
-    assert_eq!(gateway.send(&push("2").to("few")).await, 429, "a reload grants nothing");
-    assert_eq!(gateway.reload(&limited.replace("1/h", "2/h")).await, ["- source shop", "~ source few: rate"]);
+    assert_eq!(
+        gateway.send(&push("2").to("few")).await,
+        429,
+        "a reload grants nothing"
+    );
+    assert_eq!(
+        gateway.reload(&limited.replace("1/h", "2/h")).await,
+        ["- source shop", "~ source few: rate"]
+    );
     assert_eq!(gateway.send(&push("2").to("shop")).await, 404);
     assert_eq!(gateway.send(&push("2").to("few")).await, 202);
     gateway.running.shutdown().await;
@@ -143,38 +179,65 @@ async fn a_forward_is_added_changed_and_removed_and_what_runs_ends_as_it_began()
     let pool = gateway.pool().await;
     let first = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let to = format!("http://{}/", first.local_addr().expect("an address"));
-    assert_eq!(gateway.reload(&forward("app", &to)).await, ["+ forward app"]);
+    assert_eq!(
+        gateway.reload(&forward("app", &to)).await,
+        ["+ forward app"]
+    );
     for id in ["1", "2"] {
         assert_eq!(gateway.send(&push(id)).await, 202);
     }
     let running = held(&first).await;
 
     let mut second = Destination::answering(&[]).await;
-    assert_eq!(gateway.reload(&forward("app", &second.url())).await, ["~ forward app: to"]);
+    assert_eq!(
+        gateway.reload(&forward("app", &second.url())).await,
+        ["~ forward app: to"]
+    );
     // The first job is still running and occupies the forward's only concurrency slot. So the second job has not
     // reached the new destination yet.
     assert!(!second.has_more());
     answer(running).await;
-    assert_eq!(second.next().await.header("x-github-delivery").as_deref(), Some("2"));
+    assert_eq!(
+        second.next().await.header("x-github-delivery").as_deref(),
+        Some("2")
+    );
     eventually("both are done", 0, async || count(&pool, "jobs").await).await;
     assert_eq!(count(&pool, "attempts where outcome = 'ok'").await, 2);
 
-    assert_eq!(gateway.reload(&forward("app", &to)).await, ["~ forward app: to"]);
+    assert_eq!(
+        gateway.reload(&forward("app", &to)).await,
+        ["~ forward app: to"]
+    );
     for id in ["3", "4"] {
         assert_eq!(gateway.send(&push(id)).await, 202);
     }
     let running = held(&first).await;
     assert_eq!(gateway.reload("").await, ["- forward app"]);
     answer(running).await;
-    eventually("the running one ends", 3, async || count(&pool, "attempts where outcome = 'ok'").await).await;
-    eventually("the other one waits", 1, async || count(&pool, "jobs where state = 'ready'").await).await;
+    eventually("the running one ends", 3, async || {
+        count(&pool, "attempts where outcome = 'ok'").await
+    })
+    .await;
+    eventually("the other one waits", 1, async || {
+        count(&pool, "jobs where state = 'ready'").await
+    })
+    .await;
     let served = "select count(*) from hookgate.workers where 'app' = any(handlers)";
     // Allow for a delay: a heartbeat sent during the reload can write the old list of handlers back to `workers`. The
     // next heartbeat corrects the list.
-    eventually("operators see that it has no worker", 0, async || number(&pool, served).await).await;
+    eventually("operators see that it has no worker", 0, async || {
+        number(&pool, served).await
+    })
+    .await;
 
-    assert_eq!(gateway.reload(&forward("app", &second.url())).await, ["+ forward app"]);
-    assert_eq!(second.next().await.header("x-github-delivery").as_deref(), Some("4"));
+    assert_eq!(
+        gateway.reload(&forward("app", &second.url())).await,
+        ["+ forward app"]
+    );
+    assert_eq!(
+        second.next().await.header("x-github-delivery").as_deref(),
+        Some("4")
+    );
     gateway.running.shutdown().await;
 }
 
@@ -185,16 +248,30 @@ async fn a_refused_configuration_changes_nothing_and_is_explained_as_by_check() 
     let gateway = Reloaded::start(tokens).await;
     let check = |text: &str| Config::from_toml(text, &BTreeMap::new(), Mode::Dev);
     gateway.edit("It's a Secret to Everybody", "the new one");
-    gateway.edit("[source.stripe]\nprovider = \"stripe\"", "[source.stripe]\nprovider = \"strpie\"");
-    let sentence = check(&gateway.text.lock().unwrap()).expect_err("refused").to_string();
+    gateway.edit(
+        "[source.stripe]\nprovider = \"stripe\"",
+        "[source.stripe]\nprovider = \"strpie\"",
+    );
+    let sentence = check(&gateway.text.lock().unwrap())
+        .expect_err("refused")
+        .to_string();
     let (status, problem) = gateway.post("may-change-things").await;
-    assert_eq!((status, &problem["detail"]), (StatusCode::CONFLICT, &json!(sentence)));
-    assert_eq!(problem["problems"], json!([{"severity": "error", "sentence": sentence}]));
+    assert_eq!(
+        (status, &problem["detail"]),
+        (StatusCode::CONFLICT, &json!(sentence))
+    );
+    assert_eq!(
+        problem["problems"],
+        json!([{"severity": "error", "sentence": sentence}])
+    );
 
     // Make the configuration contradictory, using settings that are each valid on their own.
     gateway.edit("strpie", "stripe");
     gateway.edit("[worker]", "[retention]\nreceipts = '2d'\n[worker]");
-    let contradiction = check(&gateway.text.lock().unwrap()).expect("loads").refuse_contradictions().unwrap_err();
+    let contradiction = check(&gateway.text.lock().unwrap())
+        .expect("loads")
+        .refuse_contradictions()
+        .unwrap_err();
     let (_, problem) = gateway.post("may-change-things").await;
     assert_eq!(problem["detail"], contradiction.to_string());
 
@@ -202,17 +279,36 @@ async fn a_refused_configuration_changes_nothing_and_is_explained_as_by_check() 
     gateway.edit("shutdown_grace = \"5s\"", "shutdown_grace = \"6s\"");
     let (status, problem) = gateway.post("may-change-things").await;
     assert_eq!(status, StatusCode::CONFLICT);
-    assert!(problem["detail"].as_str().unwrap().contains("`server.shutdown_grace`"), "{problem}");
+    assert!(
+        problem["detail"]
+            .as_str()
+            .unwrap()
+            .contains("`server.shutdown_grace`"),
+        "{problem}"
+    );
 
-    assert_eq!(gateway.post("only-looking-around").await.0, StatusCode::FORBIDDEN);
-    assert_eq!(gateway.send(&push("1")).await, 202, "the old secret is in force");
+    assert_eq!(
+        gateway.post("only-looking-around").await.0,
+        StatusCode::FORBIDDEN
+    );
+    assert_eq!(
+        gateway.send(&push("1")).await,
+        202,
+        "the old secret is in force"
+    );
 
     gateway.edit("shutdown_grace = \"6s\"", "shutdown_grace = \"5s\"");
     gateway.edit("only-looking-around", "another-pair-of-eyes");
     let (status, done) = gateway.post("may-change-things").await;
-    let lines = json!(["~ source github: 1 secret new, 1 secret gone", "~ operator.token eyes: secret"]);
+    let lines = json!([
+        "~ source github: 1 secret new, 1 secret gone",
+        "~ operator.token eyes: secret"
+    ]);
     assert_eq!((status, &done["changes"]), (StatusCode::OK, &lines));
-    assert_eq!(gateway.post("only-looking-around").await.0, StatusCode::UNAUTHORIZED);
+    assert_eq!(
+        gateway.post("only-looking-around").await.0,
+        StatusCode::UNAUTHORIZED
+    );
     assert_eq!(gateway.send(&push("2")).await, 401);
     gateway.running.shutdown().await;
 }
@@ -226,7 +322,14 @@ async fn of_two_reloads_at_once_one_finds_nothing_left_to_do() {
     let mut lines = [one.expect("reloaded"), other.expect("reloaded")];
     lines.sort();
     assert_eq!(lines, [vec![], vec!["+ forward app".to_owned()]]);
-    assert_eq!(count(&gateway.pool().await, "audit where action = 'config.reload'").await, 1);
+    assert_eq!(
+        count(
+            &gateway.pool().await,
+            "audit where action = 'config.reload'"
+        )
+        .await,
+        1
+    );
     gateway.running.shutdown().await;
 }
 
@@ -234,7 +337,11 @@ async fn of_two_reloads_at_once_one_finds_nothing_left_to_do() {
 async fn a_program_that_built_its_configuration_itself_says_so() {
     let database = database().await;
     let running = crate::support::gateway::start(&database, "", Vec::new()).await;
-    let refused = running.reload().await.expect_err("there is nothing to read").to_string();
+    let refused = running
+        .reload()
+        .await
+        .expect_err("there is nothing to read")
+        .to_string();
     assert!(refused.contains("reload_with"), "{refused}");
     running.shutdown().await;
 }
@@ -246,27 +353,60 @@ async fn each_secret_says_when_it_last_verified_a_request_also_after_a_restart()
     let gateway = Reloaded::start(shop).await;
     let database = gateway.database.clone();
     let uses = async |running: &Running| {
-        let url = format!("http://{}/api/v1/sources/shop", running.operator_addr().expect("it has an API"));
-        let source: Value = client().get(url).send().await.expect("an answer").json().await.expect("JSON");
+        let url = format!(
+            "http://{}/api/v1/sources/shop",
+            running.operator_addr().expect("it has an API")
+        );
+        let source: Value = client()
+            .get(url)
+            .send()
+            .await
+            .expect("an answer")
+            .json()
+            .await
+            .expect("JSON");
         let each = source["secret_uses"].as_array().expect("a list").iter();
-        each.map(|one| (one["secret_index"].clone(), one["name"].clone(), one["last_used_at"].is_string()))
-            .collect::<Vec<_>>()
+        each.map(|one| {
+            (
+                one["secret_index"].clone(),
+                one["name"].clone(),
+                one["last_used_at"].is_string(),
+            )
+        })
+        .collect::<Vec<_>>()
     };
     let told = |used: [bool; 3]| {
-        let secrets = [(0, json!("new")), (1, json!("old")), (2, Value::Null)].into_iter().zip(used);
-        secrets.map(|((index, name), used)| (json!(index), name, used)).collect::<Vec<_>>()
+        let secrets = [(0, json!("new")), (1, json!("old")), (2, Value::Null)]
+            .into_iter()
+            .zip(used);
+        secrets
+            .map(|((index, name), used)| (json!(index), name, used))
+            .collect::<Vec<_>>()
     };
     assert_eq!(uses(&gateway.running).await, told([false; 3]));
     assert_eq!(gateway.send(&push("1").to("shop")).await, 202);
-    assert_eq!(gateway.send(&push_with("nobody's", "2").to("shop")).await, 401);
-    eventually("the first use is shown at once", told([false, true, false]), async || uses(&gateway.running).await)
-        .await;
+    assert_eq!(
+        gateway.send(&push_with("nobody's", "2").to("shop")).await,
+        401
+    );
+    eventually(
+        "the first use is shown at once",
+        told([false, true, false]),
+        async || uses(&gateway.running).await,
+    )
+    .await;
     gateway.running.shutdown().await;
 
     // Removing the secret `new` makes `old` the first secret in the list. `old` must still be shown as used.
     let changed = shop.replace("{ name = 'new', literal = 'the new one' }, ", "");
     let again = crate::support::gateway::start(&database, &changed, Vec::new()).await;
-    assert_eq!(uses(&again).await, [(json!(0), json!("old"), true), (json!(1), Value::Null, false)]);
+    assert_eq!(
+        uses(&again).await,
+        [
+            (json!(0), json!("old"), true),
+            (json!(1), Value::Null, false)
+        ]
+    );
     let stored = "select count(*) from hookgate.secret_uses";
     assert_eq!(number(&database.pool().await, stored).await, 1);
     again.shutdown().await;
@@ -276,20 +416,37 @@ async fn each_secret_says_when_it_last_verified_a_request_also_after_a_restart()
 async fn a_secret_url_is_not_shown_and_a_reload_notices_its_change() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "http://127.0.0.1:1/one\n").expect("written");
-    let text = forward("slack", "URL").replace("'URL'", &format!("{{ file = '{}' }}", file.path().display()));
+    let text = forward("slack", "URL").replace(
+        "'URL'",
+        &format!("{{ file = '{}' }}", file.path().display()),
+    );
     let gateway = Reloaded::start(&text).await;
     std::fs::write(&file, "http://127.0.0.1:1/two\n").expect("written");
     assert_eq!(gateway.reload(&text).await, ["~ forward slack: to"]);
-    let url = format!("http://{}/api/v1/handlers", gateway.running.operator_addr().expect("it has an API"));
-    let handlers: Value = client().get(url).send().await.expect("an answer").json().await.expect("JSON");
-    assert_eq!(handlers["items"][0]["to"], "http://127.0.0.1:1/***", "{handlers}");
+    let url = format!(
+        "http://{}/api/v1/handlers",
+        gateway.running.operator_addr().expect("it has an API")
+    );
+    let handlers: Value = client()
+        .get(url)
+        .send()
+        .await
+        .expect("an answer")
+        .json()
+        .await
+        .expect("JSON");
+    assert_eq!(
+        handlers["items"][0]["to"], "http://127.0.0.1:1/***",
+        "{handlers}"
+    );
     gateway.running.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_breaker_of_a_former_destination_is_forgotten_at_a_reload_and_at_a_start() {
     let forwards = |app: u16, mail: u16| {
-        forward("app", &format!("http://127.0.0.1:{app}/")) + &forward("mail", &format!("http://127.0.0.1:{mail}/"))
+        forward("app", &format!("http://127.0.0.1:{app}/"))
+            + &forward("mail", &format!("http://127.0.0.1:{mail}/"))
     };
     let gateway = Reloaded::start(&forwards(1, 1)).await;
     let pool = gateway.pool().await;
@@ -298,14 +455,25 @@ async fn the_breaker_of_a_former_destination_is_forgotten_at_a_reload_and_at_a_s
                          'open', 5, now(), now() + interval '1 hour'";
     sqlx::query(opened).execute(&pool).await.expect("opened");
     let names = async || -> Vec<String> {
-        sqlx::query_scalar("select name from hookgate.breakers order by name").fetch_all(&pool).await.expect("names")
+        sqlx::query_scalar("select name from hookgate.breakers order by name")
+            .fetch_all(&pool)
+            .await
+            .expect("names")
     };
     gateway.reload(&forwards(2, 1)).await;
     assert_eq!(names().await, ["http://127.0.0.1:1#mail", "ledger#app"]);
     gateway.running.shutdown().await;
 
-    let config = Config::from_toml(&toml(&gateway.database, &forwards(2, 2)), &BTreeMap::new(), Mode::Dev);
-    let running = gateway_builder().config(config.expect("a configuration")).start().await.expect("started");
+    let config = Config::from_toml(
+        &toml(&gateway.database, &forwards(2, 2)),
+        &BTreeMap::new(),
+        Mode::Dev,
+    );
+    let running = gateway_builder()
+        .config(config.expect("a configuration"))
+        .start()
+        .await
+        .expect("started");
     assert_eq!(names().await, ["ledger#app"]);
     running.shutdown().await;
 }

@@ -16,17 +16,27 @@ const LISTENERS: &str = "[server]\ningest = '127.0.0.1:0'\noperator = '127.0.0.1
 /// The output of a command that must succeed and warn of nothing.
 fn output(command: &mut Command) -> String {
     let output = command.output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
 fn the_version_names_the_commit() {
     let version = output(Command::new(PROGRAM).arg("--version"));
-    let rest = version.strip_prefix(concat!("hookgate ", env!("CARGO_PKG_VERSION"))).unwrap();
+    let rest = version
+        .strip_prefix(concat!("hookgate ", env!("CARGO_PKG_VERSION")))
+        .unwrap();
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     if root.join(".git").exists() && std::env::var_os("HOOKGATE_COMMIT").is_none() {
-        let head = output(Command::new("git").current_dir(root).args(["rev-parse", "HEAD"]));
+        let head = output(
+            Command::new("git")
+                .current_dir(root)
+                .args(["rev-parse", "HEAD"]),
+        );
         assert_eq!(rest, format!(" ({})\n", &head[..12]));
     }
 }
@@ -43,7 +53,10 @@ fn bash_completes_commands_and_options() {
     assert_eq!(completed("deliv"), "deliveries\n");
     assert_eq!(completed("legal-holds add --rea"), "--reason\n");
     for shell in ["zsh", "fish", "elvish", "powershell"] {
-        assert!(output(Command::new(PROGRAM).args(["completions", shell])).contains("legal-holds"), "{shell}");
+        assert!(
+            output(Command::new(PROGRAM).args(["completions", shell])).contains("legal-holds"),
+            "{shell}"
+        );
     }
 }
 
@@ -55,8 +68,17 @@ fn the_manual_page_is_shown_without_warnings() {
     }
     let page = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&page, output(Command::new(PROGRAM).arg("man"))).unwrap();
-    let shown = output(Command::new("groff").args(["-man", "-ww", "-Tutf8", "-P-cbou"]).arg(page.path()));
-    for part in ["hookgate legal-holds add", "--token-env", "[default: 50]", "EXIT STATUS"] {
+    let shown = output(
+        Command::new("groff")
+            .args(["-man", "-ww", "-Tutf8", "-P-cbou"])
+            .arg(page.path()),
+    );
+    for part in [
+        "hookgate legal-holds add",
+        "--token-env",
+        "[default: 50]",
+        "EXIT STATUS",
+    ] {
         assert!(shown.contains(part), "{part} is missing in:\n{shown}");
     }
 }
@@ -78,10 +100,24 @@ struct Service {
 
 impl Service {
     fn start(folder: &Path, socket: UnixDatagram, name: &str) -> Self {
-        socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .unwrap();
         let mut serve = Command::new(PROGRAM);
-        serve.arg("serve").current_dir(folder).env("NOTIFY_SOCKET", name).env_remove("HOOKGATE_CONFIG");
-        Self { child: serve.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), socket }
+        serve
+            .arg("serve")
+            .current_dir(folder)
+            .env("NOTIFY_SOCKET", name)
+            .env_remove("HOOKGATE_CONFIG");
+        Self {
+            child: serve
+                .stdin(Stdio::null())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+            socket,
+        }
     }
 
     fn next(&self) -> String {
@@ -96,12 +132,26 @@ impl Service {
 
     /// Asks for a reload as `Type=notify-reload` does, and returns the notification that ends it.
     fn reload(&self) -> String {
-        let now = || sd_notify::NotifyState::monotonic_usec_now().unwrap().to_string();
-        let time = |text: &str| text.split_once("MONOTONIC_USEC=").unwrap().1.trim().parse::<u64>().unwrap();
+        let now = || {
+            sd_notify::NotifyState::monotonic_usec_now()
+                .unwrap()
+                .to_string()
+        };
+        let time = |text: &str| {
+            text.split_once("MONOTONIC_USEC=")
+                .unwrap()
+                .1
+                .trim()
+                .parse::<u64>()
+                .unwrap()
+        };
         let before = time(&now());
         self.signal(Signal::HUP);
         let begun = self.next();
-        assert!(begun.starts_with("RELOADING=1\n") && (before..=time(&now())).contains(&time(&begun)), "{begun}");
+        assert!(
+            begun.starts_with("RELOADING=1\n") && (before..=time(&now())).contains(&time(&begun)),
+            "{begun}"
+        );
         self.next()
     }
 
@@ -131,13 +181,23 @@ fn the_service_manager_hears_of_start_reloads_and_end_and_only_from_the_gateway(
     let file = folder.join("hookgate.toml");
     std::fs::write(&file, LISTENERS).unwrap();
     let name = format!("hookgate-test-{}", uuid::Uuid::new_v4());
-    let socket = UnixDatagram::bind_addr(&std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    let socket = UnixDatagram::bind_addr(
+        &std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap(),
+    )
+    .unwrap();
     let mut service = Service::start(&folder, socket, &format!("@{name}"));
     assert_eq!(service.next(), "READY=1\nSTATUS=running\n");
 
-    std::fs::write(&file, format!("{LISTENERS}[worker]\nlease = '40s'\npoll = '3s'\n[log]\nformat = 'text'")).unwrap();
+    std::fs::write(
+        &file,
+        format!("{LISTENERS}[worker]\nlease = '40s'\npoll = '3s'\n[log]\nformat = 'text'"),
+    )
+    .unwrap();
     let refused = service.reload();
-    assert!(refused.starts_with("READY=1\n") && refused.contains("`worker.lease` changed"), "{refused}");
+    assert!(
+        refused.starts_with("READY=1\n") && refused.contains("`worker.lease` changed"),
+        "{refused}"
+    );
     assert_eq!(refused.lines().count(), 2, "{refused}");
     std::fs::write(&file, format!("{LISTENERS}[breaker]\nfailures = 3\n")).unwrap();
     assert_eq!(service.reload(), "READY=1\nSTATUS=running\n");
@@ -149,16 +209,30 @@ fn the_service_manager_hears_of_start_reloads_and_end_and_only_from_the_gateway(
 
 #[tokio::test]
 async fn a_gateway_is_ready_only_if_it_starts() {
-    let (folder, database) = (tempfile::tempdir().unwrap(), crate::support::postgres::database().await);
+    let (folder, database) = (
+        tempfile::tempdir().unwrap(),
+        crate::support::postgres::database().await,
+    );
     let start = |name: &str, ingest: &str| {
-        let text = format!("{}[database]\nurl = {{ file = 'url' }}", LISTENERS.replacen("127.0.0.1:0", ingest, 1));
+        let text = format!(
+            "{}[database]\nurl = {{ file = 'url' }}",
+            LISTENERS.replacen("127.0.0.1:0", ingest, 1)
+        );
         std::fs::write(folder.path().join("hookgate.toml"), text).unwrap();
         std::fs::write(folder.path().join("url"), database.url()).unwrap();
         let path = folder.path().join(name);
-        Service::start(folder.path(), UnixDatagram::bind(&path).unwrap(), path.to_str().unwrap())
+        Service::start(
+            folder.path(),
+            UnixDatagram::bind(&path).unwrap(),
+            path.to_str().unwrap(),
+        )
     };
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let mut failing = start("failing", &taken.local_addr().unwrap().to_string());
     assert!(!failing.child.wait().unwrap().success() && failing.is_silent());
-    assert!(start("working", "127.0.0.1:0").next().starts_with("READY=1\n"));
+    assert!(
+        start("working", "127.0.0.1:0")
+            .next()
+            .starts_with("READY=1\n")
+    );
 }

@@ -29,21 +29,44 @@ async fn each_role_in_a_process_of_its_own_does_its_part() {
     // they find new jobs by polling.
     for (listen, poll) in [("true", "60s"), ("false", "200ms")] {
         let (database, pool) = database_with_ledger().await;
-        let settings =
-            [("HOOKGATE__DATABASE__LISTEN", listen), ("HOOKGATE__WORKER__POLL", poll), NOBODY_IS_TAKEN_FOR_DEAD];
+        let settings = [
+            ("HOOKGATE__DATABASE__LISTEN", listen),
+            ("HOOKGATE__WORKER__POLL", poll),
+            NOBODY_IS_TAKEN_FOR_DEAD,
+        ];
         let receiver = Ledger::start_with(&database, r#"["ingest"]"#, &settings);
-        let early = payment("payment_intent.succeeded", "p0").send(receiver.ingest()).await;
-        assert_eq!(early.outcome(), "unhandled", "no worker has declared a handler yet");
+        let early = payment("payment_intent.succeeded", "p0")
+            .send(receiver.ingest())
+            .await;
+        assert_eq!(
+            early.outcome(),
+            "unhandled",
+            "no worker has declared a handler yet"
+        );
         let _worker = Ledger::start_with(&database, r#"["worker"]"#, &settings);
         let mut operator = config(&database, "");
         operator.server.roles = [ProcessRole::Operator].into();
         let operator = start_with(operator, Vec::new()).await;
-        assert_eq!((operator.ingest_addr(), number(&pool, "select count(*) from hookgate.workers").await), (None, 1));
+        assert_eq!(
+            (
+                operator.ingest_addr(),
+                number(&pool, "select count(*) from hookgate.workers").await
+            ),
+            (None, 1)
+        );
 
-        for (n, kind) in ["payment_intent.succeeded", "charge.succeeded"].into_iter().enumerate() {
+        for (n, kind) in ["payment_intent.succeeded", "charge.succeeded"]
+            .into_iter()
+            .enumerate()
+        {
             let id = format!("p{}", n + 1);
             let answer = payment(kind, &id).send(receiver.ingest()).await;
-            assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+            assert_eq!(
+                (answer.status, answer.outcome()),
+                (202, "accepted"),
+                "{}",
+                answer.text
+            );
             eventually("it is booked", 1, async || booked(&pool, &id).await).await;
         }
         // Kill the `LISTEN` sessions to force a reconnect. Notifications are lost until the worker has reconnected, and
@@ -56,18 +79,39 @@ async fn each_role_in_a_process_of_its_own_does_its_part() {
         .await;
         let sent = Cell::new(3);
         eventually("one of those that follow is booked", true, async || {
-            payment("payment_intent.succeeded", &format!("p{}", sent.replace(sent.get() + 1)))
-                .send(receiver.ingest())
-                .await;
+            payment(
+                "payment_intent.succeeded",
+                &format!("p{}", sent.replace(sent.get() + 1)),
+            )
+            .send(receiver.ingest())
+            .await;
             number(&pool, "select count(*) from ledger").await > 2
         })
         .await;
 
-        let url = format!("http://{}/api/v1/deliveries/{}/replay", operator.operator_addr().unwrap(), early.id());
-        let replayed = client().post(url).json(&json!({})).send().await.expect("an answer");
+        let url = format!(
+            "http://{}/api/v1/deliveries/{}/replay",
+            operator.operator_addr().unwrap(),
+            early.id()
+        );
+        let replayed = client()
+            .post(url)
+            .json(&json!({}))
+            .send()
+            .await
+            .expect("an answer");
         assert!(replayed.status().is_success(), "{}", replayed.status());
-        eventually("what came too early is booked by a replay", 1, async || booked(&pool, "p0").await).await;
-        let ready = client().get(format!("http://{}/readyz", operator.operator_addr().unwrap())).send().await;
+        eventually("what came too early is booked by a replay", 1, async || {
+            booked(&pool, "p0").await
+        })
+        .await;
+        let ready = client()
+            .get(format!(
+                "http://{}/readyz",
+                operator.operator_addr().unwrap()
+            ))
+            .send()
+            .await;
         assert_eq!(ready.expect("an answer").status(), 200);
         operator.shutdown().await;
     }
@@ -103,25 +147,41 @@ async fn send_steadily(name: usize, addresses: Addresses, stop: CancellationToke
 #[ignore = "system: kills processes"]
 async fn a_rolling_restart_under_load_loses_and_doubles_nothing() {
     let (database, pool) = database_with_ledger().await;
-    let start = || Ledger::start_with(&database, r#"["ingest", "worker", "operator"]"#, &[NOBODY_IS_TAKEN_FOR_DEAD]);
+    let start = || {
+        Ledger::start_with(
+            &database,
+            r#"["ingest", "worker", "operator"]"#,
+            &[NOBODY_IS_TAKEN_FOR_DEAD],
+        )
+    };
     let mut gateways = [start(), start()];
     let addresses: Addresses = Arc::new(Mutex::new(gateways.iter().map(Ledger::ingest).collect()));
     let stop = CancellationToken::new();
-    let senders: Vec<_> =
-        (0..3).map(|name| tokio::spawn(send_steadily(name, Arc::clone(&addresses), stop.clone()))).collect();
+    let senders: Vec<_> = (0..3)
+        .map(|name| tokio::spawn(send_steadily(name, Arc::clone(&addresses), stop.clone())))
+        .collect();
     let ok = "select count(*) from hookgate.attempts where outcome = 'ok'";
     for gateway in &mut gateways {
         let before = number(&pool, ok).await;
-        eventually("work is being done", true, async || number(&pool, ok).await > before + 10).await;
+        eventually("work is being done", true, async || {
+            number(&pool, ok).await > before + 10
+        })
+        .await;
         let (old, new) = (gateway.ingest(), start());
         // Send traffic to the new gateway first, then stop the old gateway while it is still receiving requests.
         addresses.lock().expect("no panic").push(new.ingest());
         gateway.terminate();
-        addresses.lock().expect("no panic").retain(|address| *address != old);
+        addresses
+            .lock()
+            .expect("no panic")
+            .retain(|address| *address != old);
         *gateway = new;
     }
     let before = number(&pool, ok).await;
-    eventually("and goes on", true, async || number(&pool, ok).await > before + 10).await;
+    eventually("and goes on", true, async || {
+        number(&pool, ok).await > before + 10
+    })
+    .await;
     stop.cancel();
     let mut sent = 0;
     for sender in senders {
@@ -130,11 +190,26 @@ async fn a_rolling_restart_under_load_loses_and_doubles_nothing() {
     // Wait for all jobs to finish. To tolerate slow machines, time out only if the number of unfinished jobs stops
     // falling.
     while let left @ 1.. = unfinished(&pool).await {
-        eventually("fewer are left", true, async || unfinished(&pool).await < left).await;
+        eventually("fewer are left", true, async || {
+            unfinished(&pool).await < left
+        })
+        .await;
     }
     let booked = "select count(*) * 1000000 + count(distinct payment) from ledger";
-    assert_eq!(number(&pool, booked).await, sent * 1_000_001, "{sent} were acknowledged");
+    assert_eq!(
+        number(&pool, booked).await,
+        sent * 1_000_001,
+        "{sent} were acknowledged"
+    );
     let others = "select count(*) from hookgate.attempts where outcome <> 'ok'";
-    assert_eq!(number(&pool, others).await, 0, "nothing was cut off or rescued");
-    assert_eq!(number(&pool, "select count(*) from hookgate.workers").await, 2, "those that ended left in order");
+    assert_eq!(
+        number(&pool, others).await,
+        0,
+        "nothing was cut off or rescued"
+    );
+    assert_eq!(
+        number(&pool, "select count(*) from hookgate.workers").await,
+        2,
+        "those that ended left in order"
+    );
 }

@@ -13,27 +13,43 @@ use crate::support::work::number;
 async fn a_signed_webhook_is_stored_acknowledged_and_handled() {
     use_fresh_databases();
     enable_housekeeping();
-    assert!(handles_a_webhook(&database().await).await > 0, "the tests' gateways connect over TCP");
+    assert!(
+        handles_a_webhook(&database().await).await > 0,
+        "the tests' gateways connect over TCP"
+    );
 }
 
 #[tokio::test]
 async fn so_it_is_over_a_unix_socket() {
     use_fresh_databases();
     enable_housekeeping();
-    assert_eq!(handles_a_webhook(&database().await.on_the_socket()).await, 0);
+    assert_eq!(
+        handles_a_webhook(&database().await.on_the_socket()).await,
+        0
+    );
 }
 
 /// Returns how many of the gateway's sessions came over TCP.
 async fn handles_a_webhook(database: &TestDatabase) -> i64 {
     let (done, mut handled) = mpsc::unbounded_channel();
     let done = Arc::new(Mutex::new(done));
-    let handler = on("stripe", &["invoice.*"]).name("credit").run(move |_: Raw, cx: &mut Context| {
-        let _ = done.lock().unwrap().send(cx.delivery().id());
-        async { Ok::<_, HandlerError>(()) }
-    });
+    let handler =
+        on("stripe", &["invoice.*"])
+            .name("credit")
+            .run(move |_: Raw, cx: &mut Context| {
+                let _ = done.lock().unwrap().send(cx.delivery().id());
+                async { Ok::<_, HandlerError>(()) }
+            });
     let gateway = start(database, "", vec![handler]).await;
-    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
     let delivery = handled.recv().await.unwrap();
     assert_eq!(delivery.to_string(), answer.id());
     let sessions = "select count(client_addr) from pg_stat_activity

@@ -30,15 +30,36 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     let events = (f64::from(RATE) * (part * 4).as_secs_f64()) as usize;
     let gateway = Hookgate {
         program: Program::Ours,
-        handlers: Handlers::Forwards { count: HANDLERS, ordered: HANDLERS, places: None },
-        expected: Expected { events, keys: documents::COUNT, handlers: HANDLERS, ordered: HANDLERS },
+        handlers: Handlers::Forwards {
+            count: HANDLERS,
+            ordered: HANDLERS,
+            places: None,
+        },
+        expected: Expected {
+            events,
+            keys: documents::COUNT,
+            handlers: HANDLERS,
+            ordered: HANDLERS,
+        },
         blocked: 0,
     };
     gateway.declare(stage, "backup").await?;
     let pool = stage.connect("backup").await?;
-    let mut running = gateway.start(stage, "backup", r#"["ingest", "worker"]"#).await?;
-    let feed = Feed { rate: f64::from(RATE), keys: gateway.expected.keys, ..Feed::of(events) };
-    let sending = tokio::spawn(feed.send(running.address.ok_or("the gateway has no ingest listener")?));
+    let mut running = gateway
+        .start(stage, "backup", r#"["ingest", "worker"]"#)
+        .await?;
+    let feed = Feed {
+        rate: f64::from(RATE),
+        keys: gateway.expected.keys,
+        ..Feed::of(events)
+    };
+    let sending = tokio::spawn(
+        feed.send(
+            running
+                .address
+                .ok_or("the gateway has no ingest listener")?,
+        ),
+    );
 
     let began = Instant::now();
     let used = || stage.postgres.used();
@@ -46,7 +67,10 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     sleep_until(began + part).await;
     marks.push(used().await?);
     let mut snapshot = pool.begin().await?;
-    for statement in ["set transaction isolation level repeatable read", "select from hookgate.registry"] {
+    for statement in [
+        "set transaction isolation level repeatable read",
+        "select from hookgate.registry",
+    ] {
         sqlx::query(statement).execute(&mut *snapshot).await?;
     }
     for end in [3, 4] {
@@ -62,19 +86,29 @@ pub(crate) async fn run(stage: &Stage<'_>, length: Duration) -> Result<Outcome, 
     pool.close().await;
     stage.remove("backup").await?;
 
-    let mut outcome = Outcome { name: "backup", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "backup",
+        ..Outcome::default()
+    };
     check(&mut outcome, true, &drained);
     let (quarter, mut p99s) = (events / 4, Vec::new());
-    for (name, from, to, cpu) in
-        [("before", 0, quarter, marks[1] - marks[0]), ("last_third", 3 * quarter, events, marks[3] - marks[2])]
-    {
-        let of_handlers = (0..HANDLERS).flat_map(|handler| &drained.books.waited[handler * events..][from..to]);
+    for (name, from, to, cpu) in [
+        ("before", 0, quarter, marks[1] - marks[0]),
+        ("last_third", 3 * quarter, events, marks[3] - marks[2]),
+    ] {
+        let of_handlers =
+            (0..HANDLERS).flat_map(|handler| &drained.books.waited[handler * events..][from..to]);
         let mut waited: Vec<u32> = of_handlers.copied().collect();
         waited.sort_unstable();
         p99s.push(p99(&waited));
         times(&mut outcome.ours, &format!("{name}_"), &waited);
-        outcome.ours.figure(&format!("{name}_postgres_cpu_percent"), 100.0 * cpu.as_secs_f64() / part.as_secs_f64());
+        outcome.ours.figure(
+            &format!("{name}_postgres_cpu_percent"),
+            100.0 * cpu.as_secs_f64() / part.as_secs_f64(),
+        );
     }
-    outcome.quotients.insert("held_to_before_p99", Spread::of(vec![p99s[1] / p99s[0]]));
+    outcome
+        .quotients
+        .insert("held_to_before_p99", Spread::of(vec![p99s[1] / p99s[0]]));
     Ok(outcome)
 }

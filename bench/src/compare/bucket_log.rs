@@ -13,11 +13,22 @@ const SECONDS: u64 = 3;
 /// The difference is a few per cent, and two runs of one program differ by more. So a round has many short pairs.
 const PAIRS: usize = 5;
 const LOG: &str = "[intake]\nlog = \"s3\"\nurl = \"s3://hooks/intake\"\n";
-const KEY: &str = "[secrets]\nsealing_key = { literal = \"YmVuY2htYXJrLWtleS1iZW5jaG1hcmsta2V5LWJlbmM=\" }\n";
+const KEY: &str =
+    "[secrets]\nsealing_key = { literal = \"YmVuY2htYXJrLWtleS1iZW5jaG1hcmsta2V5LWJlbmM=\" }\n";
 
 /// Compares ingest with and without the log. Unless the scenario `is_named`, a lack of the S3 server is no failure.
-pub(crate) async fn run(stage: &Stage<'_>, rounds: usize, is_named: bool) -> Result<Outcome, Failed> {
-    let skipped = |why: String| Ok(Outcome { name: NAME, ours: Side::skipped(why), ..Outcome::default() });
+pub(crate) async fn run(
+    stage: &Stage<'_>,
+    rounds: usize,
+    is_named: bool,
+) -> Result<Outcome, Failed> {
+    let skipped = |why: String| {
+        Ok(Outcome {
+            name: NAME,
+            ours: Side::skipped(why),
+            ..Outcome::default()
+        })
+    };
     if stage.smoke && !is_named {
         return skipped("it needs an S3 server: run `compare bucket-log --smoke`".to_owned());
     }
@@ -26,7 +37,12 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize, is_named: bool) -> Res
         installed => installed?,
     }
     let server = Cluster::bucket_only(&std::env::temp_dir()).await?;
-    let outcome = compare(stage, if stage.smoke { 1 } else { rounds * PAIRS }, server.section()).await;
+    let outcome = compare(
+        stage,
+        if stage.smoke { 1 } else { rounds * PAIRS },
+        server.section(),
+    )
+    .await;
     server.stop().await?;
     outcome
 }
@@ -40,13 +56,26 @@ async fn compare(stage: &Stage<'_>, pairs: usize, s3: &str) -> Result<Outcome, F
     for pair in 0..pairs {
         // Alternate which runs first, so that drift in the machine's speed favours neither.
         for side in [pair % 2, 1 - pair % 2] {
-            legs[side].push(ingest::ingest_with(stage.postgres, &configurations[side], CONNECTIONS, SECONDS).await?);
+            legs[side].push(
+                ingest::ingest_with(stage.postgres, &configurations[side], CONNECTIONS, SECONDS)
+                    .await?,
+            );
         }
     }
     let [with, without] = &legs;
-    let mut outcome = Outcome { name: NAME, ours: side(with), ..Outcome::default() };
-    let ratios = with.iter().zip(without).map(|(with, without)| with.p99.div_duration_f64(without.p99));
-    outcome.ours.figure("p99_percent_of_no_log", 100.0 * Spread::of(ratios.collect()).median);
+    let mut outcome = Outcome {
+        name: NAME,
+        ours: side(with),
+        ..Outcome::default()
+    };
+    let ratios = with
+        .iter()
+        .zip(without)
+        .map(|(with, without)| with.p99.div_duration_f64(without.p99));
+    outcome.ours.figure(
+        "p99_percent_of_no_log",
+        100.0 * Spread::of(ratios.collect()).median,
+    );
     outcome.beside("no log", side(without));
     Ok(outcome)
 }
@@ -55,6 +84,9 @@ fn side(legs: &[Leg]) -> Side {
     let mut side = Side::rates(UNIT, legs.iter().map(Leg::rate).collect());
     let median = |of: fn(&Leg) -> f64| Spread::of(legs.iter().map(of).collect()).median;
     side.figure("p99_ms", median(|leg| leg.p99.as_secs_f64() * 1e3));
-    side.figure("gateway_cpu_us", median(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64));
+    side.figure(
+        "gateway_cpu_us",
+        median(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64),
+    );
     side
 }

@@ -18,20 +18,47 @@ pub(super) struct Daemon(Child);
 
 impl Daemon {
     /// Runs a command in `folder` until it prints a whole line that has `ready`. Returns that line too.
-    pub(super) async fn start(command: &mut Command, folder: &Path, ready: &str) -> Result<(Self, String), Failed> {
-        let (path, program) = (folder.join("log"), command.get_program().display().to_string());
+    pub(super) async fn start(
+        command: &mut Command,
+        folder: &Path,
+        ready: &str,
+    ) -> Result<(Self, String), Failed> {
+        let (path, program) = (
+            folder.join("log"),
+            command.get_program().display().to_string(),
+        );
         let log = std::fs::File::create(&path)?;
-        command.current_dir(folder).process_group(0).stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
-        let mut daemon = Self(command.spawn().map_err(|error| format!("{program} does not start: {error}"))?);
+        command
+            .current_dir(folder)
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        let mut daemon = Self(
+            command
+                .spawn()
+                .map_err(|error| format!("{program} does not start: {error}"))?,
+        );
         let began = Instant::now();
         loop {
             let has_ended = daemon.0.try_wait()?.is_some();
             let log = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
             if has_ended || began.elapsed() > TIME_LIMIT {
-                let what = if has_ended { "has ended" } else { "is not ready after two minutes" };
-                return Err(format!("the server {what}: {}", log.lines().last().unwrap_or_default()).into());
+                let what = if has_ended {
+                    "has ended"
+                } else {
+                    "is not ready after two minutes"
+                };
+                return Err(format!(
+                    "the server {what}: {}",
+                    log.lines().last().unwrap_or_default()
+                )
+                .into());
             }
-            if let Some(line) = log.split_inclusive('\n').find(|line| line.contains(ready) && line.ends_with('\n')) {
+            if let Some(line) = log
+                .split_inclusive('\n')
+                .find(|line| line.contains(ready) && line.ends_with('\n'))
+            {
                 return Ok((daemon, line.trim().to_owned()));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -70,7 +97,10 @@ pub(super) fn ports<const N: usize>() -> Result<[u16; N], Failed> {
 /// Finds a program in this folder, or else in `PATH`.
 pub(super) fn installed(program: &str, folder: &str) -> Result<PathBuf, Failed> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut places =
-        std::iter::once(PathBuf::from(folder)).chain(std::env::split_paths(&path)).map(|it| it.join(program));
-    Ok(places.find(|place| place.is_file()).ok_or_else(|| format!("{program} is not installed"))?)
+    let mut places = std::iter::once(PathBuf::from(folder))
+        .chain(std::env::split_paths(&path))
+        .map(|it| it.join(program));
+    Ok(places
+        .find(|place| place.is_file())
+        .ok_or_else(|| format!("{program} is not installed"))?)
 }

@@ -21,10 +21,20 @@ const NAME: &str = "end-to-end";
 const UNIT: &str = "events/s";
 const DATABASE: &str = "leg";
 /// The window has room for twice what graphile-worker fetches at once.
-const PLAN: Plan =
-    Plan { window: 1000, keys: 20_000, twice: 20, warming: Duration::from_secs(4), length: Duration::from_secs(8) };
-const SMOKE: Plan =
-    Plan { window: 100, keys: 20, twice: 20, warming: Duration::ZERO, length: Duration::from_millis(500) };
+const PLAN: Plan = Plan {
+    window: 1000,
+    keys: 20_000,
+    twice: 20,
+    warming: Duration::from_secs(4),
+    length: Duration::from_secs(8),
+};
+const SMOKE: Plan = Plan {
+    window: 100,
+    keys: 20,
+    twice: 20,
+    warming: Duration::ZERO,
+    length: Duration::from_millis(500),
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum System {
@@ -75,11 +85,17 @@ impl System {
                     ));
                 }
                 gateway.declare(stage, DATABASE).await?;
-                let (runner, at) = gateway.start_gateway(stage, DATABASE, r#"["ingest", "worker"]"#, Some(to)).await?;
-                Ok((runner, at.ingest.ok_or("the gateway has no ingest listener")?))
+                let (runner, at) = gateway
+                    .start_gateway(stage, DATABASE, r#"["ingest", "worker"]"#, Some(to))
+                    .await?;
+                Ok((
+                    runner,
+                    at.ingest.ok_or("the gateway has no ingest listener")?,
+                ))
             }
             Self::Express | Self::Grouped => {
-                queues::start_receiver("express.mjs", stage, DATABASE, to, self == Self::Grouped).await
+                queues::start_receiver("express.mjs", stage, DATABASE, to, self == Self::Grouped)
+                    .await
             }
             Self::River => queues::start_receiver("river", stage, DATABASE, to, true).await,
             Self::Qhook => qhook::start_forwarding(stage, DATABASE, to, CONNECTIONS).await,
@@ -88,25 +104,52 @@ impl System {
 }
 
 /// Runs one system, and returns its rate.
-async fn trial(system: System, stage: &Stage<'_>, signed: &Arc<Signed>, outcome: &mut Outcome) -> Result<f64, Failed> {
+async fn trial(
+    system: System,
+    stage: &Stage<'_>,
+    signed: &Arc<Signed>,
+    outcome: &mut Outcome,
+) -> Result<f64, Failed> {
     let plan = if stage.smoke { SMOKE } else { PLAN };
     // qhook deduplicates only by a value in the body, and drops the headers with GitHub's id and the event's number.
     let keeps_headers = system != System::Qhook;
-    let keys = if system == System::BusyLanes { 200 } else { plan.keys };
-    let stream = Stream::open(Plan { keys, twice: if keeps_headers { plan.twice } else { 0 }, ..plan }).await?;
+    let keys = if system == System::BusyLanes {
+        200
+    } else {
+        plan.keys
+    };
+    let stream = Stream::open(Plan {
+        keys,
+        twice: if keeps_headers { plan.twice } else { 0 },
+        ..plan
+    })
+    .await?;
     let (running, address) = system.start(stage, &stream.destination.to_string()).await?;
-    sqlx::query("checkpoint").execute(&stage.postgres.pool).await?;
+    sqlx::query("checkpoint")
+        .execute(&stage.postgres.pool)
+        .await?;
     let (path, count) = system.path_and_count();
-    let rate = stream.send(signed, address, path).await.map_err(|error| running.failed(&format!("failed: {error}")))?;
+    let rate = stream
+        .send(signed, address, path)
+        .await
+        .map_err(|error| running.failed(&format!("failed: {error}")))?;
     let pool = stage.connect(DATABASE).await?;
-    let left = emptied_with(&pool, count, 0, stage.peers, Duration::from_millis(50)).await?.left;
+    let left = emptied_with(&pool, count, 0, stage.peers, Duration::from_millis(50))
+        .await?
+        .left;
     pool.close().await;
     running.stop().await?;
     stage.remove(DATABASE).await?;
-    let fault = (left > 0).then(|| format!("left {left} jobs unfinished")).or_else(|| stream.fault(keeps_headers));
+    let fault = (left > 0)
+        .then(|| format!("left {left} jobs unfinished"))
+        .or_else(|| stream.fault(keeps_headers));
     match (system, fault) {
         (System::Hookgate | System::Lanes | System::BusyLanes, fault) => {
-            outcome.check("every event is forwarded once", fault.is_none(), fault.unwrap_or_default());
+            outcome.check(
+                "every event is forwarded once",
+                fault.is_none(),
+                fault.unwrap_or_default(),
+            );
             Ok(rate)
         }
         (_, Some(fault)) => Err(format!("it {fault}").into()),
@@ -116,11 +159,23 @@ async fn trial(system: System, stage: &Stage<'_>, signed: &Arc<Signed>, outcome:
 }
 
 pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
-    let mut outcome = Outcome { name: NAME, ..Outcome::default() };
-    let payloads = if stage.smoke { Payloads::Generated } else { Payloads::Real };
+    let mut outcome = Outcome {
+        name: NAME,
+        ..Outcome::default()
+    };
+    let payloads = if stage.smoke {
+        Payloads::Generated
+    } else {
+        Payloads::Real
+    };
     let signed = match payloads.all().await {
         Ok(payloads) => Arc::new(Signed::of_payloads(payloads)?),
-        Err(error) => return Ok(Outcome { ours: Side::skipped(error.to_string()), ..outcome }),
+        Err(error) => {
+            return Ok(Outcome {
+                ours: Side::skipped(error.to_string()),
+                ..outcome
+            });
+        }
     };
     let systems: &[System] = if stage.smoke {
         &[System::Hookgate]
@@ -135,14 +190,23 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
             System::Qhook,
         ]
     };
-    let systems: Vec<_> =
-        systems.iter().copied().filter(|it| *it == System::Hookgate || stage.wants(it.name())).collect();
+    let systems: Vec<_> = systems
+        .iter()
+        .copied()
+        .filter(|it| *it == System::Hookgate || stage.wants(it.name()))
+        .collect();
     let mut results: Vec<Result<Vec<f64>, String>> = vec![Ok(Vec::new()); systems.len()];
     for round in 0..rounds {
         for turn in 0..systems.len() {
             // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
-            let at = if round % 2 == 0 { turn } else { systems.len() - 1 - turn };
-            let Ok(rates) = &mut results[at] else { continue };
+            let at = if round % 2 == 0 {
+                turn
+            } else {
+                systems.len() - 1 - turn
+            };
+            let Ok(rates) = &mut results[at] else {
+                continue;
+            };
             match trial(systems[at], stage, &signed, &mut outcome).await {
                 Ok(rate) => rates.push(rate),
                 Err(error) if at == 0 => return Err(error),
@@ -153,7 +217,11 @@ pub(super) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     let unordered = results[0].clone()?;
     for (system, rates) in systems.iter().zip(results) {
         if let (System::Lanes | System::BusyLanes, Ok(rates)) = (system, &rates) {
-            let shares = rates.iter().zip(&unordered).map(|(lanes, unordered)| lanes / unordered).collect();
+            let shares = rates
+                .iter()
+                .zip(&unordered)
+                .map(|(lanes, unordered)| lanes / unordered)
+                .collect();
             outcome.quotients.insert(system.name(), Spread::of(shares));
             continue;
         }

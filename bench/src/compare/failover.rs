@@ -47,20 +47,48 @@ pub(super) struct Options {
 
 /// Runs the scenario on a cluster of its own under `folder`. Unless it `is_named` on the command line, it is skipped in
 /// a smoke run and where the cluster's programs can't be installed.
-pub(super) async fn run(options: &Options, folder: &Path, smoke: bool, is_named: bool) -> Result<Outcome, Failed> {
-    let skipped = |reason: String| Outcome { name: "failover", ours: Side::skipped(reason), ..Outcome::default() };
+pub(super) async fn run(
+    options: &Options,
+    folder: &Path,
+    smoke: bool,
+    is_named: bool,
+) -> Result<Outcome, Failed> {
+    let skipped = |reason: String| Outcome {
+        name: "failover",
+        ours: Side::skipped(reason),
+        ..Outcome::default()
+    };
     if !is_named && smoke {
-        return Ok(skipped("it needs a cluster: run `compare failover --smoke`".to_owned()));
+        return Ok(skipped(
+            "it needs a cluster: run `compare failover --smoke`".to_owned(),
+        ));
     }
     if !is_named && let Err(error) = Cluster::install(false).await {
-        return Ok(skipped(error.to_string().split_whitespace().collect::<Vec<_>>().join(" ")));
+        return Ok(skipped(
+            error
+                .to_string()
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" "),
+        ));
     }
     // While requests wait for the intake log, hundreds of connections are open.
     let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: files.maximum,
+            ..files
+        },
+    )?;
 
     let cluster = start(options, folder, smoke).await?;
-    let measured = measure(&cluster, options.rate.unwrap_or(if smoke { 5 } else { 200 }), smoke).await;
+    let measured = measure(
+        &cluster,
+        options.rate.unwrap_or(if smoke { 5 } else { 200 }),
+        smoke,
+    )
+    .await;
     if options.keep {
         println!("The logs are in {}.", cluster.folder().display());
     }
@@ -71,10 +99,19 @@ pub(super) async fn run(options: &Options, folder: &Path, smoke: bool, is_named:
 async fn start(options: &Options, folder: &Path, smoke: bool) -> Result<Cluster, Failed> {
     let program = std::env::current_exe()?;
     let mut arguments: Vec<&OsStr> = vec!["--log".as_ref(), options.log.as_ref()];
-    arguments.extend(options.several_hosts.then_some(OsStr::new("--several-hosts")));
+    arguments.extend(
+        options
+            .several_hosts
+            .then_some(OsStr::new("--several-hosts")),
+    );
     arguments.extend(options.keep.then_some(OsStr::new("--keep")));
-    arguments.extend(["--hookgate".as_ref(), program.as_os_str(), "witness".as_ref()]);
-    let mut sources = format!("[source.github]\nprovider = \"github\"\nsecrets = [{{ env = \"{SECRET}\" }}]\n");
+    arguments.extend([
+        "--hookgate".as_ref(),
+        program.as_os_str(),
+        "witness".as_ref(),
+    ]);
+    let mut sources =
+        format!("[source.github]\nprovider = \"github\"\nsecrets = [{{ env = \"{SECRET}\" }}]\n");
     if smoke {
         sources += "[recorder]\ntimeout = \"9s\"\n";
     }
@@ -85,12 +122,19 @@ async fn measure(cluster: &Cluster, rate: u32, smoke: bool) -> Result<Outcome, F
     let [first, second] = cluster.gateways() else {
         return Err("the cluster does not have two gateways".into());
     };
-    sqlx::query(witness::RUNS).execute(&mut connect(cluster).await?).await?;
+    sqlx::query(witness::RUNS)
+        .execute(&mut connect(cluster).await?)
+        .await?;
     println!("{:<17}{rate} events a second", "failover");
 
     let traffic = Traffic::start([first.ingest(), second.ingest()], rate)?;
     let pause = Duration::from_secs(if smoke { 2 } else { 5 });
-    let mut drill = Drill { cluster, traffic: &traffic, pause, timeline: Timeline::default() };
+    let mut drill = Drill {
+        cluster,
+        traffic: &traffic,
+        pause,
+        timeline: Timeline::default(),
+    };
     let is_bucket_killed = drill.inflict_faults().await?;
     if is_bucket_killed && !smoke {
         drill.bring_bucket_back().await?;
@@ -122,7 +166,9 @@ async fn settled(cluster: &Cluster, sent: &[Sent]) -> Result<Stored, Failed> {
         match read(cluster).await {
             Ok((stored, unfinished)) => {
                 let ran: HashSet<&usize> = stored.runs.iter().collect();
-                let is_due = |(event, request): (usize, &Sent)| request.is_acknowledged() && !ran.contains(&event);
+                let is_due = |(event, request): (usize, &Sent)| {
+                    request.is_acknowledged() && !ran.contains(&event)
+                };
                 if stored.runs.len() > runs {
                     (runs, progressed) = (stored.runs.len(), Instant::now());
                 } else if is_stalled || (unfinished == 0 && !sent.iter().enumerate().any(is_due)) {
@@ -140,11 +186,23 @@ async fn settled(cluster: &Cluster, sent: &[Sent]) -> Result<Stored, Failed> {
 /// What is stored, and the number of unfinished jobs, from one snapshot.
 async fn read(cluster: &Cluster) -> Result<(Stored, i64), Failed> {
     let mut connection = connect(cluster).await?;
-    let mut snapshot = connection.begin_with("begin isolation level repeatable read").await?;
-    let events = |rows: Vec<i64>| rows.into_iter().map(usize::try_from).collect::<Result<Vec<_>, _>>();
-    let receipts = events(sqlx::query_scalar(RECEIPTS).fetch_all(&mut *snapshot).await?)?;
+    let mut snapshot = connection
+        .begin_with("begin isolation level repeatable read")
+        .await?;
+    let events = |rows: Vec<i64>| {
+        rows.into_iter()
+            .map(usize::try_from)
+            .collect::<Result<Vec<_>, _>>()
+    };
+    let receipts = events(
+        sqlx::query_scalar(RECEIPTS)
+            .fetch_all(&mut *snapshot)
+            .await?,
+    )?;
     let runs = events(sqlx::query_scalar(RUNS).fetch_all(&mut *snapshot).await?)?;
-    let unfinished = sqlx::query_scalar(UNFINISHED).fetch_one(&mut *snapshot).await?;
+    let unfinished = sqlx::query_scalar(UNFINISHED)
+        .fetch_one(&mut *snapshot)
+        .await?;
     Ok((Stored { receipts, runs }, unfinished))
 }
 

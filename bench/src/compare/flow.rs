@@ -38,13 +38,19 @@ struct Flowed {
 /// A smoke run instead uses a fixed rate that every machine can reach.
 async fn half_load(stage: &Stage<'_>) -> Result<Stream, Failed> {
     if stage.smoke {
-        return Ok(Stream { rate: 50.0, length: Duration::from_secs(1) });
+        return Ok(Stream {
+            rate: 50.0,
+            length: Duration::from_secs(1),
+        });
     }
     ingest::prepare(stage.postgres, false, 3).await?;
     let most = ingest::ingest(stage.postgres, CONNECTIONS, 6).await?.rate();
     // Autovacuum would work on these rows during the measurement.
     cost::reset(&stage.postgres.pool).await?;
-    Ok(Stream { rate: most / 2.0, length: Duration::from_secs(20) })
+    Ok(Stream {
+        rate: most / 2.0,
+        length: Duration::from_secs(20),
+    })
 }
 
 /// Runs one gateway that receives events, with a handler that does nothing.
@@ -53,12 +59,24 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     let gateway = Hookgate::idle_handler(events, 0);
     gateway.declare(stage, "flow").await?;
     let pool = stage.connect("flow").await?;
-    let mut running = gateway.start(stage, "flow", r#"["ingest", "worker"]"#).await?;
+    let mut running = gateway
+        .start(stage, "flow", r#"["ingest", "worker"]"#)
+        .await?;
     // Limit the number of connections, so that each sends at least about once a second. The gateway closes connections
     // that stay idle for too long.
     let all = Feed::of(events);
-    let feed = Feed { rate: stream.rate, connections: (stream.rate as usize).clamp(1, all.connections), ..all };
-    let mut acked = feed.timed(running.address.ok_or("the gateway has no ingest listener")?).await?;
+    let feed = Feed {
+        rate: stream.rate,
+        connections: (stream.rate as usize).clamp(1, all.connections),
+        ..all
+    };
+    let mut acked = feed
+        .timed(
+            running
+                .address
+                .ok_or("the gateway has no ingest listener")?,
+        )
+        .await?;
     let piled = sqlx::query_scalar(UNFINISHED).fetch_one(&pool).await?;
     let progress = running.progress(stage).await?;
     let mut drained = gateway.drained(stage, &pool, progress).await?;
@@ -68,21 +86,35 @@ async fn flow(stage: &Stage<'_>, stream: Stream) -> Result<Flowed, Failed> {
     acked.sort_unstable();
     pool.close().await;
     stage.remove("flow").await?;
-    Ok(Flowed { drained, piled, acked, usual })
+    Ok(Flowed {
+        drained,
+        piled,
+        acked,
+        usual,
+    })
 }
 
 /// The `both` scenario: the gateway receives events at half of its maximum ingest rate while it also runs their jobs.
 pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
     let stream = half_load(stage).await?;
-    let mut outcome = Outcome { name: "both", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "both",
+        ..Outcome::default()
+    };
     let (mut rates, mut waited, mut most_piled) = (Vec::new(), Vec::new(), 0);
     for _ in 0..rounds {
         let flowed = flow(stage, stream).await?;
         check(&mut outcome, false, &flowed.drained);
         // Jobs for the latest events may still be running. So allow up to one second's worth of unfinished jobs.
-        let found =
-            format!("{} jobs were unfinished after the last of {:.0} events a second", flowed.piled, stream.rate);
-        outcome.check("no backlog builds up", flowed.piled as f64 <= stream.rate, found);
+        let found = format!(
+            "{} jobs were unfinished after the last of {:.0} events a second",
+            flowed.piled, stream.rate
+        );
+        outcome.check(
+            "no backlog builds up",
+            flowed.piled as f64 <= stream.rate,
+            found,
+        );
         rates.push(flowed.drained.rate());
         waited.extend(flowed.drained.books.waited);
         most_piled = most_piled.max(flowed.piled);
@@ -99,17 +131,27 @@ pub(crate) async fn both(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fa
 /// a second, and then at half of the maximum ingest rate, beside the time to the acknowledgement.
 pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
     let seconds = if stage.smoke { 1 } else { 30 };
-    let idle = Stream { rate: 5.0, length: Duration::from_secs(seconds) };
-    let mut outcome = Outcome { name: "latency", ..Outcome::default() };
+    let idle = Stream {
+        rate: 5.0,
+        length: Duration::from_secs(seconds),
+    };
+    let mut outcome = Outcome {
+        name: "latency",
+        ..Outcome::default()
+    };
     let flowed = flow(stage, idle).await?;
     check(&mut outcome, false, &flowed.drained);
     times(&mut outcome.ours, "idle_", &flowed.drained.books.waited);
     times(&mut outcome.ours, "idle_ack_", &flowed.acked);
-    let [started, acked] = [&flowed.drained.books.waited, &flowed.acked].map(|times| f64::from(percentile(times, 50)));
-    outcome.ours.figure("idle_after_ack_p50_ms", (started - acked) / 1e3);
+    let [started, acked] =
+        [&flowed.drained.books.waited, &flowed.acked].map(|times| f64::from(percentile(times, 50)));
+    outcome
+        .ours
+        .figure("idle_after_ack_p50_ms", (started - acked) / 1e3);
 
     let stream = half_load(stage).await?;
-    let (mut waited, mut acked, mut quotients, mut usual) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let (mut waited, mut acked, mut quotients, mut usual) =
+        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
         let flowed = flow(stage, stream).await?;
         check(&mut outcome, false, &flowed.drained);
@@ -123,11 +165,22 @@ pub(crate) async fn latency(stage: &Stage<'_>, rounds: usize) -> Result<Outcome,
         times(&mut outcome.ours, name, &micros);
     }
     outcome.ours.figure("half_load_per_s", stream.rate);
-    outcome.quotients.insert("handler_to_ack_p99", Spread::of(quotients));
+    outcome
+        .quotients
+        .insert("handler_to_ack_p99", Spread::of(quotients));
     let of_usual = |figure: fn(&[f64; 2]) -> f64| Spread::of(usual.iter().map(figure).collect());
-    outcome.ours.figure("half_load_usual_p99_ms", of_usual(|[handler, _]| handler / 1e3).median);
-    outcome.ours.figure("half_load_ack_usual_p99_ms", of_usual(|[_, ack]| ack / 1e3).median);
-    outcome.quotients.insert("handler_to_ack_usual_p99", of_usual(|[handler, ack]| handler / ack));
+    outcome.ours.figure(
+        "half_load_usual_p99_ms",
+        of_usual(|[handler, _]| handler / 1e3).median,
+    );
+    outcome.ours.figure(
+        "half_load_ack_usual_p99_ms",
+        of_usual(|[_, ack]| ack / 1e3).median,
+    );
+    outcome.quotients.insert(
+        "handler_to_ack_usual_p99",
+        of_usual(|[handler, ack]| handler / ack),
+    );
     Ok(outcome)
 }
 
@@ -139,7 +192,13 @@ fn usual_p99(times: &[u32], rate: f64) -> f64 {
         sorted.sort_unstable();
         p99(&sorted)
     };
-    Spread::of(times.chunks((rate as usize).max(1)).map(of_second).collect()).median
+    Spread::of(
+        times
+            .chunks((rate as usize).max(1))
+            .map(of_second)
+            .collect(),
+    )
+    .median
 }
 
 pub(crate) fn p99(sorted: &[u32]) -> f64 {
@@ -149,7 +208,10 @@ pub(crate) fn p99(sorted: &[u32]) -> f64 {
 /// Adds the median and the 99th percentile to `side`. `sorted` holds latencies in microseconds, in ascending order.
 pub(crate) fn times(side: &mut Side, name: &str, sorted: &[u32]) {
     for percent in [50, 99] {
-        side.figure(&format!("{name}p{percent}_ms"), f64::from(percentile(sorted, percent)) / 1e3);
+        side.figure(
+            &format!("{name}p{percent}_ms"),
+            f64::from(percentile(sorted, percent)) / 1e3,
+        );
     }
 }
 
@@ -157,6 +219,9 @@ pub(crate) fn times(side: &mut Side, name: &str, sorted: &[u32]) {
 mod tests {
     #[test]
     fn one_stall_does_not_set_the_usual_p99() {
-        assert_eq!(super::usual_p99(&[[7; 100], [900; 100], [5; 100]].concat(), 100.0), 7.0);
+        assert_eq!(
+            super::usual_p99(&[[7; 100], [900; 100], [5; 100]].concat(), 100.0),
+            7.0
+        );
     }
 }

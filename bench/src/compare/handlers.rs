@@ -14,14 +14,26 @@ use crate::{Failed, documents};
 fn forwards(count: usize, ordered: usize, events: usize) -> Hookgate {
     Hookgate {
         program: Program::Ours,
-        handlers: Handlers::Forwards { count, ordered, places: None },
-        expected: Expected { events, keys: documents::COUNT, handlers: count, ordered },
+        handlers: Handlers::Forwards {
+            count,
+            ordered,
+            places: None,
+        },
+        expected: Expected {
+            events,
+            keys: documents::COUNT,
+            handlers: count,
+            ordered,
+        },
         blocked: 0,
     }
 }
 
 pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
-    let mut outcome = Outcome { name: "handlers", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "handlers",
+        ..Outcome::default()
+    };
     let (events, backlog) = if stage.smoke { (5, 40) } else { (500, 20_000) };
 
     let sixty = forwards(60, 20, events);
@@ -29,9 +41,19 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     for _ in 0..rounds {
         sixty.declare(stage, "handlers").await?;
         let pool = stage.connect("handlers").await?;
-        let mut running = sixty.start(stage, "handlers", r#"["ingest", "worker"]"#).await?;
-        let feed = Feed { keys: sixty.expected.keys, ..Feed::of(events) };
-        feed.send(running.address.ok_or("the gateway has no ingest listener")?).await?;
+        let mut running = sixty
+            .start(stage, "handlers", r#"["ingest", "worker"]"#)
+            .await?;
+        let feed = Feed {
+            keys: sixty.expected.keys,
+            ..Feed::of(events)
+        };
+        feed.send(
+            running
+                .address
+                .ok_or("the gateway has no ingest listener")?,
+        )
+        .await?;
         let progress = running.progress(stage).await?;
         let mut drained = sixty.drained(stage, &pool, progress).await?;
         drained.books = running.books().await?;
@@ -46,9 +68,19 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Fai
     five.fill(stage, "five_ordered").await?;
     let drained = five.drain(stage, "five_ordered").await?;
     stage.remove("five_ordered").await?;
-    let found = format!("{} of {} jobs were left when progress stopped", drained.left, drained.done + drained.left);
-    outcome.check("five ordered forwards drain their backlog", drained.left == 0, found);
+    let found = format!(
+        "{} of {} jobs were left when progress stopped",
+        drained.left,
+        drained.done + drained.left
+    );
+    outcome.check(
+        "five ordered forwards drain their backlog",
+        drained.left == 0,
+        found,
+    );
     check(&mut outcome, true, &drained);
-    outcome.ours.figure("five_ordered_jobs_per_s", drained.rate());
+    outcome
+        .ours
+        .figure("five_ordered_jobs_per_s", drained.rate());
     Ok(outcome)
 }

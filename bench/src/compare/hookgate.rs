@@ -36,7 +36,11 @@ pub(crate) enum Handlers {
     Rust { work: &'static str, lanes: bool },
     /// `count` forward handlers that post to `/0`, `/1`, … on one server. The first `ordered` of them deliver in order.
     /// `places` overrides their concurrency, and all other settings keep their defaults.
-    Forwards { count: usize, ordered: usize, places: Option<usize> },
+    Forwards {
+        count: usize,
+        ordered: usize,
+        places: Option<usize>,
+    },
     /// One forward like the first of those, with this `transform`.
     Scripted(&'static str),
     /// One forward of the same name, with these lines for another kind of destination.
@@ -84,9 +88,22 @@ pub(crate) struct Running {
 impl Hookgate {
     /// A gateway with one Rust handler that does nothing, and `jobs` events for it.
     pub(crate) fn idle_handler(jobs: usize, keys: usize) -> Self {
-        let expected = Expected { events: jobs, keys, handlers: 1, ordered: 1 };
-        let handlers = Handlers::Rust { work: "nothing", lanes: keys > 0 };
-        Self { program: Program::Ours, handlers, expected, blocked: 0 }
+        let expected = Expected {
+            events: jobs,
+            keys,
+            handlers: 1,
+            ordered: 1,
+        };
+        let handlers = Handlers::Rust {
+            work: "nothing",
+            lanes: keys > 0,
+        };
+        Self {
+            program: Program::Ours,
+            handlers,
+            expected,
+            blocked: 0,
+        }
     }
 
     /// Creates the schema and registers the handlers, so that each later event creates jobs for these handlers.
@@ -95,14 +112,30 @@ impl Hookgate {
         let file = self.configure(stage, database, r#"["ingest", "worker"]"#, None)?;
         match &self.program {
             Program::Ours => {
-                let mut options = LoadOptions { file: Some(file), mode: Mode::Serve, ..LoadOptions::default() };
-                options.env.insert(SECRET.to_owned(), documents::SECRET.to_owned());
-                Gateway::builder().settings(Settings::load(&options)?).migrate().await?;
+                let mut options = LoadOptions {
+                    file: Some(file),
+                    mode: Mode::Serve,
+                    ..LoadOptions::default()
+                };
+                options
+                    .env
+                    .insert(SECRET.to_owned(), documents::SECRET.to_owned());
+                Gateway::builder()
+                    .settings(Settings::load(&options)?)
+                    .migrate()
+                    .await?;
             }
             Program::Other(path) => {
-                let made = with_secret(Command::new(path)).arg("migrate").arg("--config").arg(file).output().await?;
+                let made = with_secret(Command::new(path))
+                    .arg("migrate")
+                    .arg("--config")
+                    .arg(file)
+                    .output()
+                    .await?;
                 if !made.status.success() {
-                    return Err(format!("migrate: {}", String::from_utf8_lossy(&made.stderr)).into());
+                    return Err(
+                        format!("migrate: {}", String::from_utf8_lossy(&made.stderr)).into(),
+                    );
                 }
             }
         }
@@ -111,30 +144,73 @@ impl Hookgate {
             sqlx::query(DONE).execute(&pool).await?;
             pool.close().await;
         }
-        self.start(stage, database, r#"["ingest", "worker"]"#).await?.stop().await
+        self.start(stage, database, r#"["ingest", "worker"]"#)
+            .await?
+            .stop()
+            .await
     }
 
     /// Creates the backlog as production would, by sending requests to a gateway that stores them but runs no jobs.
     pub(crate) async fn fill(&self, stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
         self.declare(stage, database).await?;
         if self.blocked > 0 {
-            self.receive(stage, database, Feed { blocked: true, ..Feed::of(self.blocked) }).await?;
+            self.receive(
+                stage,
+                database,
+                Feed {
+                    blocked: true,
+                    ..Feed::of(self.blocked)
+                },
+            )
+            .await?;
             // Block the lane by running a worker until the first job fails. `stop` waits until that failure is
             // recorded.
-            let only_it = Self { expected: Expected { events: 0, ..self.expected }, ..self.clone() };
+            let only_it = Self {
+                expected: Expected {
+                    events: 0,
+                    ..self.expected
+                },
+                ..self.clone()
+            };
             let mut running = only_it.start(stage, database, r#"["worker"]"#).await?;
             running.progress(stage).await?;
             running.stop().await?;
         }
-        self.receive(stage, database, Feed { keys: self.expected.keys, ..Feed::of(self.expected.events) }).await?;
+        self.receive(
+            stage,
+            database,
+            Feed {
+                keys: self.expected.keys,
+                ..Feed::of(self.expected.events)
+            },
+        )
+        .await?;
         stage.settle(database).await
     }
 
-    pub(crate) async fn receive(&self, stage: &Stage<'_>, database: &str, feed: Feed) -> Result<(), Failed> {
-        let without_handlers =
-            Self { handlers: Handlers::Forwards { count: 0, ordered: 0, places: None }, ..self.clone() };
-        let gateway = without_handlers.start(stage, database, r#"["ingest"]"#).await?;
-        feed.send(gateway.address.ok_or("the gateway has no ingest listener")?).await?;
+    pub(crate) async fn receive(
+        &self,
+        stage: &Stage<'_>,
+        database: &str,
+        feed: Feed,
+    ) -> Result<(), Failed> {
+        let without_handlers = Self {
+            handlers: Handlers::Forwards {
+                count: 0,
+                ordered: 0,
+                places: None,
+            },
+            ..self.clone()
+        };
+        let gateway = without_handlers
+            .start(stage, database, r#"["ingest"]"#)
+            .await?;
+        feed.send(
+            gateway
+                .address
+                .ok_or("the gateway has no ingest listener")?,
+        )
+        .await?;
         gateway.stop().await
     }
 
@@ -161,7 +237,11 @@ impl Hookgate {
         let emptied = emptied(pool, UNFINISHED, self.blocked as u64, stage.time_limits).await?;
         let dead: i64 = sqlx::query_scalar(DEAD).fetch_one(pool).await?;
         let inserted: Option<i64> = if self.inserts() {
-            Some(sqlx::query_scalar("select count(*) from public.bench_done").fetch_one(pool).await?)
+            Some(
+                sqlx::query_scalar("select count(*) from public.bench_done")
+                    .fetch_one(pool)
+                    .await?,
+            )
         } else {
             None
         };
@@ -177,18 +257,36 @@ impl Hookgate {
     }
 
     fn inserts(&self) -> bool {
-        matches!(self.handlers, Handlers::Rust { work: "insert" | "insert-many", .. })
+        matches!(
+            self.handlers,
+            Handlers::Rust {
+                work: "insert" | "insert-many",
+                ..
+            }
+        )
     }
 
     /// Starts a gateway with these roles, and a destination for its forwards.
-    pub(crate) async fn start(&self, stage: &Stage<'_>, database: &str, roles: &str) -> Result<Running, Failed> {
+    pub(crate) async fn start(
+        &self,
+        stage: &Stage<'_>,
+        database: &str,
+        roles: &str,
+    ) -> Result<Running, Failed> {
         let sink = match self.handlers {
-            Handlers::Forwards { count: 1.., .. } | Handlers::Scripted(_) => Some(sink(stage, &self.expected).await?),
+            Handlers::Forwards { count: 1.., .. } | Handlers::Scripted(_) => {
+                Some(sink(stage, &self.expected).await?)
+            }
             _ => None,
         };
         let to = sink.as_ref().map(|(_, address)| address.as_str());
-        let (gateway, Listening { ingest, .. }) = self.start_gateway(stage, database, roles, to).await?;
-        Ok(Running { gateway, sink: sink.map(|(sink, _)| sink), address: ingest })
+        let (gateway, Listening { ingest, .. }) =
+            self.start_gateway(stage, database, roles, to).await?;
+        Ok(Running {
+            gateway,
+            sink: sink.map(|(sink, _)| sink),
+            address: ingest,
+        })
     }
 
     /// Starts a gateway whose forwards post to the address `to`.
@@ -204,10 +302,16 @@ impl Hookgate {
         let said = gateway.json().await?;
         let address = |listener: &str| {
             let url = said[listener].as_str()?;
-            Some(url.trim_start_matches("http://").trim_end_matches('/').parse())
+            Some(
+                url.trim_start_matches("http://")
+                    .trim_end_matches('/')
+                    .parse(),
+            )
         };
-        let listening =
-            Listening { ingest: address("ingest").transpose()?, operator: address("operator").transpose()? };
+        let listening = Listening {
+            ingest: address("ingest").transpose()?,
+            operator: address("operator").transpose()?,
+        };
         Ok((gateway, listening))
     }
 
@@ -236,7 +340,13 @@ impl Hookgate {
 
     /// Writes the gateway's configuration file. Forwards post to the address `to`. It may be `None` if the gateway only
     /// registers the forwards and runs no jobs.
-    fn configure(&self, stage: &Stage<'_>, database: &str, roles: &str, to: Option<&str>) -> Result<PathBuf, Failed> {
+    fn configure(
+        &self,
+        stage: &Stage<'_>,
+        database: &str,
+        roles: &str,
+        to: Option<&str>,
+    ) -> Result<PathBuf, Failed> {
         let mut toml = format!(
             "[server]\ningest = \"127.0.0.1:0\"\noperator = \"127.0.0.1:0\"\nroles = {roles}\n\
              [database]\nurl = {:?}\n[log]\nlevel = \"warn\"\n\
@@ -245,11 +355,17 @@ impl Hookgate {
         );
         let to = to.unwrap_or("127.0.0.1:9");
         let http = |n: usize| format!("to = \"http://{to}/{n}\"\nsign = \"none\"");
-        let forward = |n: usize, lines: &str| format!("[[forward]]\nname = \"bench{n}\"\nfrom = \"github\"\n{lines}\n");
+        let forward = |n: usize, lines: &str| {
+            format!("[[forward]]\nname = \"bench{n}\"\nfrom = \"github\"\n{lines}\n")
+        };
         let only = |lines: &str| format!("{}concurrency = {}\n", forward(0, lines), stage.places);
         match &self.handlers {
             Handlers::Rust { .. } => {}
-            Handlers::Forwards { count, ordered, places } => {
+            Handlers::Forwards {
+                count,
+                ordered,
+                places,
+            } => {
                 for n in 0..*count {
                     toml += &forward(n, &http(n));
                     if let Some(places) = places {
@@ -262,11 +378,16 @@ impl Hookgate {
             }
             Handlers::Scripted(script) => {
                 // A new body goes without the sender's headers, by which the destination tells the events apart.
-                toml += &only(&format!("{}\ntransform = {script:?}\nkeep_headers = [\"x-bench-*\"]", http(0)));
+                toml += &only(&format!(
+                    "{}\ntransform = {script:?}\nkeep_headers = [\"x-bench-*\"]",
+                    http(0)
+                ));
             }
             Handlers::Elsewhere(lines) => toml += &only(lines),
         }
-        let file = stage.folder().join(format!("{}.toml", uuid::Uuid::new_v4()));
+        let file = stage
+            .folder()
+            .join(format!("{}.toml", uuid::Uuid::new_v4()));
         std::fs::write(&file, toml)?;
         Ok(file)
     }
@@ -275,13 +396,21 @@ impl Hookgate {
 impl Running {
     /// Waits until all jobs have started or progress has stalled.
     pub(crate) async fn progress(&mut self, stage: &Stage<'_>) -> Result<Progress, Failed> {
-        self.sink.as_mut().unwrap_or(&mut self.gateway).progress(stage.time_limits).await
+        self.sink
+            .as_mut()
+            .unwrap_or(&mut self.gateway)
+            .progress(stage.time_limits)
+            .await
     }
 
     /// Stops the gateway, then the destination.
     pub(crate) async fn stop(self) -> Result<(), Failed> {
         self.gateway.stop().await?;
-        if let Some(sink) = self.sink { sink.stop().await } else { Ok(()) }
+        if let Some(sink) = self.sink {
+            sink.stop().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Stops the gateway and the sink (the destination of its forwards). Returns the job statistics of the sink, or of
@@ -298,7 +427,10 @@ impl Running {
 }
 
 /// Starts a destination for forwards, and returns its address.
-pub(crate) async fn sink(stage: &Stage<'_>, expected: &Expected) -> Result<(Runner, String), Failed> {
+pub(crate) async fn sink(
+    stage: &Stage<'_>,
+    expected: &Expected,
+) -> Result<(Runner, String), Failed> {
     let mut command = Command::new(std::env::current_exe()?);
     add_expected_args(command.arg("sink"), expected);
     let mut sink = Runner::start(command, stage.folder())?;
@@ -308,7 +440,10 @@ pub(crate) async fn sink(stage: &Stage<'_>, expected: &Expected) -> Result<(Runn
 
 /// Makes the source's secret the only environment variable, so that no `HOOKGATE__…` variable affects the measurement.
 fn with_secret(mut command: Command) -> Command {
-    command.env_clear().env(SECRET, documents::SECRET).kill_on_drop(true);
+    command
+        .env_clear()
+        .env(SECRET, documents::SECRET)
+        .kill_on_drop(true);
     command
 }
 

@@ -17,12 +17,18 @@ const ROLES: &str = r#"["ingest", "worker"]"#;
 
 /// Measures the program `hookgate` beside this one, because the benchmark's own code would add to the figures.
 pub(crate) async fn run(stage: &Stage<'_>, baseline: Option<&Path>) -> Result<Outcome, Failed> {
-    let mut outcome = Outcome { name: "idle", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "idle",
+        ..Outcome::default()
+    };
     let ours = std::env::current_exe()?.with_file_name("hookgate");
     outcome.ours = if ours.is_file() {
         measure(stage, &ours).await?
     } else {
-        Side::skipped(format!("{} is missing: build it with the same profile", ours.display()))
+        Side::skipped(format!(
+            "{} is missing: build it with the same profile",
+            ours.display()
+        ))
     };
     if let Some(baseline) = baseline {
         outcome.beside("baseline", measure(stage, baseline).await?);
@@ -31,11 +37,22 @@ pub(crate) async fn run(stage: &Stage<'_>, baseline: Option<&Path>) -> Result<Ou
 }
 
 async fn measure(stage: &Stage<'_>, program: &Path) -> Result<Side, Failed> {
-    let handlers = Handlers::Forwards { count: 1, ordered: 0, places: None };
-    let hookgate = Hookgate { program: Program::Other(program.to_owned()), handlers, ..Hookgate::idle_handler(0, 0) };
+    let handlers = Handlers::Forwards {
+        count: 1,
+        ordered: 0,
+        places: None,
+    };
+    let hookgate = Hookgate {
+        program: Program::Other(program.to_owned()),
+        handlers,
+        ..Hookgate::idle_handler(0, 0)
+    };
     hookgate.declare(stage, "idle").await?;
-    let (settling, counting) =
-        if stage.smoke { (Duration::ZERO, Duration::from_millis(200)) } else { (SETTLING, COUNTING) };
+    let (settling, counting) = if stage.smoke {
+        (Duration::ZERO, Duration::from_millis(200))
+    } else {
+        (SETTLING, COUNTING)
+    };
     // A session may keep its counts until it ends. So two whole lives are compared, of which one is longer:
     // <https://www.postgresql.org/docs/current/monitoring-stats.html#MONITORING-STATS-VIEWS>.
     let before = transactions(stage).await?;
@@ -43,7 +60,10 @@ async fn measure(stage: &Stage<'_>, program: &Path) -> Result<Side, Failed> {
     let between = transactions(stage).await?;
     live(stage, &hookgate, settling + counting).await?;
     let more = (transactions(stage).await? - between) - (between - before);
-    side.figure("transactions_per_s", more.max(0) as f64 / counting.as_secs_f64());
+    side.figure(
+        "transactions_per_s",
+        more.max(0) as f64 / counting.as_secs_f64(),
+    );
     stage.remove("idle").await?;
     Ok(side)
 }
@@ -51,7 +71,13 @@ async fn measure(stage: &Stage<'_>, program: &Path) -> Result<Side, Failed> {
 /// Waits until the database has no session, and returns the number of its transactions so far.
 async fn transactions(stage: &Stage<'_>) -> Result<i64, Failed> {
     let pool = &stage.postgres.pool;
-    emptied(pool, "select count(*) from pg_stat_activity where datname = 'idle'", 0, stage.time_limits).await?;
+    emptied(
+        pool,
+        "select count(*) from pg_stat_activity where datname = 'idle'",
+        0,
+        stage.time_limits,
+    )
+    .await?;
     let count = "select xact_commit + xact_rollback from pg_stat_database where datname = 'idle'";
     Ok(sqlx::query_scalar(count).fetch_one(pool).await?)
 }

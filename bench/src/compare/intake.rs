@@ -16,13 +16,24 @@ pub(crate) async fn run(
     name: &'static str,
     payloads: Payloads,
 ) -> Result<Outcome, Failed> {
-    let mut outcome = Outcome { name, ..Outcome::default() };
+    let mut outcome = Outcome {
+        name,
+        ..Outcome::default()
+    };
     if stage.smoke && payloads == Payloads::Real {
-        return Ok(Outcome { ours: Side::skipped("its payloads would have to be installed".to_owned()), ..outcome });
+        return Ok(Outcome {
+            ours: Side::skipped("its payloads would have to be installed".to_owned()),
+            ..outcome
+        });
     }
     let bodies = match payloads.all().await {
         Ok(bodies) => bodies,
-        Err(error) => return Ok(Outcome { ours: Side::skipped(error.to_string()), ..outcome }),
+        Err(error) => {
+            return Ok(Outcome {
+                ours: Side::skipped(error.to_string()),
+                ..outcome
+            });
+        }
     };
     let (connections, seconds) = if stage.smoke { (16, 1) } else { (128, 6) };
     let postgres = stage.postgres;
@@ -33,12 +44,19 @@ pub(crate) async fn run(
         let order = if round % 2 == 0 { [0, 1, 2] } else { [2, 1, 0] };
         for side in order {
             match (side, &mut qhooks) {
-                (0, _) => ours.push(ingest::ingest_of(postgres, payloads, "", connections, seconds).await?),
-                (1, _) => theirs.push(ingest::commit(postgres, connections, seconds, false).await?.rate()),
-                (_, Ok(rates)) if !stage.smoke => match qhook::take_in(stage, payloads, connections, seconds).await {
-                    Ok(rate) => rates.push(rate),
-                    Err(error) => qhooks = Err(error.to_string()),
-                },
+                (0, _) => ours
+                    .push(ingest::ingest_of(postgres, payloads, "", connections, seconds).await?),
+                (1, _) => theirs.push(
+                    ingest::commit(postgres, connections, seconds, false)
+                        .await?
+                        .rate(),
+                ),
+                (_, Ok(rates)) if !stage.smoke => {
+                    match qhook::take_in(stage, payloads, connections, seconds).await {
+                        Ok(rate) => rates.push(rate),
+                        Err(error) => qhooks = Err(error.to_string()),
+                    }
+                }
                 _ => {}
             }
         }
@@ -47,19 +65,26 @@ pub(crate) async fn run(
     cost::reset(&postgres.pool).await?;
     outcome.ours = Side::rates(UNIT, ours.iter().map(Leg::rate).collect());
     let over_rounds = |of: fn(&Leg) -> f64| Spread::of(ours.iter().map(of).collect());
-    let gateway = over_rounds(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
-    let server = over_rounds(|leg| leg.used.postgres.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
+    let gateway =
+        over_rounds(|leg| leg.used.gateway.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
+    let server =
+        over_rounds(|leg| leg.used.postgres.as_secs_f64() * 1e6 / leg.cost.deliveries as f64);
     outcome.ours.figure("gateway_cpu_us", gateway.median);
     outcome.ours.figure("postgres_cpu_us", server.median);
-    outcome
-        .ours
-        .figure("body_bytes", bodies.iter().map(|it| it.body.len()).sum::<usize>() as f64 / bodies.len() as f64);
-    outcome
-        .quotients
-        .insert("gateway_to_postgres_cpu", over_rounds(|leg| leg.used.gateway.div_duration_f64(leg.used.postgres)));
+    outcome.ours.figure(
+        "body_bytes",
+        bodies.iter().map(|it| it.body.len()).sum::<usize>() as f64 / bodies.len() as f64,
+    );
+    outcome.quotients.insert(
+        "gateway_to_postgres_cpu",
+        over_rounds(|leg| leg.used.gateway.div_duration_f64(leg.used.postgres)),
+    );
     outcome.beside("pgbench", Side::rates(UNIT, theirs));
     if !stage.smoke {
-        outcome.beside("qhook", qhooks.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates)));
+        outcome.beside(
+            "qhook",
+            qhooks.map_or_else(Side::skipped, |rates| Side::rates(UNIT, rates)),
+        );
     }
     // Pass `true`, because `ingest_of` would already have returned an error if the following check had failed.
     outcome.check("exactly the acknowledged requests are stored", true, "");

@@ -49,9 +49,19 @@ struct Figures {
 
 /// Measures each shape in a database of its own, and returns an outcome for each large one.
 pub(crate) async fn run(stage: &Stage<'_>, options: &Options) -> Result<Vec<Outcome>, Failed> {
-    let endpoints = options.endpoints.unwrap_or(if stage.smoke { 200 } else { 100_000 }).max(2);
-    let sources = options.sources.unwrap_or(if stage.smoke { 40 } else { 5_000 }).max(10);
-    let idle = if stage.smoke { Duration::from_millis(50) } else { Duration::from_secs(options.idle_seconds) };
+    let endpoints = options
+        .endpoints
+        .unwrap_or(if stage.smoke { 200 } else { 100_000 })
+        .max(2);
+    let sources = options
+        .sources
+        .unwrap_or(if stage.smoke { 40 } else { 5_000 })
+        .max(10);
+    let idle = if stage.smoke {
+        Duration::from_millis(50)
+    } else {
+        Duration::from_secs(options.idle_seconds)
+    };
     let mut outcomes = Vec::new();
     let mut source = None;
     for (name, shape) in [
@@ -59,7 +69,10 @@ pub(crate) async fn run(stage: &Stage<'_>, options: &Options) -> Result<Vec<Outc
         ("many-sources", Shape::Sources(sources)),
         ("many-forwards", Shape::Forwards(sources / 5)),
     ] {
-        let mut outcome = Outcome { name, ..Outcome::default() };
+        let mut outcome = Outcome {
+            name,
+            ..Outcome::default()
+        };
         let endpoint;
         let one = match (shape, &mut source) {
             (Shape::Endpoints(_), _) => {
@@ -67,7 +80,9 @@ pub(crate) async fn run(stage: &Stage<'_>, options: &Options) -> Result<Vec<Outc
                 &endpoint
             }
             (_, Some(measured)) => &*measured,
-            (_, none) => &*none.insert(measure(stage, Shape::Sources(1), idle, &mut outcome).await?),
+            (_, none) => {
+                &*none.insert(measure(stage, Shape::Sources(1), idle, &mut outcome).await?)
+            }
         };
         let many = measure(stage, shape, idle, &mut outcome).await?;
         print_marks(name, &many, one);
@@ -78,16 +93,34 @@ pub(crate) async fn run(stage: &Stage<'_>, options: &Options) -> Result<Vec<Outc
     Ok(outcomes)
 }
 
-async fn measure(stage: &Stage<'_>, shape: Shape, idle: Duration, outcome: &mut Outcome) -> Result<Figures, Failed> {
-    let mut figures = Figures { count: shape.count(), ..Figures::default() };
+async fn measure(
+    stage: &Stage<'_>,
+    shape: Shape,
+    idle: Duration,
+    outcome: &mut Outcome,
+) -> Result<Figures, Failed> {
+    let mut figures = Figures {
+        count: shape.count(),
+        ..Figures::default()
+    };
     let paths = prepare(stage, shape, &mut figures, outcome).await?;
     // One event shows that the gateway has started, some are sent slowly, and the rest as fast as possible.
     let slow = if stage.smoke { 3 } else { 15 * RATE };
-    let expected = Expected { events: 1 + slow + stage.jobs, keys: 0, handlers: 1, ordered: 0 };
+    let expected = Expected {
+        events: 1 + slow + stage.jobs,
+        keys: 0,
+        handlers: 1,
+        ordered: 0,
+    };
     let (sink, to) = sink(stage, &expected).await?;
     let began = Instant::now();
     let gateway = Gateway::start(stage, shape, &to).await?;
-    Feed { connections: 1, ..Feed::of(1) }.spread(gateway.ingest, &paths[paths.len() - 1..]).await?;
+    Feed {
+        connections: 1,
+        ..Feed::of(1)
+    }
+    .spread(gateway.ingest, &paths[paths.len() - 1..])
+    .await?;
     figures.start_seconds = began.elapsed().as_secs_f64();
 
     // Connections are opened and statements are planned in the first seconds.
@@ -96,23 +129,46 @@ async fn measure(stage: &Stage<'_>, shape: Shape, idle: Duration, outcome: &mut 
     let used = async || Ok::<_, Failed>(processor::of_process(pid) + stage.postgres.used().await?);
     let (before, began) = (used().await?, Instant::now());
     tokio::time::sleep(idle).await;
-    figures.idle_percent = 100.0 * used().await?.saturating_sub(before).div_duration_f64(began.elapsed());
+    figures.idle_percent = 100.0
+        * used()
+            .await?
+            .saturating_sub(before)
+            .div_duration_f64(began.elapsed());
     figures.bytes = processor::memory_of(pid).anonymous as f64;
 
-    Feed { first: 1, rate: RATE as f64, connections: 4, ..Feed::of(slow) }.spread(gateway.ingest, &paths).await?;
+    Feed {
+        first: 1,
+        rate: RATE as f64,
+        connections: 4,
+        ..Feed::of(slow)
+    }
+    .spread(gateway.ingest, &paths)
+    .await?;
     finish(stage, outcome).await?;
     let began = micros();
     let connections = stage.jobs.min(if stage.smoke { 10 } else { 100 });
-    Feed { first: 1 + slow, connections, ..Feed::of(stage.jobs) }.spread(gateway.ingest, &paths).await?;
-    figures.events_a_second = stage.jobs as f64 * 1e6 / (finish(stage, outcome).await? - began) as f64;
+    Feed {
+        first: 1 + slow,
+        connections,
+        ..Feed::of(stage.jobs)
+    }
+    .spread(gateway.ingest, &paths)
+    .await?;
+    figures.events_a_second =
+        stage.jobs as f64 * 1e6 / (finish(stage, outcome).await? - began) as f64;
 
     gateway.runner.stop().await?;
     let books = sink.books().await?;
     let found = format!("{} missing, {} repeated", books.missing, books.repeated);
-    outcome.check("every event was forwarded once", books.missing + books.repeated == 0, found);
+    outcome.check(
+        "every event was forwarded once",
+        books.missing + books.repeated == 0,
+        found,
+    );
     let mut waited = books.waited[1..=slow].to_vec();
     waited.sort_unstable();
-    [figures.median_ms, figures.p99_ms] = [50, 99].map(|percent| f64::from(percentile(&waited, percent)) / 1e3);
+    [figures.median_ms, figures.p99_ms] =
+        [50, 99].map(|percent| f64::from(percentile(&waited, percent)) / 1e3);
     stage.remove(DATABASE).await?;
     Ok(figures)
 }
@@ -126,20 +182,41 @@ async fn prepare(
 ) -> Result<Vec<String>, Failed> {
     stage.create(DATABASE).await?;
     Gateway::migrate(stage).await?;
-    let in_file = || (0..shape.count()).map(|n| format!("/in/c{n}")).collect::<Vec<_>>();
+    let in_file = || {
+        (0..shape.count())
+            .map(|n| format!("/in/c{n}"))
+            .collect::<Vec<_>>()
+    };
     if stage.smoke && !matches!(shape, Shape::Endpoints(_)) {
         // The next start declares the sources.
         return Ok(in_file());
     }
-    let (sink, to) = sink(stage, &Expected { events: 0, keys: 0, handlers: 1, ordered: 0 }).await?;
+    let (sink, to) = sink(
+        stage,
+        &Expected {
+            events: 0,
+            keys: 0,
+            handlers: 1,
+            ordered: 0,
+        },
+    )
+    .await?;
     let gateway = Gateway::start(stage, shape, &to).await?;
     let paths = if let Shape::Endpoints(count) = shape {
         let began = Instant::now();
         let (paths, statuses) = gateway.create_while_sending(count).await?;
-        let refused: Vec<u16> = statuses.iter().copied().filter(|status| !(200..300).contains(status)).collect();
+        let refused: Vec<u16> = statuses
+            .iter()
+            .copied()
+            .filter(|status| !(200..300).contains(status))
+            .collect();
         let unavailable = refused.iter().filter(|status| **status == 503).count();
         figures.creation = Some((began.elapsed().as_secs_f64(), statuses.len(), unavailable));
-        outcome.check("no event was refused while endpoints were created", refused.is_empty(), format!("{refused:?}"));
+        outcome.check(
+            "no event was refused while endpoints were created",
+            refused.is_empty(),
+            format!("{refused:?}"),
+        );
         finish(stage, outcome).await?;
         paths
     } else {
@@ -156,9 +233,20 @@ async fn prepare(
 /// Waits until no job is left, and returns that time in microseconds since the Unix epoch.
 async fn finish(stage: &Stage<'_>, outcome: &mut Outcome) -> Result<u64, Failed> {
     let pool = stage.connect(DATABASE).await?;
-    let emptied = emptied_with(&pool, UNFINISHED, 0, stage.time_limits, Duration::from_millis(20)).await?;
+    let emptied = emptied_with(
+        &pool,
+        UNFINISHED,
+        0,
+        stage.time_limits,
+        Duration::from_millis(20),
+    )
+    .await?;
     pool.close().await;
-    outcome.check("every job finished", emptied.left == 0, format!("{} left", emptied.left));
+    outcome.check(
+        "every job finished",
+        emptied.left == 0,
+        format!("{} left", emptied.left),
+    );
     Ok(emptied.at)
 }
 
@@ -183,14 +271,45 @@ impl Figures {
 fn print_marks(name: &str, many: &Figures, one: &Figures) {
     println!("{name:<17}{} beside one", many.count);
     let line = |what: &str, figure: f64, unit: &str, mark: f64, is_least: bool| {
-        let (bound, is_met) = if is_least { ("at least", figure >= mark) } else { ("at most", figure <= mark) };
+        let (bound, is_met) = if is_least {
+            ("at least", figure >= mark)
+        } else {
+            ("at most", figure <= mark)
+        };
         let verdict = if is_met { "met" } else { "MISSED" };
-        println!("{:<17}{what:<22}{figure:>8.2} {unit:<3}{bound} {mark}: {verdict}", "");
+        println!(
+            "{:<17}{what:<22}{figure:>8.2} {unit:<3}{bound} {mark}: {verdict}",
+            ""
+        );
     };
-    line("throughput", many.events_a_second / one.events_a_second, "×", 0.8, true);
-    line("median delay", many.median_ms / one.median_ms, "×", 1.5, false);
-    line("idle processor use", many.idle_percent / one.idle_percent, "×", 1.5, false);
-    line("memory each", (many.bytes - one.bytes) / (many.count - 1) as f64 / 1e3, "kB", 2.0, false);
+    line(
+        "throughput",
+        many.events_a_second / one.events_a_second,
+        "×",
+        0.8,
+        true,
+    );
+    line(
+        "median delay",
+        many.median_ms / one.median_ms,
+        "×",
+        1.5,
+        false,
+    );
+    line(
+        "idle processor use",
+        many.idle_percent / one.idle_percent,
+        "×",
+        1.5,
+        false,
+    );
+    line(
+        "memory each",
+        (many.bytes - one.bytes) / (many.count - 1) as f64 / 1e3,
+        "kB",
+        2.0,
+        false,
+    );
     line("start", many.start_seconds, "s", 5.0, false);
     if let Some((_, _, unavailable)) = many.creation {
         line("503 during creation", unavailable as f64, "", 0.0, false);

@@ -21,7 +21,11 @@ impl Spread {
             return Self::default();
         };
         let half = values.len() / 2;
-        let median = if values.len() % 2 == 1 { values[half] } else { f64::midpoint(values[half - 1], values[half]) };
+        let median = if values.len() % 2 == 1 {
+            values[half]
+        } else {
+            f64::midpoint(values[half - 1], values[half])
+        };
         Self { median, min, max }
     }
 }
@@ -46,7 +50,12 @@ pub(crate) struct Side {
 
 impl Side {
     pub(crate) fn rates(unit: &'static str, rounds: Vec<f64>) -> Self {
-        Self { unit, spread: Some(Spread::of(rounds.clone())), rounds, ..Self::default() }
+        Self {
+            unit,
+            spread: Some(Spread::of(rounds.clone())),
+            rounds,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn figure(&mut self, name: &str, figure: f64) {
@@ -54,7 +63,10 @@ impl Side {
     }
 
     pub(crate) fn skipped(reason: String) -> Self {
-        Self { skipped: Some(reason), ..Self::default() }
+        Self {
+            skipped: Some(reason),
+            ..Self::default()
+        }
     }
 }
 
@@ -88,7 +100,13 @@ pub(crate) struct Outcome {
 impl Outcome {
     /// Adds the results of a competing system, and computes the ratio of hookgate's results to them.
     pub(crate) fn beside(&mut self, name: &'static str, peer: Side) {
-        let ratios: Vec<f64> = self.ours.rounds.iter().zip(&peer.rounds).map(|(ours, theirs)| ours / theirs).collect();
+        let ratios: Vec<f64> = self
+            .ours
+            .rounds
+            .iter()
+            .zip(&peer.rounds)
+            .map(|(ours, theirs)| ours / theirs)
+            .collect();
         if !ratios.is_empty() {
             self.ratios.insert(name, Spread::of(ratios));
         }
@@ -112,7 +130,10 @@ mod tests {
 
     #[test]
     fn ratios_are_taken_round_by_round() {
-        let mut outcome = Outcome { ours: Side::rates("jobs/s", vec![10.0, 30.0, 20.0]), ..Outcome::default() };
+        let mut outcome = Outcome {
+            ours: Side::rates("jobs/s", vec![10.0, 30.0, 20.0]),
+            ..Outcome::default()
+        };
         outcome.beside("peer", Side::rates("jobs/s", vec![10.0, 10.0, 10.0]));
         let ratio = outcome.ratios["peer"];
         assert_eq!((ratio.min, ratio.median, ratio.max), (1.0, 2.0, 3.0));

@@ -33,7 +33,17 @@ fn two_commits() -> String {
 }
 
 pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2], Failed> {
-    let load = if stage.smoke { Load { connections: 4, seconds: 1 } } else { Load { connections: 64, seconds: 6 } };
+    let load = if stage.smoke {
+        Load {
+            connections: 4,
+            seconds: 1,
+        }
+    } else {
+        Load {
+            connections: 64,
+            seconds: 6,
+        }
+    };
     stage.create(DATABASE).await?;
     let url = stage.postgres.url_of(DATABASE)?;
     gateway::prepare(&url, "none").await?;
@@ -43,35 +53,57 @@ pub(crate) async fn run(stage: &Stage<'_>, rounds: usize) -> Result<[Outcome; 2]
 
     let api = Api::start().await?;
     let [proxy] = daemon::ports()?.map(loopback);
-    let table = format!("[proxy.bench]\nlisten = \"{proxy}\"\nto = \"http://{}\"\n", api.address);
+    let table = format!(
+        "[proxy.bench]\nlisten = \"{proxy}\"\nto = \"http://{}\"\n",
+        api.address
+    );
     let gateway = Measured::start_with(&url, &table).await?;
     let nginx = match daemon::installed("nginx", "/usr/sbin") {
         Ok(program) => Ok(start_nginx(stage, Command::new(program), api.address).await?),
         Err(missing) => Err(missing.to_string()),
     };
 
-    let mut writes = Outcome { name: "proxy-write", ..Outcome::default() };
-    let mut reads = Outcome { name: "proxy-read", ..Outcome::default() };
+    let mut writes = Outcome {
+        name: "proxy-write",
+        ..Outcome::default()
+    };
+    let mut reads = Outcome {
+        name: "proxy-read",
+        ..Outcome::default()
+    };
     let [mut written, mut committed, mut read, mut relayed] = [const { Vec::new() }; 4];
     for round in 0..rounds {
         // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
-        for side in if round % 2 == 0 { [0, 1, 2, 3] } else { [3, 2, 1, 0] } {
+        for side in if round % 2 == 0 {
+            [0, 1, 2, 3]
+        } else {
+            [3, 2, 1, 0]
+        } {
             match (side, &nginx) {
                 (0, _) => written.push(api.measure(proxy, Kind::Write, load, &mut writes).await?),
                 (1, _) => committed.push(pgbench(stage, load).await?),
                 (2, _) => read.push(api.measure(proxy, Kind::Read, load, &mut reads).await?),
-                (_, Ok((_, nginx))) => relayed.push(api.measure(*nginx, Kind::Read, load, &mut reads).await?),
+                (_, Ok((_, nginx))) => {
+                    relayed.push(api.measure(*nginx, Kind::Read, load, &mut reads).await?)
+                }
                 (_, Err(_)) => {}
             }
         }
     }
-    writes.check("a repeat gets the stored response", api.is_replayed_by(proxy).await?, "it did not");
+    writes.check(
+        "a repeat gets the stored response",
+        api.is_replayed_by(proxy).await?,
+        "it did not",
+    );
     gateway.stop().await?;
     stage.remove(DATABASE).await?;
 
     (writes.ours, reads.ours) = (Side::rates(UNIT, written), Side::rates(UNIT, read));
     writes.beside("pgbench", Side::rates(UNIT, committed));
-    reads.beside("nginx", nginx.map_or_else(Side::skipped, |_| Side::rates(UNIT, relayed)));
+    reads.beside(
+        "nginx",
+        nginx.map_or_else(Side::skipped, |_| Side::rates(UNIT, relayed)),
+    );
     Ok([writes, reads])
 }
 
@@ -79,21 +111,48 @@ fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-async fn pgbench(stage: &Stage<'_>, Load { connections, seconds }: Load) -> Result<f64, Failed> {
+async fn pgbench(
+    stage: &Stage<'_>,
+    Load {
+        connections,
+        seconds,
+    }: Load,
+) -> Result<f64, Failed> {
     let script = stage.folder().join("two_commits.sql");
     std::fs::write(&script, two_commits())?;
     let mut command = stage.postgres.client("pgbench")?;
-    command.args(["-n", "-M", "prepared", "-j", "2", "-c", &connections.to_string(), "-T", &seconds.to_string()]);
-    let output = command.arg("-f").arg(&script).arg(DATABASE).output().await?;
-    let rate = figure(&String::from_utf8_lossy(&output.stdout), "tps = ").filter(|_| output.status.success());
+    command.args([
+        "-n",
+        "-M",
+        "prepared",
+        "-j",
+        "2",
+        "-c",
+        &connections.to_string(),
+        "-T",
+        &seconds.to_string(),
+    ]);
+    let output = command
+        .arg("-f")
+        .arg(&script)
+        .arg(DATABASE)
+        .output()
+        .await?;
+    let rate = figure(&String::from_utf8_lossy(&output.stdout), "tps = ")
+        .filter(|_| output.status.success());
     Ok(rate.ok_or_else(|| format!("pgbench: {}", String::from_utf8_lossy(&output.stderr)))?)
 }
 
 /// Starts nginx as a proxy that logs no requests, and keeps its connections to the API:
 /// <https://nginx.org/en/docs/http/ngx_http_upstream_module.html#keepalive>.
-async fn start_nginx(stage: &Stage<'_>, mut nginx: Command, api: SocketAddr) -> Result<(Daemon, SocketAddr), Failed> {
+async fn start_nginx(
+    stage: &Stage<'_>,
+    mut nginx: Command,
+    api: SocketAddr,
+) -> Result<(Daemon, SocketAddr), Failed> {
     let [address] = daemon::ports()?.map(loopback);
-    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {kind};"));
+    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|kind| format!("{kind}_temp_path {kind};"));
     let configuration = format!(
         "daemon off; worker_processes auto; pid nginx.pid; error_log stderr notice;
          events {{ worker_connections 1024; }}
@@ -108,7 +167,9 @@ async fn start_nginx(stage: &Stage<'_>, mut nginx: Command, api: SocketAddr) -> 
         paths.join(" ")
     );
     let folder = daemon::folder(stage, &[("nginx.conf", &configuration)])?;
-    nginx.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(&folder);
+    nginx
+        .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
+        .arg(&folder);
     let (daemon, _) = Daemon::start(&mut nginx, &folder, "start worker processes").await?;
     Ok((daemon, address))
 }

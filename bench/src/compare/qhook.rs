@@ -48,7 +48,11 @@ enum Takes<'a> {
 }
 
 /// Starts qhook with a database, and waits until it listens.
-async fn start(stage: &Stage<'_>, database: &str, takes: Takes<'_>) -> Result<(Runner, SocketAddr), Failed> {
+async fn start(
+    stage: &Stage<'_>,
+    database: &str,
+    takes: Takes<'_>,
+) -> Result<(Runner, SocketAddr), Failed> {
     start_with_pool(stage, database, takes, stage.places.max(10)).await
 }
 
@@ -65,7 +69,13 @@ pub(super) async fn start_forwarding(
     senders: usize,
 ) -> Result<(Runner, SocketAddr), Failed> {
     stage.create(database).await?;
-    start_with_pool(stage, database, Takes::PostedFreely(to), pool_for(stage, senders)).await
+    start_with_pool(
+        stage,
+        database,
+        Takes::PostedFreely(to),
+        pool_for(stage, senders),
+    )
+    .await
 }
 
 async fn start_with_pool(
@@ -77,7 +87,11 @@ async fn start_with_pool(
     let program = Peers::folder()?.qhook().await?;
     // qhook can't choose a free port by itself, so find one by binding port 0, and release it for qhook.
     let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
-    let (places, batch) = if matches!(takes, Takes::PostedFreely(_)) { FREELY } else { (stage.places, stage.places) };
+    let (places, batch) = if matches!(takes, Takes::PostedFreely(_)) {
+        FREELY
+    } else {
+        (stage.places, stage.places)
+    };
     let takes = match takes {
         Takes::Posted(to) | Takes::PostedFreely(to) => {
             format!("handlers:\n  bench:\n    source: github\n    url: http://{to}/0\n")
@@ -94,10 +108,17 @@ async fn start_with_pool(
         address.port(),
         documents::SECRET,
     );
-    let file = stage.folder().join(format!("{}.yaml", uuid::Uuid::new_v4()));
+    let file = stage
+        .folder()
+        .join(format!("{}.yaml", uuid::Uuid::new_v4()));
     std::fs::write(&file, yaml)?;
     let mut command = Command::new(program);
-    command.arg("start").arg("--config").arg(file).current_dir(stage.folder()).env("RUST_LOG", "warn");
+    command
+        .arg("start")
+        .arg("--config")
+        .arg(file)
+        .current_dir(stage.folder())
+        .env("RUST_LOG", "warn");
     let mut runner = Runner::start(command, stage.folder())?;
     let began = Instant::now();
     while TcpStream::connect(address).await.is_err() {
@@ -117,17 +138,26 @@ pub(crate) async fn take_in(
     seconds: u64,
 ) -> Result<f64, Failed> {
     stage.create("leg").await?;
-    let (qhook, address) = start_with_pool(stage, "leg", Takes::Kept, pool_for(stage, connections)).await?;
+    let (qhook, address) =
+        start_with_pool(stage, "leg", Takes::Kept, pool_for(stage, connections)).await?;
     let sending = load::send_to(address, PATH, payloads, connections, seconds);
     let limit = Duration::from_secs(seconds) + stage.peers.stalled;
-    let sent = tokio::time::timeout(limit, sending).await.map_err(|_| qhook.failed("stopped answering"))??;
+    let sent = tokio::time::timeout(limit, sending)
+        .await
+        .map_err(|_| qhook.failed("stopped answering"))??;
     qhook.stop().await?;
     let pool = stage.connect("leg").await?;
-    let stored: i64 = sqlx::query_scalar("select count(*) from events").fetch_one(&pool).await?;
+    let stored: i64 = sqlx::query_scalar("select count(*) from events")
+        .fetch_one(&pool)
+        .await?;
     pool.close().await;
     stage.remove("leg").await?;
     if sent.refused > 0 || stored.cast_unsigned() != sent.acked {
-        return Err(format!("{} were acknowledged, {} refused, {stored} are stored", sent.acked, sent.refused).into());
+        return Err(format!(
+            "{} were acknowledged, {} refused, {stored} are stored",
+            sent.acked, sent.refused
+        )
+        .into());
     }
     Ok(stored as f64 / sent.elapsed.as_secs_f64())
 }
@@ -135,14 +165,31 @@ pub(crate) async fn take_in(
 /// Creates the backlog by sending events to qhook.
 pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
     stage.create(database).await?;
-    let (sink, to) = sink(stage, &Expected { events: stage.jobs, keys: 0, handlers: 1, ordered: 0 }).await?;
+    let (sink, to) = sink(
+        stage,
+        &Expected {
+            events: stage.jobs,
+            keys: 0,
+            handlers: 1,
+            ordered: 0,
+        },
+    )
+    .await?;
     let (qhook, address) = start(stage, database, Takes::Posted(&to)).await?;
     // Use few senders. qhook needs two pooled database connections to record an event. With many concurrent requests,
     // each request takes one connection and then waits for another, so qhook deadlocks.
-    let feed = Feed { connections: 4, ..Feed::of(stage.jobs) };
+    let feed = Feed {
+        connections: 4,
+        ..Feed::of(stage.jobs)
+    };
     tokio::time::timeout(LONGEST_FILL, feed.send_to(address, PATH))
         .await
-        .map_err(|_| format!("qhook did not accept {} events within {LONGEST_FILL:?}", stage.jobs))??;
+        .map_err(|_| {
+            format!(
+                "qhook did not accept {} events within {LONGEST_FILL:?}",
+                stage.jobs
+            )
+        })??;
     qhook.stop().await?;
     sink.stop().await?;
     let pool = stage.connect(database).await?;
@@ -157,14 +204,26 @@ pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed
 pub(crate) async fn drain(stage: &Stage<'_>, backlog: &str) -> Result<Drained, Failed> {
     stage.copy(backlog, "leg").await?;
     let pool = stage.connect("leg").await?;
-    let expected = Expected { events: stage.jobs, keys: 0, handlers: 1, ordered: 0 };
+    let expected = Expected {
+        events: stage.jobs,
+        keys: 0,
+        handlers: 1,
+        ordered: 0,
+    };
     let (mut sink, to) = sink(stage, &expected).await?;
     // qhook stores the destination URL in each job, so point all jobs at the new destination.
-    sqlx::query("update jobs set url = $1").bind(format!("http://{to}/0")).execute(&pool).await?;
+    sqlx::query("update jobs set url = $1")
+        .bind(format!("http://{to}/0"))
+        .execute(&pool)
+        .await?;
     sqlx::query("vacuum (analyze) jobs").execute(&pool).await?;
     let (qhook, _) = start(stage, "leg", Takes::Posted(&to)).await?;
     let progress = sink.progress(stage.peers).await?;
-    let time_limits = if progress.all { stage.peers } else { stage.peers.over() };
+    let time_limits = if progress.all {
+        stage.peers
+    } else {
+        stage.peers.over()
+    };
     let emptied = emptied(&pool, UNFINISHED, 0, time_limits).await?;
     qhook.stop().await?;
     sink.stop().await?;

@@ -19,8 +19,11 @@ pub(crate) struct Queue {
     pub(crate) queues: usize,
 }
 
-pub(crate) const GRAPHILE: Queue =
-    Queue { script: "graphile.mjs", unfinished: "select count(*) from graphile_worker._private_jobs", queues: 0 };
+pub(crate) const GRAPHILE: Queue = Queue {
+    script: "graphile.mjs",
+    unfinished: "select count(*) from graphile_worker._private_jobs",
+    queues: 0,
+};
 
 pub(crate) const PG_BOSS: Queue = Queue {
     script: "pgboss.mjs",
@@ -43,9 +46,15 @@ impl Queue {
     /// Creates the backlog with the job queue's own function for bulk inserts.
     pub(crate) async fn fill(&self, stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
         stage.create(database).await?;
-        let made = self.command("fill", stage, database).await?.output().await?;
+        let made = self
+            .command("fill", stage, database)
+            .await?
+            .output()
+            .await?;
         if !made.status.success() {
-            return Err(format!("{}: {}", self.script, String::from_utf8_lossy(&made.stderr)).into());
+            return Err(
+                format!("{}: {}", self.script, String::from_utf8_lossy(&made.stderr)).into(),
+            );
         }
         stage.settle(database).await
     }
@@ -59,7 +68,11 @@ impl Queue {
         let progress = worker.progress(stage.peers).await?;
         // If the worker did not start all its jobs, the queue won't become empty. Count the remaining jobs without
         // waiting.
-        let time_limits = if progress.all { stage.peers } else { stage.peers.over() };
+        let time_limits = if progress.all {
+            stage.peers
+        } else {
+            stage.peers.over()
+        };
         let emptied = emptied(&pool, self.unfinished, 0, time_limits).await?;
         worker.stop().await?;
         pool.close().await;
@@ -72,10 +85,17 @@ impl Queue {
         })
     }
 
-    async fn command(&self, what: &str, stage: &Stage<'_>, database: &str) -> Result<Command, Failed> {
+    async fn command(
+        &self,
+        what: &str,
+        stage: &Stage<'_>,
+        database: &str,
+    ) -> Result<Command, Failed> {
         let mut command = program(self.script, stage, database).await?;
         command.arg(what).env("BENCH_JOBS", stage.jobs.to_string());
-        command.env("BENCH_QUEUES", self.queues.to_string()).env("BENCH_DOCUMENTS", "documents.json");
+        command
+            .env("BENCH_QUEUES", self.queues.to_string())
+            .env("BENCH_DOCUMENTS", "documents.json");
         Ok(command)
     }
 }
@@ -104,7 +124,12 @@ pub(crate) async fn start_receiver(
 
 /// The version of Node.js, on which the peers' speed depends.
 pub(crate) async fn version() -> Option<String> {
-    let said = Command::new("node").arg("--version").output().await.ok()?.stdout;
+    let said = Command::new("node")
+        .arg("--version")
+        .output()
+        .await
+        .ok()?
+        .stdout;
     Some(String::from_utf8(said).ok()?.trim().to_owned())
 }
 
@@ -117,7 +142,12 @@ async fn program(script: &str, stage: &Stage<'_>, database: &str) -> Result<Comm
         node.arg(script);
         (node, Peers::folder()?.node().await?)
     };
-    command.current_dir(folder).kill_on_drop(true).env("BENCH_PLACES", stage.places.to_string());
-    stage.postgres.lead_here(command.env("PGDATABASE", database));
+    command
+        .current_dir(folder)
+        .kill_on_drop(true)
+        .env("BENCH_PLACES", stage.places.to_string());
+    stage
+        .postgres
+        .lead_here(command.env("PGDATABASE", database));
     Ok(command)
 }

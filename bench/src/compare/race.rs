@@ -46,7 +46,9 @@ impl Entrant {
         match &self.runs {
             Runs::Hookgate(hookgate) => hookgate.drain(stage, &self.backlog).await,
             Runs::Queue(queue) => queue.drain(stage, &self.backlog).await,
-            Runs::Pgbench(statements) => transaction::drain(stage, &self.backlog, *statements).await,
+            Runs::Pgbench(statements) => {
+                transaction::drain(stage, &self.backlog, *statements).await
+            }
             Runs::Qhook => qhook::drain(stage, &self.backlog).await,
         }
     }
@@ -64,19 +66,32 @@ pub(crate) async fn race(
     for entrant in entrants {
         match entrant.fill(stage).await {
             Err(error) if lanes.is_empty() => return Err(error),
-            filled => lanes.push((entrant, filled.map(|()| Vec::new()).map_err(|error| error.to_string()))),
+            filled => lanes.push((
+                entrant,
+                filled
+                    .map(|()| Vec::new())
+                    .map_err(|error| error.to_string()),
+            )),
         }
     }
-    let mut outcome = Outcome { name, ..Outcome::default() };
+    let mut outcome = Outcome {
+        name,
+        ..Outcome::default()
+    };
     for round in 0..rounds {
         // Reverse the order in every other round, so that drift in the machine's speed does not favour one system.
-        let order: Vec<usize> =
-            if round % 2 == 0 { (0..lanes.len()).collect() } else { (0..lanes.len()).rev().collect() };
+        let order: Vec<usize> = if round % 2 == 0 {
+            (0..lanes.len()).collect()
+        } else {
+            (0..lanes.len()).rev().collect()
+        };
         for at in order {
             let (entrant, rates) = &mut lanes[at];
             let Ok(rates_so_far) = rates else { continue };
             match entrant.drain(stage).await {
-                Ok(drained) if at > 0 && drained.done == 0 => *rates = Err("it finished no job".to_owned()),
+                Ok(drained) if at > 0 && drained.done == 0 => {
+                    *rates = Err("it finished no job".to_owned())
+                }
                 Ok(drained) => {
                     rates_so_far.push(drained.rate());
                     if let Runs::Hookgate(hookgate) = &entrant.runs {
@@ -88,9 +103,12 @@ pub(crate) async fn race(
             }
         }
     }
-    let mut sides = lanes
-        .into_iter()
-        .map(|(entrant, rates)| (entrant.name, rates.map_or_else(Side::skipped, |rates| Side::rates("jobs/s", rates))));
+    let mut sides = lanes.into_iter().map(|(entrant, rates)| {
+        (
+            entrant.name,
+            rates.map_or_else(Side::skipped, |rates| Side::rates("jobs/s", rates)),
+        )
+    });
     outcome.ours = sides.next().map(|(_, ours)| ours).unwrap_or_default();
     sides.for_each(|(name, peer)| outcome.beside(name, peer));
     Ok(outcome)
@@ -99,11 +117,23 @@ pub(crate) async fn race(
 /// Checks the result of a drained backlog. With `ordered`, jobs must also have run in order.
 pub(crate) fn check(outcome: &mut Outcome, ordered: bool, drained: &Drained) {
     let books = &drained.books;
-    outcome.check("no job is left", drained.left == 0, format!("found {}", drained.left));
-    outcome.check("no job is dead", drained.dead == 0, format!("found {}", drained.dead));
+    outcome.check(
+        "no job is left",
+        drained.left == 0,
+        format!("found {}", drained.left),
+    );
+    outcome.check(
+        "no job is dead",
+        drained.dead == 0,
+        format!("found {}", drained.dead),
+    );
     if let Some(inserted) = drained.inserted {
         let found = format!("{inserted} of {} were committed", drained.done);
-        outcome.check("every job's insert was committed", inserted == drained.done, found);
+        outcome.check(
+            "every job's insert was committed",
+            inserted == drained.done,
+            found,
+        );
     }
     outcome.check(
         "every job ran once",
@@ -112,13 +142,21 @@ pub(crate) fn check(outcome: &mut Outcome, ordered: bool, drained: &Drained) {
     );
     if ordered {
         let found = format!("{} ran after a later event of their key", books.disordered);
-        outcome.check("each key's events ran in order", books.disordered == 0, found);
+        outcome.check(
+            "each key's events ran in order",
+            books.disordered == 0,
+            found,
+        );
     }
 }
 
 impl Drained {
     /// Returns the throughput in jobs per second.
     pub(crate) fn rate(&self) -> f64 {
-        if self.seconds > 0.0 { self.done as f64 / self.seconds } else { 0.0 }
+        if self.seconds > 0.0 {
+            self.done as f64 / self.seconds
+        } else {
+            0.0
+        }
     }
 }

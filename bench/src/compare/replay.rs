@@ -32,41 +32,79 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let (stored, live) = (stage.jobs, LIVE * (calm + stage.jobs / rate));
     let forwards = |count| Hookgate {
         program: Program::Ours,
-        handlers: Handlers::Forwards { count, ordered: 0, places: None },
-        expected: Expected { events: stored + live, keys: 0, handlers: 1, ordered: 0 },
+        handlers: Handlers::Forwards {
+            count,
+            ordered: 0,
+            places: None,
+        },
+        expected: Expected {
+            events: stored + live,
+            keys: 0,
+            handlers: 1,
+            ordered: 0,
+        },
         blocked: 0,
     };
     forwards(0).declare(stage, "replay").await?;
-    forwards(0).receive(stage, "replay", Feed::of(stored)).await?;
+    forwards(0)
+        .receive(stage, "replay", Feed::of(stored))
+        .await?;
     stage.settle("replay").await?;
 
     let gateway = forwards(1);
     let pool = stage.connect("replay").await?;
     let (mut destination, to) = sink(stage, &gateway.expected).await?;
-    let (receiver, receiving) = gateway.start_gateway(stage, "replay", r#"["ingest"]"#, Some(&to)).await?;
-    let (worker, working) = gateway.start_gateway(stage, "replay", WORK, Some(&to)).await?;
-    let feed = Feed { first: stored, rate: LIVE as f64, connections: LIVE, ..Feed::of(live) };
-    let (began, sending) = (Instant::now(), tokio::spawn(feed.timed(receiving.ingest.ok_or("no ingest listener")?)));
+    let (receiver, receiving) = gateway
+        .start_gateway(stage, "replay", r#"["ingest"]"#, Some(&to))
+        .await?;
+    let (worker, working) = gateway
+        .start_gateway(stage, "replay", WORK, Some(&to))
+        .await?;
+    let feed = Feed {
+        first: stored,
+        rate: LIVE as f64,
+        connections: LIVE,
+        ..Feed::of(live)
+    };
+    let (began, sending) = (
+        Instant::now(),
+        tokio::spawn(feed.timed(receiving.ingest.ok_or("no ingest listener")?)),
+    );
     sleep_until(began + Duration::from_secs(calm as u64)).await;
 
     let operator = Operator(working.operator.ok_or("no operator listener")?);
-    let asked = json!({"filter": {"source": "github"}, "only": "unhandled", "rate": rate, "count": stored});
+    let asked =
+        json!({"filter": {"source": "github"}, "only": "unhandled", "rate": rate, "count": stored});
     let started = operator.call(Method::POST, "replays", &asked).await?;
     let path = format!("replays/{}", started["id"]);
     let replaying = Instant::now();
-    let half = operator.until(&path, stage, |replay| replay["replayed"].as_u64() >= Some(stored as u64 / 2)).await?;
+    let half = operator
+        .until(&path, stage, |replay| {
+            replay["replayed"].as_u64() >= Some(stored as u64 / 2)
+        })
+        .await?;
     let reached = half["replayed"].as_f64().unwrap_or_default() / replaying.elapsed().as_secs_f64();
     let undisturbed = (began.elapsed().as_secs_f64() * LIVE as f64) as usize;
 
-    operator.call(Method::POST, &format!("{path}/pause"), &json!({})).await?;
-    let paused = operator.until(&path, stage, |replay| replay["state"] == "paused").await?;
+    operator
+        .call(Method::POST, &format!("{path}/pause"), &json!({}))
+        .await?;
+    let paused = operator
+        .until(&path, stage, |replay| replay["state"] == "paused")
+        .await?;
     sleep(Duration::from_secs(1)).await;
     let still = operator.call(Method::GET, &path, &json!({})).await?;
-    operator.call(Method::POST, &format!("{path}/resume"), &json!({})).await?;
+    operator
+        .call(Method::POST, &format!("{path}/resume"), &json!({}))
+        .await?;
     worker.kill().await?;
-    let (worker, working) = gateway.start_gateway(stage, "replay", WORK, Some(&to)).await?;
+    let (worker, working) = gateway
+        .start_gateway(stage, "replay", WORK, Some(&to))
+        .await?;
     let operator = Operator(working.operator.ok_or("no operator listener")?);
-    let done = operator.until(&path, stage, |replay| replay["state"] == "done").await?;
+    let done = operator
+        .until(&path, stage, |replay| replay["state"] == "done")
+        .await?;
     let acknowledged = sending.await??;
 
     let progress = destination.progress(stage.time_limits).await?;
@@ -77,10 +115,21 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     pool.close().await;
     stage.remove("replay").await?;
 
-    let mut outcome = Outcome { name: "replay", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "replay",
+        ..Outcome::default()
+    };
     outcome.ours = Side::rates("deliveries/s", vec![reached]);
-    outcome.check("every delivery was replayed", done["replayed"] == stored, done.to_string());
-    outcome.check("a paused replay makes no progress", paused["replayed"] == still["replayed"], still.to_string());
+    outcome.check(
+        "every delivery was replayed",
+        done["replayed"] == stored,
+        done.to_string(),
+    );
+    outcome.check(
+        "a paused replay makes no progress",
+        paused["replayed"] == still["replayed"],
+        still.to_string(),
+    );
     outcome.check(
         "no job is left or dead",
         drained.left + drained.dead == 0,
@@ -92,8 +141,14 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
         books.missing == 0 && books.repeated <= PLACES,
         found,
     );
-    let (before, during) = (0..LIVE * calm, LIVE * calm..undisturbed.clamp(LIVE * calm, live));
-    for (what, all) in [("", &books.waited[stored..]), ("acknowledged_", &acknowledged[..])] {
+    let (before, during) = (
+        0..LIVE * calm,
+        LIVE * calm..undisturbed.clamp(LIVE * calm, live),
+    );
+    for (what, all) in [
+        ("", &books.waited[stored..]),
+        ("acknowledged_", &acknowledged[..]),
+    ] {
         for (when, events) in [("before", &before), ("during", &during)] {
             let mut part = all[events.clone()].to_vec();
             part.sort_unstable();
@@ -107,7 +162,12 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
 pub(super) struct Operator(pub(super) SocketAddr);
 
 impl Operator {
-    pub(super) async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Failed> {
+    pub(super) async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, Failed> {
         let request = Request::builder()
             .method(method)
             .uri(format!("/api/v1/{path}"))
@@ -118,13 +178,22 @@ impl Operator {
         let status = answer.status();
         let body = answer.into_body().collect().await?.to_bytes();
         if !status.is_success() {
-            return Err(format!("{path} was answered {status}: {}", String::from_utf8_lossy(&body)).into());
+            return Err(format!(
+                "{path} was answered {status}: {}",
+                String::from_utf8_lossy(&body)
+            )
+            .into());
         }
         Ok(serde_json::from_slice(&body)?)
     }
 
     /// Polls `path` until the response satisfies `wanted`.
-    async fn until(&self, path: &str, stage: &Stage<'_>, wanted: impl Fn(&Value) -> bool) -> Result<Value, Failed> {
+    async fn until(
+        &self,
+        path: &str,
+        stage: &Stage<'_>,
+        wanted: impl Fn(&Value) -> bool,
+    ) -> Result<Value, Failed> {
         let began = Instant::now();
         loop {
             let found = self.call(Method::GET, path, &json!({})).await?;
@@ -132,7 +201,9 @@ impl Operator {
                 return Ok(found);
             }
             if began.elapsed() > stage.time_limits.longest {
-                return Err(format!("{path} did not reach the expected state in time: {found}").into());
+                return Err(
+                    format!("{path} did not reach the expected state in time: {found}").into(),
+                );
             }
             sleep(Duration::from_millis(50)).await;
         }

@@ -42,7 +42,10 @@ pub(crate) struct Options {
 
 /// Runs the scenario for each size on a temporary Postgres server, which is removed even if the run fails.
 pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
-    let (mut interrupted, mut terminated) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let (mut interrupted, mut terminated) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
     let postgres = Postgres::start(&options.folder).await?;
     let measured = tokio::select! {
         measured = each_size(options, &postgres) => measured,
@@ -54,12 +57,34 @@ pub(crate) async fn run(options: &Options) -> Result<(), Failed> {
 }
 
 async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed> {
-    let time_limits = TimeLimits { stalled: Duration::from_secs(20), longest: Duration::from_secs(300) };
-    let stage = Stage { postgres, jobs: 0, places: 10, time_limits, peers: time_limits, smoke: false, without: &[] };
-    println!("{}; load average {:.2}", processor::machine(), processor::load_average());
+    let time_limits = TimeLimits {
+        stalled: Duration::from_secs(20),
+        longest: Duration::from_secs(300),
+    };
+    let stage = Stage {
+        postgres,
+        jobs: 0,
+        places: 10,
+        time_limits,
+        peers: time_limits,
+        smoke: false,
+        without: &[],
+    };
+    println!(
+        "{}; load average {:.2}",
+        processor::machine(),
+        processor::load_average()
+    );
     for &deliveries in &options.deliveries {
-        println!("\n{deliveries} deliveries over 30 days, bodies of {} bytes", options.body_bytes);
-        let history = History { each_day: deliveries / 30, days: 30, body_bytes: options.body_bytes };
+        println!(
+            "\n{deliveries} deliveries over 30 days, bodies of {} bytes",
+            options.body_bytes
+        );
+        let history = History {
+            each_day: deliveries / 30,
+            days: 30,
+            body_bytes: options.body_bytes,
+        };
         let watch = Watch::start();
         let outcome = measure(&stage, history, options.rounds).await?;
         for (name, figure) in &outcome.ours.figures {
@@ -75,15 +100,38 @@ async fn each_size(options: &Options, postgres: &Postgres) -> Result<(), Failed>
 
 /// The scenario of `compare`: one million deliveries.
 pub(super) async fn compared(stage: &Stage<'_>, rounds: usize) -> Result<Outcome, Failed> {
-    let (each_day, days) = if stage.smoke { (6_000, 2) } else { (33_333, 30) };
-    measure(stage, History { each_day, days, body_bytes: 800 }, rounds).await
+    let (each_day, days) = if stage.smoke {
+        (6_000, 2)
+    } else {
+        (33_333, 30)
+    };
+    measure(
+        stage,
+        History {
+            each_day,
+            days,
+            body_bytes: 800,
+        },
+        rounds,
+    )
+    .await
 }
 
 async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<Outcome, Failed> {
-    let mut outcome = Outcome { name: "search", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "search",
+        ..Outcome::default()
+    };
     // The handler has an ordering key of its own. No gateway runs it afterwards.
     let declared = Hookgate::idle_handler(0, 1);
-    let gateway = Hookgate { handlers: Handlers::Forwards { count: 0, ordered: 0, places: None }, ..declared.clone() };
+    let gateway = Hookgate {
+        handlers: Handlers::Forwards {
+            count: 0,
+            ordered: 0,
+            places: None,
+        },
+        ..declared.clone()
+    };
     declared.declare(stage, DATABASE).await?;
     stage.copy(DATABASE, EMPTY).await?;
     let pool = stage.connect(DATABASE).await?;
@@ -91,11 +139,23 @@ async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<O
     stage.settle(DATABASE).await?;
 
     let began = Instant::now();
-    let (running, listening) = gateway.start_gateway(stage, DATABASE, r#"["ingest", "operator"]"#, None).await?;
+    let (running, listening) = gateway
+        .start_gateway(stage, DATABASE, r#"["ingest", "operator"]"#, None)
+        .await?;
     history.wait_for_upkeep(&pool).await?;
-    outcome.ours.figure("upkeep_catching_up_s", began.elapsed().as_secs_f64());
-    outcome.ours.figure("upkeep_bytes_per_delivery", history.upkeep_bytes(&pool).await?);
-    questions::ask(&Operator(listening.operator.ok_or("no operator listener")?), history, &mut outcome).await?;
+    outcome
+        .ours
+        .figure("upkeep_catching_up_s", began.elapsed().as_secs_f64());
+    outcome.ours.figure(
+        "upkeep_bytes_per_delivery",
+        history.upkeep_bytes(&pool).await?,
+    );
+    questions::ask(
+        &Operator(listening.operator.ok_or("no operator listener")?),
+        history,
+        &mut outcome,
+    )
+    .await?;
     running.stop().await?;
 
     let mut losses = Vec::new();
@@ -104,11 +164,16 @@ async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<O
     }
     let Spread { median, min, max } = Spread::of(losses);
     for (name, percent) in [("", median), ("least_", min), ("most_", max)] {
-        outcome.ours.figure(&format!("recording_loss_{name}percent"), percent);
+        outcome
+            .ours
+            .figure(&format!("recording_loss_{name}percent"), percent);
     }
     if !stage.smoke {
         history.undo_yesterday(&pool).await?;
-        outcome.ours.figure("recording_loss_indexing_percent", loss(stage, &gateway).await?);
+        outcome.ours.figure(
+            "recording_loss_indexing_percent",
+            loss(stage, &gateway).await?,
+        );
     }
     pool.close().await;
     stage.remove(DATABASE).await?;
@@ -120,9 +185,18 @@ async fn measure(stage: &Stage<'_>, history: History, rounds: usize) -> Result<O
 async fn loss(stage: &Stage<'_>, gateway: &Hookgate) -> Result<f64, Failed> {
     let (connections, seconds) = if stage.smoke { (4, 0) } else { (128, 6) };
     let rate = async |database: &str| -> Result<f64, Failed> {
-        sqlx::query("checkpoint").execute(&stage.postgres.pool).await?;
-        let (running, listening) = gateway.start_gateway(stage, database, r#"["ingest"]"#, None).await?;
-        let sent = load::send(listening.ingest.ok_or("no ingest listener")?, connections, seconds).await?;
+        sqlx::query("checkpoint")
+            .execute(&stage.postgres.pool)
+            .await?;
+        let (running, listening) = gateway
+            .start_gateway(stage, database, r#"["ingest"]"#, None)
+            .await?;
+        let sent = load::send(
+            listening.ingest.ok_or("no ingest listener")?,
+            connections,
+            seconds,
+        )
+        .await?;
         running.stop().await?;
         Ok(sent.acked as f64 / sent.elapsed.as_secs_f64())
     };

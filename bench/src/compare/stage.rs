@@ -60,23 +60,31 @@ impl Stage<'_> {
     /// Copies a database and forces a checkpoint, so that every run starts in the same state.
     pub(crate) async fn copy(&self, original: &str, copy: &str) -> Result<(), Failed> {
         self.remove(copy).await?;
-        self.run(&format!("create database {copy} template {original}")).await?;
+        self.run(&format!("create database {copy} template {original}"))
+            .await?;
         self.run("checkpoint").await
     }
 
     pub(crate) async fn remove(&self, database: &str) -> Result<(), Failed> {
-        self.run(&format!("drop database if exists {database} with (force)")).await
+        self.run(&format!("drop database if exists {database} with (force)"))
+            .await
     }
 
     /// Whether this database exists.
     pub(crate) async fn has(&self, database: &str) -> Result<bool, Failed> {
         let exists = "select exists (select from pg_database where datname = $1)";
-        Ok(sqlx::query_scalar(exists).bind(database).fetch_one(&self.postgres.pool).await?)
+        Ok(sqlx::query_scalar(exists)
+            .bind(database)
+            .fetch_one(&self.postgres.pool)
+            .await?)
     }
 
     /// A pool with one connection to a database.
     pub(crate) async fn connect(&self, database: &str) -> Result<PgPool, Failed> {
-        Ok(PgPoolOptions::new().max_connections(1).connect(&self.postgres.url_of(database)?).await?)
+        Ok(PgPoolOptions::new()
+            .max_connections(1)
+            .connect(&self.postgres.url_of(database)?)
+            .await?)
     }
 
     /// Vacuums and analyzes a newly filled database, so that it has the statistics and the visibility map that
@@ -89,7 +97,9 @@ impl Stage<'_> {
     }
 
     async fn run(&self, statement: &str) -> Result<(), Failed> {
-        sqlx::query(AssertSqlSafe(statement.to_owned())).execute(&self.postgres.pool).await?;
+        sqlx::query(AssertSqlSafe(statement.to_owned()))
+            .execute(&self.postgres.pool)
+            .await?;
         Ok(())
     }
 }
@@ -116,13 +126,21 @@ pub(crate) async fn emptied_with(
     let (mut least, mut fell) = (u64::MAX, Instant::now());
     let began = Instant::now();
     loop {
-        let left: i64 = sqlx::query_scalar(AssertSqlSafe(count.to_owned())).fetch_one(pool).await?;
+        let left: i64 = sqlx::query_scalar(AssertSqlSafe(count.to_owned()))
+            .fetch_one(pool)
+            .await?;
         let left = left.cast_unsigned();
         if left < least {
             (least, fell) = (left, Instant::now());
         }
-        if left <= expected || fell.elapsed() > time_limits.stalled || began.elapsed() > time_limits.longest {
-            return Ok(Emptied { at: micros(), left: left.saturating_sub(expected) });
+        if left <= expected
+            || fell.elapsed() > time_limits.stalled
+            || began.elapsed() > time_limits.longest
+        {
+            return Ok(Emptied {
+                at: micros(),
+                left: left.saturating_sub(expected),
+            });
         }
         tokio::time::sleep(pause).await;
     }

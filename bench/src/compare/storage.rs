@@ -16,7 +16,11 @@ const SIZE: &str = "select coalesce(sum(pg_total_relation_size(oid)), 0)::bigint
                      where relnamespace = 'hookgate'::regnamespace and relkind = 'r'
                        and coalesce(pg_partition_root(oid), oid) = any($1::text[]::regclass[])";
 /// What is kept for the retention of the source's class.
-const HISTORY: &[&str] = &["hookgate.deliveries", "hookgate.attempts", "hookgate.copies"];
+const HISTORY: &[&str] = &[
+    "hookgate.deliveries",
+    "hookgate.attempts",
+    "hookgate.copies",
+];
 /// What is kept for `retention.receipts`.
 const RECEIPTS: &[&str] = &["hookgate.receipts", "hookgate.contents"];
 
@@ -27,21 +31,38 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
     let pool = stage.connect(DATABASE).await?;
     let before = sizes(&pool).await?;
 
-    let mut running = gateway.start(stage, DATABASE, r#"["ingest", "worker"]"#).await?;
-    let address = running.address.ok_or("the gateway has no ingest listener")?;
-    Feed { keys: KEYS, ..Feed::of(stage.jobs) }.send(address).await?;
+    let mut running = gateway
+        .start(stage, DATABASE, r#"["ingest", "worker"]"#)
+        .await?;
+    let address = running
+        .address
+        .ok_or("the gateway has no ingest listener")?;
+    Feed {
+        keys: KEYS,
+        ..Feed::of(stage.jobs)
+    }
+    .send(address)
+    .await?;
     let progress = running.progress(stage).await?;
     let mut drained = gateway.drained(stage, &pool, progress).await?;
     drained.books = running.books().await?;
 
-    let mut outcome = Outcome { name: "storage", ..Outcome::default() };
+    let mut outcome = Outcome {
+        name: "storage",
+        ..Outcome::default()
+    };
     check(&mut outcome, true, &drained);
     let names = ["history_bytes", "receipt_bytes", "wal_bytes"];
     for ((name, after), before) in names.into_iter().zip(sizes(&pool).await?).zip(before) {
-        outcome.ours.figure(name, (after - before) as f64 / stage.jobs as f64);
+        outcome
+            .ours
+            .figure(name, (after - before) as f64 / stage.jobs as f64);
     }
     let bodies = documents::all();
-    outcome.ours.figure("body_bytes", bodies.iter().map(String::len).sum::<usize>() as f64 / bodies.len() as f64);
+    outcome.ours.figure(
+        "body_bytes",
+        bodies.iter().map(String::len).sum::<usize>() as f64 / bodies.len() as f64,
+    );
     pool.close().await;
     stage.remove(DATABASE).await?;
     Ok(outcome)
@@ -50,8 +71,16 @@ pub(crate) async fn run(stage: &Stage<'_>) -> Result<Outcome, Failed> {
 /// The bytes of history, of receipts, and of all WAL written so far.
 async fn sizes(pool: &sqlx::PgPool) -> Result<[i64; 3], Failed> {
     Ok([
-        sqlx::query_scalar(SIZE).bind(HISTORY).fetch_one(pool).await?,
-        sqlx::query_scalar(SIZE).bind(RECEIPTS).fetch_one(pool).await?,
-        sqlx::query_scalar("select (pg_current_wal_insert_lsn() - '0/0')::bigint").fetch_one(pool).await?,
+        sqlx::query_scalar(SIZE)
+            .bind(HISTORY)
+            .fetch_one(pool)
+            .await?,
+        sqlx::query_scalar(SIZE)
+            .bind(RECEIPTS)
+            .fetch_one(pool)
+            .await?,
+        sqlx::query_scalar("select (pg_current_wal_insert_lsn() - '0/0')::bigint")
+            .fetch_one(pool)
+            .await?,
     ])
 }

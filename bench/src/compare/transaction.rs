@@ -37,16 +37,24 @@ pub(crate) enum Statements {
 pub(crate) async fn fill(stage: &Stage<'_>, database: &str) -> Result<(), Failed> {
     stage.create(database).await?;
     let pool = stage.connect(database).await?;
-    let jobs = "insert into public.bench_to_do select n, gen_random_uuid() from generate_series(0, $1) n";
+    let jobs =
+        "insert into public.bench_to_do select n, gen_random_uuid() from generate_series(0, $1) n";
     for statement in [DONE, TO_DO] {
         sqlx::query(statement).execute(&pool).await?;
     }
-    sqlx::query(jobs).bind(stage.jobs as i64 - 1).execute(&pool).await?;
+    sqlx::query(jobs)
+        .bind(stage.jobs as i64 - 1)
+        .execute(&pool)
+        .await?;
     pool.close().await;
     stage.settle(database).await
 }
 
-pub(crate) async fn drain(stage: &Stage<'_>, backlog: &str, statements: Statements) -> Result<Drained, Failed> {
+pub(crate) async fn drain(
+    stage: &Stage<'_>,
+    backlog: &str,
+    statements: Statements,
+) -> Result<Drained, Failed> {
     stage.copy(backlog, "leg").await?;
     let script = stage.folder().join("one_job.sql");
     let text = match statements {
@@ -56,18 +64,44 @@ pub(crate) async fn drain(stage: &Stage<'_>, backlog: &str, statements: Statemen
     std::fs::write(&script, text)?;
     let each = stage.jobs / stage.places;
     let mut command = stage.postgres.client("pgbench")?;
-    command.args(["-n", "-M", "prepared", "-j", "2", "-D", "n=-1", "-D", &format!("clients={}", stage.places)]);
-    command.args(["-c", &stage.places.to_string(), "-t", &each.to_string(), "-f"]).arg(&script).arg("leg");
+    command.args([
+        "-n",
+        "-M",
+        "prepared",
+        "-j",
+        "2",
+        "-D",
+        "n=-1",
+        "-D",
+        &format!("clients={}", stage.places),
+    ]);
+    command
+        .args([
+            "-c",
+            &stage.places.to_string(),
+            "-t",
+            &each.to_string(),
+            "-f",
+        ])
+        .arg(&script)
+        .arg("leg");
     let output = command.output().await?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     let rate = figure(&said, "tps = ").filter(|_| output.status.success());
-    let rate = rate.ok_or_else(|| format!("pgbench: {}", String::from_utf8_lossy(&output.stderr)))?;
+    let rate =
+        rate.ok_or_else(|| format!("pgbench: {}", String::from_utf8_lossy(&output.stderr)))?;
     let pool = stage.connect("leg").await?;
-    let done: i64 = sqlx::query_scalar("select count(*) from public.bench_done").fetch_one(&pool).await?;
+    let done: i64 = sqlx::query_scalar("select count(*) from public.bench_done")
+        .fetch_one(&pool)
+        .await?;
     pool.close().await;
     stage.remove("leg").await?;
     if done as usize != each * stage.places {
         return Err(format!("pgbench did {done} jobs instead of {}", each * stage.places).into());
     }
-    Ok(Drained { done: done.cast_unsigned(), seconds: done as f64 / rate, ..Drained::default() })
+    Ok(Drained {
+        done: done.cast_unsigned(),
+        seconds: done as f64 / rate,
+        ..Drained::default()
+    })
 }

@@ -34,7 +34,10 @@ impl std::fmt::Debug for Answer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let status = self.status.as_u16();
         let bytes = self.body.len();
-        f.debug_struct("Answer").field("status", &status).field("bytes", &bytes).finish_non_exhaustive()
+        f.debug_struct("Answer")
+            .field("status", &status)
+            .field("bytes", &bytes)
+            .finish_non_exhaustive()
     }
 }
 
@@ -91,7 +94,9 @@ pub struct Answers {
 
 impl std::fmt::Debug for Answers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Answers").field("keys", &locked(&self.waiting).len()).finish_non_exhaustive()
+        f.debug_struct("Answers")
+            .field("keys", &locked(&self.waiting).len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -99,7 +104,12 @@ impl Answers {
     /// Allows at most `places` requests to wait at once. Cancelling `stop` ends all waits.
     pub fn new(places: usize, stop: CancellationToken) -> Self {
         let places = Semaphore::new(places.min(Semaphore::MAX_PERMITS));
-        Self { waiting: Mutex::default(), one_more: Notify::new(), places, stop }
+        Self {
+            waiting: Mutex::default(),
+            one_more: Notify::new(),
+            places,
+            stop,
+        }
     }
 
     /// Waits for the answer until the deadline `until`.
@@ -108,7 +118,10 @@ impl Answers {
             return Waited::Full;
         };
         let (told, hears) = oneshot::channel();
-        locked(&self.waiting).entry(key).or_default().push(Waiter { until, told });
+        locked(&self.waiting)
+            .entry(key)
+            .or_default()
+            .push(Waiter { until, told });
         // This guard removes the request from `waiting`, even if the sender disconnects and this future is dropped.
         let _leaves = Leaves { answers: self, key };
         self.one_more.notify_one();
@@ -143,7 +156,10 @@ impl Answers {
     /// Lists the answers that requests are waiting for, each with the latest deadline among those requests.
     pub fn wanted(&self) -> Vec<(AnswerKey, Instant)> {
         let waiting = locked(&self.waiting);
-        waiting.iter().filter_map(|(key, all)| Some((*key, all.iter().map(|one| one.until).max()?))).collect()
+        waiting
+            .iter()
+            .filter_map(|(key, all)| Some((*key, all.iter().map(|one| one.until).max()?)))
+            .collect()
     }
 }
 
@@ -174,15 +190,24 @@ mod tests {
     use super::*;
 
     fn key(event: i32) -> AnswerKey {
-        AnswerKey { delivery: Uuid::nil(), event, subscription: 1 }
+        AnswerKey {
+            delivery: Uuid::nil(),
+            event,
+            subscription: 1,
+        }
     }
 
     fn answer() -> Told {
-        Some(Arc::new(Answer { status: StatusCode::OK, headers: HeaderMap::new(), body: Bytes::from_static(b"hi") }))
+        Some(Arc::new(Answer {
+            status: StatusCode::OK,
+            headers: HeaderMap::new(),
+            body: Bytes::from_static(b"hi"),
+        }))
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wait_ends_by_the_answer_the_deadline_the_stop_or_for_want_of_a_place_and_leaves_nothing_behind() {
+    async fn a_wait_ends_by_the_answer_the_deadline_the_stop_or_for_want_of_a_place_and_leaves_nothing_behind()
+     {
         let stop = CancellationToken::new();
         let answers = Arc::new(Answers::new(2, stop.clone()));
         let until = Instant::now() + Duration::from_secs(3);
@@ -197,7 +222,10 @@ mod tests {
         assert_eq!(answers.wait(key(2), until).await, Waited::Full);
         answers.tell(key(1), answer());
         for heard in [first, second] {
-            assert_eq!(heard.await.expect("no panic"), Waited::Answered(answer().expect("one")));
+            assert_eq!(
+                heard.await.expect("no panic"),
+                Waited::Answered(answer().expect("one"))
+            );
         }
         let nothing = wait(3);
         while answers.wanted().is_empty() {
@@ -207,7 +235,10 @@ mod tests {
         assert_eq!(nothing.await.expect("no panic"), Waited::Nothing);
         assert_eq!(answers.wait(key(4), until).await, Waited::Late);
         stop.cancel();
-        assert_eq!(answers.wait(key(5), until + Duration::from_secs(60)).await, Waited::Stopping);
+        assert_eq!(
+            answers.wait(key(5), until + Duration::from_secs(60)).await,
+            Waited::Stopping
+        );
         assert!(answers.wanted().is_empty() && answers.places.available_permits() == 2);
     }
 }

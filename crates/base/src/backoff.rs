@@ -15,12 +15,19 @@ pub struct Backoff {
 
 impl Backoff {
     pub const fn doubling(first: Duration, cap: Duration) -> Self {
-        Self { first, factor: 2, cap }
+        Self {
+            first,
+            factor: 2,
+            cap,
+        }
     }
 
     /// The delay that follows this many `earlier` delays.
     pub fn delay(self, earlier: u32) -> Duration {
-        let grown = self.first.as_nanos().saturating_mul(u128::from(self.factor).saturating_pow(earlier));
+        let grown = self
+            .first
+            .as_nanos()
+            .saturating_mul(u128::from(self.factor).saturating_pow(earlier));
         Duration::from_nanos_u128(grown.min(self.cap.as_nanos()))
     }
 
@@ -29,7 +36,9 @@ impl Backoff {
     pub fn jittered(self, earlier: u32, jitter: f64) -> Duration {
         let delay = self.delay(earlier);
         // As an `f64`, a long delay may round up, even beyond `Duration::MAX`.
-        Duration::try_from_secs_f64(delay.as_secs_f64() * jitter.clamp(0.0, 1.0)).unwrap_or(delay).min(delay)
+        Duration::try_from_secs_f64(delay.as_secs_f64() * jitter.clamp(0.0, 1.0))
+            .unwrap_or(delay)
+            .min(delay)
     }
 }
 
@@ -43,10 +52,24 @@ mod tests {
     #[test]
     fn a_delay_grows_by_its_factor_up_to_the_cap() {
         let backoff = Backoff::doubling(Duration::from_millis(50), Duration::from_secs(3));
-        let delays = |backoff: Backoff| [0, 1, 5, 6, u32::MAX].map(|earlier| backoff.delay(earlier).as_millis());
+        let delays = |backoff: Backoff| {
+            [0, 1, 5, 6, u32::MAX].map(|earlier| backoff.delay(earlier).as_millis())
+        };
         assert_eq!(delays(backoff), [50, 100, 1600, 3000, 3000]);
-        assert_eq!(delays(Backoff { factor: 3, ..backoff }), [50, 150, 3000, 3000, 3000]);
-        assert_eq!(delays(Backoff { factor: 1, ..backoff }), [50; 5]);
+        assert_eq!(
+            delays(Backoff {
+                factor: 3,
+                ..backoff
+            }),
+            [50, 150, 3000, 3000, 3000]
+        );
+        assert_eq!(
+            delays(Backoff {
+                factor: 1,
+                ..backoff
+            }),
+            [50; 5]
+        );
     }
 
     fn backoffs() -> impl Strategy<Value = Backoff> {

@@ -27,7 +27,10 @@ pub struct NoRoom;
 impl<T> Batcher<T> {
     /// Adds an item without waiting. `item` is called only if there is room.
     pub fn push(&self, item: impl FnOnce() -> T) -> Result<(), NoRoom> {
-        self.0.try_reserve().map(|room| room.send(item())).map_err(|_| NoRoom)
+        self.0
+            .try_reserve()
+            .map(|room| room.send(item()))
+            .map_err(|_| NoRoom)
     }
 }
 
@@ -72,7 +75,10 @@ impl<T> Batches<T> {
         loop {
             tokio::task::yield_now().await;
             let before = batch.len();
-            batch.extend(std::iter::from_fn(|| self.receiver.try_recv().ok()).take(self.most.saturating_sub(before)));
+            batch.extend(
+                std::iter::from_fn(|| self.receiver.try_recv().ok())
+                    .take(self.most.saturating_sub(before)),
+            );
             if batch.len() == before {
                 return;
             }
@@ -92,7 +98,10 @@ mod tests {
     #[tokio::test]
     async fn what_has_room_is_taken_in_order_and_in_batches_even_after_the_batcher_is_gone() {
         let (batcher, mut batches) = queue(3, 2);
-        assert_eq!([1, 2, 3, 4].map(|n| batcher.push(|| n).is_ok()), [true, true, true, false]);
+        assert_eq!(
+            [1, 2, 3, 4].map(|n| batcher.push(|| n).is_ok()),
+            [true, true, true, false]
+        );
         drop(batcher);
         assert_eq!(batches.next().await, Some(vec![1, 2]));
         assert_eq!(batches.next().await, Some(vec![3]));

@@ -35,7 +35,11 @@ pub use scalar::Scalar;
 /// The gateway refuses invalid conditions when it starts, such as a JSON pointer without a leading slash or an empty
 /// list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, expecting = "a condition such as { json = \"/type\", equals = \"paid\" }")]
+#[serde(
+    default,
+    deny_unknown_fields,
+    expecting = "a condition such as { json = \"/type\", equals = \"paid\" }"
+)]
 pub struct Condition {
     #[serde(skip_serializing_if = "Option::is_none")]
     event: Option<Patterns>,
@@ -78,36 +82,57 @@ impl Condition {
     /// The event type matches this pattern. `*` matches any sequence of characters. An event without a type matches
     /// only `*`.
     pub fn event(pattern: impl Into<String>) -> Self {
-        Self { event: Some(Patterns::One(pattern.into())), ..Self::default() }
+        Self {
+            event: Some(Patterns::One(pattern.into())),
+            ..Self::default()
+        }
     }
 
     /// Selects a request header to test. The name is case-insensitive. If the header is repeated, one matching value is
     /// enough.
     pub fn header(name: impl Into<String>) -> About {
-        About(Self { header: Some(name.into()), ..Self::default() })
+        About(Self {
+            header: Some(name.into()),
+            ..Self::default()
+        })
     }
 
     /// Selects a value to test by its JSON pointer (RFC 6901). The pointer is relative to the request's JSON body or,
     /// in a batch, to the event's element. If a key is repeated, its last value is used. If the body is not JSON, the
     /// value counts as missing.
     pub fn json(pointer: impl Into<String>) -> About {
-        About(Self { json: Some(pointer.into()), ..Self::default() })
+        About(Self {
+            json: Some(pointer.into()),
+            ..Self::default()
+        })
     }
 
     /// Negates a condition.
-    #[expect(clippy::should_implement_trait, reason = "consistent with `any` and `all`, which are functions too")]
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "consistent with `any` and `all`, which are functions too"
+    )]
     pub fn not(condition: Self) -> Self {
-        Self { not: Some(Box::new(condition)), ..Self::default() }
+        Self {
+            not: Some(Box::new(condition)),
+            ..Self::default()
+        }
     }
 
     /// Matches if at least one of the conditions matches.
     pub fn any(conditions: impl IntoIterator<Item = Self>) -> Self {
-        Self { any: Some(conditions.into_iter().collect()), ..Self::default() }
+        Self {
+            any: Some(conditions.into_iter().collect()),
+            ..Self::default()
+        }
     }
 
     /// Matches if all the conditions match.
     pub fn all(conditions: impl IntoIterator<Item = Self>) -> Self {
-        Self { all: Some(conditions.into_iter().collect()), ..Self::default() }
+        Self {
+            all: Some(conditions.into_iter().collect()),
+            ..Self::default()
+        }
     }
 }
 
@@ -127,7 +152,9 @@ pub impl Condition {
         }
         let inside = self.not.iter_mut().map(AsMut::as_mut);
         let listed = self.any.iter_mut().chain(&mut self.all).flatten();
-        inside.chain(listed).for_each(|condition| condition.widen(widened));
+        inside
+            .chain(listed)
+            .for_each(|condition| condition.widen(widened));
     }
 }
 
@@ -135,27 +162,42 @@ impl About {
     /// Matches if the selected value equals this string, number or boolean. Strings are compared exactly. Numbers are
     /// compared by value, so 1, 1.0 and 1e0 are equal. The string "1" does not equal the number 1.
     pub fn equals(self, value: impl Into<Scalar>) -> Condition {
-        Condition { equals: Some(value.into()), ..self.0 }
+        Condition {
+            equals: Some(value.into()),
+            ..self.0
+        }
     }
 
     /// Matches if the selected value equals any of `values`.
     pub fn is_in<V: Into<Scalar>>(self, values: impl IntoIterator<Item = V>) -> Condition {
-        Condition { one_of: Some(values.into_iter().map(Into::into).collect()), ..self.0 }
+        Condition {
+            one_of: Some(values.into_iter().map(Into::into).collect()),
+            ..self.0
+        }
     }
 
     /// Matches if the selected value is a string with this prefix.
     pub fn starts_with(self, prefix: impl Into<String>) -> Condition {
-        Condition { prefix: Some(prefix.into()), ..self.0 }
+        Condition {
+            prefix: Some(prefix.into()),
+            ..self.0
+        }
     }
 
     /// Matches if the selected value exists. A JSON null counts as existing.
     pub fn exists(self) -> Condition {
-        Condition { exists: Some(true), ..self.0 }
+        Condition {
+            exists: Some(true),
+            ..self.0
+        }
     }
 
     /// Matches if the selected value exists and is null. This test applies only to JSON values, not to headers.
     pub fn is_null(self) -> Condition {
-        Condition { null: Some(true), ..self.0 }
+        Condition {
+            null: Some(true),
+            ..self.0
+        }
     }
 }
 
@@ -207,10 +249,13 @@ impl<'de> Deserialize<'de> for When {
         impl<'de> Visitor<'de> for OneOrAll {
             type Value = When;
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("a list of conditions such as [{ json = \"/type\", equals = \"paid\" }]")
+                f.write_str(
+                    "a list of conditions such as [{ json = \"/type\", equals = \"paid\" }]",
+                )
             }
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<When, A::Error> {
-                Condition::deserialize(MapAccessDeserializer::new(map)).map(|condition| When(vec![condition]))
+                Condition::deserialize(MapAccessDeserializer::new(map))
+                    .map(|condition| When(vec![condition]))
             }
             fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<When, A::Error> {
                 Vec::deserialize(SeqAccessDeserializer::new(list)).map(When)

@@ -49,7 +49,11 @@ impl Error {
 
     /// Wraps `inner`, keeping its message and its causes.
     fn transparent(kind: ErrorKind, inner: impl StdError + Send + Sync + 'static) -> Self {
-        Self { kind, text: inner.to_string(), source: Some(Box::new(inner)) }
+        Self {
+            kind,
+            text: inner.to_string(),
+            source: Some(Box::new(inner)),
+        }
     }
 }
 
@@ -66,12 +70,19 @@ where
 
     /// Whether the database is up, but has no free connection.
     fn is_at_connection_limit(&self) -> bool {
-        self.source.as_ref().and_then(|source| source.downcast_ref()).is_some_and(sqlstate::is_at_connection_limit)
+        self.source
+            .as_ref()
+            .and_then(|source| source.downcast_ref())
+            .is_some_and(sqlstate::is_at_connection_limit)
     }
 
     /// The database answers, but can't be used for now.
     fn outage(text: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Outage, text: text.into(), source: None }
+        Self {
+            kind: ErrorKind::Outage,
+            text: text.into(),
+            source: None,
+        }
     }
 
     /// An error that several callers are told of.
@@ -81,7 +92,10 @@ where
 
     /// Shows `cause` instead of the error's own.
     fn because(self, cause: &str) -> Self {
-        Self { source: Some(Box::new(std::io::Error::other(cause))), ..self }
+        Self {
+            source: Some(Box::new(std::io::Error::other(cause))),
+            ..self
+        }
     }
 
     fn configuration(source: impl StdError + Send + Sync + 'static) -> Self {
@@ -89,14 +103,24 @@ where
     }
 
     fn contradiction(text: impl Into<String>) -> Self {
-        Self { kind: ErrorKind::Configuration, text: text.into(), source: None }
+        Self {
+            kind: ErrorKind::Configuration,
+            text: text.into(),
+            source: None,
+        }
     }
 
     /// An error of the configuration that names its `place` before its cause.
-    fn in_setting<E: Into<Box<dyn StdError + Send + Sync>>>(place: String) -> impl FnOnce(E) -> Self {
+    fn in_setting<E: Into<Box<dyn StdError + Send + Sync>>>(
+        place: String,
+    ) -> impl FnOnce(E) -> Self {
         move |source| {
             let source = source.into();
-            Self { kind: ErrorKind::Configuration, text: format!("{place}: {source}"), source: Some(source) }
+            Self {
+                kind: ErrorKind::Configuration,
+                text: format!("{place}: {source}"),
+                source: Some(source),
+            }
         }
     }
 
@@ -105,9 +129,19 @@ where
         move |source| {
             let error: &(dyn StdError + 'static) = &source;
             let error = error.downcast_ref::<sqlx::Error>();
-            let kind = if error.is_some_and(sqlstate::may_pass) { ErrorKind::Outage } else { ErrorKind::Database };
-            let text = error.and_then(hint).map_or_else(|| text.clone(), |hint| format!("{text}: {hint}"));
-            Self { kind, text, source: Some(Box::new(source)) }
+            let kind = if error.is_some_and(sqlstate::may_pass) {
+                ErrorKind::Outage
+            } else {
+                ErrorKind::Database
+            };
+            let text = error
+                .and_then(hint)
+                .map_or_else(|| text.clone(), |hint| format!("{text}: {hint}"));
+            Self {
+                kind,
+                text,
+                source: Some(Box::new(source)),
+            }
         }
     }
 
@@ -124,13 +158,19 @@ where
     }
 
     fn schema(text: String) -> Self {
-        Self { kind: ErrorKind::Schema, text, source: None }
+        Self {
+            kind: ErrorKind::Schema,
+            text,
+            source: None,
+        }
     }
 
     fn listener(setting: &str, address: std::net::SocketAddr, source: std::io::Error) -> Self {
         Self {
             kind: ErrorKind::Listener,
-            text: format!("{setting} = \"{address}\" can't be listened on: free the port or set another"),
+            text: format!(
+                "{setting} = \"{address}\" can't be listened on: free the port or set another"
+            ),
             source: Some(Box::new(source)),
         }
     }
@@ -147,7 +187,11 @@ impl StdError for Error {
         let source = self.source.as_deref()?;
         // If the source has the same text as this error, skip it. Otherwise, printing the chain of causes would show
         // that text twice.
-        if source.to_string() == self.text { source.source() } else { Some(source) }
+        if source.to_string() == self.text {
+            source.source()
+        } else {
+            Some(source)
+        }
     }
 }
 
@@ -156,7 +200,11 @@ pub fn with_causes(error: &dyn StdError) -> String {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     causes.fold(error.to_string(), |line, cause| {
         let cause = cause.to_string();
-        if line.contains(&cause) { line } else { format!("{line}: {cause}") }
+        if line.contains(&cause) {
+            line
+        } else {
+            format!("{line}: {cause}")
+        }
     })
 }
 
@@ -183,10 +231,15 @@ fn hint(error: &sqlx::Error) -> Option<&'static str> {
 /// is missing or already exists, which happens when the pooler switches the client to another Postgres session.
 pub fn is_of_a_pooler(error: &sqlx::Error) -> bool {
     // The words of PgBouncer and of RDS Proxy.
-    let names_option =
-        |text: &str| ["unsupported startup parameter", "command-line option"].iter().any(|it| text.contains(it));
+    let names_option = |text: &str| {
+        ["unsupported startup parameter", "command-line option"]
+            .iter()
+            .any(|it| text.contains(it))
+    };
     ErrorClass::of(error) == Some(ErrorClass::OtherSession)
-        || error.as_database_error().is_some_and(|refusal| names_option(refusal.message()))
+        || error
+            .as_database_error()
+            .is_some_and(|refusal| names_option(refusal.message()))
 }
 
 #[cfg(test)]
@@ -203,7 +256,9 @@ mod tests {
     fn the_cause_of_a_wrapped_error_keeps_its_type() {
         let error = Error::configuration(Unreadable(io::ErrorKind::NotFound.into()));
         assert_eq!(error.to_string(), "the file can't be read");
-        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        let cause = error
+            .source()
+            .and_then(|cause| cause.downcast_ref::<io::Error>());
         assert_eq!(cause.map(io::Error::kind), Some(io::ErrorKind::NotFound));
     }
 }

@@ -25,12 +25,17 @@ pub enum FieldError {
 
 /// Reads `json:/POINTER`, `form:NAME`, `query:NAME` or `header:NAME`.
 pub fn parse(text: &str) -> Result<Field, FieldError> {
-    let is_pointer = |it: &str| it.starts_with('/') && it.split('~').skip(1).all(|it| it.starts_with(['0', '1']));
+    let is_pointer = |it: &str| {
+        it.starts_with('/') && it.split('~').skip(1).all(|it| it.starts_with(['0', '1']))
+    };
     let field = match text.split_once(':').filter(|(_, name)| !name.is_empty()) {
         Some(("json", pointer)) if is_pointer(pointer) => Some(Field::Json(pointer.to_owned())),
         Some(("form", name)) => Some(Field::Form(name.to_owned())),
         Some(("query", name)) => Some(Field::Query(name.to_owned())),
-        Some(("header", name)) => name.parse().ok().map(|name: HeaderName| Field::Header(name.as_str().to_owned())),
+        Some(("header", name)) => name
+            .parse()
+            .ok()
+            .map(|name: HeaderName| Field::Header(name.as_str().to_owned())),
         _ => None,
     };
     field.ok_or_else(|| FieldError::Misspelled(text.to_owned()))
@@ -38,7 +43,10 @@ pub fn parse(text: &str) -> Result<Field, FieldError> {
 
 /// The fields of a request. `query` is without its `?`. `body` is as it was received, and so may be compressed.
 pub fn of<'a>(headers: &HeaderMap, query: Option<&'a str>, body: &'a [u8]) -> Fields<'a> {
-    let headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_bytes()))
+        .collect();
     Fields::new(Cow::Owned(headers), query, body)
 }
 
@@ -51,7 +59,8 @@ pub fn text<'f>(fields: &'f Fields<'_>, field: &Field) -> Result<Cow<'f, str>, F
         Found::Value(Value::Json(json)) if json.starts_with(['{', '[', 'n']) => None,
         found => found.into_text(),
     };
-    text.filter(|text| !text.is_empty()).ok_or_else(|| FieldError::NotText(field.clone()))
+    text.filter(|text| !text.is_empty())
+        .ok_or_else(|| FieldError::NotText(field.clone()))
 }
 
 #[cfg(test)]

@@ -25,11 +25,18 @@ pub const LONGEST_RESULT: usize = 2000;
 /// it the key and the body.
 pub fn sign_headers(key: &SharedKey, headers: &mut HeaderMap, now: i64) {
     let is_signed = |name: &str| name.starts_with("hookgate-") || name == "webhook-signature";
-    let lines = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let lines = headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_bytes()));
     // Some proxies drop a header without a value.
-    let mut lines: Vec<_> = lines.filter(|(name, value)| is_signed(name) && !value.is_empty()).collect();
+    let mut lines: Vec<_> = lines
+        .filter(|(name, value)| is_signed(name) && !value.is_empty())
+        .collect();
     lines.sort_unstable();
-    let parts: Vec<&[u8]> = lines.into_iter().flat_map(|(name, value)| [name.as_bytes(), b":", value, b"\n"]).collect();
+    let parts: Vec<&[u8]> = lines
+        .into_iter()
+        .flat_map(|(name, value)| [name.as_bytes(), b":", value, b"\n"])
+        .collect();
     if let Ok(signature) = HeaderValue::try_from(key.sign("hookgate", now, &parts.concat())) {
         headers.insert("hookgate-signature", signature);
     }
@@ -47,15 +54,28 @@ pub enum Stated {
 impl Stated {
     /// Reads the header `hookgate-outcome`. The error says why it can't be understood.
     pub fn of(headers: &HeaderMap) -> Option<Result<Self, &'static str>> {
-        Some(match &*headers.get("hookgate-outcome")?.as_bytes().to_ascii_lowercase() {
-            b"permanent" => Ok(Self::Permanent),
-            b"later" => Ok(Self::Later(retry_after(headers, Utc::now()).unwrap_or(Duration::from_secs(5)))),
-            b"uncertain" => {
-                let question = headers.get("hookgate-question").map(|id| Uuid::try_parse_ascii(id.as_bytes()));
-                question.transpose().map(Self::Uncertain).map_err(|_| "with a hookgate-question that is no UUID")
-            }
-            _ => Err("with a hookgate-outcome other than permanent, later and uncertain"),
-        })
+        Some(
+            match &*headers
+                .get("hookgate-outcome")?
+                .as_bytes()
+                .to_ascii_lowercase()
+            {
+                b"permanent" => Ok(Self::Permanent),
+                b"later" => Ok(Self::Later(
+                    retry_after(headers, Utc::now()).unwrap_or(Duration::from_secs(5)),
+                )),
+                b"uncertain" => {
+                    let question = headers
+                        .get("hookgate-question")
+                        .map(|id| Uuid::try_parse_ascii(id.as_bytes()));
+                    question
+                        .transpose()
+                        .map(Self::Uncertain)
+                        .map_err(|_| "with a hookgate-question that is no UUID")
+                }
+                _ => Err("with a hookgate-outcome other than permanent, later and uncertain"),
+            },
+        )
     }
 }
 
@@ -71,14 +91,23 @@ impl UnhandledJobs {
 
     /// Reads the header `hookgate-unhandled`, and ignores a value that is not hexadecimal.
     pub fn of(headers: &HeaderMap) -> Self {
-        let mask = headers.get("hookgate-unhandled").filter(|mask| mask.as_bytes().iter().all(u8::is_ascii_hexdigit));
-        Self { mask: mask.cloned() }
+        let mask = headers
+            .get("hookgate-unhandled")
+            .filter(|mask| mask.as_bytes().iter().all(u8::is_ascii_hexdigit));
+        Self {
+            mask: mask.cloned(),
+        }
     }
 
     /// Whether the job at this position in the request is unhandled.
     pub fn contains(&self, position: usize) -> bool {
-        let digit = self.mask.as_ref().and_then(|mask| mask.as_bytes().iter().nth_back(position / 4));
-        let bits = digit.and_then(|digit| char::from(*digit).to_digit(16)).unwrap_or(0);
+        let digit = self
+            .mask
+            .as_ref()
+            .and_then(|mask| mask.as_bytes().iter().nth_back(position / 4));
+        let bits = digit
+            .and_then(|digit| char::from(*digit).to_digit(16))
+            .unwrap_or(0);
         bits & (1 << (position % 4)) != 0
     }
 }
@@ -96,8 +125,15 @@ pub enum FailedPart {
 impl FailedPart {
     /// Reads the header `hookgate-failure`. If it is present, the body is a [`FailureReport`].
     pub fn of(headers: &HeaderMap) -> Option<Self> {
-        let is_handler = headers.get("hookgate-failure")?.as_bytes().eq_ignore_ascii_case(b"handler");
-        Some(if is_handler { Self::Handler } else { Self::Application })
+        let is_handler = headers
+            .get("hookgate-failure")?
+            .as_bytes()
+            .eq_ignore_ascii_case(b"handler");
+        Some(if is_handler {
+            Self::Handler
+        } else {
+            Self::Application
+        })
     }
 }
 
@@ -139,7 +175,9 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("hookgate-unhandled", HeaderValue::from_static(mask));
         let unhandled = UnhandledJobs::of(&headers);
-        (0..100).filter(|position| unhandled.contains(*position)).collect()
+        (0..100)
+            .filter(|position| unhandled.contains(*position))
+            .collect()
     }
 
     #[test]
@@ -154,7 +192,8 @@ mod tests {
 
     #[test]
     fn the_first_line_of_a_report_is_its_summary() {
-        let report = FailureReport::parse("\nKeyError:\0'id'\r\n\r\nStack:\r\n  at\u{1b}paid\n").unwrap();
+        let report =
+            FailureReport::parse("\nKeyError:\0'id'\r\n\r\nStack:\r\n  at\u{1b}paid\n").unwrap();
         assert_eq!(report.summary, "KeyError: 'id'");
         assert_eq!(report.details.as_deref(), Some("Stack:\n  at paid"));
 

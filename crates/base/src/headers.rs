@@ -22,8 +22,18 @@ pub const URL_KEY_REMOVED: &str = "{url_key}";
 
 /// A header or query parameter is sensitive if its name contains one of these strings. In addition, each provider's
 /// definition lists the locations of that provider's signatures and tokens.
-const SENSITIVE: [&str; 10] =
-    ["authoriz", "cookie", "secret", "token", "key", "signature", "hmac", "passw", "credential", "auth"];
+const SENSITIVE: [&str; 10] = [
+    "authoriz",
+    "cookie",
+    "secret",
+    "token",
+    "key",
+    "signature",
+    "hmac",
+    "passw",
+    "credential",
+    "auth",
+];
 
 /// Whether a header or parameter with this name probably holds a credential or a signature.
 pub fn is_sensitive(name: &str) -> bool {
@@ -33,21 +43,42 @@ pub fn is_sensitive(name: &str) -> bool {
 
 /// A `key` that follows one of these words is a name, as in Bitbucket's `X-Event-Key`. A routing key is none of them,
 /// because PagerDuty's is a credential.
-const NAMED_BY_KEYS: [&str; 10] =
-    ["event", "idempotency", "ordering", "partition", "message", "dedup", "deduplication", "issue", "object", "cache"];
+const NAMED_BY_KEYS: [&str; 10] = [
+    "event",
+    "idempotency",
+    "ordering",
+    "partition",
+    "message",
+    "dedup",
+    "deduplication",
+    "issue",
+    "object",
+    "cache",
+];
 /// Words that only happen to contain one of [`SENSITIVE`].
-const HARMLESS: [&str; 8] =
-    ["author", "authority", "keyword", "keywords", "keycloak", "partitionkey", "monkey", "surveymonkey"];
+const HARMLESS: [&str; 8] = [
+    "author",
+    "authority",
+    "keyword",
+    "keywords",
+    "keycloak",
+    "partitionkey",
+    "monkey",
+    "surveymonkey",
+];
 
 /// Like [`is_sensitive`] for a received header in lower case, but without the words that are known to be harmless.
 fn suggests_credential(name: &str) -> bool {
     let words = || name.split(['-', '_']);
     is_sensitive(name)
-        && std::iter::once("").chain(words()).zip(words()).any(|(before, word)| match word {
-            "key" => !NAMED_BY_KEYS.contains(&before),
-            "token" => before != "idempotency",
-            _ => is_sensitive(word) && !HARMLESS.contains(&word),
-        })
+        && std::iter::once("")
+            .chain(words())
+            .zip(words())
+            .any(|(before, word)| match word {
+                "key" => !NAMED_BY_KEYS.contains(&before),
+                "token" => before != "idempotency",
+                _ => is_sensitive(word) && !HARMLESS.contains(&word),
+            })
 }
 
 /// Whether a received header holds a credential or a signature, by its name or by what its provider says. Such a value
@@ -67,7 +98,9 @@ pub fn is_login(name: &str, provider: &Provider) -> bool {
 pub fn is_secret(name: &str, provider: &Provider) -> bool {
     fn sends_secret(scheme: &Scheme) -> bool {
         match scheme {
-            Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().any(sends_secret),
+            Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => {
+                schemes.iter().any(sends_secret)
+            }
             scheme => matches!(scheme, Scheme::Token(_) | Scheme::Basic),
         }
     }
@@ -102,14 +135,24 @@ pub fn decode(mut bytes: &[u8]) -> Headers {
 
 /// Encodes the headers of a response, in the same format as [`encode`].
 pub fn encode_map(headers: &HeaderMap) -> Vec<u8> {
-    encode(&headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect())
+    encode(
+        &headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+            .collect(),
+    )
 }
 
 /// Reads what [`encode_map`] wrote.
 pub fn decode_map(bytes: &[u8]) -> HeaderMap {
     decode(bytes)
         .iter()
-        .filter_map(|(name, value)| Some((HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value).ok()?)))
+        .filter_map(|(name, value)| {
+            Some((
+                HeaderName::try_from(name).ok()?,
+                HeaderValue::from_bytes(value).ok()?,
+            ))
+        })
         .collect()
 }
 

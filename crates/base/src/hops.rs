@@ -36,7 +36,9 @@ pub fn messages_so_far<'h>(headers: impl IntoIterator<Item = (&'h str, &'h [u8])
 
 fn read_counter<'h>(header: &str, headers: impl IntoIterator<Item = (&'h str, &'h [u8])>) -> u32 {
     let said = headers.into_iter().filter(|(name, _)| *name == header);
-    said.filter_map(|(_, value)| std::str::from_utf8(value).ok()?.trim().parse().ok()).max().unwrap_or(0)
+    said.filter_map(|(_, value)| std::str::from_utf8(value).ok()?.trim().parse().ok())
+        .max()
+        .unwrap_or(0)
 }
 
 /// A rate-limited log message about events that are looping. It is logged on the first detection, and then at most once
@@ -72,8 +74,17 @@ mod tests {
 
     #[test]
     fn the_most_that_is_said_counts_and_nonsense_does_not() {
-        let said = |values: &[&'static str]| so_far(values.iter().map(|value| (HEADER, value.as_bytes())));
-        assert_eq!([said(&[]), said(&["3"]), said(&["2", "4"]), said(&["-1", "x", "", "99999999999"])], [0, 3, 4, 0]);
+        let said =
+            |values: &[&'static str]| so_far(values.iter().map(|value| (HEADER, value.as_bytes())));
+        assert_eq!(
+            [
+                said(&[]),
+                said(&["3"]),
+                said(&["2", "4"]),
+                said(&["-1", "x", "", "99999999999"])
+            ],
+            [0, 3, 4, 0]
+        );
         assert_eq!(so_far([("hops", b"3".as_slice())]), 0);
     }
 

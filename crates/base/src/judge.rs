@@ -91,25 +91,43 @@ impl Verdict {
 
     /// What the application says about its job, if that has decided.
     pub fn stated(&self, headers: &HeaderMap) -> Option<Stated> {
-        Stated::of(headers)?.ok().filter(|_| self.why == Some(STATED))
+        Stated::of(headers)?
+            .ok()
+            .filter(|_| self.why == Some(STATED))
     }
 
     /// What is left of this if the answer came after a 307 to another path. Some frameworks redirect so after the work,
     /// and others to a notice in place of it. `is_namesake`: the path ends as before, as that of a new version does.
     pub fn after_307(self, heard: &Heard<'_>, is_namesake: bool) -> Self {
-        let is_a_thing = || heard.status == 201 || signs::json(heard).is_some_and(|json| results::names_an_id(&json));
+        let is_a_thing = || {
+            heard.status == 201
+                || signs::json(heard).is_some_and(|json| results::names_an_id(&json))
+        };
         let holds = match self.meaning {
             Meaning::Done => is_namesake || self.is_by_rule || is_a_thing(),
             Meaning::Unknown => true,
-            _ => is_namesake && (self.is_by_rule || self.why.is_none() && matches!(heard.status, 400 | 402 | 409..)),
+            _ => {
+                is_namesake
+                    && (self.is_by_rule
+                        || self.why.is_none() && matches!(heard.status, 400 | 402 | 409..))
+            }
         };
         let why = Some("after a 307 that may have followed the work, or replaced it");
-        if holds { self } else { Self { meaning: Meaning::Unknown, why, is_by_rule: false } }
+        if holds {
+            self
+        } else {
+            Self {
+                meaning: Meaning::Unknown,
+                why,
+                is_by_rule: false,
+            }
+        }
     }
 
     /// Such as "302, a redirect to a login".
     pub fn with_status(&self, status: u16) -> String {
-        self.why.map_or_else(|| status.to_string(), |why| format!("{status}, {why}"))
+        self.why
+            .map_or_else(|| status.to_string(), |why| format!("{status}, {why}"))
     }
 }
 
@@ -123,14 +141,30 @@ pub fn judge(asked: Asked<'_>, heard: &Heard<'_>, rules: &AnswerRules) -> Verdic
             Ok(Stated::Later(_)) => Meaning::NotNow,
             Ok(Stated::Uncertain(_)) | Err(_) => Meaning::Unknown,
         };
-        return Verdict { meaning, why: Some(stated.err().unwrap_or(STATED)), is_by_rule: false };
+        return Verdict {
+            meaning,
+            why: Some(stated.err().unwrap_or(STATED)),
+            is_by_rule: false,
+        };
     }
     if let Some((meaning, why)) = rules.decide(asked == Asked::Lookup, heard) {
-        return Verdict { meaning, why: Some(why), is_by_rule: true };
+        return Verdict {
+            meaning,
+            why: Some(why),
+            is_by_rule: true,
+        };
     }
     let (body, is_all) = unpack::start(heard.headers, heard.body);
-    let extent = if is_all || heard.extent == Extent::Cut { heard.extent } else { Extent::Start };
-    let heard = &Heard { body: &body, extent, ..*heard };
+    let extent = if is_all || heard.extent == Extent::Cut {
+        heard.extent
+    } else {
+        Extent::Start
+    };
+    let heard = &Heard {
+        body: &body,
+        extent,
+        ..*heard
+    };
     let (meaning, why) = match (asked, heard.status) {
         (_, 200..=299) => success(asked, heard),
         (Asked::Lookup, 404) => by_whom(heard),
@@ -151,15 +185,23 @@ pub fn judge(asked: Asked<'_>, heard: &Heard<'_>, rules: &AnswerRules) -> Verdic
         (_, 409) if signs::should_retry(heard.headers, "false") || signs::is_a_duplicate(heard) => {
             (Meaning::Refused, None)
         }
-        (_, 300..=399 | 401 | 403 | 407 | 409 | 419 | 421 | 423 | 425 | 429 | 430) => (Meaning::NotNow, None),
-        _ if signs::should_retry(heard.headers, "true") || heard.headers.contains_key("retry-after") => {
+        (_, 300..=399 | 401 | 403 | 407 | 409 | 419 | 421 | 423 | 425 | 429 | 430) => {
+            (Meaning::NotNow, None)
+        }
+        _ if signs::should_retry(heard.headers, "true")
+            || heard.headers.contains_key("retry-after") =>
+        {
             (Meaning::NotNow, None)
         }
         (Asked::Call { .. }, 400) if signs::will_pass(heard) => (Meaning::NotNow, None),
         (Asked::Call { .. }, 404) if signs::names_nothing(heard) => (Meaning::NotNow, None),
         _ => by_whom(heard),
     };
-    Verdict { meaning, why, is_by_rule: false }
+    Verdict {
+        meaning,
+        why,
+        is_by_rule: false,
+    }
 }
 
 const STILL_PROCESSING: &str = "before its handler had finished";
@@ -184,16 +226,26 @@ fn success(asked: Asked<'_>, heard: &Heard<'_>) -> (Meaning, Option<&'static str
         return (Meaning::Unknown, Some("with a login page"));
     }
     if signs::has_error_header(heard.headers) {
-        return (Meaning::Unknown, Some("with a header that tells of an error or a firewall's challenge"));
+        return (
+            Meaning::Unknown,
+            Some("with a header that tells of an error or a firewall's challenge"),
+        );
     }
     // Probot and @octokit/webhooks send this after nine seconds, and never report how the listener ended:
     // <https://github.com/octokit/webhooks.js/tree/main/src/middleware>.
-    if asked == Asked::Event && heard.status == 202 && heard.body.trim_ascii() == b"still processing" {
+    if asked == Asked::Event
+        && heard.status == 202
+        && heard.body.trim_ascii() == b"still processing"
+    {
         return (Meaning::Unknown, Some(STILL_PROCESSING));
     }
 
     // A webhook's receiver only has to acknowledge it, so an unexpected body is reported but not retried.
-    let if_unexpected = if asked == Asked::Event { Meaning::Done } else { Meaning::Unknown };
+    let if_unexpected = if asked == Asked::Event {
+        Meaning::Done
+    } else {
+        Meaning::Unknown
+    };
     let json = signs::json(heard);
     let is_cut_off = heard.extent == Extent::Cut || json.is_none() && signs::ends_early(heard);
     let has_failed_items = match &json {
@@ -203,7 +255,10 @@ fn success(asked: Asked<'_>, heard: &Heard<'_>) -> (Meaning, Option<&'static str
 
     // Webhooks are safe to send again, and the failed events of a batch would otherwise be lost.
     if asked == Asked::Event && has_failed_items {
-        return (Meaning::Unknown, Some("with a list of results that are not all successes"));
+        return (
+            Meaning::Unknown,
+            Some("with a list of results that are not all successes"),
+        );
     }
     if is_cut_off && (asked != Asked::Event || signs::is_of_kind(heard, "json")) {
         return (if_unexpected, Some("but its body broke off or did not end"));
@@ -216,9 +271,14 @@ fn success(asked: Asked<'_>, heard: &Heard<'_>) -> (Meaning, Option<&'static str
     let has_error = has_failed_items || json.as_ref().is_some_and(results::is_error);
     let why = has_error.then_some("with an error in its body");
     if asked == Asked::Lookup
-        && (has_error || heard.extent != Extent::Whole || !results::has_record(heard.body, json.as_ref()))
+        && (has_error
+            || heard.extent != Extent::Whole
+            || !results::has_record(heard.body, json.as_ref()))
     {
-        return (Meaning::Unknown, why.or(Some("with a result that is empty or can't be read")));
+        return (
+            Meaning::Unknown,
+            why.or(Some("with a result that is empty or can't be read")),
+        );
     }
     (Meaning::Done, why)
 }

@@ -9,7 +9,10 @@
 //! - A condition has three results. If a field is unclear, `when` lets the event run and `hold_when` holds the job.
 //! - Log lines have the targets `hookgate::…`, whichever crate writes them (`log_target.rs`).
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use]
 pub mod log_target;

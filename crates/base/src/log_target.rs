@@ -26,7 +26,8 @@ const LONGEST: usize = 96;
 #[macro_export]
 macro_rules! module_path {
     () => {{
-        const TARGET: &$crate::log_target::Target = &$crate::log_target::Target::of(::core::module_path!());
+        const TARGET: &$crate::log_target::Target =
+            &$crate::log_target::Target::of(::core::module_path!());
         const { TARGET.as_str() }
     }};
 }
@@ -41,7 +42,11 @@ impl Target {
     /// The target of the module `hookgate_…`.
     pub const fn of(module: &str) -> Self {
         let (_, path) = module.split_at("hookgate_".len());
-        let target = Self { bytes: [0; LONGEST], length: 0 }.and("hookgate::");
+        let target = Self {
+            bytes: [0; LONGEST],
+            length: 0,
+        }
+        .and("hookgate::");
         let mut row = 0;
         while row < NAMED.len() {
             let (prefix, name) = NAMED[row];
@@ -54,7 +59,12 @@ impl Target {
     }
 
     const fn and(mut self, text: &str) -> Self {
-        self.bytes.split_at_mut(self.length).1.split_at_mut(text.len()).0.copy_from_slice(text.as_bytes());
+        self.bytes
+            .split_at_mut(self.length)
+            .1
+            .split_at_mut(text.len())
+            .0
+            .copy_from_slice(text.as_bytes());
         self.length += text.len();
         self
     }
@@ -69,7 +79,10 @@ impl Target {
 
 const fn begins_with(text: &str, prefix: &str) -> bool {
     let mut same = 0;
-    while same < prefix.len() && same < text.len() && text.as_bytes()[same] == prefix.as_bytes()[same] {
+    while same < prefix.len()
+        && same < text.len()
+        && text.as_bytes()[same] == prefix.as_bytes()[same]
+    {
         same += 1;
     }
     same == prefix.len()
@@ -83,13 +96,28 @@ mod tests {
     fn a_target_names_no_crate() {
         for (module, target) in [
             ("hookgate_deliver", "hookgate::deliver"),
-            ("hookgate_deliver::attempt::run", "hookgate::deliver::attempt::run"),
-            ("hookgate_store::database::continuity", "hookgate::database::continuity"),
+            (
+                "hookgate_deliver::attempt::run",
+                "hookgate::deliver::attempt::run",
+            ),
+            (
+                "hookgate_store::database::continuity",
+                "hookgate::database::continuity",
+            ),
             ("hookgate_store::outage", "hookgate::telemetry::outage"),
-            ("hookgate_operations::features::replay", "hookgate::operations::replay"),
-            ("hookgate_operations::maintenance::round", "hookgate::maintenance::round"),
+            (
+                "hookgate_operations::features::replay",
+                "hookgate::operations::replay",
+            ),
+            (
+                "hookgate_operations::maintenance::round",
+                "hookgate::maintenance::round",
+            ),
             ("hookgate_proxy::keyed", "hookgate::proxy::keyed"),
-            ("hookgate_proxy::keys::writers", "hookgate::proxy_keys::writers"),
+            (
+                "hookgate_proxy::keys::writers",
+                "hookgate::proxy_keys::writers",
+            ),
         ] {
             assert_eq!(Target::of(module).as_str(), target);
         }
@@ -99,6 +127,9 @@ mod tests {
     fn tracing_uses_the_target() {
         let _listening = tracing::subscriber::set_default(tracing_subscriber::registry());
         let span = tracing::info_span!("any");
-        assert_eq!(span.metadata().map(|span| span.target()), Some("hookgate::log_target::tests"));
+        assert_eq!(
+            span.metadata().map(|span| span.target()),
+            Some("hookgate::log_target::tests")
+        );
     }
 }

@@ -10,7 +10,8 @@ const SOONEST: Duration = Duration::from_secs(1);
 /// The time for which "not found" still proves nothing, or `None` if it can be trusted. `ago` is the number of seconds
 /// between the end of the call and the moment *before* the question was asked.
 pub fn left(wait: Duration, ago: f64) -> Option<Duration> {
-    wait.checked_sub(seconds(ago)).filter(|left| !left.is_zero())
+    wait.checked_sub(seconds(ago))
+        .filter(|left| !left.is_zero())
 }
 
 /// Like [`left`], but returns when to ask again. The pauses double, so that a call that was only a little late is found

@@ -1,9 +1,15 @@
 //! Which bytes are percent-encoded where. Each set names the ASCII bytes that are encoded; all others always are.
 
-use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{
+    AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode,
+};
 
 /// All but the unreserved characters: <https://www.rfc-editor.org/rfc/rfc3986#section-2.3>
-pub const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 /// For OAuth. Some servers don't decode a client's secret, so no more is encoded than must be.
 pub const IN_CREDENTIAL: &AsciiSet = &RESERVED.remove(b'*');
 /// What a header's value can't hold, and the space.
@@ -26,12 +32,17 @@ pub fn form_encoded(text: &str) -> String {
 
 /// Whether `rest`, which follows a percent sign, makes an escape of it.
 pub fn is_escape(rest: &str) -> bool {
-    rest.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
+    rest.as_bytes()
+        .get(..2)
+        .is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
 }
 
 /// Returns `None` if a percent sign is not followed by two hex digits.
 pub fn strictly_decoded(text: &str) -> Option<Vec<u8>> {
-    text.split('%').skip(1).all(is_escape).then(|| percent_decode_str(text).collect())
+    text.split('%')
+        .skip(1)
+        .all(is_escape)
+        .then(|| percent_decode_str(text).collect())
 }
 
 #[cfg(test)]
@@ -53,7 +64,11 @@ mod tests {
             for character in '\0'..='\u{7ff}' {
                 let text = character.to_string();
                 let is_kept = character.is_ascii_alphanumeric() || kept.contains(character);
-                let expected = if is_kept { text.clone() } else { text.bytes().map(percent_encode_byte).collect() };
+                let expected = if is_kept {
+                    text.clone()
+                } else {
+                    text.bytes().map(percent_encode_byte).collect()
+                };
                 assert_eq!(percent_encoded(&text, set), expected, "{kept}");
             }
         }

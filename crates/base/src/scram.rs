@@ -51,7 +51,12 @@ pub struct Expected {
 impl Scram {
     pub fn new(hash: Hash, binding: Binding, user: &str, random: [u8; 18]) -> Self {
         let user = user.replace('=', "=3D").replace(',', "=2C");
-        Self { hash, binding, user, nonce: STANDARD.encode(random) }
+        Self {
+            hash,
+            binding,
+            user,
+            nonce: STANDARD.encode(random),
+        }
     }
 
     /// The header of the first message, and the data of the binding.
@@ -81,28 +86,55 @@ impl Scram {
         let mut part = |name| parts.next()?.strip_prefix(name);
         let nonce = part("r=").filter(|nonce| nonce.starts_with(&self.nonce))?;
         let salt = STANDARD.decode(part("s=")?).ok()?;
-        let iterations = part("i=")?.parse::<NonZeroU32>().ok().filter(|count| count.get() <= MOST_ITERATIONS)?;
+        let iterations = part("i=")?
+            .parse::<NonZeroU32>()
+            .ok()
+            .filter(|count| count.get() <= MOST_ITERATIONS)?;
         let Hash(signing, stretching) = self.hash;
         let mut salted = vec![0; signing.digest_algorithm().output_len()];
-        pbkdf2::derive(stretching, iterations, &salt, password.as_bytes(), &mut salted);
+        pbkdf2::derive(
+            stretching,
+            iterations,
+            &salt,
+            password.as_bytes(),
+            &mut salted,
+        );
 
         let key = |bytes: &[u8]| hmac::Key::new(signing, bytes);
         let (header, data) = self.terms();
-        let answer = format!("c={},r={nonce}", STANDARD.encode([header.as_bytes(), data].concat()));
+        let answer = format!(
+            "c={},r={nonce}",
+            STANDARD.encode([header.as_bytes(), data].concat())
+        );
         let exchange = format!("{},{challenge},{answer}", self.introduction());
         let client_key = hmac::sign(&key(&salted), b"Client Key");
         let stored_key = digest::digest(signing.digest_algorithm(), client_key.as_ref());
         let signature = hmac::sign(&key(stored_key.as_ref()), exchange.as_bytes());
-        let proof: Vec<u8> = client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
+        let proof: Vec<u8> = client_key
+            .as_ref()
+            .iter()
+            .zip(signature.as_ref())
+            .map(|(a, b)| a ^ b)
+            .collect();
         let server_key = key(hmac::sign(&key(&salted), b"Server Key").as_ref());
-        Some((format!("{answer},p={}", STANDARD.encode(proof)), Expected { key: server_key, exchange }))
+        Some((
+            format!("{answer},p={}", STANDARD.encode(proof)),
+            Expected {
+                key: server_key,
+                exchange,
+            },
+        ))
     }
 }
 
 impl Expected {
     pub fn is_met_by(&self, last: &[u8]) -> bool {
-        let signature = last.strip_prefix(b"v=").and_then(|signature| STANDARD.decode(signature).ok());
-        signature.is_some_and(|signature| hmac::verify(&self.key, self.exchange.as_bytes(), &signature).is_ok())
+        let signature = last
+            .strip_prefix(b"v=")
+            .and_then(|signature| STANDARD.decode(signature).ok());
+        signature.is_some_and(|signature| {
+            hmac::verify(&self.key, self.exchange.as_bytes(), &signature).is_ok()
+        })
     }
 }
 
@@ -119,11 +151,24 @@ mod tests {
         };
         let challenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let (answer, expected) = scram.answer("pencil", challenge.as_bytes()).unwrap();
-        assert!(answer.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="), "{answer}");
+        assert!(
+            answer.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="),
+            "{answer}"
+        );
         assert!(expected.is_met_by(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
-        assert!(!expected.is_met_by(b"v=7rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=") && !expected.is_met_by(b"v="));
-        for wrong in [challenge.replace("rOpr", "else"), challenge.replace("4096", "0"), format!("{challenge}00000")] {
-            assert!(scram.answer("pencil", wrong.as_bytes()).is_none(), "{wrong}");
+        assert!(
+            !expected.is_met_by(b"v=7rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
+                && !expected.is_met_by(b"v=")
+        );
+        for wrong in [
+            challenge.replace("rOpr", "else"),
+            challenge.replace("4096", "0"),
+            format!("{challenge}00000"),
+        ] {
+            assert!(
+                scram.answer("pencil", wrong.as_bytes()).is_none(),
+                "{wrong}"
+            );
         }
     }
 }

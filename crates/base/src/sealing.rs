@@ -20,7 +20,9 @@ use sha2::{Digest, Sha256};
 
 pub use payload_keys::DataKey;
 pub use payload_keys::DataKeys;
-pub use sealed_payload::{SealedRequest, StoredAnswer, TooLarge, missing_key, renumbered_text, sealed_text};
+pub use sealed_payload::{
+    SealedRequest, StoredAnswer, TooLarge, missing_key, renumbered_text, sealed_text,
+};
 
 const NONCE: usize = 24;
 /// The number of bytes that encryption adds: the nonce and the authentication tag.
@@ -47,15 +49,25 @@ impl Cipher {
         sealed.extend_from_slice(&nonce);
         sealed.extend_from_slice(plain);
         let inside = InOutBuf::from(&mut sealed[NONCE..]);
-        let tag = self.0.encrypt_inout_detached(&nonce, row.as_bytes(), inside).ok()?;
+        let tag = self
+            .0
+            .encrypt_inout_detached(&nonce, row.as_bytes(), inside)
+            .ok()?;
         sealed.extend_from_slice(&tag);
         Some(sealed)
     }
 
     pub fn open(&self, sealed: &[u8], row: &str) -> Result<Vec<u8>, Unopened> {
-        let (nonce, sealed) = sealed.split_first_chunk::<NONCE>().ok_or(Unopened::Altered)?;
-        let payload = Payload { msg: sealed, aad: row.as_bytes() };
-        self.0.decrypt(&XNonce::from(*nonce), payload).map_err(|_| Unopened::Altered)
+        let (nonce, sealed) = sealed
+            .split_first_chunk::<NONCE>()
+            .ok_or(Unopened::Altered)?;
+        let payload = Payload {
+            msg: sealed,
+            aad: row.as_bytes(),
+        };
+        self.0
+            .decrypt(&XNonce::from(*nonce), payload)
+            .map_err(|_| Unopened::Altered)
     }
 }
 
@@ -75,8 +87,15 @@ impl SealingKey {
         let cipher = Cipher::new(&bytes).ok_or(NoKey)?;
         let mut id = KeyId::default();
         id.copy_from_slice(&Sha256::digest(&bytes)[..8]);
-        let sessions = Sha256::new_with_prefix("hookgate sessions ").chain_update(&bytes).finalize().into();
-        Ok(Self { id, cipher, sessions })
+        let sessions = Sha256::new_with_prefix("hookgate sessions ")
+            .chain_update(&bytes)
+            .finalize()
+            .into();
+        Ok(Self {
+            id,
+            cipher,
+            sessions,
+        })
     }
 }
 
@@ -133,7 +152,10 @@ impl SealingKeys {
         let known = SealingKey::parse(&BASE64_STANDARD.encode(Sha256::digest("hookgate dev"))).ok();
         match &self.newest {
             None if may_seal => Self::new(known, self.older.clone()),
-            newest => Self::new(newest.clone(), self.older.iter().cloned().chain(known).collect()),
+            newest => Self::new(
+                newest.clone(),
+                self.older.iter().cloned().chain(known).collect(),
+            ),
         }
     }
 
@@ -150,7 +172,10 @@ impl SealingKeys {
     /// Classifies a key id as the current sealing key, an older configured key, or an unknown key.
     pub fn age_of(&self, key: &[u8]) -> KeyAge {
         let is = |known: &SealingKey| known.id == key;
-        match (self.newest.as_ref().is_some_and(is), self.older.iter().any(is)) {
+        match (
+            self.newest.as_ref().is_some_and(is),
+            self.older.iter().any(is),
+        ) {
             (true, _) => KeyAge::Current,
             (false, true) => KeyAge::Old,
             (false, false) => KeyAge::Missing,
@@ -165,7 +190,10 @@ impl SealingKeys {
 
     pub fn seal_bytes(&self, plain: &[u8], row: &str) -> Option<Sealed> {
         let key = self.newest.as_ref()?;
-        Some(Sealed { key: key.id, bytes: key.cipher.seal(plain, row)? })
+        Some(Sealed {
+            key: key.id,
+            bytes: key.cipher.seal(plain, row)?,
+        })
     }
 
     /// Decrypts a secret that was sealed for this row.
@@ -174,14 +202,19 @@ impl SealingKeys {
     }
 
     pub fn open_bytes(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Vec<u8>, Unopened> {
-        let known = self.newest.iter().chain(&self.older).find(|known| known.id == key);
+        let known = self
+            .newest
+            .iter()
+            .chain(&self.older)
+            .find(|known| known.id == key);
         let unknown = || Unopened::KeyUnknown(key.try_into().unwrap_or_default());
         known.ok_or_else(unknown)?.cipher.open(sealed, row)
     }
 
     /// Re-encrypts a stored secret with the newest sealing key.
     pub fn reseal(&self, key: &[u8], sealed: &[u8], row: &str) -> Result<Sealed, Unopened> {
-        self.seal(&self.open(key, sealed, row)?, row).ok_or(Unopened::Altered)
+        self.seal(&self.open(key, sealed, row)?, row)
+            .ok_or(Unopened::Altered)
     }
 }
 
@@ -203,22 +236,45 @@ mod tests {
     }
 
     fn keys(newest: u8, older: &[u8]) -> SealingKeys {
-        SealingKeys::new(Some(key(newest)), older.iter().map(|byte| key(*byte)).collect())
+        SealingKeys::new(
+            Some(key(newest)),
+            older.iter().map(|byte| key(*byte)).collect(),
+        )
     }
 
     #[test]
     fn a_secret_opens_in_its_own_row_under_its_own_key_and_nowhere_else() {
         let secret = Secret::new("from-a-handshake").unwrap();
         let sealed = keys(1, &[]).seal(&secret, "asana/100").unwrap();
-        assert_eq!(keys(1, &[]).open(&sealed.key, &sealed.bytes, "asana/100"), Ok(secret.clone()));
-        assert_eq!(keys(2, &[1]).open(&sealed.key, &sealed.bytes, "asana/100"), Ok(secret.clone()), "rolled");
-        assert_eq!(keys(2, &[]).open(&sealed.key, &sealed.bytes, "asana/100"), Err(Unopened::KeyUnknown(key(1).id)));
-        assert_eq!(keys(1, &[]).open(&sealed.key, &sealed.bytes, "asana/101"), Err(Unopened::Altered));
-        assert_eq!(keys(1, &[]).open(&sealed.key, &sealed.bytes[..10], "asana/100"), Err(Unopened::Altered));
+        assert_eq!(
+            keys(1, &[]).open(&sealed.key, &sealed.bytes, "asana/100"),
+            Ok(secret.clone())
+        );
+        assert_eq!(
+            keys(2, &[1]).open(&sealed.key, &sealed.bytes, "asana/100"),
+            Ok(secret.clone()),
+            "rolled"
+        );
+        assert_eq!(
+            keys(2, &[]).open(&sealed.key, &sealed.bytes, "asana/100"),
+            Err(Unopened::KeyUnknown(key(1).id))
+        );
+        assert_eq!(
+            keys(1, &[]).open(&sealed.key, &sealed.bytes, "asana/101"),
+            Err(Unopened::Altered)
+        );
+        assert_eq!(
+            keys(1, &[]).open(&sealed.key, &sealed.bytes[..10], "asana/100"),
+            Err(Unopened::Altered)
+        );
         for at in 0..sealed.bytes.len() {
             let mut altered = sealed.bytes.clone();
             altered[at] ^= 1;
-            assert_eq!(keys(1, &[]).open(&sealed.key, &altered, "asana/100"), Err(Unopened::Altered), "byte {at}");
+            assert_eq!(
+                keys(1, &[]).open(&sealed.key, &altered, "asana/100"),
+                Err(Unopened::Altered),
+                "byte {at}"
+            );
         }
         let again = keys(1, &[]).seal(&secret, "asana/100").unwrap();
         assert_ne!(again.bytes, sealed.bytes, "a fresh nonce each time");
@@ -226,8 +282,13 @@ mod tests {
 
     #[test]
     fn only_32_bytes_in_base64_are_a_key() {
-        for text in ["", "secret", &BASE64_STANDARD.encode([1; 31]), &BASE64_STANDARD.encode([1; 33]), &"0".repeat(64)]
-        {
+        for text in [
+            "",
+            "secret",
+            &BASE64_STANDARD.encode([1; 31]),
+            &BASE64_STANDARD.encode([1; 33]),
+            &"0".repeat(64),
+        ] {
             assert!(SealingKey::parse(text).is_err(), "{text}");
         }
         assert_eq!(format!("{:?}", key(1)), "SealingKey(redacted)");

@@ -106,7 +106,14 @@ impl ErrorClass {
     /// Whether the server would refuse the same statement every time.
     pub fn is_final(self) -> bool {
         self.is_of_the_value()
-            || matches!(self, Self::NoPartition | Self::OtherSession | Self::NoTable | Self::NoRight | Self::Statement)
+            || matches!(
+                self,
+                Self::NoPartition
+                    | Self::OtherSession
+                    | Self::NoTable
+                    | Self::NoRight
+                    | Self::Statement
+            )
     }
 
     /// Whether the error was caused by a value that was passed to the statement.
@@ -117,12 +124,16 @@ impl ErrorClass {
 
 /// Whether the server refused a connection only because it has too many (`too_many_connections`).
 pub fn is_at_connection_limit(error: &sqlx::Error) -> bool {
-    error.as_database_error().is_some_and(|refusal| refusal.code().as_deref() == Some("53300"))
+    error
+        .as_database_error()
+        .is_some_and(|refusal| refusal.code().as_deref() == Some("53300"))
 }
 
 /// Whether no unique index fits the statement's `on conflict` (`invalid_column_reference`).
 pub fn lacks_unique_key(error: &sqlx::Error) -> bool {
-    error.as_database_error().is_some_and(|refusal| refusal.code().as_deref() == Some("42P10"))
+    error
+        .as_database_error()
+        .is_some_and(|refusal| refusal.code().as_deref() == Some("42P10"))
 }
 
 /// Whether the server refused a connection for its user, password or database.
@@ -138,7 +149,9 @@ pub fn may_pass(error: &sqlx::Error) -> bool {
         sqlx::Error::PoolTimedOut => true,
         // This is how sqlx reports a connection that was closed before its first byte, as by a proxy without a server.
         sqlx::Error::Protocol(text) => text.contains("SSLRequest: 0x00"),
-        sqlx::Error::Database(refusal) => refusal_may_pass(&refusal.code().unwrap_or_default(), refusal.message()),
+        sqlx::Error::Database(refusal) => {
+            refusal_may_pass(&refusal.code().unwrap_or_default(), refusal.message())
+        }
         _ => false,
     }
 }
@@ -147,12 +160,18 @@ fn refusal_may_pass(code: &str, message: &str) -> bool {
     match code {
         // The client gave up, as it does for a certificate that it can't trust.
         "08001" => false,
-        "08P01" => POOLER_HAS_NO_SERVER.iter().any(|words| message.contains(words)),
+        "08P01" => POOLER_HAS_NO_SERVER
+            .iter()
+            .any(|words| message.contains(words)),
         // A database with `allow_connections = false`.
         "55000" => true,
         code => {
             let class = ErrorClass::of_code(code);
-            class.is_outage() || matches!(class, ErrorClass::Conflict | ErrorClass::Locked | ErrorClass::Canceled)
+            class.is_outage()
+                || matches!(
+                    class,
+                    ErrorClass::Conflict | ErrorClass::Locked | ErrorClass::Canceled
+                )
         }
     }
 }
@@ -160,7 +179,10 @@ fn refusal_may_pass(code: &str, message: &str) -> bool {
 /// Whether a connection failed for want of a way to the server. That includes a name that does not resolve, whose error
 /// has no kind of its own.
 pub fn is_of_the_network(error: &io::Error) -> bool {
-    !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput)
+    !matches!(
+        error.kind(),
+        io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput
+    )
 }
 
 #[cfg(test)]
@@ -194,12 +216,23 @@ mod tests {
     fn a_refusal_that_needs_a_person_does_not_pass() {
         let pooler = |message| refusal_may_pass("08P01", message);
         assert!(
-            pooler("no more connections allowed (max_client_conn)") && pooler("client_login_timeout (server down)")
+            pooler("no more connections allowed (max_client_conn)")
+                && pooler("client_login_timeout (server down)")
         );
         assert!(!pooler("SASL authentication failed") && !pooler("no such database: app"));
-        assert!(!pooler("unsupported startup parameter in options: lock_timeout"));
-        assert!(["57P03", "53300", "25006", "08006", "55000"].iter().all(|code| refusal_may_pass(code, "")));
-        assert!(!["28P01", "28000", "3D000", "08001", "42501"].iter().any(|code| refusal_may_pass(code, "")));
+        assert!(!pooler(
+            "unsupported startup parameter in options: lock_timeout"
+        ));
+        assert!(
+            ["57P03", "53300", "25006", "08006", "55000"]
+                .iter()
+                .all(|code| refusal_may_pass(code, ""))
+        );
+        assert!(
+            !["28P01", "28000", "3D000", "08001", "42501"]
+                .iter()
+                .any(|code| refusal_may_pass(code, ""))
+        );
     }
 
     #[test]

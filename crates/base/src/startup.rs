@@ -34,11 +34,15 @@ pub struct Startup {
 
 impl Startup {
     pub fn begin() -> Self {
-        Self { stage: watch::Sender::new(Stage::Begun), ..Self::default() }
+        Self {
+            stage: watch::Sender::new(Stage::Begun),
+            ..Self::default()
+        }
     }
 
     pub fn enter(&self, stage: Stage) {
-        self.has_waited.fetch_or(matches!(stage, Stage::Waiting(_)), Ordering::Relaxed);
+        self.has_waited
+            .fetch_or(matches!(stage, Stage::Waiting(_)), Ordering::Relaxed);
         self.stage.send_replace(stage);
     }
 
@@ -65,12 +69,16 @@ impl Startup {
 
     /// Waits until the listeners should serve, or the start has failed.
     pub async fn opened(&self) -> Result<(), Error> {
-        self.until(|stage| !matches!(stage, Stage::Begun)).await.result()
+        self.until(|stage| !matches!(stage, Stage::Begun))
+            .await
+            .result()
     }
 
     /// Waits until the start is complete, or has failed.
     pub async fn ended(&self) -> Result<(), Error> {
-        self.until(|stage| matches!(stage, Stage::Complete | Stage::Failed(_))).await.result()
+        self.until(|stage| matches!(stage, Stage::Complete | Stage::Failed(_)))
+            .await
+            .result()
     }
 
     /// Waits until the database may be used. Returns `false` if that time never comes.

@@ -91,7 +91,14 @@ mod tests {
     fn a_text_of_a_newer_release_is_passed_on_unchanged() {
         let json = r#"["open","half_open","locked"]"#;
         let doors: Vec<Door> = serde_json::from_str(json).unwrap();
-        assert_eq!(doors, [Door::Open, Door::HalfOpen, Door::Unknown("locked".to_owned())]);
+        assert_eq!(
+            doors,
+            [
+                Door::Open,
+                Door::HalfOpen,
+                Door::Unknown("locked".to_owned())
+            ]
+        );
         assert_eq!(serde_json::to_string(&doors).unwrap(), json);
     }
 }

@@ -51,7 +51,10 @@ impl<'b> Packed<'b> {
     pub fn of_stored(headers: &[u8], body: &'b [u8]) -> Option<Self> {
         let name = CONTENT_ENCODING;
         let name = name.as_str().as_bytes();
-        headers.windows(name.len()).any(|it| it == name).then(|| Self::of(&headers::decode(headers), body))?
+        headers
+            .windows(name.len())
+            .any(|it| it == name)
+            .then(|| Self::of(&headers::decode(headers), body))?
     }
 
     /// The unpacked size, or `most` if it is larger.
@@ -76,7 +79,9 @@ impl<'b> Packed<'b> {
 pub fn size(headers: &HeaderMap, body: &[u8]) -> usize {
     match codings(headers).as_ref().and_then(Coding::of) {
         None | Some(Coding::Identity) => body.len(),
-        Some(coding) => aside(Packed::of_map(headers, body).is_some(), || coding.decoded_len(body, MAX_DECODED)),
+        Some(coding) => aside(Packed::of_map(headers, body).is_some(), || {
+            coding.decoded_len(body, MAX_DECODED)
+        }),
     }
 }
 
@@ -88,14 +93,26 @@ pub fn start<'b>(headers: &HeaderMap, body: &'b [u8]) -> (Cow<'b, [u8]>, bool) {
             let start = coding.decode_beginning(body, MEDIUM);
             let is_all = start.len() < MEDIUM;
             // It may only claim to be compressed.
-            (if start.is_empty() { Cow::Borrowed(body) } else { start }, is_all)
+            (
+                if start.is_empty() {
+                    Cow::Borrowed(body)
+                } else {
+                    start
+                },
+                is_all,
+            )
         }
     }
 }
 
 fn codings(headers: &HeaderMap) -> Option<Headers> {
-    let lines = headers.get_all(CONTENT_ENCODING).iter().map(|coding| ("content-encoding", coding.as_bytes()));
-    headers.contains_key(CONTENT_ENCODING).then(|| lines.collect())
+    let lines = headers
+        .get_all(CONTENT_ENCODING)
+        .iter()
+        .map(|coding| ("content-encoding", coding.as_bytes()));
+    headers
+        .contains_key(CONTENT_ENCODING)
+        .then(|| lines.collect())
 }
 
 /// Limits how many bodies are unpacked at once: so many of medium size, and as many large ones.
@@ -117,14 +134,21 @@ impl Turns {
     }
 
     fn new(at_once: usize) -> Self {
-        Self { medium: Semaphore::new(at_once), large: Semaphore::new(at_once) }
+        Self {
+            medium: Semaphore::new(at_once),
+            large: Semaphore::new(at_once),
+        }
     }
 }
 
 async fn take<'t>(turns: &[&'t Turns], is_large: bool) -> Vec<SemaphorePermit<'t>> {
     let mut taken = Vec::with_capacity(turns.len());
     for &turns in turns {
-        let turns = if is_large { &turns.large } else { &turns.medium };
+        let turns = if is_large {
+            &turns.large
+        } else {
+            &turns.medium
+        };
         taken.extend(turns.acquire().await.ok());
     }
     taken
@@ -133,13 +157,19 @@ async fn take<'t>(turns: &[&'t Turns], is_large: bool) -> Vec<SemaphorePermit<'t
 /// Does `work`. If it `is_heavy`, another thread takes over this one's tasks meanwhile. A runtime with a single thread
 /// can't do that.
 pub fn aside<T>(is_heavy: bool, work: impl FnOnce() -> T) -> T {
-    if is_heavy && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+    if is_heavy
+        && Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+    {
         return tokio::task::block_in_place(work);
     }
     work()
 }
 
 /// Like [`aside`], for a future that may unpack a body at any of its steps.
-pub fn polled_aside<F: Future>(is_heavy: bool, mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+pub fn polled_aside<F: Future>(
+    is_heavy: bool,
+    mut future: Pin<&mut F>,
+) -> impl Future<Output = F::Output> {
     poll_fn(move |cx| aside(is_heavy, || future.as_mut().poll(cx)))
 }

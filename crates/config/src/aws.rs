@@ -58,7 +58,14 @@ impl Access {
         let section = written.section;
         // A profile belongs to its keys. Its endpoint must not get requests that are signed with others.
         let has_keys = written.access_key_id.is_some() || written.secret_access_key.is_some();
-        let around = Surroundings { variables, profile: if has_keys { None } else { Profile::find(variables)? } };
+        let around = Surroundings {
+            variables,
+            profile: if has_keys {
+                None
+            } else {
+                Profile::find(variables)?
+            },
+        };
         let region = match written.region {
             Some(region) => Some((region.to_owned(), format!("`{section}.region`"))),
             None => around.find(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")?,
@@ -66,10 +73,15 @@ impl Access {
         let region = region.map_or_else(|| Ok("us-east-1".to_owned()), checked_region)?;
         let pem = match written.ca {
             Some(ca) => Some((ca.expose().to_owned(), format!("`{section}.ca`"))),
-            None => around.find(&["AWS_CA_BUNDLE"], "ca_bundle")?.map(content).transpose()?,
+            None => around
+                .find(&["AWS_CA_BUNDLE"], "ca_bundle")?
+                .map(content)
+                .transpose()?,
         };
         Ok(Self {
-            endpoint: written.endpoint.map_or_else(|| around.endpoint(section), |url| Ok(Some(url.clone())))?,
+            endpoint: written
+                .endpoint
+                .map_or_else(|| around.endpoint(section), |url| Ok(Some(url.clone())))?,
             credentials: Credentials::choose(written, &around, &region)?,
             authorities: pem.map(certificates).transpose()?,
             region,
@@ -85,34 +97,55 @@ impl Surroundings<'_> {
                 return Ok(Some((value.to_owned(), (*name).to_owned())));
             }
         }
-        Ok(self.profile.as_ref().and_then(|it| Some((it.get(setting)?.to_owned(), format!("`{setting}` of {it}")))))
+        Ok(self
+            .profile
+            .as_ref()
+            .and_then(|it| Some((it.get(setting)?.to_owned(), format!("`{setting}` of {it}")))))
     }
 
     fn is_on(&self, variable: &str, setting: &str) -> Result<bool, String> {
-        Ok(self.find(&[variable], setting)?.is_some_and(|(value, _)| value.eq_ignore_ascii_case("true")))
+        Ok(self
+            .find(&[variable], setting)?
+            .is_some_and(|(value, _)| value.eq_ignore_ascii_case("true")))
     }
 
     /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html>
     fn endpoint(&self, service: &str) -> Result<Option<Url>, String> {
-        if self.is_on("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "ignore_configured_endpoint_urls")? {
+        if self.is_on(
+            "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
+            "ignore_configured_endpoint_urls",
+        )? {
             return Ok(None);
         }
         let own = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
-        let found = self.find(&[&own, "AWS_ENDPOINT_URL"], &format!("{service}.endpoint_url"))?;
-        found.or(self.find(&[], "endpoint_url")?).map(|(text, place)| endpoint(&place, &text)).transpose()
+        let found = self.find(
+            &[&own, "AWS_ENDPOINT_URL"],
+            &format!("{service}.endpoint_url"),
+        )?;
+        found
+            .or(self.find(&[], "endpoint_url")?)
+            .map(|(text, place)| endpoint(&place, &text))
+            .transpose()
     }
 }
 
 /// The host of one of Amazon's services: <https://docs.aws.amazon.com/general/latest/gr/rande.html>.
 pub(super) fn host(service: &str, region: &str) -> String {
-    format!("{service}.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" })
+    format!(
+        "{service}.{region}.amazonaws.com{}",
+        if region.starts_with("cn-") { ".cn" } else { "" }
+    )
 }
 
 /// Parses an endpoint that is set in `place`. Errors do not quote it, because it may hold credentials.
 pub(super) fn endpoint(place: &str, text: &str) -> Result<Url, String> {
-    let is_http = |url: &Url| matches!(url.scheme(), "http" | "https") && url.as_str().parse::<http::Uri>().is_ok();
+    let is_http = |url: &Url| {
+        matches!(url.scheme(), "http" | "https") && url.as_str().parse::<http::Uri>().is_ok()
+    };
     match Url::parse(text).ok().filter(is_http) {
-        None => Err(format!("{place} is not an http or https URL: write the server, as in https://host:port")),
+        None => Err(format!(
+            "{place} is not an http or https URL: write the server, as in https://host:port"
+        )),
         Some(url) if has_credentials(&url) => Err(format!(
             "{place} has credentials in it, which end up in logs: set `access_key_id` and `secret_access_key` instead"
         )),
@@ -125,8 +158,14 @@ pub(super) fn endpoint(place: &str, text: &str) -> Result<Url, String> {
 
 /// A region becomes part of a host's name and of a header.
 fn checked_region((region, place): Found) -> Result<String, String> {
-    if region.is_empty() || !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
-        return Err(format!("{place} is not the code of a region: write one such as eu-central-1"));
+    if region.is_empty()
+        || !region
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    {
+        return Err(format!(
+            "{place} is not the code of a region: write one such as eu-central-1"
+        ));
     }
     Ok(region)
 }
@@ -134,14 +173,19 @@ fn checked_region((region, place): Found) -> Result<String, String> {
 fn content((path, place): Found) -> Result<Found, Invalid> {
     match read_utf8(Path::new(&path)) {
         Ok(text) => Ok((text, format!("the file named by {place}"))),
-        Err(error) => Err(Invalid::caused(format!("{place} names a file that cannot be read: {error}"), error)),
+        Err(error) => Err(Invalid::caused(
+            format!("{place} names a file that cannot be read: {error}"),
+            error,
+        )),
     }
 }
 
 fn certificates((pem, place): Found) -> Result<ForwardTls, String> {
     let pem = pem.trim_start_matches('\u{feff}');
     if !has_certificates(pem.as_bytes()) {
-        return Err(format!("{place} is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"));
+        return Err(format!(
+            "{place} is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"
+        ));
     }
     Ok(trusting(pem.to_owned()))
 }

@@ -34,7 +34,13 @@ impl BucketUrl {
 
 impl fmt::Display for BucketUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "s3://{}{}{}", self.name, if self.prefix.is_empty() { "" } else { "/" }, self.prefix)
+        write!(
+            f,
+            "s3://{}{}{}",
+            self.name,
+            if self.prefix.is_empty() { "" } else { "/" },
+            self.prefix
+        )
     }
 }
 
@@ -49,18 +55,25 @@ impl FromStr for BucketUrl {
             _ => return Err("does not begin with s3://: write s3://BUCKET/PREFIX"),
         };
         if rest.contains('@') {
-            return Err("has an @, as if it held credentials: write s3://BUCKET/PREFIX, and put keys into \
-                        `s3.access_key_id` and `s3.secret_access_key`");
+            return Err(
+                "has an @, as if it held credentials: write s3://BUCKET/PREFIX, and put keys into \
+                        `s3.access_key_id` and `s3.secret_access_key`",
+            );
         }
         if rest.contains(['?', '#']) {
-            return Err("has a query or fragment: write s3://BUCKET/PREFIX, and put the region and the endpoint \
-                        into `[s3]`");
+            return Err(
+                "has a query or fragment: write s3://BUCKET/PREFIX, and put the region and the endpoint \
+                        into `[s3]`",
+            );
         }
         let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let prefix = prefix.strip_suffix('/').unwrap_or(prefix);
         check_name(name)?;
         check_prefix(prefix)?;
-        Ok(Self { name: name.to_owned(), prefix: prefix.to_owned() })
+        Ok(Self {
+            name: name.to_owned(),
+            prefix: prefix.to_owned(),
+        })
     }
 }
 
@@ -71,29 +84,47 @@ const NAMES_SERVER: &str = "names a server: write s3://BUCKET/PREFIX, and put th
 fn check_name(name: &str) -> Result<(), &'static str> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     if name.starts_with("arn:") {
-        Err("has an ARN: write the bucket's name or an access point's alias, as in s3://BUCKET/PREFIX")
-    } else if name.contains(':') || name.ends_with(".amazonaws.com") || name.parse::<std::net::Ipv4Addr>().is_ok() {
+        Err(
+            "has an ARN: write the bucket's name or an access point's alias, as in s3://BUCKET/PREFIX",
+        )
+    } else if name.contains(':')
+        || name.ends_with(".amazonaws.com")
+        || name.parse::<std::net::Ipv4Addr>().is_ok()
+    {
         Err(NAMES_SERVER)
     } else if name.ends_with("--x-s3") || name.ends_with("--xa-s3") {
         // https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html
-        Err("names a directory bucket of S3 Express, which does not list in name order: use a general purpose bucket")
+        Err(
+            "names a directory bucket of S3 Express, which does not list in name order: use a general purpose bucket",
+        )
     } else if !(3..=63).contains(&name.len())
         || !name.chars().all(|c| is_plain(c) || ".-_".contains(c))
         || !name.starts_with(is_plain)
         || !name.ends_with(is_plain)
     {
-        Err("has no bucket's name after s3://: a name has 3 to 63 characters from a-z, 0-9, `.`, `-` and `_`, and \
-             begins and ends with a letter or digit")
+        Err(
+            "has no bucket's name after s3://: a name has 3 to 63 characters from a-z, 0-9, `.`, `-` and `_`, and \
+             begins and ends with a letter or digit",
+        )
     } else {
         Ok(())
     }
 }
 
 fn check_prefix(prefix: &str) -> Result<(), &'static str> {
-    if !prefix.chars().all(|c| c.is_alphanumeric() || "/-_.=".contains(c)) {
-        Err("has a prefix with a character that stores treat differently: use letters, digits, `/`, `-`, `_`, `.` \
-             and `=`")
-    } else if !prefix.is_empty() && prefix.split('/').any(|part| matches!(part, "" | "." | "..")) {
+    if !prefix
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/-_.=".contains(c))
+    {
+        Err(
+            "has a prefix with a character that stores treat differently: use letters, digits, `/`, `-`, `_`, `.` \
+             and `=`",
+        )
+    } else if !prefix.is_empty()
+        && prefix
+            .split('/')
+            .any(|part| matches!(part, "" | "." | ".."))
+    {
         Err("has a prefix with `//`, `.` or `..` in its path: remove that part")
     } else if prefix.len() > LONGEST_PREFIX {
         Err("has a prefix of more than 512 bytes: shorten it")

@@ -23,6 +23,16 @@ pub const SENT_TO: &str = "sent_to";
 
 /// The built-in source's event types.
 pub(crate) fn event_types() -> BTreeSet<&'static str> {
-    let findings = kinds::ALL.iter().filter(|kind| kind.event_after.is_some()).map(|kind| kind.name);
-    findings.chain([APPROVAL_NEEDED, INCIDENT_ACKNOWLEDGED, INCIDENT_MUTED, INCIDENT_RESOLVED]).collect()
+    let findings = kinds::ALL
+        .iter()
+        .filter(|kind| kind.event_after.is_some())
+        .map(|kind| kind.name);
+    findings
+        .chain([
+            APPROVAL_NEEDED,
+            INCIDENT_ACKNOWLEDGED,
+            INCIDENT_MUTED,
+            INCIDENT_RESOLVED,
+        ])
+        .collect()
 }

@@ -30,19 +30,50 @@ impl Settings {
     /// setting.
     pub fn changes_to(&self, next: &Self) -> Result<Changes, ConfigError> {
         let mut changes = Changes::default();
-        let sources = |it: &Self| it.sources.values().map(|source| snapshot(&source.name, source)).collect();
+        let sources = |it: &Self| {
+            it.sources
+                .values()
+                .map(|source| snapshot(&source.name, source))
+                .collect()
+        };
         changes.sources = changes.compare("source", &sources(self), &sources(next));
-        let forwards = |it: &Self| it.forwards.iter().map(|forward| snapshot(&forward.name, forward)).collect();
+        let forwards = |it: &Self| {
+            it.forwards
+                .iter()
+                .map(|forward| snapshot(&forward.name, forward))
+                .collect()
+        };
         changes.forwards = changes.compare("forward", &forwards(self), &forwards(next));
-        let pulls = |it: &Self| it.pulls.iter().map(|pull| snapshot(&pull.name, pull)).collect();
+        let pulls = |it: &Self| {
+            it.pulls
+                .iter()
+                .map(|pull| snapshot(&pull.name, pull))
+                .collect()
+        };
         let pulls = changes.compare("pull", &pulls(self), &pulls(next));
         changes.forwards.extend(pulls);
-        let tools = |it: &Self| it.tools.iter().map(|tool| snapshot(&tool.name, tool)).collect();
+        let tools = |it: &Self| {
+            it.tools
+                .iter()
+                .map(|tool| snapshot(&tool.name, tool))
+                .collect()
+        };
         changes.compare("tool", &tools(self), &tools(next));
-        let tokens = |it: &Self| it.operator.tokens.iter().map(|token| snapshot(&token.name, token)).collect();
+        let tokens = |it: &Self| {
+            it.operator
+                .tokens
+                .iter()
+                .map(|token| snapshot(&token.name, token))
+                .collect()
+        };
         changes.compare("operator.token", &tokens(self), &tokens(next));
 
-        let proxies = |it: &Self| it.proxies.iter().map(|(name, proxy)| snapshot(name, proxy)).collect();
+        let proxies = |it: &Self| {
+            it.proxies
+                .iter()
+                .map(|(name, proxy)| snapshot(name, proxy))
+                .collect()
+        };
         changes.compare("proxy", &proxies(self), &proxies(next));
 
         let mut needing_restart = BTreeSet::new();
@@ -50,7 +81,9 @@ impl Settings {
             let [was, now] = [self, next].map(|it| it.proxies.get(name).map(json));
             match was.zip(now) {
                 Some((was, now)) => {
-                    let fixed = super::proxy::NEED_RESTART.into_iter().filter(|option| was[*option] != now[*option]);
+                    let fixed = super::proxy::NEED_RESTART
+                        .into_iter()
+                        .filter(|option| was[*option] != now[*option]);
                     needing_restart.extend(fixed.map(|option| format!("proxy.{name}.{option}")));
                 }
                 None => needing_restart.extend([format!("proxy.{name}")]),
@@ -60,25 +93,50 @@ impl Settings {
         let after = next.sections_json();
         for ((section, was), (_, now)) in self.sections().zip(next.sections()) {
             let name = section.name;
-            let mut keys =
-                parts(&(before[name].clone(), was.secret_values()), &(after[name].clone(), now.secret_values()));
-            let reloads = |key: &String| (section.options)().iter().any(|option| option.name == key && option.reload);
-            needing_restart.extend(keys.iter().filter(|key| !reloads(key)).map(|key| format!("{name}.{key}")));
+            let mut keys = parts(
+                &(before[name].clone(), was.secret_values()),
+                &(after[name].clone(), now.secret_values()),
+            );
+            let reloads = |key: &String| {
+                (section.options)()
+                    .iter()
+                    .any(|option| option.name == key && option.reload)
+            };
+            needing_restart.extend(
+                keys.iter()
+                    .filter(|key| !reloads(key))
+                    .map(|key| format!("{name}.{key}")),
+            );
             // Tokens have their own lines, and so have the handlers that inherit from `handler_defaults`.
-            keys.retain(|key| name != "handler_defaults" && (name, key.as_str()) != ("operator", "token"));
+            keys.retain(|key| {
+                name != "handler_defaults" && (name, key.as_str()) != ("operator", "token")
+            });
             if keys.is_empty() {
                 continue;
             }
-            let is_kept = name == "outbound" && (next.traces.otlp.is_some() || next.buckets().next().is_some());
-            let rest = if is_kept { " (buckets and traces keep the earlier list until a restart)" } else { "" };
-            changes.lines.push(format!("~ {name}: {}{rest}", keys.join(", ")));
+            let is_kept = name == "outbound"
+                && (next.traces.otlp.is_some() || next.buckets().next().is_some());
+            let rest = if is_kept {
+                " (buckets and traces keep the earlier list until a restart)"
+            } else {
+                ""
+            };
+            changes
+                .lines
+                .push(format!("~ {name}: {}{rest}", keys.join(", ")));
             match name {
-                "server" => changes.sources.extend(next.sources.keys().map(ToString::to_string)),
-                "outbound" => changes.forwards.extend(next.forwards.iter().map(|forward| forward.name.to_string())),
+                "server" => changes
+                    .sources
+                    .extend(next.sources.keys().map(ToString::to_string)),
+                "outbound" => changes
+                    .forwards
+                    .extend(next.forwards.iter().map(|forward| forward.name.to_string())),
                 _ => {}
             }
         }
-        let refused = |option| format!("`{option}` changed, which needs a restart: undo that to reload the rest");
+        let refused = |option| {
+            format!("`{option}` changed, which needs a restart: undo that to reload the rest")
+        };
         Errors(needing_restart.into_iter().map(refused).collect()).none_or(changes)
     }
 }
@@ -99,7 +157,8 @@ impl Changes {
         after: &BTreeMap<String, Snapshot>,
     ) -> BTreeSet<String> {
         let gone = before.keys().filter(|name| !after.contains_key(*name));
-        self.lines.extend(gone.map(|name| format!("- {kind} {name}")));
+        self.lines
+            .extend(gone.map(|name| format!("- {kind} {name}")));
         let mut changed = BTreeSet::new();
         for (name, now) in after {
             let line = match before.get(name) {
@@ -117,18 +176,32 @@ impl Changes {
 /// Lists the settings that differ. For a source's secrets, lists how many were added and removed instead.
 fn parts((shown, hidden): &Snapshot, (shown_now, hidden_now): &Snapshot) -> Vec<String> {
     let keys: BTreeSet<&str> = hidden.keys().chain(hidden_now.keys()).copied().collect();
-    let mut parts: Vec<String> =
-        keys.into_iter().filter(|key| hidden.get(key) != hidden_now.get(key)).map(str::to_owned).collect();
-    parts.extend(differing(shown, shown_now).into_iter().filter(|key| !parts.contains(key)).collect::<Vec<_>>());
+    let mut parts: Vec<String> = keys
+        .into_iter()
+        .filter(|key| hidden.get(key) != hidden_now.get(key))
+        .map(str::to_owned)
+        .collect();
+    parts.extend(
+        differing(shown, shown_now)
+            .into_iter()
+            .filter(|key| !parts.contains(key))
+            .collect::<Vec<_>>(),
+    );
     if let Some(place) = parts.iter().position(|key| key == SECRETS) {
         let secrets = |hidden: &SecretValues| hidden.get(SECRETS).cloned().unwrap_or_default();
         let (was, now) = (secrets(hidden), secrets(hidden_now));
-        let beyond =
-            |these: &[Vec<u8>], those: &[Vec<u8>]| these.iter().filter(|secret| !those.contains(secret)).count();
-        let counted =
-            [(beyond(&now, &was), "new"), (beyond(&was, &now), "gone")].into_iter().filter(|(count, _)| *count > 0);
-        let counted: Vec<String> =
-            counted.map(|(count, how)| format!("{count} secret{} {how}", if count > 1 { "s" } else { "" })).collect();
+        let beyond = |these: &[Vec<u8>], those: &[Vec<u8>]| {
+            these
+                .iter()
+                .filter(|secret| !those.contains(secret))
+                .count()
+        };
+        let counted = [(beyond(&now, &was), "new"), (beyond(&was, &now), "gone")]
+            .into_iter()
+            .filter(|(count, _)| *count > 0);
+        let counted: Vec<String> = counted
+            .map(|(count, how)| format!("{count} secret{} {how}", if count > 1 { "s" } else { "" }))
+            .collect();
         // Replace the setting's name with the counts of added and removed secrets. If the secrets were only reordered
         // or renamed, there are no counts, so keep the name.
         if !counted.is_empty() {
@@ -140,10 +213,17 @@ fn parts((shown, hidden): &Snapshot, (shown_now, hidden_now): &Snapshot) -> Vec<
 
 /// Returns the keys whose values differ between two JSON objects.
 fn differing(before: &Value, after: &Value) -> Vec<String> {
-    let keys =
-        |value: &Value| value.as_object().into_iter().flat_map(|table| table.keys().cloned()).collect::<Vec<_>>();
+    let keys = |value: &Value| {
+        value
+            .as_object()
+            .into_iter()
+            .flat_map(|table| table.keys().cloned())
+            .collect::<Vec<_>>()
+    };
     let all: BTreeSet<String> = keys(before).into_iter().chain(keys(after)).collect();
-    all.into_iter().filter(|key| before.get(key) != after.get(key)).collect()
+    all.into_iter()
+        .filter(|key| before.get(key) != after.get(key))
+        .collect()
 }
 
 #[cfg(test)]
@@ -159,9 +239,12 @@ mod tests {
 
     fn compared(after: &str) -> Result<Changes, String> {
         let load = |text: &str| {
-            Settings::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|error| panic!("{error}"))
+            Settings::from_toml(text, &BTreeMap::new(), Mode::Dev)
+                .unwrap_or_else(|error| panic!("{error}"))
         };
-        load(BEFORE).changes_to(&load(after)).map_err(|refused| refused.to_string())
+        load(BEFORE)
+            .changes_to(&load(after))
+            .map_err(|refused| refused.to_string())
     }
 
     fn replaced(table: &[(&str, &str)]) -> Result<Changes, String> {
@@ -177,31 +260,79 @@ mod tests {
         type Edits = &'static [(&'static str, &'static str)];
         let table: [(Edits, &[&str]); 11] = [
             (&[], &[]),
-            (&[("'first-secret', ", "")], &["~ source shop: 1 secret gone"]),
-            (&[("first-secret", "third-secret")], &["~ source shop: 1 secret new, 1 secret gone"]),
-            (&[("'first-secret', 'other-secret'", "'other-secret', 'first-secret'")], &["~ source shop: secrets"]),
-            (&[("[source.code]", "rate = '5/s'\nweight = 2\n[source.code]")], &["~ source shop: rate, weight"]),
-            (&[("source.code", "source.git")], &["- source code", "+ source git"]),
-            (&[("token-one", "token-two"), ("/'\n", "/x'\n")], &["~ forward app: auth, to"]),
-            (&[("name = 'app'", "name = 'mail'")], &["- forward app", "+ forward mail"]),
             (
-                &[("sixteen-bytes-or-more", "another-sixteen-bytes"), ("'read'", "'operate'")],
+                &[("'first-secret', ", "")],
+                &["~ source shop: 1 secret gone"],
+            ),
+            (
+                &[("first-secret", "third-secret")],
+                &["~ source shop: 1 secret new, 1 secret gone"],
+            ),
+            (
+                &[(
+                    "'first-secret', 'other-secret'",
+                    "'other-secret', 'first-secret'",
+                )],
+                &["~ source shop: secrets"],
+            ),
+            (
+                &[("[source.code]", "rate = '5/s'\nweight = 2\n[source.code]")],
+                &["~ source shop: rate, weight"],
+            ),
+            (
+                &[("source.code", "source.git")],
+                &["- source code", "+ source git"],
+            ),
+            (
+                &[("token-one", "token-two"), ("/'\n", "/x'\n")],
+                &["~ forward app: auth, to"],
+            ),
+            (
+                &[("name = 'app'", "name = 'mail'")],
+                &["- forward app", "+ forward mail"],
+            ),
+            (
+                &[
+                    ("sixteen-bytes-or-more", "another-sixteen-bytes"),
+                    ("'read'", "'operate'"),
+                ],
                 &["~ operator.token me: secret, role"],
             ),
-            (&[("[source.shop]", "[breaker]\nfailures = 3\n[source.shop]")], &["~ breaker: failures"]),
-            (&[("[source.shop]", "[retention]\nshort = '3d'\n[source.shop]")], &["~ retention: short"]),
+            (
+                &[("[source.shop]", "[breaker]\nfailures = 3\n[source.shop]")],
+                &["~ breaker: failures"],
+            ),
+            (
+                &[("[source.shop]", "[retention]\nshort = '3d'\n[source.shop]")],
+                &["~ retention: short"],
+            ),
         ];
         for (change, lines) in table {
-            assert_eq!(replaced(change).expect("can be applied").lines, lines, "{change:?}");
+            assert_eq!(
+                replaced(change).expect("can be applied").lines,
+                lines,
+                "{change:?}"
+            );
         }
     }
 
     #[test]
     fn what_is_built_from_a_changed_section_is_built_anew() {
-        let server = replaced(&[("[source.shop]", "[server]\nmax_body = '1MB'\n[source.shop]")]).unwrap();
-        assert_eq!(server.sources, ["code".to_owned(), "shop".to_owned()].into());
-        let outbound = replaced(&[("[source.shop]", "[outbound]\nallow = ['10.0.0.0/8']\n[source.shop]")]).unwrap();
-        assert_eq!((outbound.sources.len(), outbound.forwards), (0, ["app".to_owned()].into()));
+        let server =
+            replaced(&[("[source.shop]", "[server]\nmax_body = '1MB'\n[source.shop]")]).unwrap();
+        assert_eq!(
+            server.sources,
+            ["code".to_owned(), "shop".to_owned()].into()
+        );
+        let outbound = replaced(&[(
+            "[source.shop]",
+            "[outbound]\nallow = ['10.0.0.0/8']\n[source.shop]",
+        )])
+        .unwrap();
+        assert_eq!(
+            (outbound.sources.len(), outbound.forwards),
+            (0, ["app".to_owned()].into())
+        );
     }
 
     #[test]
@@ -209,8 +340,15 @@ mod tests {
         let more = "[server]\ningest = '127.0.0.1:1'\nmax_body = '1MB'\n[database]\nurl = 'postgres://a:b@h/d'\n\
                     [worker]\nlease = '40s'\n[source.shop]";
         let refused = replaced(&[("[source.shop]", more)]).unwrap_err();
-        let names: Vec<&str> = refused.lines().filter_map(|line| line.split('`').nth(1)).collect();
-        assert_eq!(names, ["database.url", "server.ingest", "worker.lease"], "{refused}");
+        let names: Vec<&str> = refused
+            .lines()
+            .filter_map(|line| line.split('`').nth(1))
+            .collect();
+        assert_eq!(
+            names,
+            ["database.url", "server.ingest", "worker.lease"],
+            "{refused}"
+        );
     }
 
     #[test]
@@ -220,10 +358,19 @@ mod tests {
             Settings::from_toml(text, &env, Mode::Dev).unwrap()
         };
         let refused = |was: Settings, now: Settings| was.changes_to(&now).unwrap_err().to_string();
-        assert_eq!(load("", "one").changes_to(&load("", "two")).unwrap(), Changes::default());
-        assert!(refused(load("", ""), load("intake.log = 's3'", "")).starts_with("`intake.log` changed"));
+        assert_eq!(
+            load("", "one").changes_to(&load("", "two")).unwrap(),
+            Changes::default()
+        );
+        assert!(
+            refused(load("", ""), load("intake.log = 's3'", ""))
+                .starts_with("`intake.log` changed")
+        );
         let archive = "archive.url = 's3://hooks'";
-        assert!(refused(load(archive, "one"), load(archive, "two")).contains("AWS_SECRET_ACCESS_KEY` changed"));
+        assert!(
+            refused(load(archive, "one"), load(archive, "two"))
+                .contains("AWS_SECRET_ACCESS_KEY` changed")
+        );
     }
 
     #[test]
@@ -232,7 +379,10 @@ mod tests {
             let text = format!("archive.url = 's3://hooks'\noutbound.allow = [{allow}]");
             Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
         };
-        assert!(load("").changes_to(&load("'10.0.0.0/8'")).unwrap().lines[0].ends_with("until a restart)"));
+        assert!(
+            load("").changes_to(&load("'10.0.0.0/8'")).unwrap().lines[0]
+                .ends_with("until a restart)")
+        );
     }
 
     #[test]
@@ -240,12 +390,19 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let load = |program: &str| {
             std::fs::write(&file, format!("[default]\ncredential_process = {program}")).unwrap();
-            let env = [("AWS_CONFIG_FILE".to_owned(), file.path().display().to_string())].into();
+            let env = [(
+                "AWS_CONFIG_FILE".to_owned(),
+                file.path().display().to_string(),
+            )]
+            .into();
             let text = "[source.chat]\nprovider = 'telegram'\nsecrets = ['theirs']\n\
                 [[forward]]\nname = 'queue'\nfrom = 'chat'\nto = 'arn:aws:sqs:eu-west-1:111122223333:hooks'";
             Settings::from_toml(text, &env, Mode::Dev).unwrap()
         };
-        assert_eq!(load("wrong").changes_to(&load("right")).unwrap().lines, ["~ forward queue: aws"]);
+        assert_eq!(
+            load("wrong").changes_to(&load("right")).unwrap().lines,
+            ["~ forward queue: aws"]
+        );
     }
 
     #[test]
@@ -254,7 +411,10 @@ mod tests {
             let text = format!("[database]\nurl = 'postgres://a:{password}@h/d'\n");
             Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap()
         };
-        let refused = load("one").changes_to(&load("two")).unwrap_err().to_string();
+        let refused = load("one")
+            .changes_to(&load("two"))
+            .unwrap_err()
+            .to_string();
         assert_eq!(refused.matches("`database.url`").count(), 1, "{refused}");
         assert!(!refused.contains("two"), "{refused}");
     }

@@ -63,7 +63,12 @@ impl fmt::Display for Problem {
 impl Config {
     /// Like [`Settings::contradictions`](struct.Settings.html#method.contradictions).
     pub fn contradictions(&self) -> Vec<Problem> {
-        let refused = |error: ConfigError| vec![Problem { severity: Severity::Error, sentence: error.to_string() }];
+        let refused = |error: ConfigError| {
+            vec![Problem {
+                severity: Severity::Error,
+                sentence: error.to_string(),
+            }]
+        };
         Settings::try_from(self.clone()).map_or_else(refused, |settings| settings.contradictions())
     }
 
@@ -77,8 +82,12 @@ impl Settings {
     /// Checks for settings that can't work or contradict each other. Returns the problems, most severe first.
     pub fn contradictions(&self) -> Vec<Problem> {
         let mut found = Findings(Vec::new());
-        let sections = self.sections().map(|(section, group)| (section.name.to_owned(), group));
-        let entries = self.entries().map(|(kind, name, group)| (format!("{kind}.{name}"), group));
+        let sections = self
+            .sections()
+            .map(|(section, group)| (section.name.to_owned(), group));
+        let entries = self
+            .entries()
+            .map(|(kind, name, group)| (format!("{kind}.{name}"), group));
         for (table, group) in sections.chain(entries) {
             for Fault { option, why } in group.faults() {
                 found.error(format!("`{table}.{option}` {why}"));
@@ -109,15 +118,22 @@ impl Settings {
                  generate a key with `openssl rand -base64 32` and set that option",
             );
         }
-        self.written.doubts.iter().for_each(|doubt| found.note(&doubt.sentence));
-        found.0.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        self.written
+            .doubts
+            .iter()
+            .for_each(|doubt| found.note(&doubt.sentence));
+        found
+            .0
+            .sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         found.0
     }
 
     /// Fails if any contradiction is an error. Otherwise returns the warnings and notes, to be shown once.
     pub fn refuse_contradictions(&self) -> Result<Vec<Problem>, ConfigError> {
-        let (errors, bearable): (Vec<_>, Vec<_>) =
-            self.contradictions().into_iter().partition(|problem| problem.severity == Severity::Error);
+        let (errors, bearable): (Vec<_>, Vec<_>) = self
+            .contradictions()
+            .into_iter()
+            .partition(|problem| problem.severity == Severity::Error);
         Errors(errors.into_iter().map(|problem| problem.sentence).collect()).none_or(bearable)
     }
 }
@@ -136,16 +152,25 @@ pub(crate) struct ConfiguredHandler<'a> {
 impl Settings {
     /// All `[[forward]]` and `[[pull]]` handlers.
     pub(crate) fn handlers(&self) -> impl Iterator<Item = ConfiguredHandler<'_>> {
-        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, &it.from, &it.events, &it.when, &it.policy));
-        let pulls = self.pulls.iter().map(|it| ("pull", &it.name, &it.from, &it.events, &it.when, &it.policy));
-        forwards.chain(pulls).map(|(kind, name, from, events, when, policy)| ConfiguredHandler {
-            section: format!("{kind}.{name}"),
-            name,
-            from,
-            events,
-            when,
-            policy,
-        })
+        let forwards = self.forwards.iter().map(|it| {
+            (
+                "forward", &it.name, &it.from, &it.events, &it.when, &it.policy,
+            )
+        });
+        let pulls = self
+            .pulls
+            .iter()
+            .map(|it| ("pull", &it.name, &it.from, &it.events, &it.when, &it.policy));
+        forwards.chain(pulls).map(
+            |(kind, name, from, events, when, policy)| ConfiguredHandler {
+                section: format!("{kind}.{name}"),
+                name,
+                from,
+                events,
+                when,
+                policy,
+            },
+        )
     }
 }
 
@@ -153,14 +178,23 @@ struct Findings(Vec<Problem>);
 
 impl Findings {
     fn error(&mut self, sentence: impl Into<String>) {
-        self.0.push(Problem { severity: Severity::Error, sentence: sentence.into() });
+        self.0.push(Problem {
+            severity: Severity::Error,
+            sentence: sentence.into(),
+        });
     }
 
     fn warning(&mut self, sentence: impl Into<String>) {
-        self.0.push(Problem { severity: Severity::Warning, sentence: sentence.into() });
+        self.0.push(Problem {
+            severity: Severity::Warning,
+            sentence: sentence.into(),
+        });
     }
 
     fn note(&mut self, sentence: impl Into<String>) {
-        self.0.push(Problem { severity: Severity::Note, sentence: sentence.into() });
+        self.0.push(Problem {
+            severity: Severity::Note,
+            sentence: sentence.into(),
+        });
     }
 }

@@ -79,7 +79,10 @@ impl Declared {
     }
 
     pub fn section<G: Group>(name: &'static str) -> Self {
-        Self { options: G::declared, ..Self::of::<toml::Table>(name, G::doc()) }
+        Self {
+            options: G::declared,
+            ..Self::of::<toml::Table>(name, G::doc())
+        }
     }
 }
 
@@ -94,7 +97,10 @@ pub struct Fault {
 impl Fault {
     /// Names the faults of an inner table from the table around it.
     pub(crate) fn within(table: &str, faults: Vec<Self>) -> impl Iterator<Item = Self> {
-        faults.into_iter().map(move |Self { option, why }| Self { option: format!("{table}.{option}"), why })
+        faults.into_iter().map(move |Self { option, why }| Self {
+            option: format!("{table}.{option}"),
+            why,
+        })
     }
 }
 

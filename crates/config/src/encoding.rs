@@ -4,8 +4,10 @@ use std::io;
 use std::path::Path;
 
 /// Characters without width.
-pub(super) const INVISIBLE: [char; 9] =
-    ['\u{feff}', '\u{200b}', '\u{2060}', '\u{ad}', '\u{200e}', '\u{200f}', '\u{202a}', '\u{202c}', '\u{2028}'];
+pub(super) const INVISIBLE: [char; 9] = [
+    '\u{feff}', '\u{200b}', '\u{2060}', '\u{ad}', '\u{200e}', '\u{200f}', '\u{202a}', '\u{202c}',
+    '\u{2028}',
+];
 /// These have no width either, but occur inside emoji and words.
 pub(super) const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
 
@@ -34,11 +36,17 @@ pub fn read_utf8(path: &Path) -> io::Result<String> {
             Ok(text) => return Ok(text),
             Err(error) => {
                 let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-                format!("line {} is not UTF-8 text", valid.split(|byte| *byte == b'\n').count())
+                format!(
+                    "line {} is not UTF-8 text",
+                    valid.split(|byte| *byte == b'\n').count()
+                )
             }
         },
     };
-    Err(io::Error::new(io::ErrorKind::InvalidData, format!("{why}; save the file as UTF-8")))
+    Err(io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("{why}; save the file as UTF-8"),
+    ))
 }
 
 /// Decodes UTF-8 or UTF-16. Whatever is neither becomes NUL, which no variable can hold, so that only the value in
@@ -46,9 +54,19 @@ pub fn read_utf8(path: &Path) -> io::Result<String> {
 pub(super) fn decode(bytes: &[u8]) -> String {
     if let Some(unit) = utf16(bytes) {
         let units = bytes.as_chunks().0.iter().copied().map(unit);
-        return char::decode_utf16(units).map(|c| c.unwrap_or('\0')).collect();
+        return char::decode_utf16(units)
+            .map(|c| c.unwrap_or('\0'))
+            .collect();
     }
-    bytes.utf8_chunks().flat_map(|chunk| [chunk.valid(), if chunk.invalid().is_empty() { "" } else { "\0" }]).collect()
+    bytes
+        .utf8_chunks()
+        .flat_map(|chunk| {
+            [
+                chunk.valid(),
+                if chunk.invalid().is_empty() { "" } else { "\0" },
+            ]
+        })
+        .collect()
 }
 
 pub fn is_utf16(bytes: &[u8]) -> bool {

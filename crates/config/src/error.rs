@@ -14,12 +14,18 @@ pub struct ConfigError {
 
 impl ConfigError {
     pub(super) fn from_message(sentence: String) -> Self {
-        Self { sentences: vec![sentence], source: None }
+        Self {
+            sentences: vec![sentence],
+            source: None,
+        }
     }
 
     /// The error for a file that can't be read. `file` is the beginning of the sentence.
     pub(super) fn unreadable(file: &str, error: io::Error) -> Self {
-        Self { sentences: vec![format!("{file} cannot be read: {error}")], source: Some(error) }
+        Self {
+            sentences: vec![format!("{file} cannot be read: {error}")],
+            source: Some(error),
+        }
     }
 
     /// The reasons, one sentence each. A sentence begins with the file and line or the environment variable, if known.
@@ -38,8 +44,14 @@ pub struct Invalid {
 }
 
 impl Invalid {
-    pub(crate) fn caused(text: impl Into<String>, source: impl Error + Send + Sync + 'static) -> Self {
-        Self { text: text.into(), source: Some(Box::new(source)) }
+    pub(crate) fn caused(
+        text: impl Into<String>,
+        source: impl Error + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            text: text.into(),
+            source: Some(Box::new(source)),
+        }
     }
 }
 
@@ -69,7 +81,9 @@ pub(super) struct Errors(pub(super) Vec<String>);
 impl Errors {
     /// Returns the `Ok` value, or records the error message and returns `None`.
     pub(super) fn take<T>(&mut self, result: Result<T, impl ToString>) -> Option<T> {
-        result.map_err(|sentence| self.push(sentence.to_string())).ok()
+        result
+            .map_err(|sentence| self.push(sentence.to_string()))
+            .ok()
     }
 
     pub(super) fn push(&mut self, sentence: String) {
@@ -83,11 +97,18 @@ impl Errors {
 
     /// Returns `Ok(value)` if no errors were recorded. Otherwise returns all recorded errors.
     pub(super) fn none_or<T>(self, value: T) -> Result<T, ConfigError> {
-        if self.0.is_empty() { Ok(value) } else { Err(self.into_error()) }
+        if self.0.is_empty() {
+            Ok(value)
+        } else {
+            Err(self.into_error())
+        }
     }
 
     pub(super) fn into_error(self) -> ConfigError {
-        ConfigError { sentences: self.0, source: None }
+        ConfigError {
+            sentences: self.0,
+            source: None,
+        }
     }
 }
 
@@ -102,7 +123,9 @@ mod tests {
     fn an_unreadable_file_is_the_source_and_is_said_once() {
         let folder = tempfile::tempdir().unwrap();
         let error = ScriptSource::written("gone.js", folder.path()).unwrap_err();
-        let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+        let cause = error
+            .source()
+            .and_then(|cause| cause.downcast_ref::<io::Error>());
         assert_eq!(cause.map(io::Error::kind), Some(io::ErrorKind::NotFound));
         assert_eq!(with_causes(&error), error.to_string());
     }

@@ -19,9 +19,14 @@ use hookgate_base::internal::*;
 /// Hook`, expands to the event types that are sent with that value.
 pub fn widened(patterns: &[String], providers: &[&Provider]) -> Vec<String> {
     let mut all = patterns.to_vec();
-    let added = patterns.iter().flat_map(|pattern| providers.iter().filter_map(|of| whole_event(of, pattern)));
-    let named =
-        patterns.iter().flat_map(|pattern| providers.iter().flat_map(move |of| catalog::under_header(of, pattern)));
+    let added = patterns
+        .iter()
+        .flat_map(|pattern| providers.iter().filter_map(|of| whole_event(of, pattern)));
+    let named = patterns.iter().flat_map(|pattern| {
+        providers
+            .iter()
+            .flat_map(move |of| catalog::under_header(of, pattern))
+    });
     for pattern in added.chain(named) {
         if !all.contains(&pattern) {
             all.push(pattern);
@@ -32,7 +37,9 @@ pub fn widened(patterns: &[String], providers: &[&Provider]) -> Vec<String> {
 
 /// The event types that hookgate knows of the provider with this name.
 pub fn known(provider: &str) -> Vec<String> {
-    hookgate_providers::find(provider).map(|provider| catalog::events(provider).0).unwrap_or_default()
+    hookgate_providers::find(provider)
+        .map(|provider| catalog::events(provider).0)
+        .unwrap_or_default()
 }
 
 fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
@@ -47,8 +54,18 @@ fn whole_event(provider: &Provider, pattern: &str) -> Option<String> {
 /// The providers of the sources that match a handler's `from`. If no configured source matches, as on a worker without
 /// `[source]` sections, `from` is treated as a provider name.
 pub fn providers_of<'c>(config: &'c Settings, from: &Pattern) -> Vec<&'c Provider> {
-    let taken: Vec<&Provider> = from.among(&config.sources).into_iter().map(|source| &source.provider).collect();
-    if taken.is_empty() { hookgate_providers::find(from.as_str()).into_iter().collect() } else { taken }
+    let taken: Vec<&Provider> = from
+        .among(&config.sources)
+        .into_iter()
+        .map(|source| &source.provider)
+        .collect();
+    if taken.is_empty() {
+        hookgate_providers::find(from.as_str())
+            .into_iter()
+            .collect()
+    } else {
+        taken
+    }
 }
 
 /// The reason why an event pattern is probably a mistake.
@@ -73,7 +90,9 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     let provider = &source.provider;
     if provider.event_type.is_empty() && !provider.takes_commands() {
         let advice = "its events have no type, so write \"*\" or set the source's `event_type`";
-        return pattern.contains(|c| c != '*').then_some(Doubt::Impossible(advice));
+        return pattern
+            .contains(|c| c != '*')
+            .then_some(Doubt::Impossible(advice));
     }
     let (names, is_complete) = catalog::events(provider);
     let is_own = source.hmac.is_some() || provider.takes_commands() || provider.is_plain_token();
@@ -82,19 +101,27 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     }
     let matches = |pattern: &str| {
         let patterns = widened(&[pattern.to_owned()], &[provider]);
-        let patterns: Vec<Pattern> = patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
+        let patterns: Vec<Pattern> = patterns
+            .iter()
+            .filter_map(|pattern| pattern.parse().ok())
+            .collect();
         // A name in the list can itself be a pattern. GitHub's list has `repository_dispatch.*`, because users choose
         // that event's actions.
         let is = |name: &str, pattern: &Pattern| match name.contains('*') {
             true => name.parse().is_ok_and(|name| pattern.overlaps(&name)),
             false => pattern.matches(name),
         };
-        names.iter().any(|name| patterns.iter().any(|pattern| is(name, pattern)))
+        names
+            .iter()
+            .any(|name| patterns.iter().any(|pattern| is(name, pattern)))
     };
     if matches(pattern) {
         return None;
     }
-    for between in [".", "/", ":", "_"].iter().filter(|_| !pattern.contains('*')) {
+    for between in [".", "/", ":", "_"]
+        .iter()
+        .filter(|_| !pattern.contains('*'))
+    {
         let longer = format!("{pattern}{between}*");
         if (is_complete || *between != "_") && matches(&longer) {
             return Some(Doubt::TooShort(longer));
@@ -103,7 +130,12 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
     // If `names` lists all of the provider's events, `misspelt` suggests a name up to two letters away, instead of one.
     // Shopify's list is incomplete, but so long that a pattern two letters away from a listed name is probably a typo.
     // So treat that list as complete here.
-    let meant = misspelt(&names, pattern, is_complete || provider.name == "shopify", &matches);
+    let meant = misspelt(
+        &names,
+        pattern,
+        is_complete || provider.name == "shopify",
+        &matches,
+    );
     (meant.map(Doubt::Misspelt))
         .or_else(|| catalog::advice(provider, pattern).map(Doubt::Impossible))
         .or(is_complete.then_some(Doubt::Unknown))
@@ -112,8 +144,15 @@ pub fn doubt(source: &Source, pattern: &str) -> Option<Doubt> {
 /// Suggests the known event name or prefix that `pattern` probably means. If `names` lists all of the provider's
 /// events, the suggestion can differ from `pattern` by up to two letters. Otherwise the limit is one letter, because
 /// `pattern` could be a real event that is missing from `names`.
-fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn(&str) -> bool) -> Option<String> {
-    let (head, star) = pattern.strip_suffix('*').map_or((pattern, ""), |head| (head, "*"));
+fn misspelt(
+    names: &[String],
+    pattern: &str,
+    is_complete: bool,
+    matches: &dyn Fn(&str) -> bool,
+) -> Option<String> {
+    let (head, star) = pattern
+        .strip_suffix('*')
+        .map_or((pattern, ""), |head| (head, "*"));
     if head.contains('*') || head.len() < 4 {
         return None;
     }
@@ -130,17 +169,26 @@ fn misspelt(names: &[String], pattern: &str, is_complete: bool, matches: &dyn Fn
     if star.is_empty() && is_complete {
         // Also suggest the part of each name before the dot, such as `pull_request`, which is a valid pattern by
         // itself.
-        let objects = names.iter().filter_map(|name| name.split_once('.').map(|(object, _)| object.to_owned()));
+        let objects = names
+            .iter()
+            .filter_map(|name| name.split_once('.').map(|(object, _)| object.to_owned()));
         candidates.extend(objects.collect::<Vec<_>>());
     }
     let candidates: Vec<&str> = candidates.iter().map(String::as_str).collect();
     let plain = |name: &str| name.to_lowercase().replace('/', "_");
-    let same = candidates.iter().find(|known| plain(known) == plain(head)).copied();
-    let near =
-        nearest(head, &candidates).filter(|known| strsim::levenshtein(head, known) <= if is_complete { 2 } else { 1 });
+    let same = candidates
+        .iter()
+        .find(|known| plain(known) == plain(head))
+        .copied();
+    let near = nearest(head, &candidates)
+        .filter(|known| strsim::levenshtein(head, known) <= if is_complete { 2 } else { 1 });
     let meant = same.or(near)?;
     // If the corrected name is only a prefix of event types, such as `invoice`, suggest `invoice.*`.
-    let rest = if star.is_empty() && !matches(meant) { ".*" } else { star };
+    let rest = if star.is_empty() && !matches(meant) {
+        ".*"
+    } else {
+        star
+    };
     Some(format!("{meant}{rest}"))
 }
 
@@ -152,7 +200,11 @@ mod tests {
     use crate::Mode;
 
     fn of(provider: &str, pattern: &str) -> Option<Doubt> {
-        let secret = if provider == "braintree" { "public:private" } else { "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" };
+        let secret = if provider == "braintree" {
+            "public:private"
+        } else {
+            "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
+        };
         let text = format!("[source.s]\nprovider = '{provider}'\nsecrets = ['{secret}']");
         let config = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).expect("accepted");
         doubt(&config.sources["s"], pattern)
@@ -170,7 +222,11 @@ mod tests {
             ("stripe", "invoice", short("invoice.*")),
             ("stripe", "nothing.of.the.kind", Some(Doubt::Unknown)),
             ("github", "pull_requests", misspelt("pull_request")),
-            ("github", "pull_request.open", misspelt("pull_request.opened")),
+            (
+                "github",
+                "pull_request.open",
+                misspelt("pull_request.opened"),
+            ),
             ("gitlab", "merge_requests", misspelt("merge_request")),
             ("shopify", "orders", short("orders/*")),
             ("shopify", "orders/payed", misspelt("orders/paid")),
@@ -208,9 +264,35 @@ mod tests {
                     "exemption_request_push_ruleset",
                 ],
             ),
-            ("gitlab", &["merge_request", "merge_request.merge", "push", "tag_push", "note"]),
-            ("shopify", &["orders/create", "app/uninstalled", "orders/paid", "customers/redact"]),
-            ("gitlab", &["Push Hook", "Tag Push Hook", "Merge Request Hook", "Job Hook", "Member Hook"]),
+            (
+                "gitlab",
+                &[
+                    "merge_request",
+                    "merge_request.merge",
+                    "push",
+                    "tag_push",
+                    "note",
+                ],
+            ),
+            (
+                "shopify",
+                &[
+                    "orders/create",
+                    "app/uninstalled",
+                    "orders/paid",
+                    "customers/redact",
+                ],
+            ),
+            (
+                "gitlab",
+                &[
+                    "Push Hook",
+                    "Tag Push Hook",
+                    "Merge Request Hook",
+                    "Job Hook",
+                    "Member Hook",
+                ],
+            ),
             ("braintree", &["*"]),
             ("sentry", &["issue", "issue.created"]),
         ] {
@@ -228,10 +310,17 @@ mod tests {
             include_str!("../../../examples/quickstart.rs"),
         ];
         let mut seen = 0;
-        for list in texts.iter().flat_map(|text| text.split("on(\"stripe\", &[").skip(1)) {
+        for list in texts
+            .iter()
+            .flat_map(|text| text.split("on(\"stripe\", &[").skip(1))
+        {
             let (list, _) = list.split_once(']').expect("a list of patterns");
             for pattern in list.split(',') {
-                assert_eq!(of("stripe", pattern.trim().trim_matches('"')), None, "{pattern}");
+                assert_eq!(
+                    of("stripe", pattern.trim().trim_matches('"')),
+                    None,
+                    "{pattern}"
+                );
                 seen += 1;
             }
         }
@@ -243,7 +332,12 @@ mod tests {
         for provider in hookgate_providers::ALL {
             let (names, _) = catalog::events(provider);
             for sample in provider.samples {
-                assert!(names.iter().any(|name| name == sample.event), "{} {}", provider.name, sample.event);
+                assert!(
+                    names.iter().any(|name| name == sample.event),
+                    "{} {}",
+                    provider.name,
+                    sample.event
+                );
             }
         }
     }
@@ -251,13 +345,26 @@ mod tests {
     #[test]
     fn the_first_part_of_a_type_stands_for_all_of_them() {
         let wide = |name: &str, pattern: &str| {
-            widened(&[pattern.to_owned()], &[hookgate_providers::find(name).expect("built in")])
+            widened(
+                &[pattern.to_owned()],
+                &[hookgate_providers::find(name).expect("built in")],
+            )
         };
-        assert_eq!(wide("github", "pull_request"), ["pull_request", "pull_request.*"]);
-        assert_eq!(wide("github", "pull_request.opened"), ["pull_request.opened"]);
+        assert_eq!(
+            wide("github", "pull_request"),
+            ["pull_request", "pull_request.*"]
+        );
+        assert_eq!(
+            wide("github", "pull_request.opened"),
+            ["pull_request.opened"]
+        );
         assert_eq!(wide("gitlab", "Push Hook"), ["Push Hook", "push", "push.*"]);
         assert_eq!(wide("github", "*"), ["*"]);
-        assert_eq!(wide("stripe", "invoice"), ["invoice"], "what a type consists of is not known to be in parts");
+        assert_eq!(
+            wide("stripe", "invoice"),
+            ["invoice"],
+            "what a type consists of is not known to be in parts"
+        );
     }
 
     #[test]
@@ -269,7 +376,10 @@ mod tests {
             ("gitlab", "System Hook"),
         ] {
             assert!(pattern.parse::<Pattern>().is_ok(), "{pattern}");
-            assert!(matches!(of(provider, pattern), Some(Doubt::Impossible(_))), "{provider} {pattern}");
+            assert!(
+                matches!(of(provider, pattern), Some(Doubt::Impossible(_))),
+                "{provider} {pattern}"
+            );
         }
     }
 }

@@ -5,7 +5,9 @@ mod layouts;
 
 use std::borrow::Cow;
 
-use hookgate_providers::{ALL, Coding, Finding, Keys, Provider, Refused, Request, Secret, Verdict, explain, verify};
+use hookgate_providers::{
+    ALL, Coding, Finding, Keys, Provider, Refused, Request, Secret, Verdict, explain, verify,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -84,7 +86,9 @@ pub fn answer(asked: &CapturedRequest<'_>) -> Treatment {
     }
     let refusal = match verify(asked.provider, &asked.request, asked.secrets, asked.now) {
         Ok(Verdict::Handshake(_)) => return Treatment::Handshake,
-        Ok(Verdict::Delivery(_)) if asked.provider.sends_events_by(asked.request.method) => return Treatment::Delivery,
+        Ok(Verdict::Delivery(_)) if asked.provider.sends_events_by(asked.request.method) => {
+            return Treatment::Delivery;
+        }
         Ok(Verdict::Delivery(_)) => {
             let methods = asked.provider.methods.join(", ");
             let sentence = format!(
@@ -111,7 +115,11 @@ pub fn answer(asked: &CapturedRequest<'_>) -> Treatment {
     // unless an unrelated cause is proven. The reason `written_otherwise` (a correct signature in an unexpected format)
     // points to these same settings: `prefix` or `encoding` is wrong.
     let is_notation = |reason: &Diagnosis| reason.code == "written_otherwise";
-    if asked.provider.name == "hmac" && reasons.iter().all(|reason| !reason.is_certain || is_notation(reason)) {
+    if asked.provider.name == "hmac"
+        && reasons
+            .iter()
+            .all(|reason| !reason.is_certain || is_notation(reason))
+    {
         let described = description(asked);
         if described.is_certain {
             reasons.retain(|reason| !is_notation(reason));
@@ -132,15 +140,30 @@ fn description(asked: &CapturedRequest<'_>) -> Diagnosis {
                  `signs` with the sender's documentation (`hookgate providers show hmac`)"
             .to_owned(),
     };
-    Diagnosis { code: "description".into(), sentence, is_certain }
+    Diagnosis {
+        code: "description".into(),
+        sentence,
+        is_certain,
+    }
 }
 
 fn refused(code: &'static str, sentence: String) -> Treatment {
-    Treatment::Refused(code, vec![Diagnosis { code: code.into(), sentence, is_certain: true }])
+    Treatment::Refused(
+        code,
+        vec![Diagnosis {
+            code: code.into(),
+            sentence,
+            is_certain: true,
+        }],
+    )
 }
 
 fn reason(finding: &Finding) -> Diagnosis {
-    Diagnosis { code: code(finding).into(), sentence: finding.to_string(), is_certain: finding.is_certain() }
+    Diagnosis {
+        code: code(finding).into(),
+        sentence: finding.to_string(),
+        is_certain: finding.is_certain(),
+    }
 }
 
 /// Returns the machine-readable code for a kind of finding. Scripts rely on these codes, so they must never change.

@@ -122,27 +122,46 @@ impl FindingKind {
     }
 
     const fn info(name: &'static str) -> Self {
-        Self { severity: "info", ..Self::notice(name) }
+        Self {
+            severity: "info",
+            ..Self::notice(name)
+        }
     }
 
     const fn warning(name: &'static str, incident: IncidentKind) -> Self {
-        Self { severity: "warning", incident: Some(incident), ..Self::notice(name).with_event() }
+        Self {
+            severity: "warning",
+            incident: Some(incident),
+            ..Self::notice(name).with_event()
+        }
     }
 
     const fn error(name: &'static str, incident: IncidentKind) -> Self {
-        Self { severity: "error", ..Self::warning(name, incident) }
+        Self {
+            severity: "error",
+            ..Self::warning(name, incident)
+        }
     }
 
     const fn critical(name: &'static str, incident: IncidentKind) -> Self {
-        Self { severity: "critical", ..Self::warning(name, incident) }
+        Self {
+            severity: "critical",
+            ..Self::warning(name, incident)
+        }
     }
 
     const fn subject(self, subject: &'static str) -> Self {
-        Self { subject: Some(subject), ..self }
+        Self {
+            subject: Some(subject),
+            ..self
+        }
     }
 
     const fn explained_by(self, explained_by: &'static [IncidentKind]) -> Self {
-        Self { explained_by, ..self }
+        Self {
+            explained_by,
+            ..self
+        }
     }
 
     const fn with_event(self) -> Self {
@@ -150,11 +169,17 @@ impl FindingKind {
     }
 
     const fn event_after(self, seconds: i64) -> Self {
-        Self { event_after: Some(seconds), ..self }
+        Self {
+            event_after: Some(seconds),
+            ..self
+        }
     }
 
     const fn without_event(self) -> Self {
-        Self { event_after: None, ..self }
+        Self {
+            event_after: None,
+            ..self
+        }
     }
 
     const fn meaning(self, meaning: &'static str) -> Self {
@@ -166,7 +191,10 @@ impl FindingKind {
     }
 
     const fn link(self, link: &'static str) -> Self {
-        Self { link: Some(link), ..self }
+        Self {
+            link: Some(link),
+            ..self
+        }
     }
 }
 
@@ -177,9 +205,17 @@ mod tests {
     #[test]
     fn every_finding_has_advice_and_is_only_explained_by_earlier_incidents() {
         for kind in kinds::ALL {
-            assert!(!kind.meaning.is_empty() && !kind.advice.is_empty(), "{}", kind.name);
+            assert!(
+                !kind.meaning.is_empty() && !kind.advice.is_empty(),
+                "{}",
+                kind.name
+            );
             if let Some(own) = kind.incident {
-                assert!(kind.explained_by.iter().all(|other| *other < own), "{}", kind.name);
+                assert!(
+                    kind.explained_by.iter().all(|other| *other < own),
+                    "{}",
+                    kind.name
+                );
             }
         }
     }

@@ -169,26 +169,30 @@ settings! {
     }
 }
 
-const HOLD_EXAMPLE: &str =
-    "[[forward]]\nname = \"payouts\"\nfrom = \"stripe\"\nto = \"https://bank.example.com/payouts\"\nsign = \"none\"";
+const HOLD_EXAMPLE: &str = "[[forward]]\nname = \"payouts\"\nfrom = \"stripe\"\nto = \"https://bank.example.com/payouts\"\nsign = \"none\"";
 const COMMAND_EXAMPLE: &str = "[[forward]]\nname = \"deploy\"\nfrom = \"@outbox\"";
-const COMMAND_ENV_EXAMPLE: &str = "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
-const COMMAND_DIR_EXAMPLE: &str = "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";
-const EXITS_EXAMPLE: &str = "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
-const TABLE_EXAMPLE: &str = "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
-const OAUTH2_EXAMPLE: &str =
-    "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
-const BATCH_EXAMPLE: &str =
-    "[[forward]]\nname = \"warehouse\"\nfrom = \"stripe\"\nto = \"https://data.example.com/events\"\nsign = \"none\"";
-const AWS_EXAMPLE: &str =
-    "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
-const EXCHANGE_EXAMPLE: &str = "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";
-const QUEUE_EXAMPLE: &str = "[[forward]]\nname = \"rabbitmq\"\nfrom = \"@outbox\"\nto = \"amqps://mq.internal/shop\"";
-const REDIS_EXAMPLE: &str = "[[forward]]\nname = \"redis\"\nfrom = \"@outbox\"\nto = \"redis://redis.internal\"";
-const TRIMMED_EXAMPLE: &str =
-    "[[forward]]\nname = \"recent\"\nfrom = \"@outbox\"\nto = \"rediss://redis.internal/1\"\nstream = \"hooks\"";
-const NATS_EXAMPLE: &str = "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
-const KAFKA_EXAMPLE: &str = "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
+const COMMAND_ENV_EXAMPLE: &str =
+    "[[forward]]\nname = \"release\"\nfrom = \"@outbox\"\ncommand = [\"./release.sh\"]";
+const COMMAND_DIR_EXAMPLE: &str =
+    "[[forward]]\nname = \"pull\"\nfrom = \"@outbox\"\ncommand = [\"git\", \"pull\"]";
+const EXITS_EXAMPLE: &str =
+    "[[forward]]\nname = \"import\"\nfrom = \"@outbox\"\ncommand = [\"./import.py\"]";
+const TABLE_EXAMPLE: &str =
+    "[[forward]]\nname = \"rows\"\nfrom = \"@outbox\"\nto = \"postgres://db.internal/app\"";
+const OAUTH2_EXAMPLE: &str = "[[forward]]\nname = \"crm\"\nfrom = \"stripe\"\nto = \"https://crm.example.com/hooks\"\nsign = \"none\"";
+const BATCH_EXAMPLE: &str = "[[forward]]\nname = \"warehouse\"\nfrom = \"stripe\"\nto = \"https://data.example.com/events\"\nsign = \"none\"";
+const AWS_EXAMPLE: &str = "[[forward]]\nname = \"orders\"\nfrom = \"stripe\"\nto = \"https://orders.example.com/hooks\"\nsign = \"none\"";
+const EXCHANGE_EXAMPLE: &str =
+    "[[forward]]\nname = \"exchange\"\nfrom = \"@outbox\"\nto = \"amqp://mq.internal\"";
+const QUEUE_EXAMPLE: &str =
+    "[[forward]]\nname = \"rabbitmq\"\nfrom = \"@outbox\"\nto = \"amqps://mq.internal/shop\"";
+const REDIS_EXAMPLE: &str =
+    "[[forward]]\nname = \"redis\"\nfrom = \"@outbox\"\nto = \"redis://redis.internal\"";
+const TRIMMED_EXAMPLE: &str = "[[forward]]\nname = \"recent\"\nfrom = \"@outbox\"\nto = \"rediss://redis.internal/1\"\nstream = \"hooks\"";
+const NATS_EXAMPLE: &str =
+    "[[forward]]\nname = \"stream\"\nfrom = \"@outbox\"\nto = \"nats://nats.internal:4222\"";
+const KAFKA_EXAMPLE: &str =
+    "[[forward]]\nname = \"kafka\"\nfrom = \"@outbox\"\nto = \"kafka://a:9092,b:9092\"";
 const SASL_EXAMPLE: &str = "[[forward]]\nname = \"kafka-login\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
     topic = \"hooks\"\nauth = { basic = { user = \"hookgate\", password = { env = \"KAFKA_PASSWORD\" } } }";
 const BEARER_EXAMPLE: &str = "[[forward]]\nname = \"kafka-token\"\nfrom = \"@outbox\"\nto = \"kafka+tls://a:9093\"\n\
@@ -197,12 +201,9 @@ const COMPRESSED_EXAMPLE: &str =
     "[[forward]]\nname = \"compressed\"\nfrom = \"@outbox\"\nto = \"kafka://a\"\ntopic = \"hooks\"";
 const LIMITED_EXAMPLE: &str =
     "[[forward]]\nname = \"limited\"\nfrom = \"@outbox\"\nto = \"kafka://a\"\ntopic = \"hooks\"";
-const REPLICATED_EXAMPLE: &str =
-    "[[forward]]\nname = \"replicated\"\nfrom = \"@outbox\"\nto = \"redis://a,b,c\"\nstream = \"hooks\"";
-const NATS_CREDENTIALS_EXAMPLE: &str =
-    "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
-const NKEY_EXAMPLE: &str =
-    "[[forward]]\nname = \"cluster\"\nfrom = \"@outbox\"\nto = \"nats://a.internal,b.internal\"\nsubject = \"hooks\"";
+const REPLICATED_EXAMPLE: &str = "[[forward]]\nname = \"replicated\"\nfrom = \"@outbox\"\nto = \"redis://a,b,c\"\nstream = \"hooks\"";
+const NATS_CREDENTIALS_EXAMPLE: &str = "[[forward]]\nname = \"cloud\"\nfrom = \"@outbox\"\nto = \"tls://nats.example.com\"\nsubject = \"hooks\"";
+const NKEY_EXAMPLE: &str = "[[forward]]\nname = \"cluster\"\nfrom = \"@outbox\"\nto = \"nats://a.internal,b.internal\"\nsubject = \"hooks\"";
 
 /// The settings of a forward, the built-in handler that sends received events to a destination.
 #[derive(Clone, Serialize)]
@@ -235,7 +236,10 @@ pub struct Forward {
     /// Whether the destination has a circuit breaker.
     pub breaker: bool,
     /// Credentials for the destination, sent in the `authorization` header.
-    #[serde(serialize_with = "crate::declare::serialize", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        serialize_with = "crate::declare::serialize",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub auth: Option<StaticHeader>,
     /// How the forward connects to its destination.
     #[serde(flatten)]
@@ -272,7 +276,11 @@ fn as_text<S: Serializer>(url: &Url, out: S) -> Result<S::Ok, S::Error> {
 }
 
 fn as_table<S: Serializer>(headers: &[StaticHeader], out: S) -> Result<S::Ok, S::Error> {
-    out.collect_map(headers.iter().map(|header| (header.name.as_str(), header.shown())))
+    out.collect_map(
+        headers
+            .iter()
+            .map(|header| (header.name.as_str(), header.shown())),
+    )
 }
 
 shown!(StaticHeader, |it| match it.value.to_str() {
@@ -291,9 +299,13 @@ impl ForwardSettings {
             // Fails if it is missing.
             table.get::<address::WrittenTo>("to", reader)?;
         }
-        let (frozen, rules) = written.resolve(table, sources, reader).ok_or(Stop::Refused)?;
+        let (frozen, rules) = written
+            .resolve(table, sources, reader)
+            .ok_or(Stop::Refused)?;
         let forward = Self::extend(frozen, table, reader)?;
-        reader.accept((rules.check)(&table.path, &forward)).map(|()| forward)
+        reader
+            .accept((rules.check)(&table.path, &forward))
+            .map(|()| forward)
     }
 }
 
@@ -307,13 +319,19 @@ shown!(Url, |it| it.as_str());
 pub(crate) fn http_url(key: &str, text: &str) -> Result<Url, String> {
     let (prefix, setting) = key.rsplit_once('.').unwrap_or_default();
     // These errors do not quote the URL, because it may contain credentials.
-    let url = Url::parse(text)
-        .map_err(|error| format!("`{key}` is not a URL ({error}): write http://host/path or https://host/path"))?;
+    let url = Url::parse(text).map_err(|error| {
+        format!("`{key}` is not a URL ({error}): write http://host/path or https://host/path")
+    })?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(format!("`{key}` has the scheme `{}`: only http and https are supported", url.scheme()));
+        return Err(format!(
+            "`{key}` has the scheme `{}`: only http and https are supported",
+            url.scheme()
+        ));
     }
     if has_credentials(&url) && setting == "to" && prefix.starts_with("proxy.") {
-        return Err(format!("`{prefix}.to` has credentials in it: remove them, because each caller sends its own"));
+        return Err(format!(
+            "`{prefix}.to` has credentials in it: remove them, because each caller sends its own"
+        ));
     }
     if has_credentials(&url) {
         return Err(format!(
@@ -324,7 +342,9 @@ pub(crate) fn http_url(key: &str, text: &str) -> Result<Url, String> {
     }
     written_out(key, text, &url)?;
     if url.fragment().is_some() {
-        return Err(format!("`{key}` has a fragment (#…), which HTTP does not send: remove it"));
+        return Err(format!(
+            "`{key}` has a fragment (#…), which HTTP does not send: remove it"
+        ));
     }
     Ok(url)
 }
@@ -337,35 +357,57 @@ pub fn has_credentials(url: &Url) -> bool {
 /// Whether a URL names this machine, as `localhost` or by a loopback address.
 pub(crate) fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host == "localhost"
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 /// Refuses an IPv4 address that is not in dotted decimal form. For example, HTTP clients read `0x7f.1` and `2130706433`
 /// as 127.0.0.1. Such forms hide the real destination from readers, and from tools that check a generated configuration
 /// for private addresses.
 pub(crate) fn written_out(key: &str, text: &str, url: &Url) -> Result<(), String> {
-    let Some(address) = url.host_str().filter(|host| host.parse::<Ipv4Addr>().is_ok()) else {
+    let Some(address) = url
+        .host_str()
+        .filter(|host| host.parse::<Ipv4Addr>().is_ok())
+    else {
         return Ok(());
     };
-    let after = text.split_once("//").and_then(|(_, rest)| rest.strip_prefix(address));
+    let after = text
+        .split_once("//")
+        .and_then(|(_, rest)| rest.strip_prefix(address));
     if after.is_some_and(|after| after.is_empty() || after.starts_with([':', '/', '?', '#'])) {
         return Ok(());
     }
-    Err(format!("`{key}` is a non-standard form of {address}: use standard dotted-decimal notation"))
+    Err(format!(
+        "`{key}` is a non-standard form of {address}: use standard dotted-decimal notation"
+    ))
 }
 
 const CREDENTIALS: [&str; 3] = ["authorization", "cookie", "x-api-key"];
 
-fn header(prefix: &str, name: &str, setting: WrittenSecret, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
+fn header(
+    prefix: &str,
+    name: &str,
+    setting: WrittenSecret,
+    keyring: &Keyring<'_>,
+) -> Result<StaticHeader, String> {
     let key = format!("{prefix}.headers.{name}");
-    let name: HeaderName = name
-        .to_ascii_lowercase()
-        .parse()
-        .map_err(|_| format!("`{}` is not a header name: use letters, digits and -", key.escape_debug()))?;
+    let name: HeaderName = name.to_ascii_lowercase().parse().map_err(|_| {
+        format!(
+            "`{}` is not a header name: use letters, digits and -",
+            key.escape_debug()
+        )
+    })?;
     // `Content-Encoding` can't be configured either. The body is forwarded exactly as it was received, so a configured
     // encoding might not match the body.
-    if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || name == http::header::CONTENT_ENCODING {
-        return Err(format!("`{key}` is a header that hookgate or HTTP sets itself: choose another name"));
+    if is_of_a_hop(name.as_str())
+        || is_ours(name.as_str())
+        || name == http::header::CONTENT_ENCODING
+    {
+        return Err(format!(
+            "`{key}` is a header that hookgate or HTTP sets itself: choose another name"
+        ));
     }
     let literal = matches!(setting.place, SecretLocation::Literal(_));
     if literal && keyring.mode != Mode::Dev && CREDENTIALS.contains(&name.as_str()) {
@@ -382,5 +424,9 @@ fn header(prefix: &str, name: &str, setting: WrittenSecret, keyring: &Keyring<'_
         )
     })?;
     value.set_sensitive(!literal || CREDENTIALS.contains(&name.as_str()));
-    Ok(StaticHeader { name, value, reference: secret.reference().clone() })
+    Ok(StaticHeader {
+        name,
+        value,
+        reference: secret.reference().clone(),
+    })
 }

@@ -14,7 +14,8 @@ use reqwest::Url;
 /// Parses a server of a broker, and gives it the usual port if it has none. Errors do not quote the text, which may be a
 /// secret. The caller refuses a URL without a host, in its own words.
 fn server(prefix: &str, text: &str, example: &str, port: fn(&Url) -> u16) -> Result<Url, String> {
-    let mut url = Url::parse(text).map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write {example}"))?;
+    let mut url = Url::parse(text)
+        .map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write {example}"))?;
     crate::written_out(&format!("{prefix}.to"), text, &url)?;
     let _ = url.set_port(url.port().or(Some(port(&url))));
     Ok(url)
@@ -25,8 +26,21 @@ fn has_host(url: &Url) -> bool {
 }
 
 /// Like [`server`], for a URL with a host and nothing after its port. `why` continues the error for any other.
-fn bare_server(prefix: &str, text: &str, example: &str, port: fn(&Url) -> u16, why: &str) -> Result<Url, String> {
+fn bare_server(
+    prefix: &str,
+    text: &str,
+    example: &str,
+    port: fn(&Url) -> u16,
+    why: &str,
+) -> Result<Url, String> {
     let url = server(prefix, text, example, port)?;
-    let is_bare = has_host(&url) && matches!(url.path(), "" | "/") && url.query().is_none() && url.fragment().is_none();
-    if is_bare { Ok(url) } else { Err(format!("`{prefix}.to` {why}")) }
+    let is_bare = has_host(&url)
+        && matches!(url.path(), "" | "/")
+        && url.query().is_none()
+        && url.fragment().is_none();
+    if is_bare {
+        Ok(url)
+    } else {
+        Err(format!("`{prefix}.to` {why}"))
+    }
 }

@@ -45,7 +45,10 @@ impl<'t> Layers<'t> {
         let parsed = DeTable::parse(text).map_err(|error| {
             let at = error.span().map(|span| span.start);
             let slip = at.and_then(|at| syntax::slip(text, at, error.message()));
-            self.error(at.map(|at| at + start), slip.unwrap_or_else(|| phrase::from_toml(error.message())))
+            self.error(
+                at.map(|at| at + start),
+                slip.unwrap_or_else(|| phrase::from_toml(error.message())),
+            )
         })?;
         for (key, value) in shift_table(parsed.into_inner(), start) {
             merge(&mut self.table, key, value);
@@ -54,7 +57,12 @@ impl<'t> Layers<'t> {
     }
 
     /// Sets one value from an environment variable. If `text` is not a valid TOML value, it is used as a string.
-    pub(super) fn add_variable(&mut self, variable: &str, path: &[&str], text: &'t str) -> Result<(), ConfigError> {
+    pub(super) fn add_variable(
+        &mut self,
+        variable: &str,
+        path: &[&str],
+        text: &'t str,
+    ) -> Result<(), ConfigError> {
         self.add_value(LayerOrigin::Variable(variable.to_owned()), path, text)
     }
 
@@ -63,7 +71,12 @@ impl<'t> Layers<'t> {
         self.add_value(LayerOrigin::Default, path, text)
     }
 
-    fn add_value(&mut self, origin: LayerOrigin, path: &[&str], text: &'t str) -> Result<(), ConfigError> {
+    fn add_value(
+        &mut self,
+        origin: LayerOrigin,
+        path: &[&str],
+        text: &'t str,
+    ) -> Result<(), ConfigError> {
         let start = self.add_piece(origin, text);
         let span = start..start + text.len();
         let value = match DeValue::parse(text) {
@@ -71,27 +84,40 @@ impl<'t> Layers<'t> {
             Err(_) => Spanned::new(span.clone(), DeValue::String(Cow::Borrowed(text))),
         };
         prepare_list(&mut self.table, path, &span);
-        place(&mut self.table, path, value, &span).map_err(|sentence| self.error(Some(start), sentence))
+        place(&mut self.table, path, value, &span)
+            .map_err(|sentence| self.error(Some(start), sentence))
     }
 
     /// Sets a string that was made from an environment variable.
-    pub(super) fn add_derived(&mut self, variable: &str, path: &[&str], value: String) -> Result<(), ConfigError> {
+    pub(super) fn add_derived(
+        &mut self,
+        variable: &str,
+        path: &[&str],
+        value: String,
+    ) -> Result<(), ConfigError> {
         let start = self.add_piece(LayerOrigin::Variable(variable.to_owned()), "");
         let span = start..start;
         let value = Spanned::new(span.clone(), DeValue::String(Cow::Owned(value)));
-        place(&mut self.table, path, value, &span).map_err(|sentence| self.error(Some(start), sentence))
+        place(&mut self.table, path, value, &span)
+            .map_err(|sentence| self.error(Some(start), sentence))
     }
 
     /// The value that an option of a section has so far.
     pub(super) fn value(&self, section: &str, option: &str) -> Option<&DeValue<'t>> {
-        self.table.get(section)?.get_ref().as_table()?.get(option).map(Spanned::get_ref)
+        self.table
+            .get(section)?
+            .get_ref()
+            .as_table()?
+            .get(option)
+            .map(Spanned::get_ref)
     }
 
     /// Copies default settings from the section `ancestor` into each table under `heirs`, unless that table has its own
     /// value. `heirs` names a table of tables or an array of tables. A table with its own non-empty `retry` list does
     /// not inherit `attempts`, because the list's length determines the number of attempts.
     pub(super) fn inherit(&mut self, heirs: &str, ancestor: &str) {
-        let Some(DeValue::Table(ancestor)) = self.table.get(ancestor).map(|v| v.get_ref().clone()) else {
+        let Some(DeValue::Table(ancestor)) = self.table.get(ancestor).map(|v| v.get_ref().clone())
+        else {
             return;
         };
         let fill = |heir: &mut Spanned<DeValue<'t>>| {
@@ -113,20 +139,33 @@ impl<'t> Layers<'t> {
 
     /// The merged settings.
     pub(super) fn root(&self) -> Entry<'t> {
-        Entry { key: String::new(), value: Spanned::new(0..0, DeValue::Table(self.table.clone())) }
+        Entry {
+            key: String::new(),
+            value: Spanned::new(0..0, DeValue::Table(self.table.clone())),
+        }
     }
 
     fn add_piece(&mut self, origin: LayerOrigin, text: &'t str) -> usize {
         // Leave a gap of one byte between pieces. An error can point just past the end of a piece, and without the gap
         // that position would belong to the next piece.
-        let start = self.pieces.last().map_or(0, |last| last.start + last.text.len() + 1);
-        self.pieces.push(Piece { origin, start, text });
+        let start = self
+            .pieces
+            .last()
+            .map_or(0, |last| last.start + last.text.len() + 1);
+        self.pieces.push(Piece {
+            origin,
+            start,
+            text,
+        });
         start
     }
 
     /// Rewrites a parser's message, and says in which layer the offset `at` lies.
     pub(super) fn explain(&self, message: &str, at: usize) -> ConfigError {
-        self.error(Some(at), self.with_remedy(phrase::from_toml(message), message, at))
+        self.error(
+            Some(at),
+            self.with_remedy(phrase::from_toml(message), message, at),
+        )
     }
 
     fn piece(&self, at: usize) -> Option<&Piece<'t>> {
@@ -141,7 +180,12 @@ impl<'t> Layers<'t> {
             LayerOrigin::Default => sentence,
             LayerOrigin::Variable(name) => format!("environment variable {name}: {sentence}"),
             LayerOrigin::File(file) => {
-                let line = 1 + piece.text.bytes().take(at - piece.start).filter(|byte| *byte == b'\n').count();
+                let line = 1 + piece
+                    .text
+                    .bytes()
+                    .take(at - piece.start)
+                    .filter(|byte| *byte == b'\n')
+                    .count();
                 format!("{file}:{line}: {sentence}")
             }
         })
@@ -150,17 +194,26 @@ impl<'t> Layers<'t> {
 
 /// Whether a table has a non-empty list of `retry` delays but no `attempts` setting.
 fn lists_waits(table: &DeTable<'_>) -> bool {
-    let listed =
-        table.get("retry").is_some_and(|waits| waits.get_ref().as_array().is_some_and(|waits| !waits.is_empty()));
+    let listed = table.get("retry").is_some_and(|waits| {
+        waits
+            .get_ref()
+            .as_array()
+            .is_some_and(|waits| !waits.is_empty())
+    });
     listed && !table.contains_key("attempts")
 }
 
 /// Sets `key` to the new value `above`. If the old and new values are both tables, they are merged recursively instead.
 fn merge<'t>(below: &mut DeTable<'t>, key: Spanned<Cow<'t, str>>, above: Spanned<DeValue<'t>>) {
     let span = above.span();
-    match (below.get_mut(&key).map(Spanned::get_mut), above.into_inner()) {
+    match (
+        below.get_mut(&key).map(Spanned::get_mut),
+        above.into_inner(),
+    ) {
         (Some(DeValue::Table(below)), DeValue::Table(above)) => {
-            above.into_iter().for_each(|(key, value)| merge(below, key, value));
+            above
+                .into_iter()
+                .for_each(|(key, value)| merge(below, key, value));
         }
         (_, above) => {
             below.insert(key, Spanned::new(span, above));
@@ -184,22 +237,39 @@ fn prepare_list(root: &mut DeTable<'_>, path: &[&str], span: &Range<usize>) {
         [list @ ("forward" | "pull"), name, _, ..] => (root, list, name),
         [section @ "operator", list @ "token", name, _, ..] => {
             let empty = || Spanned::new(span.clone(), DeValue::Table(DeTable::new()));
-            let DeValue::Table(operator) = root.entry(spanned(section)).or_insert_with(empty).get_mut() else { return };
+            let DeValue::Table(operator) =
+                root.entry(spanned(section)).or_insert_with(empty).get_mut()
+            else {
+                return;
+            };
             (operator, list, name)
         }
         _ => return,
     };
     let empty = || Spanned::new(span.clone(), DeValue::Array(DeArray::new()));
-    let DeValue::Array(entries) = table.entry(spanned(list)).or_insert_with(empty).get_mut() else { return };
-    if adds_entry(path) && !entries.iter().filter_map(|entry| entry.get_ref().as_table()).any(|it| is_named(it, name)) {
+    let DeValue::Array(entries) = table.entry(spanned(list)).or_insert_with(empty).get_mut() else {
+        return;
+    };
+    if adds_entry(path)
+        && !entries
+            .iter()
+            .filter_map(|entry| entry.get_ref().as_table())
+            .any(|it| is_named(it, name))
+    {
         let mut entry = DeTable::new();
-        entry.insert(spanned("name"), Spanned::new(span.clone(), DeValue::String(name.to_owned().into())));
+        entry.insert(
+            spanned("name"),
+            Spanned::new(span.clone(), DeValue::String(name.to_owned().into())),
+        );
         entries.push(Spanned::new(span.clone(), DeValue::Table(entry)));
     }
 }
 
 fn is_named(table: &DeTable<'_>, segment: &str) -> bool {
-    table.get("name").and_then(|name| name.get_ref().as_str()).is_some_and(|name| same_name(name, segment))
+    table
+        .get("name")
+        .and_then(|name| name.get_ref().as_str())
+        .is_some_and(|name| same_name(name, segment))
 }
 
 /// Sets `value` at `path`, a list of keys taken from an environment variable's name. In an array of tables, a key
@@ -210,15 +280,27 @@ fn place<'t>(
     value: Spanned<DeValue<'t>>,
     span: &Range<usize>,
 ) -> Result<(), String> {
-    let (&segment, rest) =
-        path.split_first().ok_or("the variable's name is incomplete: append the name of a setting")?;
-    let key = table.keys().map(Spanned::get_ref).find(|key| same_name(key, segment)).cloned();
-    let key = Spanned::new(span.clone(), key.unwrap_or_else(|| segment.to_owned().into()));
+    let (&segment, rest) = path
+        .split_first()
+        .ok_or("the variable's name is incomplete: append the name of a setting")?;
+    let key = table
+        .keys()
+        .map(Spanned::get_ref)
+        .find(|key| same_name(key, segment))
+        .cloned();
+    let key = Spanned::new(
+        span.clone(),
+        key.unwrap_or_else(|| segment.to_owned().into()),
+    );
     if rest.is_empty() {
         merge(table, key, value);
         return Ok(());
     }
-    match table.entry(key).or_insert_with(|| Spanned::new(span.clone(), DeValue::Table(DeTable::new()))).get_mut() {
+    match table
+        .entry(key)
+        .or_insert_with(|| Spanned::new(span.clone(), DeValue::Table(DeTable::new())))
+        .get_mut()
+    {
         DeValue::Table(inner) => place(inner, rest, value, span),
         DeValue::Array(array) => {
             for element in array.iter_mut() {
@@ -229,10 +311,14 @@ fn place<'t>(
                 }
             }
             let needed = LISTS.iter().find(|(list, _)| *list == segment);
-            let remedy =
-                needed.map(|(_, option)| format!(": correct the name, or add one by setting its `{option}` too"));
+            let remedy = needed.map(|(_, option)| {
+                format!(": correct the name, or add one by setting its `{option}` too")
+            });
             let remedy = remedy.unwrap_or_default();
-            Err(format!("there is no `{segment}` named `{}` in the file to override{remedy}", rest[0]))
+            Err(format!(
+                "there is no `{segment}` named `{}` in the file to override{remedy}",
+                rest[0]
+            ))
         }
         _ => Err(format!("`{segment}` is a single value, not a table")),
     }
@@ -246,13 +332,23 @@ fn shift(value: Spanned<DeValue<'_>>, by: usize) -> Spanned<DeValue<'_>> {
     let span = value.span();
     let inner = match value.into_inner() {
         DeValue::Table(table) => DeValue::Table(shift_table(table, by)),
-        DeValue::Array(array) => DeValue::Array(array.into_iter().map(|element| shift(element, by)).collect()),
+        DeValue::Array(array) => DeValue::Array(
+            array
+                .into_iter()
+                .map(|element| shift(element, by))
+                .collect(),
+        ),
         scalar => scalar,
     };
     Spanned::new(span.start + by..span.end + by, inner)
 }
 
 fn shift_table(table: DeTable<'_>, by: usize) -> DeTable<'_> {
-    let shift_key = |key: Spanned<_>| Spanned::new(key.span().start + by..key.span().end + by, key.into_inner());
-    table.into_iter().map(|(key, value)| (shift_key(key), shift(value, by))).collect()
+    let shift_key = |key: Spanned<_>| {
+        Spanned::new(key.span().start + by..key.span().end + by, key.into_inner())
+    };
+    table
+        .into_iter()
+        .map(|(key, value)| (shift_key(key), shift(value, by)))
+        .collect()
 }

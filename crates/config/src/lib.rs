@@ -17,7 +17,11 @@
 //! options from them, and `check/` finds those that contradict each other. toml parses, and serde reads each single
 //! value. Tables are not left to serde, which stops at the first error and knows nothing of an option's documentation.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[allow(unused_imports, reason = "for whatever logs here later")]
 #[macro_use(module_path)]
@@ -91,21 +95,28 @@ pub use forward::oauth2::{ClientAuth, OAuth2Settings};
 pub use forward::program::Program;
 pub use forward::script::{ScriptEnv, ScriptLimits, ScriptSource};
 pub use forward::table::TableName;
-pub use forward::{Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader};
+pub use forward::{
+    Connection, Forward, ForwardTls, Http2, Method, Permanent, Repeats, Signing, StaticHeader,
+};
 pub(crate) use forward::{Form, http_url, written_out};
-pub use forward::{ForwardSettings, Login, Rules, has_credentials, is_of_a_hop, is_ours, trusting, with_key};
+pub use forward::{
+    ForwardSettings, Login, Rules, has_credentials, is_of_a_hop, is_ours, trusting, with_key,
+};
 pub use load::Rereader;
 pub use load::one_source::{Interest, OneSource};
 pub use load::{DEFAULT_TOML, LoadOptions};
-pub use name::{Name, OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url, template_of};
+pub use name::{
+    Name, OUTBOX, check_tenant, declared_name, is_endpoint, is_operation, is_plain_in_url,
+    template_of,
+};
 pub use phrase::{from_other_toml, is_near};
 pub(crate) use policy::UNBOUNDED;
 pub use policy::{Conflict, GIVE_UP_AFTER, HandlerPolicy, OnFailure, Order, bounds, listed};
 pub use print::significant;
 pub use provider::endpoint_key;
 pub use proxy::{
-    ApiProxySettings, Applied, Credentials, Guards, KeyField, RouteSettings, chooses_an_account, climbs,
-    is_surely_secret, only_names_a_caller, plain_path, tools_of,
+    ApiProxySettings, Applied, Credentials, Guards, KeyField, RouteSettings, chooses_an_account,
+    climbs, is_surely_secret, only_names_a_caller, plain_path, tools_of,
 };
 pub use pull::{Pull, PullSettings};
 pub use rate::Rate;

@@ -7,7 +7,9 @@ use serde::de::{self, Deserialize, Deserializer, Visitor};
 /// `localhost` means 127.0.0.1. Other host names are rejected, because they may resolve differently on each machine.
 pub fn parse(text: &str) -> Result<SocketAddr, AddrParseError> {
     match text.split_once(':') {
-        Some((host, port)) if host.eq_ignore_ascii_case("localhost") => format!("127.0.0.1:{port}").parse(),
+        Some((host, port)) if host.eq_ignore_ascii_case("localhost") => {
+            format!("127.0.0.1:{port}").parse()
+        }
         _ => text.parse(),
     }
 }
@@ -43,8 +45,12 @@ mod tests {
 
     #[test]
     fn localhost_is_the_loopback_address() {
-        let env = BTreeMap::from([("HOOKGATE__SERVER__OPERATOR".to_owned(), "localhost:9001".to_owned())]);
-        let settings = Settings::from_toml("[server]\ningest = 'localhost:9000'", &env, Mode::Dev).unwrap();
+        let env = BTreeMap::from([(
+            "HOOKGATE__SERVER__OPERATOR".to_owned(),
+            "localhost:9001".to_owned(),
+        )]);
+        let settings =
+            Settings::from_toml("[server]\ningest = 'localhost:9000'", &env, Mode::Dev).unwrap();
         assert_eq!(settings.server.ingest.to_string(), "127.0.0.1:9000");
         assert_eq!(settings.server.operator.to_string(), "127.0.0.1:9001");
     }

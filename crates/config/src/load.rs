@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 use super::error::{ConfigError, Errors};
 use super::layers::{Layers, adds_entry};
 use super::secret::Keyring;
-use super::{Config, DatabaseSettings, Mode, ServerSettings, Settings, env_file, platform, read_utf8};
+use super::{
+    Config, DatabaseSettings, Mode, ServerSettings, Settings, env_file, platform, read_utf8,
+};
 use crate::declare::{Reader, Stop, Table};
 pub use again::Rereader;
 
@@ -57,19 +59,30 @@ where
     /// Adds the variables from this env file. They override the process environment, so that a reload picks up edits to
     /// the file.
     fn with_env_file(mut self, file: &Path) -> Result<Self, ConfigError> {
-        env_file::add(&mut self.env, &file.display().to_string(), &read_env_file(file)?);
+        env_file::add(
+            &mut self.env,
+            &file.display().to_string(),
+            &read_env_file(file)?,
+        );
         Ok(self)
     }
 
     /// Where the configuration file is looked for, unless a variable holds its text.
     fn config_path(&self) -> PathBuf {
-        named_file(self).ok().flatten().map_or_else(|| PathBuf::from(DEFAULT_FILE), |(path, _)| path)
+        named_file(self)
+            .ok()
+            .flatten()
+            .map_or_else(|| PathBuf::from(DEFAULT_FILE), |(path, _)| path)
     }
 }
 
 fn read_env_file(file: &Path) -> Result<Vec<u8>, ConfigError> {
-    std::fs::read(file)
-        .map_err(|error| ConfigError::unreadable(&format!("the file {}, named by --env-file,", file.display()), error))
+    std::fs::read(file).map_err(|error| {
+        ConfigError::unreadable(
+            &format!("the file {}, named by --env-file,", file.display()),
+            error,
+        )
+    })
 }
 
 impl Settings {
@@ -80,7 +93,11 @@ impl Settings {
     }
 
     /// Like [`Settings::load`], but parses `text` instead of a file. `{ file = … }` secrets are still read from disk.
-    pub fn from_toml(text: &str, env: &BTreeMap<String, String>, mode: Mode) -> Result<Self, ConfigError> {
+    pub fn from_toml(
+        text: &str,
+        env: &BTreeMap<String, String>,
+        mode: Mode,
+    ) -> Result<Self, ConfigError> {
         from_text(text, env, mode, Self::read)
     }
 
@@ -91,9 +108,11 @@ impl Settings {
 
     /// Whether there is an `[[operator.token]]`. No secret is fetched.
     pub fn has_tokens(options: &LoadOptions) -> bool {
-        let count = from_file(options, |root, _| match root.table("operator")?.entry("token") {
-            Some(tokens) => Ok(tokens.list()?.len()),
-            None => Ok(0),
+        let count = from_file(options, |root, _| {
+            match root.table("operator")?.entry("token") {
+                Some(tokens) => Ok(tokens.list()?.len()),
+                None => Ok(0),
+            }
         });
         count.is_ok_and(|count| count > 0)
     }
@@ -109,8 +128,12 @@ impl Settings {
     }
 
     /// Reads only `[database]`, as the environment sets it without a file.
-    pub fn database_of_variables(env: &BTreeMap<String, String>) -> Result<DatabaseSettings, ConfigError> {
-        from_text("", env, Mode::Serve, |root, reader| root.section("database", reader))
+    pub fn database_of_variables(
+        env: &BTreeMap<String, String>,
+    ) -> Result<DatabaseSettings, ConfigError> {
+        from_text("", env, Mode::Serve, |root, reader| {
+            root.section("database", reader)
+        })
     }
 }
 
@@ -122,7 +145,11 @@ impl Config {
     }
 
     /// Like [`Config::load`], but parses `text` instead of a file. `{ file = … }` secrets are still read from disk.
-    pub fn from_toml(text: &str, env: &BTreeMap<String, String>, mode: Mode) -> Result<Self, ConfigError> {
+    pub fn from_toml(
+        text: &str,
+        env: &BTreeMap<String, String>,
+        mode: Mode,
+    ) -> Result<Self, ConfigError> {
         from_text(text, env, mode, Self::read)
     }
 
@@ -148,7 +175,9 @@ impl TryFrom<Config> for Settings {
     type Error = ConfigError;
 
     fn try_from(config: Config) -> Result<Self, ConfigError> {
-        read_layers(&Layers::default(), Keyring::EMPTY, |_, reader| Self::extend(config, reader))
+        read_layers(&Layers::default(), Keyring::EMPTY, |_, reader| {
+            Self::extend(config, reader)
+        })
     }
 }
 
@@ -158,14 +187,39 @@ fn from_file<T>(options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigErr
     from_found(find_file(options)?.as_ref(), options, read)
 }
 
-fn from_found<T>(file: Option<&(String, String)>, options: &LoadOptions, read: ReadRoot<T>) -> Result<T, ConfigError> {
+fn from_found<T>(
+    file: Option<&(String, String)>,
+    options: &LoadOptions,
+    read: ReadRoot<T>,
+) -> Result<T, ConfigError> {
     let file = file.map(|(name, text)| (name.as_str(), text.as_str()));
     let in_env_file = env_file::beside(file.map(|(name, _)| name));
-    read_layers(&merged(file, &options.env)?, Keyring { env: &options.env, mode: options.mode, in_env_file }, read)
+    read_layers(
+        &merged(file, &options.env)?,
+        Keyring {
+            env: &options.env,
+            mode: options.mode,
+            in_env_file,
+        },
+        read,
+    )
 }
 
-fn from_text<T>(text: &str, env: &BTreeMap<String, String>, mode: Mode, read: ReadRoot<T>) -> Result<T, ConfigError> {
-    read_layers(&merged(Some((DEFAULT_FILE, text)), env)?, Keyring { env, mode, in_env_file: BTreeMap::new() }, read)
+fn from_text<T>(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    mode: Mode,
+    read: ReadRoot<T>,
+) -> Result<T, ConfigError> {
+    read_layers(
+        &merged(Some((DEFAULT_FILE, text)), env)?,
+        Keyring {
+            env,
+            mode,
+            in_env_file: BTreeMap::new(),
+        },
+        read,
+    )
 }
 
 fn read_layers<T>(
@@ -175,7 +229,11 @@ fn read_layers<T>(
 ) -> Result<T, ConfigError> {
     let written = layers.written(keyring.env);
     let mut reader = Reader::new(keyring, written);
-    match layers.root().table(Settings::declared()).and_then(|root| read(&root, &mut reader)) {
+    match layers
+        .root()
+        .table(Settings::declared())
+        .and_then(|root| read(&root, &mut reader))
+    {
         Ok(value) if !reader.errors.any() => Ok(value),
         Ok(_) | Err(Stop::Refused) => Err(reader.refusal()),
         Err(Stop::Malformed { message, at }) => Err(layers.explain(&message, at)),
@@ -186,7 +244,8 @@ fn read_layers<T>(
 fn named_file(options: &LoadOptions) -> Result<Option<(PathBuf, &'static str)>, ConfigError> {
     Ok(match &options.file {
         Some(path) => Some((path.clone(), "--config")),
-        None => env_file::variable(&options.env, "HOOKGATE_CONFIG")?.map(|path| (path.into(), "HOOKGATE_CONFIG")),
+        None => env_file::variable(&options.env, "HOOKGATE_CONFIG")?
+            .map(|path| (path.into(), "HOOKGATE_CONFIG")),
     })
 }
 
@@ -197,20 +256,28 @@ fn find_file(options: &LoadOptions) -> Result<Option<(String, String)>, ConfigEr
         return Ok(Some((DOCUMENT.to_owned(), text.to_owned())));
     }
     let named = named_file(options)?;
-    let path = named.as_ref().map_or(Path::new(DEFAULT_FILE), |(path, _)| path);
+    let path = named
+        .as_ref()
+        .map_or(Path::new(DEFAULT_FILE), |(path, _)| path);
     match (read_utf8(path), named.as_ref()) {
         (Ok(text), _) => Ok(Some((path.display().to_string(), text))),
         (Err(error), None) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        (Err(error), None) => Err(ConfigError::unreadable(&format!("{DEFAULT_FILE} exists but"), error)),
-        (Err(error), Some((path, by))) => {
-            Err(ConfigError::unreadable(&format!("the configuration file {}, named by {by},", path.display()), error))
-        }
+        (Err(error), None) => Err(ConfigError::unreadable(
+            &format!("{DEFAULT_FILE} exists but"),
+            error,
+        )),
+        (Err(error), Some((path, by))) => Err(ConfigError::unreadable(
+            &format!("the configuration file {}, named by {by},", path.display()),
+            error,
+        )),
     }
 }
 
 /// The text in [`DOCUMENT`], which takes the place of the file.
 fn document(env: &BTreeMap<String, String>) -> Result<Option<&str>, ConfigError> {
-    let Some(text) = platform::filled(env, DOCUMENT)? else { return Ok(None) };
+    let Some(text) = platform::filled(env, DOCUMENT)? else {
+        return Ok(None);
+    };
     let why = if env.contains_key("HOOKGATE_CONFIG") {
         "is set, and so is HOOKGATE_CONFIG: remove one of them"
     } else if !text.contains('\n') && text.parse::<toml::Table>().is_err() {
@@ -220,14 +287,23 @@ fn document(env: &BTreeMap<String, String>) -> Result<Option<&str>, ConfigError>
         // Of a file's last CRLF, `"$(cat FILE)"` leaves the CR, which TOML forbids on its own.
         return Ok(env.get(DOCUMENT).map(|text| text.trim_end()));
     };
-    Err(ConfigError::from_message(format!("environment variable {DOCUMENT} {why}")))
+    Err(ConfigError::from_message(format!(
+        "environment variable {DOCUMENT} {why}"
+    )))
 }
 
 /// Merges defaults, file and environment, in this order.
-fn merged<'t>(file: Option<(&str, &'t str)>, env: &'t BTreeMap<String, String>) -> Result<Layers<'t>, ConfigError> {
+fn merged<'t>(
+    file: Option<(&str, &'t str)>,
+    env: &'t BTreeMap<String, String>,
+) -> Result<Layers<'t>, ConfigError> {
     // Any layer can turn `server.platform` on, which changes the lowest.
     let layers = merged_for(false, file, env)?;
-    if platform::is_on(&layers) { merged_for(true, file, env) } else { Ok(layers) }
+    if platform::is_on(&layers) {
+        merged_for(true, file, env)
+    } else {
+        Ok(layers)
+    }
 }
 
 fn merged_for<'t>(
@@ -237,7 +313,10 @@ fn merged_for<'t>(
 ) -> Result<Layers<'t>, ConfigError> {
     let mut layers = Layers::default();
     // `[traces]` applies its defaults itself, because `OTEL_*` variables override them but not what is written.
-    for section in Settings::declared_sections().into_iter().filter(|section| section.name != "traces") {
+    for section in Settings::declared_sections()
+        .into_iter()
+        .filter(|section| section.name != "traces")
+    {
         for option in (section.options)() {
             if let Some(default) = option.default {
                 layers.add_default(&[section.name, option.name], default)?;
@@ -259,9 +338,14 @@ fn merged_for<'t>(
     }
     Errors(env_file::errors(env, PREFIX)).none_or(())?;
     let key = |name: &str| Some(name.strip_prefix(PREFIX)?.to_ascii_lowercase());
-    let keys: Vec<_> = env.iter().filter_map(|(name, text)| Some((name, key(name)?, text))).collect();
-    let mut variables: Vec<(_, Vec<_>, _)> =
-        keys.iter().map(|(name, key, text)| (*name, key.split("__").collect(), *text)).collect();
+    let keys: Vec<_> = env
+        .iter()
+        .filter_map(|(name, text)| Some((name, key(name)?, text)))
+        .collect();
+    let mut variables: Vec<(_, Vec<_>, _)> = keys
+        .iter()
+        .map(|(name, key, text)| (*name, key.split("__").collect(), *text))
+        .collect();
     // A list or an entry must be there before anything inside it is set.
     variables.sort_by_key(|(_, path, _)| (path.len(), !adds_entry(path)));
     for (variable, path, text) in variables {

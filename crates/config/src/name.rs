@@ -30,7 +30,11 @@ pub fn is_endpoint(source: &str) -> bool {
 
 /// Accepts every id of an endpoint, and every tenant that a source of the file can have.
 pub fn check_tenant(tenant: &str) -> Result<(), Invalid> {
-    if (1..=128).contains(&tenant.len()) && tenant.bytes().all(|b| b.is_ascii_alphanumeric() || b"._:@-".contains(&b)) {
+    if (1..=128).contains(&tenant.len())
+        && tenant
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"._:@-".contains(&b))
+    {
         return Ok(());
     }
     Err("a tenant has 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `:`, `@` and `-`".into())
@@ -38,7 +42,10 @@ pub fn check_tenant(tenant: &str) -> Result<(), Invalid> {
 
 /// Whether this can be the operation of a command.
 pub fn is_operation(name: &str) -> bool {
-    name.len() <= 200 && name.split('/').all(|segment| !segment.is_empty() && segment.bytes().all(is_plain_in_url))
+    name.len() <= 200
+        && name
+            .split('/')
+            .all(|segment| !segment.is_empty() && segment.bytes().all(is_plain_in_url))
 }
 
 /// Whether no proxy changes this character in a URL's path.
@@ -90,11 +97,14 @@ impl FromStr for Name {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_' || b == b'-';
+        let allowed =
+            |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_' || b == b'-';
         if (1..=64).contains(&text.len()) && text.bytes().all(allowed) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!("`{text}` is not a name: use 1 to 64 of a-z, 0-9, _ and -"))
+            Err(format!(
+                "`{text}` is not a name: use 1 to 64 of a-z, 0-9, _ and -"
+            ))
         }
     }
 }

@@ -5,7 +5,10 @@ use super::reference;
 use crate::declare::Declared;
 
 const ADDRESS: &str = "IP:PORT in quotes, such as \"127.0.0.1:8080\"";
-const REFERENCE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/reference/configuration.md");
+const REFERENCE: &str = concat!(
+    env!("CARGO_PKG_REPOSITORY"),
+    "/blob/main/docs/reference/configuration.md"
+);
 /// A longer list of keys would bury the error.
 const MOST_LISTED: usize = 25;
 
@@ -56,8 +59,13 @@ fn rephrase(message: &str, homes: fn(&str) -> Vec<String>) -> String {
     }
     for prefix in ["invalid type: ", "invalid value: "] {
         if let Some(rest) = message.strip_prefix(prefix) {
-            let kind: String = rest.chars().take_while(|c| c.is_ascii_alphabetic() || *c == ' ').collect();
-            let wanted = rest.rsplit_once(", expected ").map_or("something else", |(_, wanted)| wanted);
+            let kind: String = rest
+                .chars()
+                .take_while(|c| c.is_ascii_alphabetic() || *c == ' ')
+                .collect();
+            let wanted = rest
+                .rsplit_once(", expected ")
+                .map_or("something else", |(_, wanted)| wanted);
             let kind = match kind.trim() {
                 "map" => "table",
                 "sequence" => "list",
@@ -84,12 +92,20 @@ fn unknown(what: &str, rest: &str, homes: fn(&str) -> Vec<String>) -> String {
     let found = quoted.next().unwrap_or_default();
     let known: Vec<&str> = quoted.collect();
     let homes = homes(found);
-    let meant = synonym(found, &known).filter(|_| what == "key").or_else(|| variant_of(found, &known));
+    let meant = synonym(found, &known)
+        .filter(|_| what == "key")
+        .or_else(|| variant_of(found, &known));
     if let Some((last, others)) = homes.split_last() {
-        let others = if others.is_empty() { String::new() } else { format!("{} or ", others.join(", ")) };
+        let others = if others.is_empty() {
+            String::new()
+        } else {
+            format!("{} or ", others.join(", "))
+        };
         return match meant {
             Some(meant) => {
-                format!("unknown {what} `{found}`; did you mean `{meant}`? `{found}` belongs to {others}{last}")
+                format!(
+                    "unknown {what} `{found}`; did you mean `{meant}`? `{found}` belongs to {others}{last}"
+                )
             }
             None => format!("unknown {what} `{found}` here; it belongs to {others}{last}"),
         };
@@ -101,7 +117,10 @@ fn unknown(what: &str, rest: &str, homes: fn(&str) -> Vec<String>) -> String {
         Some(near) => format!("unknown {what} `{found}`; did you mean `{near}`?"),
         None if known.is_empty() => format!("unknown {what} `{found}`"),
         None if known.len() > MOST_LISTED => {
-            format!("unknown {what} `{found}`; {}all options are in {REFERENCE}", related(found, &known))
+            format!(
+                "unknown {what} `{found}`; {}all options are in {REFERENCE}",
+                related(found, &known)
+            )
         }
         None => format!("unknown {what} `{found}`; known here: {}", known.join(", ")),
     }
@@ -110,26 +129,46 @@ fn unknown(what: &str, rest: &str, homes: fn(&str) -> Vec<String>) -> String {
 /// Names the first few keys that have a word of `found` in them, as a part of a sentence.
 fn related(found: &str, known: &[&str]) -> String {
     let found = found.to_lowercase();
-    let shares_a_word = |key: &&str| key.split('_').any(|word| word.len() > 3 && found.contains(word));
-    let keys: Vec<&str> = known.iter().copied().filter(shares_a_word).take(4).collect();
-    if keys.is_empty() { String::new() } else { format!("similar: {}; ", keys.join(", ")) }
+    let shares_a_word = |key: &&str| {
+        key.split('_')
+            .any(|word| word.len() > 3 && found.contains(word))
+    };
+    let keys: Vec<&str> = known
+        .iter()
+        .copied()
+        .filter(shares_a_word)
+        .take(4)
+        .collect();
+    if keys.is_empty() {
+        String::new()
+    } else {
+        format!("similar: {}; ", keys.join(", "))
+    }
 }
 
 /// Returns the word in `known` that differs from `found` only in case, separators, a plural or the order of letters.
 fn variant_of<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
     let letters = |word: &str| {
-        let word = word.to_lowercase().replace(['_', '-', ' '], "").replace("ies", "y");
+        let word = word
+            .to_lowercase()
+            .replace(['_', '-', ' '], "")
+            .replace("ies", "y");
         let mut letters: Vec<char> = word.strip_suffix('s').unwrap_or(&word).chars().collect();
         letters.sort_unstable();
         letters
     };
-    known.iter().copied().find(|word| letters(word) == letters(found))
+    known
+        .iter()
+        .copied()
+        .find(|word| letters(word) == letters(found))
 }
 
 /// Returns the key in `known` that other programs call `found`.
 fn synonym<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
     let ours: &[&str] = match found {
-        "url" | "uri" | "target" | "destination" | "endpoint" => &["to", "otlp", "url", "public_url"],
+        "url" | "uri" | "target" | "destination" | "endpoint" => {
+            &["to", "otlp", "url", "public_url"]
+        }
         "brokers" | "bootstrap_servers" | "servers" | "queue_url" => &["to"],
         "queue" => &["routing_key"],
         "source" | "sources" => &["from"],
@@ -146,13 +185,16 @@ fn synonym<'k>(found: &str, known: &[&'k str]) -> Option<&'k str> {
         "path" => &["file"],
         _ => &[],
     };
-    ours.iter().find_map(|ours| known.iter().copied().find(|key| key == ours))
+    ours.iter()
+        .find_map(|ours| known.iter().copied().find(|key| key == ours))
 }
 
 /// Returns the headers of the sections that have an option `key`.
 fn sections_with_key(key: &str) -> Vec<String> {
     let has_key = |option: &Declared| option.name == key && (option.options)().is_empty();
-    let tables = reference::tables().into_iter().filter(|(_, table)| (table.options)().iter().any(has_key));
+    let tables = reference::tables()
+        .into_iter()
+        .filter(|(_, table)| (table.options)().iter().any(has_key));
     tables.map(|(header, _)| header).collect()
 }
 
@@ -191,7 +233,10 @@ mod tests {
                 "unknown field `order`, expected one of `events`, `sign`",
                 "unknown key `order` here; it belongs to [handler_defaults], [[forward]] or [[pull]]",
             ),
-            ("unknown variant `lanes`, expected `none` or `lane`", "unknown value `lanes`; did you mean `lane`?"),
+            (
+                "unknown variant `lanes`, expected `none` or `lane`",
+                "unknown value `lanes`; did you mean `lane`?",
+            ),
             ("missing field `to`", "the key `to` is missing here"),
             (
                 "invalid type: string \"whsec_, expected x\", expected a sequence",
@@ -201,7 +246,10 @@ mod tests {
                 "invalid type: map, expected a sequence",
                 "expected a list in [ ] or a section in [[ ]], but found a table",
             ),
-            ("invalid socket address syntax", "expected IP:PORT in quotes, such as \"127.0.0.1:8080\""),
+            (
+                "invalid socket address syntax",
+                "expected IP:PORT in quotes, such as \"127.0.0.1:8080\"",
+            ),
             (
                 "invalid type: integer `3`, expected a table of settings",
                 "expected a table of settings, but found an integer",

@@ -17,7 +17,9 @@ checked!(Places => OneOrMore::KIND, from: |_, places, _| Ok(Self(Some(listed(pla
 
 values!(hidden OneOrMore => "locations");
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<Vec<String>>, D::Error> {
     Ok(Option::<OneOrMore>::deserialize(from)?.map(listed))
 }
 
@@ -32,9 +34,20 @@ pub(super) fn listed(setting: OneOrMore) -> Vec<String> {
 /// Validates a list of value locations. The caller must prefix the error message with the setting's name.
 pub(super) fn readable(places: &Option<Vec<String>>) -> Result<(), String> {
     let Some(places) = places else { return Ok(()) };
-    refuse_if(places.is_empty(), "is an empty list: name a location or leave it out")?;
-    refuse_if(places.len() > MOST, format!("names {} locations, but at most {MOST} are allowed", places.len()))?;
-    places
-        .iter()
-        .try_for_each(|place| Locate::parse(place).map(drop).map_err(|error| format!("cannot be read: {error}")))
+    refuse_if(
+        places.is_empty(),
+        "is an empty list: name a location or leave it out",
+    )?;
+    refuse_if(
+        places.len() > MOST,
+        format!(
+            "names {} locations, but at most {MOST} are allowed",
+            places.len()
+        ),
+    )?;
+    places.iter().try_for_each(|place| {
+        Locate::parse(place)
+            .map(drop)
+            .map_err(|error| format!("cannot be read: {error}"))
+    })
 }

@@ -133,17 +133,26 @@ options! {
 }
 
 fn allows_an_attempt(timeout: &Duration) -> Result<(), String> {
-    refuse_if(timeout.is_zero(), "is 0, so no attempt could succeed: set a duration above zero")
+    refuse_if(
+        timeout.is_zero(),
+        "is 0, so no attempt could succeed: set a duration above zero",
+    )
 }
 
 fn allows_a_retry(period: &Option<Duration>) -> Result<(), String> {
-    refuse_if(period.is_zero(), "is 0, so nothing would be retried: write `attempts` = 1 for that")
+    refuse_if(
+        period.is_zero(),
+        "is 0, so nothing would be retried: write `attempts` = 1 for that",
+    )
 }
 
 fn short_window(window: &Duration) -> Result<(), String> {
     refuse_if(
         *window > Duration::from_secs(5),
-        format!("({}) is longer than 5s, and every key would wait that long: shorten it", duration::show(*window)),
+        format!(
+            "({}) is longer than 5s, and every key would wait that long: shorten it",
+            duration::show(*window)
+        ),
     )
 }
 
@@ -164,9 +173,14 @@ impl HandlerPolicy {
         } else {
             table.entry("attempts").is_some()
         };
-        let counted = Some(self.attempts).filter(|attempts| is_set && (*attempts > 0 || self.retry.is_empty()));
+        let counted = Some(self.attempts)
+            .filter(|attempts| is_set && (*attempts > 0 || self.retry.is_empty()));
         let (attempts, give_up_after) = bounds(counted.or(listed(&self.retry)), self.give_up_after);
-        Self { attempts, give_up_after, ..self }
+        Self {
+            attempts,
+            give_up_after,
+            ..self
+        }
     }
 }
 
@@ -177,7 +191,10 @@ pub impl HandlerPolicy {
     fn defaults() -> &'static Self {
         static DEFAULTS: LazyLock<HandlerPolicy> = LazyLock::new(|| {
             let mut reader = Reader::new(Keyring::EMPTY, Written::default());
-            let read = HandlerPolicy::read(&Table::empty(String::new(), HandlerPolicy::declared()), &mut reader);
+            let read = HandlerPolicy::read(
+                &Table::empty(String::new(), HandlerPolicy::declared()),
+                &mut reader,
+            );
             read.unwrap_or_else(|_| unreachable!("each declared default has its option's type"))
         });
         &DEFAULTS
@@ -188,15 +205,35 @@ pub impl HandlerPolicy {
         let is_unordered = self.order == Order::None;
         let has_no_head = self.order != Order::Lane;
         let conflicts = [
-            (Conflict::BurstWithoutRate, self.burst.is_some() && self.rate.is_none()),
+            (
+                Conflict::BurstWithoutRate,
+                self.burst.is_some() && self.rate.is_none(),
+            ),
             (Conflict::BaseAboveCap, self.backoff_base > self.backoff_cap),
-            (Conflict::NoEffect("on_failure"), has_no_head && self.on_failure != inherited.on_failure),
-            (Conflict::NoEffect("block_for"), has_no_head && self.block_for != inherited.block_for),
-            (Conflict::NoEffect("reorder_window"), is_unordered && self.reorder_window != inherited.reorder_window),
-            (Conflict::NoEffect("ordering_key"), is_unordered && self.ordering_key != inherited.ordering_key),
-            (Conflict::NoEffect("version"), is_unordered && self.version != inherited.version),
+            (
+                Conflict::NoEffect("on_failure"),
+                has_no_head && self.on_failure != inherited.on_failure,
+            ),
+            (
+                Conflict::NoEffect("block_for"),
+                has_no_head && self.block_for != inherited.block_for,
+            ),
+            (
+                Conflict::NoEffect("reorder_window"),
+                is_unordered && self.reorder_window != inherited.reorder_window,
+            ),
+            (
+                Conflict::NoEffect("ordering_key"),
+                is_unordered && self.ordering_key != inherited.ordering_key,
+            ),
+            (
+                Conflict::NoEffect("version"),
+                is_unordered && self.version != inherited.version,
+            ),
         ];
-        conflicts.into_iter().filter_map(|(conflict, exists)| exists.then_some(conflict))
+        conflicts
+            .into_iter()
+            .filter_map(|(conflict, exists)| exists.then_some(conflict))
     }
 }
 
@@ -221,7 +258,11 @@ pub fn bounds(attempts: Option<u32>, give_up_after: Option<Duration>) -> (u32, O
 /// Returns the number of attempts implied by a list of retry delays: the list's length plus one. `None` if the list is
 /// empty.
 pub fn listed(retry: &[Duration]) -> Option<u32> {
-    (!retry.is_empty()).then(|| u32::try_from(retry.len()).unwrap_or(UNBOUNDED).saturating_add(1))
+    (!retry.is_empty()).then(|| {
+        u32::try_from(retry.len())
+            .unwrap_or(UNBOUNDED)
+            .saturating_add(1)
+    })
 }
 
 /// Whether a handler's jobs with the same ordering key run one at a time.

@@ -41,7 +41,11 @@ impl Settings {
         for (section, group) in self.sections() {
             remove_unset(&mut shown[section.name], group);
         }
-        shown["source"] = self.sources.iter().map(|(name, source)| (name.as_str(), significant(source))).collect();
+        shown["source"] = self
+            .sources
+            .iter()
+            .map(|(name, source)| (name.as_str(), significant(source)))
+            .collect();
         shown["forward"] = self.forwards.iter().map(significant).collect();
         if !self.pulls.is_empty() {
             shown["pull"] = self.pulls.iter().map(significant).collect();
@@ -79,12 +83,14 @@ impl Config {
 
 fn toml(settings: &impl Serialize) -> String {
     // Serialising plain tables of strings and numbers can't fail. If it does, the error is shown.
-    let text = toml::to_string(settings).unwrap_or_else(|error| format!("# cannot be shown: {error}\n"));
+    let text =
+        toml::to_string(settings).unwrap_or_else(|error| format!("# cannot be shown: {error}\n"));
     text.replace(&format!("\nattempts = {UNBOUNDED}\n"), "\n")
 }
 
 pub(super) fn json(settings: &impl Serialize) -> Value {
-    serde_json::to_value(settings).unwrap_or_else(|error| serde_json::json!({ "error": error.to_string() }))
+    serde_json::to_value(settings)
+        .unwrap_or_else(|error| serde_json::json!({ "error": error.to_string() }))
 }
 
 /// The JSON of a source or handler for a digest. It leaves out newer options that have their default, so that a file
@@ -103,10 +109,20 @@ fn remove_unset(shown: &mut Value, group: &dyn Group) {
 }
 
 fn fingerprint(mut shown: Value) -> String {
-    const SECTIONS: [&str; 8] =
-        ["source", "forward", "pull", "outbound", "handler_defaults", "retention", "registry", "worker"];
+    const SECTIONS: [&str; 8] = [
+        "source",
+        "forward",
+        "pull",
+        "outbound",
+        "handler_defaults",
+        "retention",
+        "registry",
+        "worker",
+    ];
     if let Some(sections) = shown.as_object_mut() {
-        sections.retain(|section, _| SECTIONS.contains(&section.as_str()) || section == "tool" || section == "proxy");
+        sections.retain(|section, _| {
+            SECTIONS.contains(&section.as_str()) || section == "tool" || section == "proxy"
+        });
     }
     without_unbounded(&mut shown);
     let digest = Sha256::digest(shown.to_string().as_bytes());

@@ -5,7 +5,8 @@ mod mistaken;
 use std::time::Duration;
 
 use hookgate_providers::{
-    ALL, CustomHmac, Locate, Overrides, Provider, Secret as Key, SecretError, SignedForm, custom, find,
+    ALL, CustomHmac, Locate, Overrides, Provider, Secret as Key, SecretError, SignedForm, custom,
+    find,
 };
 
 use super::phrase::{self, nearest};
@@ -46,9 +47,16 @@ pub(super) fn resolve(choice: &Choice<'_>) -> Result<Provider, String> {
         }
         (name, None) => *find(name).ok_or_else(|| unknown(&source, name))?,
     };
-    let provider = choice.token_in.as_ref().map_or(Ok(provider), |place| with_token_in(&source, &provider, place))?;
-    let provider = Provider { signed: choice.signed.unwrap_or(provider.signed), ..provider };
-    let provider = provider.with(&choice.overrides).map_err(|error| format!("{source}: {error}"))?;
+    let provider = choice.token_in.as_ref().map_or(Ok(provider), |place| {
+        with_token_in(&source, &provider, place)
+    })?;
+    let provider = Provider {
+        signed: choice.signed.unwrap_or(provider.signed),
+        ..provider
+    };
+    let provider = provider
+        .with(&choice.overrides)
+        .map_err(|error| format!("{source}: {error}"))?;
     match choice.tolerance {
         Some(tolerance) => tolerating(&source, provider, tolerance),
         None => Ok(provider),
@@ -56,10 +64,13 @@ pub(super) fn resolve(choice: &Choice<'_>) -> Result<Provider, String> {
 }
 
 fn described(source: &str, description: &toml::Table) -> Result<Provider, String> {
-    let description: CustomHmac = description
-        .clone()
-        .try_into()
-        .map_err(|error: toml::de::Error| format!("[{source}.hmac]: {}", phrase::from_toml(error.message())))?;
+    let description: CustomHmac =
+        description
+            .clone()
+            .try_into()
+            .map_err(|error: toml::de::Error| {
+                format!("[{source}.hmac]: {}", phrase::from_toml(error.message()))
+            })?;
     custom(&description).map_err(|error| format!("[{source}.hmac]: {error}"))
 }
 
@@ -80,7 +91,9 @@ fn unknown(source: &str, name: &str) -> String {
     let mut known: Vec<&str> = ALL.iter().map(|provider| provider.name).collect();
     known.push(CUSTOM);
     match nearest(name, &known) {
-        Some(near) => format!("`{source}.provider` is \"{name}\", which is unknown; did you mean \"{near}\"?"),
+        Some(near) => {
+            format!("`{source}.provider` is \"{name}\", which is unknown; did you mean \"{near}\"?")
+        }
         None => format!(
             "`{source}.provider` is \"{name}\", which is unknown: `hookgate providers list` shows all {} built-in \
              providers; use \"hmac\" for others",
@@ -89,10 +102,17 @@ fn unknown(source: &str, name: &str) -> String {
     }
 }
 
-fn tolerating(source: &str, mut provider: Provider, tolerance: Duration) -> Result<Provider, String> {
+fn tolerating(
+    source: &str,
+    mut provider: Provider,
+    tolerance: Duration,
+) -> Result<Provider, String> {
     let seconds = u32::try_from(tolerance.as_secs()).unwrap_or(u32::MAX);
     if seconds == 0 || tolerance > LONGEST_TOLERANCE {
-        return Err(format!("`{source}.tolerance` is {}: it must be between 1s and 1d", show_duration(tolerance)));
+        return Err(format!(
+            "`{source}.tolerance` is {}: it must be between 1s and 1d",
+            show_duration(tolerance)
+        ));
     }
     // `tolerance` has no effect if the provider signs no timestamp. Accept the setting anyway, because the source may
     // have inherited it from `[source_defaults]`.
@@ -102,7 +122,8 @@ fn tolerating(source: &str, mut provider: Provider, tolerance: Duration) -> Resu
 
 /// Parses a secret into a verification key. Fails if the secret is not in the provider's format.
 pub(super) fn key(setting: &str, provider: &Provider, secret: &Secret) -> Result<Key, String> {
-    parsed(provider, secret.expose()).map_err(|why| format!("`{setting}` ({}): {why}", secret.reference()))
+    parsed(provider, secret.expose())
+        .map_err(|why| format!("`{setting}` ({}): {why}", secret.reference()))
 }
 
 /// Parses a secret that is given to an endpoint, by the rules for those in the file. The error never quotes the secret.

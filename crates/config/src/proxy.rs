@@ -100,18 +100,35 @@ settings! {
 }
 
 fn without_query(to: &Url) -> Result<(), String> {
-    refuse_if(to.query().is_some(), "has a query string, but the proxy passes on each request's own: remove it")
+    refuse_if(
+        to.query().is_some(),
+        "has a query string, but the proxy passes on each request's own: remove it",
+    )
 }
 
 impl ApiProxySettings {
     /// The URL for a route's `lookup` or `put`, which is written in full or as a path after `to`.
     pub fn url_of(&self, written: &str) -> Result<Url, Invalid> {
-        let base = if written.starts_with('/') { self.to.as_str().trim_end_matches('/') } else { "" };
-        let url = Url::parse(&format!("{base}{written}"))
-            .map_err(|error| Invalid::caused("is neither a URL nor a path that begins with a slash", error))?;
+        let base = if written.starts_with('/') {
+            self.to.as_str().trim_end_matches('/')
+        } else {
+            ""
+        };
+        let url = Url::parse(&format!("{base}{written}")).map_err(|error| {
+            Invalid::caused(
+                "is neither a URL nor a path that begins with a slash",
+                error,
+            )
+        })?;
         // These requests carry the caller's credentials. Another host must not receive them.
-        refuse_if(url.origin() != self.to.origin(), "has a different host from `to`: write only its path")?;
-        refuse_if(super::has_credentials(&url) || url.fragment().is_some(), "has credentials or a #: remove that")?;
+        refuse_if(
+            url.origin() != self.to.origin(),
+            "has a different host from `to`: write only its path",
+        )?;
+        refuse_if(
+            super::has_credentials(&url) || url.fragment().is_some(),
+            "has credentials or a #: remove that",
+        )?;
         Ok(url)
     }
 }

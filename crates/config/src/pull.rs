@@ -54,7 +54,10 @@ options! {
 }
 
 fn some_event(events: &[Pattern]) -> Result<(), String> {
-    refuse_if(events.is_empty(), "is empty, so there are no jobs: write [\"*\"] for everything")
+    refuse_if(
+        events.is_empty(),
+        "is empty, so there are no jobs: write [\"*\"] for everything",
+    )
 }
 
 /// The optional conditions of `when`. Reading validates them, unless the list is empty.

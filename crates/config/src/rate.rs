@@ -20,21 +20,33 @@ pub struct Rate {
 impl Rate {
     /// Reads a whole number, a slash and s, m or h. The error describes the expected format.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let refused =
-            || format!("`{text}` is not a rate: write a whole number, a slash and s, m or h, as in \"100/s\"");
+        let refused = || {
+            format!(
+                "`{text}` is not a rate: write a whole number, a slash and s, m or h, as in \"100/s\""
+            )
+        };
         let (jobs, unit) = text.split_once('/').ok_or_else(refused)?;
-        let (_, seconds) = UNITS.iter().find(|(name, _)| *name == unit.trim()).ok_or_else(refused)?;
+        let (_, seconds) = UNITS
+            .iter()
+            .find(|(name, _)| *name == unit.trim())
+            .ok_or_else(refused)?;
         let jobs = jobs.trim_end();
         if jobs.is_empty() || !jobs.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(refused());
         }
-        Ok(Self { jobs: jobs.parse().map_err(|_| refused())?, per: Duration::from_secs(*seconds) })
+        Ok(Self {
+            jobs: jobs.parse().map_err(|_| refused())?,
+            per: Duration::from_secs(*seconds),
+        })
     }
 }
 
 impl Serialize for Rate {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let unit = UNITS.iter().find(|(_, seconds)| self.per.as_secs() == *seconds).map_or("s", |(unit, _)| unit);
+        let unit = UNITS
+            .iter()
+            .find(|(_, seconds)| self.per.as_secs() == *seconds)
+            .map_or("s", |(unit, _)| unit);
         out.serialize_str(&format!("{}/{unit}", self.jobs))
     }
 }
@@ -55,15 +67,38 @@ mod tests {
     #[test]
     fn a_rate_is_printed_as_it_is_written() {
         for text in ["100/s", "600/m", "1000/h"] {
-            assert_eq!(serde_json::to_value(Rate::parse(text).unwrap()).unwrap(), text);
+            assert_eq!(
+                serde_json::to_value(Rate::parse(text).unwrap()).unwrap(),
+                text
+            );
         }
-        assert_eq!(Rate::parse("2 / m").unwrap(), Rate { jobs: 2, per: Duration::from_secs(60) });
+        assert_eq!(
+            Rate::parse("2 / m").unwrap(),
+            Rate {
+                jobs: 2,
+                per: Duration::from_secs(60)
+            }
+        );
     }
 
     #[test]
     fn a_rate_without_a_unit_or_with_a_strange_one_is_refused() {
-        for text in ["", "100", "/s", "100/", "100/d", "-1/s", "1.5/s", "+1/s", "99999999999/s", "100/ſ"] {
-            assert!(Rate::parse(text).unwrap_err().contains("as in \"100/s\""), "{text}");
+        for text in [
+            "",
+            "100",
+            "/s",
+            "100/",
+            "100/d",
+            "-1/s",
+            "1.5/s",
+            "+1/s",
+            "99999999999/s",
+            "100/ſ",
+        ] {
+            assert!(
+                Rate::parse(text).unwrap_err().contains("as in \"100/s\""),
+                "{text}"
+            );
         }
     }
 }

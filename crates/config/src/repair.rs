@@ -15,7 +15,9 @@ use super::aws::KeyId;
 use super::forward::{Proxy, ProxyLogin, http_url, is_loopback};
 use super::rules::{Quantity, above_zero, refuse_if};
 use super::{Connection, ForwardTls, Http2, Rate, Secret, has_credentials};
-use crate::declare::{Declared, Entry, Fault, Reader, Stop, Value, checked, settings, shown, values};
+use crate::declare::{
+    Declared, Entry, Fault, Reader, Stop, Value, checked, settings, shown, values,
+};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -121,8 +123,18 @@ shown!(Box<RepairSettings>);
 
 impl RepairSettings {
     /// The options that every provider takes.
-    pub(super) const COMMON: [&str; 10] =
-        ["endpoint", "every", "overlap", "method", "rate", "events", "api_url", "tls", "proxy", "proxy_auth"];
+    pub(super) const COMMON: [&str; 10] = [
+        "endpoint",
+        "every",
+        "overlap",
+        "method",
+        "rate",
+        "events",
+        "api_url",
+        "tls",
+        "proxy",
+        "proxy_auth",
+    ];
 
     /// How to connect to the API.
     pub fn connection(&self) -> Connection {
@@ -150,21 +162,32 @@ pub struct RepairRules {
 
 impl RepairRules {
     pub(super) fn of(provider: &str) -> Option<Self> {
-        providers::ALL.into_iter().find(|rules| rules.provider == provider)
+        providers::ALL
+            .into_iter()
+            .find(|rules| rules.provider == provider)
     }
 }
 
 fn at_least_daily(every: &Duration) -> Result<(), String> {
     above_zero(every)?;
-    refuse_if(*every > DAY, "is more than a day, and some providers list an event for only three: make it at most 1d")
+    refuse_if(
+        *every > DAY,
+        "is more than a day, and some providers list an event for only three: make it at most 1d",
+    )
 }
 
 fn up_to_30_days(overlap: &Duration) -> Result<(), String> {
-    refuse_if(*overlap > 30 * DAY, "is more than 30d, which each comparison would read again: make it shorter")
+    refuse_if(
+        *overlap > 30 * DAY,
+        "is more than 30d, which each comparison would read again: make it shorter",
+    )
 }
 
 fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
-    refuse_if(rate.is_zero(), "is 0, so the provider could never be asked: make it at least 1")
+    refuse_if(
+        rate.is_zero(),
+        "is 0, so the provider could never be asked: make it at least 1",
+    )
 }
 
 /// How a missing event is recovered.
@@ -213,7 +236,10 @@ impl Value for ProviderId {
         reader.accept(if Self::is_valid(&text) {
             Ok(Self(text))
         } else {
-            Err(format!("`{}` is empty or has a space in it: write it as the provider shows it", entry.key))
+            Err(format!(
+                "`{}` is empty or has a space in it: write it as the provider shows it",
+                entry.key
+            ))
         })
     }
 }
@@ -242,7 +268,9 @@ impl ApiUrl {
         }
         let url = http_url(key, text)?;
         if url.scheme() == "http" && !is_loopback(&url) {
-            return Err(format!("`{key}` begins with http://, so credentials would be sent unencrypted: use https://"));
+            return Err(format!(
+                "`{key}` begins with http://, so credentials would be sent unencrypted: use https://"
+            ));
         }
         Ok(Self(url))
     }

@@ -22,7 +22,10 @@ pub struct Reply {
 checked!(Reply => "table", from: |key, written: WrittenReply, _| written.resolve(key));
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table with `status`, `body` and `content_type`")]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table with `status`, `body` and `content_type`"
+)]
 struct WrittenReply {
     status: Option<u16>,
     body: Option<String>,
@@ -45,8 +48,14 @@ impl WrittenReply {
                 "`{setting}.status` is {status}, which has no body: remove `body` or write status = 200"
             ));
         }
-        if self.body.as_ref().is_some_and(|body| body.len() > LARGEST_BODY) {
-            return Err(format!("`{setting}.body` has more than {LARGEST_BODY} bytes: shorten it"));
+        if self
+            .body
+            .as_ref()
+            .is_some_and(|body| body.len() > LARGEST_BODY)
+        {
+            return Err(format!(
+                "`{setting}.body` has more than {LARGEST_BODY} bytes: shorten it"
+            ));
         }
         if self.content_type.is_some() && !has_body {
             return Err(format!(
@@ -54,11 +63,21 @@ impl WrittenReply {
             ));
         }
         if let Some(text) = &self.content_type
-            && (text.trim().is_empty() || !text.contains('/') || HeaderValue::from_str(text).is_err())
+            && (text.trim().is_empty()
+                || !text.contains('/')
+                || HeaderValue::from_str(text).is_err())
         {
-            return Err(format!("`{setting}.content_type` is not a content type: write one such as \"text/plain\""));
+            return Err(format!(
+                "`{setting}.content_type` is not a content type: write one such as \"text/plain\""
+            ));
         }
-        let content_type = self.content_type.or_else(|| has_body.then(|| TEXT.to_owned()));
-        Ok(Reply { status, body: self.body, content_type })
+        let content_type = self
+            .content_type
+            .or_else(|| has_body.then(|| TEXT.to_owned()));
+        Ok(Reply {
+            status,
+            body: self.body,
+            content_type,
+        })
     }
 }

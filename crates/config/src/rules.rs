@@ -41,19 +41,29 @@ pub(crate) fn refuse_if(is_wrong: bool, why: impl Into<String>) -> Result<(), St
 }
 
 pub(crate) fn at_least_one(count: &impl Quantity) -> Result<(), String> {
-    refuse_if(count.is_zero(), "is 0, which would block all work: make it at least 1")
+    refuse_if(
+        count.is_zero(),
+        "is 0, which would block all work: make it at least 1",
+    )
 }
 
 pub(crate) fn above_zero(duration: &impl Quantity) -> Result<(), String> {
-    refuse_if(duration.is_zero(), "is 0: set a duration above zero, as in hookgate.default.toml")
+    refuse_if(
+        duration.is_zero(),
+        "is 0: set a duration above zero, as in hookgate.default.toml",
+    )
 }
 
 /// Some providers sign the request's URL, which begins with this one.
 pub(crate) fn base_url(text: &Option<String>) -> Result<(), String> {
-    let is_base =
-        |url: Url| matches!(url.scheme(), "http" | "https") && url.query().is_none() && url.fragment().is_none();
+    let is_base = |url: Url| {
+        matches!(url.scheme(), "http" | "https")
+            && url.query().is_none()
+            && url.fragment().is_none()
+    };
     refuse_if(
-        text.as_ref().is_some_and(|text| !Url::parse(text).is_ok_and(is_base)),
+        text.as_ref()
+            .is_some_and(|text| !Url::parse(text).is_ok_and(is_base)),
         "is not an http or https URL without query and fragment: write https://host",
     )
 }

@@ -28,12 +28,20 @@ pub struct Secret {
 impl Secret {
     /// Wraps a value that comes from the embedding program instead of the configuration.
     pub(super) fn of_program(value: String) -> Self {
-        Self { name: None, reference: Reference::Literal, value: value.into() }
+        Self {
+            name: None,
+            reference: Reference::Literal,
+            value: value.into(),
+        }
     }
 
     /// Wraps the value of a variable that a command was given.
     pub(super) fn of_variable(variable: &str, value: &str) -> Self {
-        Self { name: None, reference: Reference::Env(variable.to_owned()), value: value.into() }
+        Self {
+            name: None,
+            reference: Reference::Env(variable.to_owned()),
+            value: value.into(),
+        }
     }
 
     /// The secret's name in the configuration. It lets operators see which of a source's secrets verified a request.
@@ -122,7 +130,10 @@ impl<'de> Visitor<'de> for SecretVisitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<WrittenSecret, E> {
-        Ok(WrittenSecret { name: None, place: SecretLocation::Literal(text.into()) })
+        Ok(WrittenSecret {
+            name: None,
+            place: SecretLocation::Literal(text.into()),
+        })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<WrittenSecret, A::Error> {
@@ -139,9 +150,16 @@ impl<'de> Visitor<'de> for SecretVisitor {
             (Some(variable), None, None) => SecretLocation::Env(variable),
             (None, Some(path), None) => SecretLocation::File(path),
             (None, None, Some(text)) => SecretLocation::Literal(text.into()),
-            _ => return Err(de::Error::custom("a secret needs exactly one location: either `env` or `file`")),
+            _ => {
+                return Err(de::Error::custom(
+                    "a secret needs exactly one location: either `env` or `file`",
+                ));
+            }
         };
-        Ok(WrittenSecret { name: keys.name, place })
+        Ok(WrittenSecret {
+            name: keys.name,
+            place,
+        })
     }
 }
 
@@ -156,8 +174,11 @@ pub(super) struct Keyring<'a> {
 
 impl Keyring<'_> {
     /// For reading defaults, which have no secrets.
-    pub(super) const EMPTY: Keyring<'static> =
-        Keyring { env: &BTreeMap::new(), mode: Mode::Serve, in_env_file: BTreeMap::new() };
+    pub(super) const EMPTY: Keyring<'static> = Keyring {
+        env: &BTreeMap::new(),
+        mode: Mode::Serve,
+        in_env_file: BTreeMap::new(),
+    };
 
     /// Fetches a secret for `setting` (a key such as `source.stripe.secrets`). The error names the setting and the
     /// variable or file, and says what to do. The error never contains the secret's value.
@@ -192,18 +213,29 @@ impl Keyring<'_> {
 
     /// Like [`Self::fetch`], but accepts a literal in every mode and does not check for pasting mistakes. Use this
     /// method for values that may be written in the configuration, such as a database URL without a password.
-    pub(super) fn fetch_any(&self, setting: &str, written: WrittenSecret) -> Result<Secret, String> {
+    pub(super) fn fetch_any(
+        &self,
+        setting: &str,
+        written: WrittenSecret,
+    ) -> Result<Secret, String> {
         let (reference, value) = match written.place {
             SecretLocation::Env(variable) => {
-                let value = env_file::found::named(self.env, &variable).map_err(|error| error.to_string())?;
+                let value = env_file::found::named(self.env, &variable)
+                    .map_err(|error| error.to_string())?;
                 let value = value.ok_or_else(|| self.unset(setting, &variable))?;
                 (Reference::Env(variable), SecretString::from(value))
             }
             SecretLocation::File(path) => {
                 let text = encoding::read_utf8(&path).map_err(|error| {
-                    let home =
-                        if path.starts_with("~") { "; only a shell replaces ~, so write the whole path" } else { "" };
-                    format!("`{setting}` refers to the file {}, which cannot be read: {error}{home}", path.display())
+                    let home = if path.starts_with("~") {
+                        "; only a shell replaces ~, so write the whole path"
+                    } else {
+                        ""
+                    };
+                    format!(
+                        "`{setting}` refers to the file {}, which cannot be read: {error}{home}",
+                        path.display()
+                    )
                 })?;
                 let text = text.strip_suffix('\n').unwrap_or(&text);
                 let text = text.strip_suffix('\r').unwrap_or(text);
@@ -217,9 +249,15 @@ impl Keyring<'_> {
                 Reference::File(path) => format!("the file {}", path.display()),
                 Reference::Literal => "the configuration".to_owned(),
             };
-            return Err(format!("`{setting}` is blank in {place}: put the real value there"));
+            return Err(format!(
+                "`{setting}` is blank in {place}: put the real value there"
+            ));
         }
-        Ok(Secret { name: written.name, reference, value })
+        Ok(Secret {
+            name: written.name,
+            reference,
+            value,
+        })
     }
 
     fn unset(&self, setting: &str, variable: &str) -> String {
@@ -235,6 +273,8 @@ impl Keyring<'_> {
             Some(file) => format!("set it in {}, or change the reference", file.display()),
             None => "set it, or change the reference".to_owned(),
         });
-        format!("`{setting}` refers to the environment variable {variable}, which is not set: {advice}")
+        format!(
+            "`{setting}` refers to the environment variable {variable}, which is not set: {advice}"
+        )
     }
 }

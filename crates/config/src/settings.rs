@@ -11,8 +11,8 @@ use serde::Serialize;
 use super::layers::Written;
 use super::policy::HandlerDefaults;
 use super::{
-    ApiProxySettings, BucketUrl, Config, ForwardSettings, Name, PullSettings, Source, SourceSettings, ToolSettings,
-    aws, sections,
+    ApiProxySettings, BucketUrl, Config, ForwardSettings, Name, PullSettings, Source,
+    SourceSettings, ToolSettings, aws, sections,
 };
 use crate::declare::{Declared, Group, Nothing, Read, Reader, Stop, Table};
 
@@ -140,19 +140,54 @@ impl Settings {
     /// Everything that may be written at the top of the file.
     pub(super) fn declared() -> Vec<Declared> {
         fn inherited<G: Group>() -> Vec<Declared> {
-            G::declared().into_iter().filter(|option| option.inherited).collect()
+            G::declared()
+                .into_iter()
+                .filter(|option| option.inherited)
+                .collect()
         }
-        let defaults =
-            |name, doc, options| Declared { doc, options, reload: true, ..Declared::section::<Nothing>(name) };
+        let defaults = |name, doc, options| Declared {
+            doc,
+            options,
+            reload: true,
+            ..Declared::section::<Nothing>(name)
+        };
         let mut all = Self::declared_sections();
         all.extend([
-            defaults("forward_defaults", &[" Defaults for each `[[forward]]`."], inherited::<ForwardSettings>),
-            defaults("source_defaults", &[" Defaults for each `[source.NAME]`."], inherited::<SourceSettings>),
-            Declared { reload: true, example: Some("stripe"), ..Declared::section::<SourceSettings>("source") },
-            Declared { reload: true, is_list: true, ..Declared::section::<ForwardSettings>("forward") },
-            Declared { reload: true, is_list: true, ..Declared::section::<PullSettings>("pull") },
-            Declared { reload: true, example: Some("payments"), ..Declared::section::<ApiProxySettings>("proxy") },
-            Declared { reload: true, is_list: true, ..Declared::section::<ToolSettings>("tool") },
+            defaults(
+                "forward_defaults",
+                &[" Defaults for each `[[forward]]`."],
+                inherited::<ForwardSettings>,
+            ),
+            defaults(
+                "source_defaults",
+                &[" Defaults for each `[source.NAME]`."],
+                inherited::<SourceSettings>,
+            ),
+            Declared {
+                reload: true,
+                example: Some("stripe"),
+                ..Declared::section::<SourceSettings>("source")
+            },
+            Declared {
+                reload: true,
+                is_list: true,
+                ..Declared::section::<ForwardSettings>("forward")
+            },
+            Declared {
+                reload: true,
+                is_list: true,
+                ..Declared::section::<PullSettings>("pull")
+            },
+            Declared {
+                reload: true,
+                example: Some("payments"),
+                ..Declared::section::<ApiProxySettings>("proxy")
+            },
+            Declared {
+                reload: true,
+                is_list: true,
+                ..Declared::section::<ToolSettings>("tool")
+            },
         ]);
         all
     }
@@ -166,16 +201,35 @@ impl Settings {
         if self.buckets().next().is_some() {
             self.s3.variables = aws::Variables::of(env);
         }
-        self.forwards.iter_mut().for_each(|forward| forward.keep_aws_variables(env));
+        self.forwards
+            .iter_mut()
+            .for_each(|forward| forward.keep_aws_variables(env));
         self
     }
 
     /// Every source, proxy and handler, with its kind and name.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&'static str, &Name, &dyn Group)> {
-        let sources = self.sources.values().map(|it| ("source", &it.name, it as &dyn Group));
-        let sources = sources.chain(self.proxies.iter().map(|(name, it)| ("proxy", name, it as &dyn Group)));
-        let forwards = self.forwards.iter().map(|it| ("forward", &it.name, it as &dyn Group));
-        let tools = self.tools.iter().map(|it| ("tool", &it.name, it as &dyn Group));
-        sources.chain(forwards).chain(tools).chain(self.pulls.iter().map(|it| ("pull", &it.name, it as &dyn Group)))
+        let sources = self
+            .sources
+            .values()
+            .map(|it| ("source", &it.name, it as &dyn Group));
+        let sources = sources.chain(
+            self.proxies
+                .iter()
+                .map(|(name, it)| ("proxy", name, it as &dyn Group)),
+        );
+        let forwards = self
+            .forwards
+            .iter()
+            .map(|it| ("forward", &it.name, it as &dyn Group));
+        let tools = self
+            .tools
+            .iter()
+            .map(|it| ("tool", &it.name, it as &dyn Group));
+        sources.chain(forwards).chain(tools).chain(
+            self.pulls
+                .iter()
+                .map(|it| ("pull", &it.name, it as &dyn Group)),
+        )
     }
 }

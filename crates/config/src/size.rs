@@ -8,18 +8,27 @@ const UNITS: [(&str, usize); 4] = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 <<
 
 /// Parses a size such as `25MB` into a number of bytes. The error describes the expected format.
 pub fn parse(text: &str) -> Result<usize, String> {
-    let refused = || format!("`{text}` is not a size: write a whole number and B, kB, MB or GB, as in \"25MB\"");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let refused = || {
+        format!("`{text}` is not a size: write a whole number and B, kB, MB or GB, as in \"25MB\"")
+    };
+    let digits = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
-    let (_, bytes) = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim_start())).ok_or_else(refused)?;
+    let (_, bytes) = UNITS
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(unit.trim_start()))
+        .ok_or_else(refused)?;
     let number: usize = number.parse().map_err(|_| refused())?;
     number.checked_mul(*bytes).ok_or_else(refused)
 }
 
 /// Formats a size in the notation that [`parse`] reads.
 pub fn show(bytes: usize) -> String {
-    let (unit, size) =
-        UNITS.iter().find(|(_, size)| bytes >= *size && bytes.is_multiple_of(*size)).unwrap_or(&("B", 1));
+    let (unit, size) = UNITS
+        .iter()
+        .find(|(_, size)| bytes >= *size && bytes.is_multiple_of(*size))
+        .unwrap_or(&("B", 1));
     format!("{}{unit}", bytes / size)
 }
 
@@ -28,10 +37,16 @@ pub(super) fn serialize<S: Serializer>(bytes: &usize, out: S) -> Result<S::Ok, S
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
-    input.deserialize_any(TextVisitor { expected: "a size in quotes with its unit, as in \"25MB\"", parse })
+    input.deserialize_any(TextVisitor {
+        expected: "a size in quotes with its unit, as in \"25MB\"",
+        parse,
+    })
 }
 
-pub(super) fn serialize_optional<S: Serializer>(bytes: &Option<usize>, out: S) -> Result<S::Ok, S::Error> {
+pub(super) fn serialize_optional<S: Serializer>(
+    bytes: &Option<usize>,
+    out: S,
+) -> Result<S::Ok, S::Error> {
     bytes.map(show).serialize(out)
 }
 
@@ -49,8 +64,19 @@ mod tests {
 
     #[test]
     fn a_size_without_a_unit_or_with_a_strange_one_is_refused() {
-        for text in ["", "25", "MB", "25 acres", "-1MB", "1.5GB", "99999999999999GB"] {
-            assert!(parse(text).unwrap_err().contains("as in \"25MB\""), "{text}");
+        for text in [
+            "",
+            "25",
+            "MB",
+            "25 acres",
+            "-1MB",
+            "1.5GB",
+            "99999999999999GB",
+        ] {
+            assert!(
+                parse(text).unwrap_err().contains("as in \"25MB\""),
+                "{text}"
+            );
         }
     }
 }

@@ -5,7 +5,9 @@ mod hmac;
 use std::time::Duration;
 
 use hookgate_base::outbound::Network;
-use hookgate_providers::{IdNames, MAX_SECRETS, Overrides, Provider, Secret as Key, SignedForm, Warning};
+use hookgate_providers::{
+    IdNames, MAX_SECRETS, Overrides, Provider, Secret as Key, SignedForm, Warning,
+};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::places::{Places, listed};
@@ -17,8 +19,10 @@ use crate::declare::{Reader, Size, Stop, Table, declare, settings, values};
 use crate::internal::*;
 use hmac::{HMAC_EXAMPLE, hmac_options};
 
-pub(crate) const TOKEN_EXAMPLE: &str = "[source.ci]\nprovider = \"token\"\nsecrets = [{ env = \"CI_SECRET\" }]";
-const TENANTS_EXAMPLE: &str = "[source.shops]\nprovider = \"shopify\"\nsecrets = [{ env = \"SHOPIFY_SECRET\" }]";
+pub(crate) const TOKEN_EXAMPLE: &str =
+    "[source.ci]\nprovider = \"token\"\nsecrets = [{ env = \"CI_SECRET\" }]";
+const TENANTS_EXAMPLE: &str =
+    "[source.shops]\nprovider = \"shopify\"\nsecrets = [{ env = \"SHOPIFY_SECRET\" }]";
 
 settings! {
     /// A source receives webhooks at `/in/NAME`.
@@ -202,12 +206,16 @@ fn up_to_100(weight: &u16) -> Result<(), String> {
 }
 
 fn lets_some_through(rate: &Option<Rate>) -> Result<(), String> {
-    refuse_if(rate.is_zero(), "is 0, which would block all work: make it at least 1, or set `enabled = false`")
+    refuse_if(
+        rate.is_zero(),
+        "is 0, which would block all work: make it at least 1, or set `enabled = false`",
+    )
 }
 
 /// Checks that a `url_key` is URL-safe and long enough to resist guessing. The error message never includes the key.
 fn usable_in_url(setting: &str, key: Secret) -> Result<Secret, String> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
+    let plain =
+        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~');
     if (16..=128).contains(&key.expose().len()) && key.expose().bytes().all(plain) {
         return Ok(key);
     }
@@ -219,7 +227,10 @@ fn usable_in_url(setting: &str, key: Secret) -> Result<Secret, String> {
 }
 
 fn refuse_options_of_endpoints(template: &Table<'_>, reader: &mut Reader<'_>) {
-    for option in ["secrets", "url_key", "tenant"].into_iter().filter(|option| template.entry(option).is_some()) {
+    for option in ["secrets", "url_key", "tenant"]
+        .into_iter()
+        .filter(|option| template.entry(option).is_some())
+    {
         reader.errors.push(format!(
             "`{}` is set, and so is `{}`: remove it, because each endpoint of a template gets its own when it is created",
             template.key(option),
@@ -242,22 +253,38 @@ impl Source {
         }
     }
 
-    pub(super) fn read(name: Name, table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
+    pub(super) fn read(
+        name: Name,
+        table: &Table<'_>,
+        reader: &mut Reader<'_>,
+    ) -> Result<Self, Stop> {
         let provider: String = table.get("provider", reader)?;
         let setting = table.key("secrets");
         let is_template: bool = table.get("template", reader)?;
         if is_template {
             refuse_options_of_endpoints(table, reader);
         }
-        let count = if is_template { 0 } else { table.get::<Vec<WrittenSecret>>("secrets", reader)?.len() };
+        let count = if is_template {
+            0
+        } else {
+            table.get::<Vec<WrittenSecret>>("secrets", reader)?.len()
+        };
         if count > MAX_SECRETS {
             reader.errors.push(format!(
                 "`{setting}` has {count} secrets and at most {MAX_SECRETS} are tried: remove the oldest"
             ));
         }
-        let secrets: Vec<Secret> = if is_template { Vec::new() } else { table.get("secrets", reader)? };
+        let secrets: Vec<Secret> = if is_template {
+            Vec::new()
+        } else {
+            table.get("secrets", reader)?
+        };
         let url_key: Option<Secret> = table.get("url_key", reader)?;
-        let url_key = url_key.and_then(|key| reader.errors.take(usable_in_url(&table.key("url_key"), key)));
+        let url_key = url_key.and_then(|key| {
+            reader
+                .errors
+                .take(usable_in_url(&table.key("url_key"), key))
+        });
         let reply = table.get("reply", reader)?;
         let choice = provider::Choice {
             source: name.as_str(),
@@ -274,13 +301,22 @@ impl Source {
             },
         };
         let provider = reader.accept(provider::resolve(&choice))?;
-        let provider::Choice { hmac, signed, tolerance, overrides, .. } = choice;
+        let provider::Choice {
+            hmac,
+            signed,
+            tolerance,
+            overrides,
+            ..
+        } = choice;
         if count == 0 && !is_template && !provider.offers_secrets() {
             reader.errors.push(format!(
                 "`{setting}` is empty: without a secret anyone could post to /in/{name}; add {{ env = \"VARIABLE\" }}"
             ));
         }
-        for secret in secrets.iter().filter(|secret| provider.takes_commands() && secret.name().is_none()) {
+        for secret in secrets
+            .iter()
+            .filter(|secret| provider.takes_commands() && secret.name().is_none())
+        {
             reader.errors.push(format!(
                 "`{setting}` ({reference}) has no `name`, which identifies the caller: write {{ name = \"CALLER\", … \
                  }}, the same for all tokens of one caller",
@@ -289,7 +325,11 @@ impl Source {
         }
         let keys = secrets
             .iter()
-            .filter_map(|secret| reader.errors.take(provider::key(&setting, &provider, secret)))
+            .filter_map(|secret| {
+                reader
+                    .errors
+                    .take(provider::key(&setting, &provider, secret))
+            })
             .collect();
         let replay_guard = table.get("replay_guard", reader)?;
         let on_conflict: Option<OnConflict> = table.get("on_conflict", reader)?;
@@ -308,11 +348,14 @@ impl Source {
             weight: table.get("weight", reader)?,
             signed,
             tolerance,
-            max_body: table.get::<Option<Size>>("max_body", reader)?.map(|size| size.0),
+            max_body: table
+                .get::<Option<Size>>("max_body", reader)?
+                .map(|size| size.0),
             allow_from: table.get("allow_from", reader)?,
             rate: table.get("rate", reader)?,
             peer_rate: table.get("peer_rate", reader)?,
-            on_conflict: on_conflict.unwrap_or_else(|| OnConflict::default_for(&provider, replay_guard)),
+            on_conflict: on_conflict
+                .unwrap_or_else(|| OnConflict::default_for(&provider, replay_guard)),
             replay_guard,
             quarantine: table.get("quarantine", reader)?,
             retention: table.get("retention", reader)?,
@@ -347,13 +390,19 @@ impl OnConflict {
         // Attack 1: if the signature does not cover the body, an attacker can resend a captured request with another
         // body. `Park` keeps that request from running. Providers that send a plain token are exempt, because `Park`
         // would not help: an attacker who captures the token can send any event.
-        let is_token = |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
+        let is_token =
+            |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl);
         let trusts_body = provider.covers.body || provider.warnings().iter().any(is_token);
         // Attack 2: with `Process`, a request with a known id but a different body skips two checks: for replay
         // attacks, and for a forged event type. If the id is not signed, an attacker can skip both checks by changing
         // the id to a known one. This matters only if the source uses one of these checks to park requests.
-        let is_guarded = !provider.covers.id && (matches!(guard, ReplayGuard::Park) || !provider.type_signs.is_empty());
-        if is_own_id && trusts_body && !is_guarded { Self::Process } else { Self::Park }
+        let is_guarded = !provider.covers.id
+            && (matches!(guard, ReplayGuard::Park) || !provider.type_signs.is_empty());
+        if is_own_id && trusts_body && !is_guarded {
+            Self::Process
+        } else {
+            Self::Park
+        }
     }
 }
 

@@ -23,9 +23,9 @@ pub fn sources_of(from: &str) -> Result<Pattern, String> {
     let pattern = Pattern::of_sources(from)?;
     let is_own = |one: &Pattern| [OUTBOX, builtin_source::SOURCE].contains(&one.as_str());
     match pattern.listed().into_iter().find(is_own) {
-        Some(own) if own != pattern => {
-            Err(format!("\"{own}\" can't be listed with other sources: give it its own handler"))
-        }
+        Some(own) if own != pattern => Err(format!(
+            "\"{own}\" can't be listed with other sources: give it its own handler"
+        )),
         _ => Ok(pattern),
     }
 }

@@ -51,7 +51,10 @@ impl SourceSettings {
     pub fn tenant_places(&self) -> Vec<String> {
         let written = self.tenant_from.iter().flat_map(|from| &from.0);
         let expanded = |place: &String| match place.as_str() {
-            OF_PROVIDER => of_provider(self.provider.name).iter().map(|place| (*place).to_owned()).collect(),
+            OF_PROVIDER => of_provider(self.provider.name)
+                .iter()
+                .map(|place| (*place).to_owned())
+                .collect(),
             _ => vec![place.clone()],
         };
         written.flat_map(expanded).collect()
@@ -59,8 +62,12 @@ impl SourceSettings {
 
     /// The rest of a sentence that says why `tenant_from` can't be used.
     pub(crate) fn tenant_fault(&self) -> Option<String> {
-        let (asked, own): (Vec<_>, Vec<_>) =
-            self.tenant_from.clone()?.0.into_iter().partition(|place| place == OF_PROVIDER);
+        let (asked, own): (Vec<_>, Vec<_>) = self
+            .tenant_from
+            .clone()?
+            .0
+            .into_iter()
+            .partition(|place| place == OF_PROVIDER);
         let asks_provider = !asked.is_empty();
         if self.template || self.tenant.is_some() {
             return Some("can't be combined with `tenant` or `template`, which also give a tenant: remove one".into());
@@ -77,12 +84,19 @@ impl SourceSettings {
     /// Whether whoever has seen a request may be able to send it again for another tenant.
     pub(crate) fn has_unsigned_tenant(&self) -> bool {
         let has_token = self.provider.takes_commands() || self.provider.is_plain_token();
-        !has_token && self.tenant_places().iter().filter_map(|at| Locate::parse(at).ok()).any(|at| !self.signs(&at))
+        !has_token
+            && self
+                .tenant_places()
+                .iter()
+                .filter_map(|at| Locate::parse(at).ok())
+                .any(|at| !self.signs(&at))
     }
 
     fn signs(&self, place: &Locate) -> bool {
         match place {
-            Locate::Join(_, parts) | Locate::First(parts) => parts.iter().all(|part| self.signs(part)),
+            Locate::Join(_, parts) | Locate::First(parts) => {
+                parts.iter().all(|part| self.signs(part))
+            }
             Locate::If(_, value) => self.signs(value),
             Locate::Json(_) | Locate::Form(_) => self.provider.covers.body,
             Locate::Query(_) => self.provider.scheme.signs_url(),
@@ -117,7 +131,10 @@ impl TenantLimits {
     }
 
     pub fn allow_nothing(self) -> bool {
-        self.concurrency == Some(0) || self.rate.is_some_and(|rate| rate.jobs == 0 || rate.per.is_zero())
+        self.concurrency == Some(0)
+            || self
+                .rate
+                .is_some_and(|rate| rate.jobs == 0 || rate.per.is_zero())
     }
 }
 
@@ -125,7 +142,10 @@ impl HandlerSettings {
     pub fn tenant_limits(&self) -> TenantLimits {
         self.per_tenant
             .as_ref()
-            .map(|it| TenantLimits { concurrency: it.concurrency, rate: it.rate })
+            .map(|it| TenantLimits {
+                concurrency: it.concurrency,
+                rate: it.rate,
+            })
             .unwrap_or_default()
     }
 }
@@ -138,8 +158,16 @@ mod tests {
     use crate::{Mode, Settings};
 
     fn source(provider: &str, options: &str) -> SourceSettings {
-        let text = format!("[source.s]\nprovider = '{provider}'\nsecrets = ['whsec_0123456789abcdef']\n{options}");
-        Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap().sources.values().next().unwrap().clone()
+        let text = format!(
+            "[source.s]\nprovider = '{provider}'\nsecrets = ['whsec_0123456789abcdef']\n{options}"
+        );
+        Settings::from_toml(&text, &Default::default(), Mode::Dev)
+            .unwrap()
+            .sources
+            .values()
+            .next()
+            .unwrap()
+            .clone()
     }
 
     #[test]
@@ -148,22 +176,66 @@ mod tests {
             ("shopify", "{}"),
             ("github", r#"{"installation": {"id": 7}}"#),
             ("stripe", r#"{"account": "7"}"#),
-            ("slack", r#"{"team_id": "other", "authorizations": [{"team_id": "7"}]}"#),
-            ("slack", r#"{"team_id": "other", "authorizations": [{"team_id": null, "enterprise_id": "7"}]}"#),
+            (
+                "slack",
+                r#"{"team_id": "other", "authorizations": [{"team_id": "7"}]}"#,
+            ),
+            (
+                "slack",
+                r#"{"team_id": "other", "authorizations": [{"team_id": null, "enterprise_id": "7"}]}"#,
+            ),
             ("slack", "command=%2Fgo&team_id=7"),
-            ("slack", "command=%2Fgo&team_id=7&enterprise_id=other&is_enterprise_install=false"),
-            ("slack", "command=%2Fgo&team_id=other&enterprise_id=7&is_enterprise_install=true"),
-            ("slack", r#"{"team": {"id": "other"}, "enterprise": {"id": "7"}, "is_enterprise_install": true}"#),
-            ("slack", "payload=%7B%22team%22%3A%7B%22id%22%3A%227%22%7D%7D"),
+            (
+                "slack",
+                "command=%2Fgo&team_id=7&enterprise_id=other&is_enterprise_install=false",
+            ),
+            (
+                "slack",
+                "command=%2Fgo&team_id=other&enterprise_id=7&is_enterprise_install=true",
+            ),
+            (
+                "slack",
+                r#"{"team": {"id": "other"}, "enterprise": {"id": "7"}, "is_enterprise_install": true}"#,
+            ),
+            (
+                "slack",
+                "payload=%7B%22team%22%3A%7B%22id%22%3A%227%22%7D%7D",
+            ),
         ] {
             let source = source(provider, "tenant_from = 'provider'");
-            let kind = if body.starts_with('{') { "application/json" } else { "application/x-www-form-urlencoded" };
-            let headers: Headers = [("content-type", kind), ("x-shopify-shop-domain", "7")].into_iter().collect();
-            let request = Request { method: "POST", url: "/in/s", headers: &headers, body: body.as_bytes() };
-            let at: Vec<_> = source.tenant_places().iter().map(|at| Locate::parse(at).unwrap()).collect();
-            let found = place(&source.provider, &request, &[None], &[Places { ordering_key: &at, version: &[] }]);
+            let kind = if body.starts_with('{') {
+                "application/json"
+            } else {
+                "application/x-www-form-urlencoded"
+            };
+            let headers: Headers = [("content-type", kind), ("x-shopify-shop-domain", "7")]
+                .into_iter()
+                .collect();
+            let request = Request {
+                method: "POST",
+                url: "/in/s",
+                headers: &headers,
+                body: body.as_bytes(),
+            };
+            let at: Vec<_> = source
+                .tenant_places()
+                .iter()
+                .map(|at| Locate::parse(at).unwrap())
+                .collect();
+            let found = place(
+                &source.provider,
+                &request,
+                &[None],
+                &[Places {
+                    ordering_key: &at,
+                    version: &[],
+                }],
+            );
             assert_eq!(found[0][0].ordering_key.as_deref(), Some("7"), "{body}");
-            assert_eq!((source.tenant_fault(), source.has_unsigned_tenant()), (None, provider == "shopify"));
+            assert_eq!(
+                (source.tenant_fault(), source.has_unsigned_tenant()),
+                (None, provider == "shopify")
+            );
         }
     }
 
@@ -175,7 +247,13 @@ mod tests {
             ("tenant_from = []", "empty list"),
             ("tenant_from = 'json:/a'\ntenant = 'b'", "remove one"),
         ] {
-            assert!(source("paddle", options).tenant_fault().unwrap().contains(why), "{options}");
+            assert!(
+                source("paddle", options)
+                    .tenant_fault()
+                    .unwrap()
+                    .contains(why),
+                "{options}"
+            );
         }
     }
 }

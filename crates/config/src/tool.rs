@@ -62,34 +62,53 @@ settings! {
 impl ToolSettings {
     /// The command's operation, or the route's name.
     pub fn operation(&self) -> &str {
-        self.operation.as_deref().unwrap_or(self.route.as_ref().unwrap_or(&self.name).as_str())
+        self.operation
+            .as_deref()
+            .unwrap_or(self.route.as_ref().unwrap_or(&self.name).as_str())
     }
 }
 
 impl Settings {
     /// The forwards and pull handlers that get the calls of a tool.
     pub(super) fn handlers_of_tools(&self) -> impl Iterator<Item = &Name> {
-        self.handlers().filter_map(|ConfiguredHandler { name, from, events, .. }| {
-            let takes = |tool: &ToolSettings| {
-                tool.source.as_ref().is_some_and(|source| from.matches(source.as_str()))
-                    && events.iter().any(|events| events.matches(tool.operation()))
-            };
-            self.tools.iter().any(takes).then_some(name)
-        })
+        self.handlers().filter_map(
+            |ConfiguredHandler {
+                 name, from, events, ..
+             }| {
+                let takes = |tool: &ToolSettings| {
+                    tool.source
+                        .as_ref()
+                        .is_some_and(|source| from.matches(source.as_str()))
+                        && events.iter().any(|events| events.matches(tool.operation()))
+                };
+                self.tools.iter().any(takes).then_some(name)
+            },
+        )
     }
 
     pub fn route_of(&self, tool: &ToolSettings) -> Option<(&ApiProxySettings, &RouteSettings)> {
         let proxy = self.proxies.get(tool.proxy.as_ref()?)?;
-        Some((proxy, proxy.route.iter().find(|route| route.name.as_str() == tool.operation())?))
+        Some((
+            proxy,
+            proxy
+                .route
+                .iter()
+                .find(|route| route.name.as_str() == tool.operation())?,
+        ))
     }
 }
 
 fn some_text(text: &str) -> Result<(), String> {
-    refuse_if(text.trim().is_empty(), "is empty, so a model can't tell what the tool is for: describe it")
+    refuse_if(
+        text.trim().is_empty(),
+        "is empty, so a model can't tell what the tool is for: describe it",
+    )
 }
 
 fn an_operation(operation: &Option<String>) -> Result<(), String> {
-    let is_valid = |name: &String| super::is_operation(name) && !name.split('/').any(|part| matches!(part, "." | ".."));
+    let is_valid = |name: &String| {
+        super::is_operation(name) && !name.split('/').any(|part| matches!(part, "." | ".."))
+    };
     refuse_if(
         !operation.iter().all(is_valid),
         "is no operation: use at most 200 letters, digits and - _ . ~ :, with single slashes between them",

@@ -31,26 +31,54 @@ pub struct Waiting {
 impl HandlerSettings {
     /// A handler without lanes ignores the `debounce` that it has inherited.
     pub fn waiting(&self, order: Order) -> Waiting {
-        let times = |it: &Debounce| (it.quiet, it.longest.unwrap_or(it.quiet.saturating_mul(10).min(LONGEST)));
-        Waiting { delay: self.delay, debounce: self.debounce.as_ref().filter(|_| order != Order::None).map(times) }
+        let times = |it: &Debounce| {
+            (
+                it.quiet,
+                it.longest
+                    .unwrap_or(it.quiet.saturating_mul(10).min(LONGEST)),
+            )
+        };
+        Waiting {
+            delay: self.delay,
+            debounce: self
+                .debounce
+                .as_ref()
+                .filter(|_| order != Order::None)
+                .map(times),
+        }
     }
 }
 
 impl Waiting {
     /// The option that is wrong, and the rest of a sentence about it.
-    pub fn fault(self, policy: &HandlerPolicy, responds: bool) -> Option<(&'static str, &'static str)> {
+    pub fn fault(
+        self,
+        policy: &HandlerPolicy,
+        responds: bool,
+    ) -> Option<(&'static str, &'static str)> {
         const TOO_LONG: &str = "is longer than 14d: shorten it";
         Some(match self.debounce {
             _ if self.delay > LONGEST => ("delay", TOO_LONG),
-            _ if responds && !self.delay.is_zero() => ("delay", "would make `respond` too late: remove one of the two"),
+            _ if responds && !self.delay.is_zero() => (
+                "delay",
+                "would make `respond` too late: remove one of the two",
+            ),
             None => return None,
-            Some(_) if policy.order == Order::None => ("debounce", "needs the order \"lane\" or \"latest\": set one"),
-            Some(_) if !(self.delay.is_zero() && policy.reorder_window.is_zero()) => {
-                ("debounce", "already waits and sorts: set `delay` and `reorder_window` to 0s")
+            Some(_) if policy.order == Order::None => (
+                "debounce",
+                "needs the order \"lane\" or \"latest\": set one",
+            ),
+            Some(_) if !(self.delay.is_zero() && policy.reorder_window.is_zero()) => (
+                "debounce",
+                "already waits and sorts: set `delay` and `reorder_window` to 0s",
+            ),
+            Some((quiet, _)) if quiet.as_millis() == 0 => {
+                ("debounce.quiet", "is 0: set a duration above zero")
             }
-            Some((quiet, _)) if quiet.as_millis() == 0 => ("debounce.quiet", "is 0: set a duration above zero"),
             Some((quiet, longest)) if quiet.max(longest) > LONGEST => ("debounce", TOO_LONG),
-            Some((quiet, longest)) if longest < quiet => ("debounce.longest", "is shorter than `quiet`: raise it"),
+            Some((quiet, longest)) if longest < quiet => {
+                ("debounce.longest", "is shorter than `quiet`: raise it")
+            }
             Some(_) => return None,
         })
     }
@@ -69,16 +97,28 @@ mod tests {
             ("delay = '15d'", Some("`forward.f.delay` is longer")),
             ("delay = '1s'\nrespond = true", Some("`respond` too late")),
             ("debounce = {}", Some("needs the order")),
-            ("order = 'lane'\ndelay = '1s'\ndebounce = {}", Some("already waits")),
-            ("order = 'lane'\ndebounce = { quiet = '0s' }", Some("`forward.f.debounce.quiet` is 0")),
-            ("order = 'lane'\ndebounce = { longest = '1s' }", Some("shorter than `quiet`")),
+            (
+                "order = 'lane'\ndelay = '1s'\ndebounce = {}",
+                Some("already waits"),
+            ),
+            (
+                "order = 'lane'\ndebounce = { quiet = '0s' }",
+                Some("`forward.f.debounce.quiet` is 0"),
+            ),
+            (
+                "order = 'lane'\ndebounce = { longest = '1s' }",
+                Some("shorter than `quiet`"),
+            ),
         ] {
             let text = format!(
                 "[source.s]\nprovider = 'stripe'\nsecrets = ['whsec_0123456789abcdef']\n\
                  [[forward]]\nname = 'f'\nfrom = 's'\nto = 'http://127.0.0.1:9'\nsign = 'none'\n{options}"
             );
             let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
-            let error = settings.refuse_contradictions().err().map(|error| error.to_string());
+            let error = settings
+                .refuse_contradictions()
+                .err()
+                .map(|error| error.to_string());
             assert_eq!(
                 error.as_ref().map(|it| it.contains(refusal.unwrap_or("?"))),
                 refusal.map(|_| true),

@@ -55,10 +55,16 @@ pub struct ActiveHandler {
 impl ActiveHandler {
     /// Creates a handler's state. If a reload changed the handler's settings, `before` is its previous state.
     pub(super) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
-        let events = handler.batching.as_ref().map(|batching| batching.limits.events);
+        let events = handler
+            .batching
+            .as_ref()
+            .map(|batching| batching.limits.events);
         Self {
             slots: Slots::new(handler.concurrency, before.map(|before| &before.slots))
-                .shared_by(events.unwrap_or(1), events.and(handler.per_tenant.concurrency))
+                .shared_by(
+                    events.unwrap_or(1),
+                    events.and(handler.per_tenant.concurrency),
+                )
                 .with_slow_start(!handler.responds),
             preparing: events.map(|_| Slots::new(PREPARING, None)),
             batches: OpenBatches::default(),
@@ -77,7 +83,8 @@ impl ActiveHandler {
     /// Notes the `hold_when` that is in force. Every search does this before it claims.
     pub(super) fn note_in_force(&self, table: &RoutingTable) {
         let in_force = table.hold_when(&self.handler.name);
-        *locked(&self.hold_in_force) = in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
+        *locked(&self.hold_in_force) =
+            in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
     }
 
     /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.
@@ -99,8 +106,16 @@ impl ActiveHandler {
     /// How many more claims this process may make for the handler, including prefetched claims, which wait for a free
     /// slot. The allowance for prefetching is divided by `handlers`, the worker's number of handlers.
     pub fn free_slots(&self, handlers: usize) -> usize {
-        let most = if self.handler.batching.is_some() { AT_FULL_SIZE } else { usize::MAX };
-        if self.is_pulled() { 0 } else { self.slots.free(self.ahead(handlers)).min(most) }
+        let most = if self.handler.batching.is_some() {
+            AT_FULL_SIZE
+        } else {
+            usize::MAX
+        };
+        if self.is_pulled() {
+            0
+        } else {
+            self.slots.free(self.ahead(handlers)).min(most)
+        }
     }
 
     /// Like [`Self::free_slots`], and keeps the slots for a search. Only jobs that are short enough to be prefetched are still
@@ -150,33 +165,76 @@ impl Worker {
     /// The names of the handlers that this process serves. A pull handler counts only if a worker polled it recently.
     pub fn handler_names(&self) -> Vec<String> {
         let list = self.handlers.load();
-        list.all.iter().filter(|active| active.has_worker()).map(|active| active.handler.name.to_string()).collect()
+        list.all
+            .iter()
+            .filter(|active| active.has_worker())
+            .map(|active| active.handler.name.to_string())
+            .collect()
     }
 
     /// Builds the row that registers this worker in the database, with the given handlers and configuration.
-    pub fn introduction_of(&self, handlers: Vec<String>, release: i64, config_hash: String) -> Introduction {
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        Introduction { id: self.id, host, release, config_hash, handlers }
+    pub fn introduction_of(
+        &self,
+        handlers: Vec<String>,
+        release: i64,
+        config_hash: String,
+    ) -> Introduction {
+        let host = rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned();
+        Introduction {
+            id: self.id,
+            host,
+            release,
+            config_hash,
+            handlers,
+        }
     }
 
     /// Replaces the list of handlers. Existing handlers that are not in `changed` keep their state.
-    pub fn set_handlers(&self, handlers: Vec<Handler>, changed: &BTreeSet<String>, release: i64, config_hash: String) {
+    pub fn set_handlers(
+        &self,
+        handlers: Vec<Handler>,
+        changed: &BTreeSet<String>,
+        release: i64,
+        config_hash: String,
+    ) {
         let before = self.handlers.load_full();
-        let mut former: HashMap<&str, _> = before.all.iter().map(|active| (&*active.handler.name, active)).collect();
+        let mut former: HashMap<&str, _> = before
+            .all
+            .iter()
+            .map(|active| (&*active.handler.name, active))
+            .collect();
         let mut replaced = Vec::new();
         let all = handlers.into_iter().map(|handler| {
-            handler.breaker.iter().for_each(|name| self.breakers.watch(name));
+            handler
+                .breaker
+                .iter()
+                .for_each(|name| self.breakers.watch(name));
             match former.remove(&*handler.name) {
                 Some(same) if !changed.contains(&*handler.name) => Arc::clone(same),
                 old => {
                     replaced.extend(old);
-                    Arc::new(ActiveHandler::new(handler, self.settings.shares, old.map(Arc::as_ref)))
+                    Arc::new(ActiveHandler::new(
+                        handler,
+                        self.settings.shares,
+                        old.map(Arc::as_ref),
+                    ))
                 }
             }
         });
         let all: Vec<_> = all.collect();
-        let by_name = all.iter().map(|active| (Arc::clone(&active.handler.name), Arc::clone(active))).collect();
-        let list = Arc::new(HandlerList { all, by_name, release, config_hash });
+        let by_name = all
+            .iter()
+            .map(|active| (Arc::clone(&active.handler.name), Arc::clone(active)))
+            .collect();
+        let list = Arc::new(HandlerList {
+            all,
+            by_name,
+            release,
+            config_hash,
+        });
         self.handlers.store(list);
         for old in replaced.into_iter().chain(former.into_values()) {
             old.is_replaced.store(true, Ordering::Release);

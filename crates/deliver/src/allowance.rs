@@ -37,7 +37,10 @@ impl Waits {
     }
 
     pub(super) fn next(&self) -> Option<Duration> {
-        self.0.values().min().map(|until| until.saturating_duration_since(Instant::now()))
+        self.0
+            .values()
+            .min()
+            .map(|until| until.saturating_duration_since(Instant::now()))
     }
 }
 
@@ -62,17 +65,39 @@ struct Allowance {
 impl Allowance {
     fn of(usage: &sql::Usage, handler: &Handler) -> Self {
         let bucket = handler.per_tenant.rate.map(|rate| {
-            let passed = Duration::try_from_secs_f64(usage.seconds.unwrap_or(0.0)).unwrap_or_default();
-            Bucket::filled(usage.tokens.unwrap_or(f64::MAX), passed, Limit::new(rate, None))
+            let passed =
+                Duration::try_from_secs_f64(usage.seconds.unwrap_or(0.0)).unwrap_or_default();
+            Bucket::filled(
+                usage.tokens.unwrap_or(f64::MAX),
+                passed,
+                Limit::new(rate, None),
+            )
         });
-        let per_slot = handler.batching.as_ref().map_or(1, |batching| batching.limits.events as i64);
-        let free = handler.per_tenant.concurrency.map_or(i64::MAX, |most| i64::from(most) * per_slot - usage.claims);
-        Self { tenant: usage.tenant, jobs: bucket.map_or(free, |bucket| bucket.whole().min(free)).max(0), bucket }
+        let per_slot = handler
+            .batching
+            .as_ref()
+            .map_or(1, |batching| batching.limits.events as i64);
+        let free = handler
+            .per_tenant
+            .concurrency
+            .map_or(i64::MAX, |most| i64::from(most) * per_slot - usage.claims);
+        Self {
+            tenant: usage.tenant,
+            jobs: bucket
+                .map_or(free, |bucket| bucket.whole().min(free))
+                .max(0),
+            bucket,
+        }
     }
 
     /// How long there is nothing to ask for.
     fn wait(self) -> Option<Duration> {
-        (self.jobs == 0).then(|| self.bucket.map(|it| it.wait()).filter(|wait| !wait.is_zero()).unwrap_or(RECOUNT))
+        (self.jobs == 0).then(|| {
+            self.bucket
+                .map(|it| it.wait())
+                .filter(|wait| !wait.is_zero())
+                .unwrap_or(RECOUNT)
+        })
     }
 }
 
@@ -81,9 +106,19 @@ pub(super) struct Allowances(Vec<(Arc<str>, HashMap<Owner, Allowance>)>);
 
 impl Allowances {
     /// Shortens the requests' scans to what their tenants may start.
-    pub(super) async fn apply(tx: &mut PgConnection, requests: &mut [ClaimRequest]) -> sqlx::Result<Self> {
+    pub(super) async fn apply(
+        tx: &mut PgConnection,
+        requests: &mut [ClaimRequest],
+    ) -> sqlx::Result<Self> {
         let mut all = Vec::new();
-        for ClaimRequest { active, group, blocked_for, is_trimmed, .. } in requests {
+        for ClaimRequest {
+            active,
+            group,
+            blocked_for,
+            is_trimmed,
+            ..
+        } in requests
+        {
             let handler = &active.handler;
             if !handler.per_tenant.are_set() || group.slots == 0 {
                 continue;
@@ -98,11 +133,15 @@ impl Allowances {
                 (group.slots, *blocked_for) = (0, Some(ELSEWHERE));
                 continue;
             };
-            let allowed: HashMap<Owner, Allowance> =
-                usages.iter().map(|it| ((it.subscription, it.tenant_key), Allowance::of(it, handler))).collect();
+            let allowed: HashMap<Owner, Allowance> = usages
+                .iter()
+                .map(|it| ((it.subscription, it.tenant_key), Allowance::of(it, handler)))
+                .collect();
             let mut left = HashMap::new();
             group.scans.retain_mut(|scan| {
-                let Some(allowance) = allowed.get(&scan.queue.owner()) else { return true };
+                let Some(allowance) = allowed.get(&scan.queue.owner()) else {
+                    return true;
+                };
                 let left = left.entry(allowance.tenant).or_insert(allowance.jobs);
                 *is_trimmed |= scan.at_most > *left;
                 scan.at_most = scan.at_most.min(*left);
@@ -113,8 +152,16 @@ impl Allowances {
             // A claim that has ended since the count would not end the wait.
             let is_current = active.slots.claimed() == claimed;
             for (owner, allowance) in &allowed {
-                let wait = allowance.wait().map(|wait| if wait == RECOUNT && !is_current { ELSEWHERE } else { wait });
-                schedule.waits.0.extend(wait.and_then(|wait| Some((*owner, Instant::now().checked_add(wait)?))));
+                let wait = allowance.wait().map(|wait| {
+                    if wait == RECOUNT && !is_current {
+                        ELSEWHERE
+                    } else {
+                        wait
+                    }
+                });
+                schedule.waits.0.extend(
+                    wait.and_then(|wait| Some((*owner, Instant::now().checked_add(wait)?))),
+                );
             }
             all.push((Arc::clone(&handler.name), allowed));
         }
@@ -134,10 +181,17 @@ impl Allowances {
     }
 
     /// Takes a token for each job that has started.
-    pub(super) async fn consume(self, tx: &mut PgConnection, started: Vec<&Job>) -> sqlx::Result<()> {
+    pub(super) async fn consume(
+        self,
+        tx: &mut PgConnection,
+        started: Vec<&Job>,
+    ) -> sqlx::Result<()> {
         for (handler, allowed) in self.0 {
             let mut left: HashMap<TenantKey, Bucket> = HashMap::new();
-            for allowance in started.iter().filter_map(|job| allowed.get(&(job.subscription, job.tenant_key))) {
+            for allowance in started
+                .iter()
+                .filter_map(|job| allowed.get(&(job.subscription, job.tenant_key)))
+            {
                 let bucket = left.get(&allowance.tenant).copied().or(allowance.bucket);
                 left.extend(bucket.map(|bucket| (allowance.tenant, bucket.without(1))));
             }

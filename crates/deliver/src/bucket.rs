@@ -18,7 +18,10 @@ impl Limit {
     /// because otherwise no job could ever start.
     pub(super) fn new(rate: Rate, burst: Option<u32>) -> Self {
         let per_second = f64::from(rate.jobs) / rate.per.as_secs_f64();
-        Self { per_second, burst: burst.map_or(per_second, f64::from).max(1.0) }
+        Self {
+            per_second,
+            burst: burst.map_or(per_second, f64::from).max(1.0),
+        }
     }
 
     /// The bucket's capacity, in tokens.
@@ -49,7 +52,10 @@ impl Bucket {
 
     /// The bucket after `started` jobs have taken one token each.
     pub(super) fn without(self, started: usize) -> Self {
-        Self { tokens: (self.tokens - started as f64).max(0.0), ..self }
+        Self {
+            tokens: (self.tokens - started as f64).max(0.0),
+            ..self
+        }
     }
 
     pub(super) fn tokens(&self) -> f64 {
@@ -65,7 +71,8 @@ impl Bucket {
         if self.whole() > 0 {
             return Duration::ZERO;
         }
-        Duration::try_from_secs_f64((1.0 - self.tokens) / self.limit.per_second).unwrap_or(Duration::MAX)
+        Duration::try_from_secs_f64((1.0 - self.tokens) / self.limit.per_second)
+            .unwrap_or(Duration::MAX)
     }
 }
 
@@ -91,7 +98,10 @@ mod tests {
     fn it_fills_with_time_up_to_the_burst() {
         let limit = limit("10/s", Some(5));
         let filled = |tokens, ms| Bucket::filled(tokens, Duration::from_millis(ms), limit).whole();
-        assert_eq!((filled(0.0, 99), filled(0.0, 100), filled(0.0, 250)), (0, 1, 2));
+        assert_eq!(
+            (filled(0.0, 99), filled(0.0, 100), filled(0.0, 250)),
+            (0, 1, 2)
+        );
         assert_eq!(
             (filled(0.0, 60_000), filled(900.0, 0)),
             (5, 5),

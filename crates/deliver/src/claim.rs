@@ -59,9 +59,19 @@ impl Claim {
     ) -> Self {
         let owner = (job.subscription, job.tenant_key);
         let endpoint = worker.survey.customer(&active.handler.name, owner);
-        let own_slots = endpoint.filter(|_| !active.is_pulled()).map(|key| active.slots.of_endpoint(key));
-        let counted = active.handler.per_tenant.concurrency.map(|_| Counted(Arc::clone(active), owner));
-        let _guards = (worker.own_claims.register(token.n, Some(target)), Arc::clone(&active.slots.claims), counted);
+        let own_slots = endpoint
+            .filter(|_| !active.is_pulled())
+            .map(|key| active.slots.of_endpoint(key));
+        let counted = active
+            .handler
+            .per_tenant
+            .concurrency
+            .map(|_| Counted(Arc::clone(active), owner));
+        let _guards = (
+            worker.own_claims.register(token.n, Some(target)),
+            Arc::clone(&active.slots.claims),
+            counted,
+        );
         let active = Arc::clone(active);
         let made_at = Instant::now();
         let jobs = VecDeque::new();
@@ -85,7 +95,11 @@ impl Claim {
 
     /// The claim as its breaker knows it.
     pub(super) fn caller(&self) -> Caller {
-        Caller { token: self.token, endpoint: self.endpoint, is_probe: self.is_probe }
+        Caller {
+            token: self.token,
+            endpoint: self.endpoint,
+            is_probe: self.is_probe,
+        }
     }
 
     /// Returns the lane's new mark, to be stored if this job succeeds. The mark is the newest event version that the
@@ -95,7 +109,13 @@ impl Claim {
     /// its object's mark, which may have changed since the claim. Forced replays and jobs that can't be replaced are exempt
     /// from this check. If they are older, they succeed and leave the mark unchanged.
     pub(super) fn mark(&self, job: &Job) -> Option<Mark> {
-        let mark = |must_raise| Some(Mark { version: job.version, seq: job.seq?, must_raise });
+        let mark = |must_raise| {
+            Some(Mark {
+                version: job.version,
+                seq: job.seq?,
+                must_raise,
+            })
+        };
         match self.sequence {
             Sequence::Received => None,
             Sequence::BeforeNewest => mark(false),

@@ -76,11 +76,19 @@ impl Schedule {
     }
 
     /// Whether it is time to test a destination whose last call failed, although its breaker is closed.
-    fn is_retest_due(&self, Handler { policy, breaker, .. }: &Handler, breakers: &Breakers) -> bool {
+    fn is_retest_due(
+        &self,
+        Handler {
+            policy, breaker, ..
+        }: &Handler,
+        breakers: &Breakers,
+    ) -> bool {
         // While the breaker is closed, retry early only if the handler uses the defaults for the four retry settings
         // below. A custom retry schedule is cut short only when an open breaker needs a probe.
         let times = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
-        let interval = breaker.as_ref().and_then(|name| breakers.retest_interval(name));
+        let interval = breaker
+            .as_ref()
+            .and_then(|name| breakers.retest_interval(name));
         interval.is_some_and(|interval| self.last_tried.elapsed() >= interval)
             && times(policy) == times(&Policy::default())
     }
@@ -102,32 +110,53 @@ impl Schedule {
         }
         let held = active.slots.held();
         let ahead = active.ahead(worker.handlers.load().all.len());
-        let paused = handler.breaker.as_ref().map(|name| breakers.paused_endpoints(name)).unwrap_or_default();
+        let paused = handler
+            .breaker
+            .as_ref()
+            .map(|name| breakers.paused_endpoints(name))
+            .unwrap_or_default();
         let room = |owner, free| {
             if self.waits.has(owner) {
                 return 0;
             }
-            let Some(customer) = worker.survey.customer(&handler.name, owner) else { return i64::MAX };
+            let Some(customer) = worker.survey.customer(&handler.name, owner) else {
+                return i64::MAX;
+            };
             if paused.contains_key(&customer) {
                 0
             } else if probes || active.is_pulled() {
                 // There is only one probe, and the slots of pull workers are not known here.
                 i64::MAX
             } else {
-                active.slots.room(&held, customer, (slots - free) as usize, ahead) as i64
+                active
+                    .slots
+                    .room(&held, customer, (slots - free) as usize, ahead) as i64
             }
         };
         // A customer whose own events fail would keep the breaker open for all.
-        let has_failed =
-            |owner| worker.survey.customer(&handler.name, owner).is_some_and(|it| active.slots.has_failed(it));
-        let mut turn =
-            self.rotation.turn(slots, |owner, free| if probes && has_failed(owner) { 0 } else { room(owner, free) });
+        let has_failed = |owner| {
+            worker
+                .survey
+                .customer(&handler.name, owner)
+                .is_some_and(|it| active.slots.has_failed(it))
+        };
+        let mut turn = self.rotation.turn(slots, |owner, free| {
+            if probes && has_failed(owner) {
+                0
+            } else {
+                room(owner, free)
+            }
+        });
         if probes && turn.queues.is_empty() {
             turn = self.rotation.turn(slots, room);
         }
         if turn.queues.is_empty() && !tests {
             let grows_in = (active.slots.claimed() > 0).then_some(DOUBLING);
-            return Err(paused.into_values().chain(self.waits.next()).chain(grows_in).min());
+            return Err(paused
+                .into_values()
+                .chain(self.waits.next())
+                .chain(grows_in)
+                .min());
         }
         // Scans for fresh jobs may find nothing in a queue that has older ones.
         turn.is_partial |= self.favours_fresh;
@@ -136,15 +165,32 @@ impl Schedule {
 
     /// Turns queues and their limits into scans. During a backlog, scans for fresh jobs come first. `split` takes a
     /// queue's limit, and returns the limits for its fresh jobs and for its oldest.
-    fn scans(&self, queues: &[(Queue, i64)], split: impl Fn(i64) -> (i64, i64), now: Instant) -> Vec<Scan> {
+    fn scans(
+        &self,
+        queues: &[(Queue, i64)],
+        split: impl Fn(i64) -> (i64, i64),
+        now: Instant,
+    ) -> Vec<Scan> {
         let mut fresh = Vec::new();
         let mut oldest = Vec::with_capacity(queues.len());
         for &(queue, limit) in queues {
-            let (of_fresh, at_most) = if self.favours_fresh && queue.class == 0 { split(limit) } else { (0, limit) };
-            fresh.extend((of_fresh > 0).then_some(Scan { queue, at_most: of_fresh, from: None }));
+            let (of_fresh, at_most) = if self.favours_fresh && queue.class == 0 {
+                split(limit)
+            } else {
+                (0, limit)
+            };
+            fresh.extend((of_fresh > 0).then_some(Scan {
+                queue,
+                at_most: of_fresh,
+                from: None,
+            }));
             // A queue without a low-water mark is scanned from its front.
             let from = self.low_water.of(queue, now).or(Some(FRONT));
-            oldest.extend((at_most > 0).then_some(Scan { queue, at_most, from }));
+            oldest.extend((at_most > 0).then_some(Scan {
+                queue,
+                at_most,
+                from,
+            }));
         }
         fresh.append(&mut oldest);
         fresh
@@ -190,7 +236,11 @@ impl ClaimRequest {
         let breakers = &worker.breakers;
         let mut schedule = locked(&active.schedule);
         schedule.waits.expire(now);
-        let probes = match handler.breaker.as_ref().map(|name| breakers.availability(name)) {
+        let probes = match handler
+            .breaker
+            .as_ref()
+            .map(|name| breakers.availability(name))
+        {
             Some(Availability::Open(left)) => return Err(Some(left)),
             Some(Availability::Due) => handler.breaker.clone(),
             _ => None,
@@ -200,25 +250,49 @@ impl ClaimRequest {
         }
         // Claim a probe only if a slot is free, so that it starts at once. A breaker allows one probe at a time, so a
         // probe that waited for a slot would keep other gateways from testing the destination.
-        let slots = if probes.is_some() { active.slots.free(0).min(slots).min(1) } else { slots } as i64;
+        let slots = if probes.is_some() {
+            active.slots.free(0).min(slots).min(1)
+        } else {
+            slots
+        } as i64;
         if slots == 0 {
             return Err(None);
         }
-        let (sources, scans, turn): (HashMap<i32, f64>, _, _) = if worker.survey.serves(&handler.name) {
-            let turn = schedule.turn(worker, active, slots, probes.is_some())?;
-            let sources = turn.queues.iter().map(|(queue, _)| (queue.subscription, 0.0)).collect();
-            // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
-            (sources, schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now), Some(turn))
-        } else {
-            let sources: HashMap<i32, f64> = table.of_handler(&handler.name).map(|s| (s.id, s.weight.into())).collect();
-            if sources.is_empty() {
-                return Err(None);
-            }
-            let queues = schedule.shares.order(&sources, slots);
-            (sources, schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now), None)
-        };
+        let (sources, scans, turn): (HashMap<i32, f64>, _, _) =
+            if worker.survey.serves(&handler.name) {
+                let turn = schedule.turn(worker, active, slots, probes.is_some())?;
+                let sources = turn
+                    .queues
+                    .iter()
+                    .map(|(queue, _)| (queue.subscription, 0.0))
+                    .collect();
+                // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
+                (
+                    sources,
+                    schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now),
+                    Some(turn),
+                )
+            } else {
+                let sources: HashMap<i32, f64> = table
+                    .of_handler(&handler.name)
+                    .map(|s| (s.id, s.weight.into()))
+                    .collect();
+                if sources.is_empty() {
+                    return Err(None);
+                }
+                let queues = schedule.shares.order(&sources, slots);
+                (
+                    sources,
+                    schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now),
+                    None,
+                )
+            };
         let active = Arc::clone(active);
-        let group = Group { slots, rescues_below: suspects::threshold(handler), scans };
+        let group = Group {
+            slots,
+            rescues_below: suspects::threshold(handler),
+            scans,
+        };
         let generation = table.generation;
         let is_confirmed = false;
         Ok(Self {
@@ -247,12 +321,19 @@ impl ClaimRequest {
     }
 
     /// The subscriptions in which to look for a job to retry early.
-    pub(super) async fn waiting(&self, worker: &Worker, tx: &mut PgConnection) -> sqlx::Result<Vec<i32>> {
+    pub(super) async fn waiting(
+        &self,
+        worker: &Worker,
+        tx: &mut PgConnection,
+    ) -> sqlx::Result<Vec<i32>> {
         if self.turn.is_none() {
             return Ok(self.sources.keys().copied().collect());
         }
         let after = locked(&self.active.schedule).last_retried;
-        let waiting = worker.survey.waiting(tx, &self.active.handler.name, after).await?;
+        let waiting = worker
+            .survey
+            .waiting(tx, &self.active.handler.name, after)
+            .await?;
         locked(&self.active.schedule).last_retried = waiting.last().copied().unwrap_or(0);
         Ok(waiting)
     }
@@ -265,8 +346,10 @@ impl ClaimRequest {
         if is_due || self.started > 0 {
             schedule.last_tried = Instant::now();
         }
-        let is_allowed =
-            self.group.slots > 0 && schedule.retried_early.is_none_or(|last| last.elapsed() >= EARLY_RETRY_EVERY);
+        let is_allowed = self.group.slots > 0
+            && schedule
+                .retried_early
+                .is_none_or(|last| last.elapsed() >= EARLY_RETRY_EVERY);
         let is_needed = self.started == 0 && is_allowed && (is_due || self.probes.is_some());
         if is_needed {
             schedule.retried_early = Some(Instant::now());
@@ -276,11 +359,17 @@ impl ClaimRequest {
 
     /// Records the rows that the claim query returned, and how long it took.
     pub(super) fn record(&self, picked: &[Picked], took: Duration) -> NextSearch {
-        let mine: Vec<&Picked> = picked.iter().filter(|row| self.sources.contains_key(&row.subscription)).collect();
+        let mine: Vec<&Picked> = picked
+            .iter()
+            .filter(|row| self.sources.contains_key(&row.subscription))
+            .collect();
         let mut schedule = locked(&self.active.schedule);
-        schedule.favours_fresh = !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
+        schedule.favours_fresh =
+            !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
         schedule.met_lanes = mine.iter().any(|row| row.lane.is_some());
-        schedule.blocked_until = self.blocked_for.and_then(|wait| Instant::now().checked_add(wait));
+        schedule.blocked_until = self
+            .blocked_for
+            .and_then(|wait| Instant::now().checked_add(wait));
         // Work out which queues the query reached, and how many jobs each supplied. The query read the queues in order,
         // until it had filled all slots.
         let mut left = self.group.slots - mine.iter().filter(|row| row.is_fresh).count() as i64;
@@ -292,29 +381,53 @@ impl ClaimRequest {
             (*jobs, *first) = (*jobs + 1, row.due.min(*first));
         }
         schedule.low_water.make_room(supplied.len(), self.made_at);
-        for (scan, from) in self.group.scans.iter().filter_map(|scan| Some((scan, scan.from?))) {
+        for (scan, from) in self
+            .group
+            .scans
+            .iter()
+            .filter_map(|scan| Some((scan, scan.from?)))
+        {
             if left <= 0 {
                 break;
             }
-            let (jobs, first) = supplied.get(&scan.queue).map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
+            let (jobs, first) = supplied
+                .get(&scan.queue)
+                .map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
             left -= jobs;
             read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
-            front_in = front_in.max(schedule.low_water.learn(scan.queue, (from, first), self.made_at, took));
+            front_in = front_in.max(schedule.low_water.learn(
+                scan.queue,
+                (from, first),
+                self.made_at,
+                took,
+            ));
         }
-        let is_cut = (left <= 0 && !mine.is_empty()) || read.iter().any(|(_, _, may_have_more)| *may_have_more);
+        let is_cut = (left <= 0 && !mine.is_empty())
+            || read.iter().any(|(_, _, may_have_more)| *may_have_more);
         // Endpoints and tenants take turns, which only a search gives out.
         let is_caught_up = !is_cut && self.turn.is_none() && self.blocked_for.is_none();
         *locked(&self.active.caught_up) = is_caught_up.then_some(self.generation);
         match &self.turn {
             Some(turn) => {
-                read.extend(mine.iter().filter(|row| row.is_fresh).map(|row| (row.queue(), 1, true)));
+                read.extend(
+                    mine.iter()
+                        .filter(|row| row.is_fresh)
+                        .map(|row| (row.queue(), 1, true)),
+                );
                 schedule.rotation.charge(turn.planned_at, &read);
             }
             None => schedule.shares.charge(&self.sources, &read),
         }
         let is_partial = self.turn.as_ref().is_some_and(|turn| turn.is_partial) || self.is_trimmed;
-        let more_in = if is_partial && self.group.slots > 0 { Some(AT_ONCE) } else { is_cut.then_some(SEARCH_AGAIN) };
-        NextSearch { again_in: sooner(sooner(self.blocked_for, more_in), schedule.waits.next()), front_in }
+        let more_in = if is_partial && self.group.slots > 0 {
+            Some(AT_ONCE)
+        } else {
+            is_cut.then_some(SEARCH_AGAIN)
+        };
+        NextSearch {
+            again_in: sooner(sooner(self.blocked_for, more_in), schedule.waits.next()),
+            front_in,
+        }
     }
 }
 

@@ -12,7 +12,9 @@ const WHY: &str = "its gateway stopped or crashed during each of its last runs, 
 
 /// Turns an update that requeues a job into one that marks it dead. With `halts`, its lane halts.
 pub(super) fn give_up(update: &mut JobUpdate, halts: bool) {
-    let Some((_, transition)) = &mut update.job else { return };
+    let Some((_, transition)) = &mut update.job else {
+        return;
+    };
     *transition = Transition::Dead(Death::Poison);
     update.dead_error = Some(WHY.to_owned());
     if halts {

@@ -21,7 +21,9 @@ use sqlx::PgPool;
 use tracing::Instrument;
 
 use super::{Worker, event, payload};
-use crate::handler::{Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call};
+use crate::handler::{
+    Context, ContextParts, Finding, Handler, HandlerError, HandlerKind, check_call,
+};
 use crate::internal::*;
 
 /// The interval between searches, in a process with Rust handlers and in one without.
@@ -47,32 +49,52 @@ pub async fn follow(worker: Arc<Worker>, pool: PgPool) {
         in_rust.retain(|active| active.handler.kind == HandlerKind::Rust);
         let handlers: Vec<&Handler> = in_rust.iter().map(|active| &active.handler).collect();
         let pause = if handlers.is_empty() { SLOW_POLL } else { POLL };
-        let has_none = !has_more && worker.wake.lookout.finds_none(&[Sign::OpenCalls], pause).await;
+        let has_none = !has_more
+            && worker
+                .wake
+                .lookout
+                .finds_none(&[Sign::OpenCalls], pause)
+                .await;
         if worker.stop.is_cancelled() {
             return;
         }
         if has_none {
             continue;
         }
-        let names: Vec<String> = handlers.iter().map(|handler| handler.name.to_string()).collect();
-        let taking = query(&pool, async |conn| store::take(conn, &names, (LEASE, OVERDUE), AT_ONCE as i64).await);
+        let names: Vec<String> = handlers
+            .iter()
+            .map(|handler| handler.name.to_string())
+            .collect();
+        let taking = query(&pool, async |conn| {
+            store::take(conn, &names, (LEASE, OVERDUE), AT_ONCE as i64).await
+        });
         let taken = polled(taking).await;
         outage::noted("open_calls", &taken);
         let calls = taken.unwrap_or_default();
         let mut checks = Vec::new();
         for call in &calls {
-            let handler = handlers.iter().copied().find(|handler| *handler.name == *call.handler && !call.is_paused);
+            let handler = handlers
+                .iter()
+                .copied()
+                .find(|handler| *handler.name == *call.handler && !call.is_paused);
             checks.push(check(&worker, handler, call));
         }
         for (call, found) in calls.iter().zip(join_all(checks).await) {
-            outage::noted("open_calls", &with_timeout(worker.timeout(), conclude(&worker, &pool, call, found)).await);
+            outage::noted(
+                "open_calls",
+                &with_timeout(worker.timeout(), conclude(&worker, &pool, call, found)).await,
+            );
         }
         has_more = calls.len() == AT_ONCE;
     }
 }
 
 /// Asks the step's `verify`, if that is possible.
-async fn check(worker: &Worker, handler: Option<&Handler>, call: &Abandoned) -> Result<Finding, HandlerError> {
+async fn check(
+    worker: &Worker,
+    handler: Option<&Handler>,
+    call: &Abandoned,
+) -> Result<Finding, HandlerError> {
     let impossible = |why: &str| Err(HandlerError::permanently(why));
     if !call.verifies {
         // The job may have been cancelled while it runs, and then it can still store the result.
@@ -88,16 +110,41 @@ async fn check(worker: &Worker, handler: Option<&Handler>, call: &Abandoned) -> 
     if call.tries > if call.is_poison { 1 } else { TRIES } {
         return impossible("the process ended while it checked the call");
     }
-    let Some(handler) = handler else { return impossible("the handler is paused, or no process runs it") };
-    let (stored, _memory) = payload::open_or_load(worker, &call.job, handler, None::<PayloadRow>).await?;
+    let Some(handler) = handler else {
+        return impossible("the handler is paused, or no process runs it");
+    };
+    let (stored, _memory) =
+        payload::open_or_load(worker, &call.job, handler, None::<PayloadRow>).await?;
     let is_packed = payload::packed(&stored).is_some();
-    let delivery = Arc::new(event::delivery(stored.map_err(HandlerError::permanent)?, &call.job, handler));
-    let token = Token { worker: worker.id, n: 0 };
-    let parts = worker.context_parts(handler, &call.job, token, delivery, handler.timeout.min(LONGEST));
+    let delivery = Arc::new(event::delivery(
+        stored.map_err(HandlerError::permanent)?,
+        &call.job,
+        handler,
+    ));
+    let token = Token {
+        worker: worker.id,
+        n: 0,
+    };
+    let parts = worker.context_parts(
+        handler,
+        &call.job,
+        token,
+        delivery,
+        handler.timeout.min(LONGEST),
+    );
     // The job has ended, so its handler must not write.
-    let cx = Context::new(ContextParts { pool: None, breakers: None, ..parts });
-    let span = tracing::error_span!("check", delivery = %call.job.delivery, handler = %handler.name);
-    polled_aside(is_packed, std::pin::pin!(check_call(handler, cx, call.step, call.quiet).instrument(span))).await
+    let cx = Context::new(ContextParts {
+        pool: None,
+        breakers: None,
+        ..parts
+    });
+    let span =
+        tracing::error_span!("check", delivery = %call.job.delivery, handler = %handler.name);
+    polled_aside(
+        is_packed,
+        std::pin::pin!(check_call(handler, cx, call.step, call.quiet).instrument(span)),
+    )
+    .await
 }
 
 /// Stores what a check has found. Transaction: the step's result, its compensation, the note in the job's error and
@@ -114,9 +161,14 @@ async fn conclude(
     if !store::lock(&mut tx, call).await? {
         return tx.rollback().await;
     }
-    let the_call = format!("the call of step `{}` with the idempotency key {}", call.name, call.step);
+    let the_call = format!(
+        "the call of step `{}` with the idempotency key {}",
+        call.name, call.step
+    );
     let unsettled = match found {
-        Ok(Finding::TooEarly(wait)) => store::postpone(&mut tx, call.step, wait, 0).await.map(|()| None)?,
+        Ok(Finding::TooEarly(wait)) => store::postpone(&mut tx, call.step, wait, 0)
+            .await
+            .map(|()| None)?,
         Ok(Finding::NoEffect) => store::forget(&mut tx, call.step).await.map(|()| None)?,
         Ok(Finding::Effect { result, undo }) => {
             durable_steps::finish(&mut tx, keys, call.step, &result).await?;
@@ -125,7 +177,9 @@ async fn conclude(
             }
             if call.undoes && compensations::publish(&mut tx, &[job]).await? > 0 {
                 let note = format!("{the_call} took effect, and its compensation is published");
-                store::annotate(&mut tx, keys, call, &note).await.map(|()| None)?
+                store::annotate(&mut tx, keys, call, &note)
+                    .await
+                    .map(|()| None)?
             } else {
                 Some(format!(
                     "{the_call} took effect, and is not undone. Undo it in the external system, or replay the job, \
@@ -135,7 +189,9 @@ async fn conclude(
         }
         Err(error) if call.tries < TRIES && error.outcome() != Outcome::Permanent => {
             let wait = PAUSES.delay(call.tries.unsigned_abs().saturating_sub(1));
-            store::postpone(&mut tx, call.step, wait, call.tries).await.map(|()| None)?
+            store::postpone(&mut tx, call.step, wait, call.tries)
+                .await
+                .map(|()| None)?
         }
         Err(error) => Some(format!(
             "{the_call} may have taken effect, and is not undone. Look it up in the external system. hookgate could \

@@ -18,12 +18,17 @@ use crate::internal::*;
 use crate::remote::Guarding;
 
 /// The handler's input, or the error with which the attempt ends before the handler is called.
-pub(super) fn for_handler(payload: Payload, job: &Job, handler: &Handler) -> Result<Delivery, HandlerError> {
+pub(super) fn for_handler(
+    payload: Payload,
+    job: &Job,
+    handler: &Handler,
+) -> Result<Delivery, HandlerError> {
     let delivery = delivery(payload?, job, handler);
     let count = delivery.facts.indexes.len();
     if handler.kind != HandlerKind::Forward && count > 1 {
-        let why =
-            format!("queued for a forward of this name: it stands for {count} events, and this handler takes one");
+        let why = format!(
+            "queued for a forward of this name: it stands for {count} events, and this handler takes one"
+        );
         return Err(HandlerError::permanently(why));
     }
     Ok(delivery)
@@ -51,7 +56,8 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
     };
     // If the request was a batch, the delivery's columns describe only its first event. In that case, the id, type,
     // ordering key and version of this job's event are taken from `stored.batch` below.
-    let (mut event_id, mut event_type, mut ordering_key) = (stored.provider_id, stored.event_type, stored.ordering_key);
+    let (mut event_id, mut event_type, mut ordering_key) =
+        (stored.provider_id, stored.event_type, stored.ordering_key);
     let mut version = stored.version;
     let mut element = None;
     let mut indexes = Vec::new();
@@ -71,12 +77,22 @@ pub fn placed_delivery(stored: Stored, job: &Job, placement: Option<&Placement>)
             body: &stored.body,
         };
         let placed = received.place_one(&stored.provider, element.as_deref(), placement);
-        (ordering_key, version) = (placed.ordering_key.or(ordering_key), placed.version.or(version));
+        (ordering_key, version) = (
+            placed.ordering_key.or(ordering_key),
+            placed.version.or(version),
+        );
     }
-    let type_of = |index: &i32| request_events::nth(stored.batch.as_ref(), *index)?.event_type.clone();
+    let type_of = |index: &i32| {
+        request_events::nth(stored.batch.as_ref(), *index)?
+            .event_type
+            .clone()
+    };
     Delivery::of(DeliveryFacts {
         types: indexes.iter().map(type_of).collect(),
-        asks_approval: stored.sender.as_ref().is_some_and(|sender| sender.asks_approval && !sender.test),
+        asks_approval: stored
+            .sender
+            .as_ref()
+            .is_some_and(|sender| sender.asks_approval && !sender.test),
         id: stored.id,
         event: job.event,
         event_id,

@@ -59,20 +59,30 @@ impl FailingTypes {
         status: Option<u16>,
         now: Instant,
     ) -> HealthReport {
-        self.types.retain(|_, failing| now.saturating_duration_since(failing.last_tried) < MAX_AGE);
+        self.types
+            .retain(|_, failing| now.saturating_duration_since(failing.last_tried) < MAX_AGE);
 
         match report {
             HealthReport::Succeeded => {
                 self.types.remove(&key);
-                self.types.values_mut().for_each(|other| other.is_isolated = true);
+                self.types
+                    .values_mut()
+                    .for_each(|other| other.is_isolated = true);
                 report
             }
             HealthReport::Failed { unavailable_for } => {
                 self.last_status = status;
                 self.mark_tried(key, now);
 
-                let is_isolated = self.types.get(&key).is_some_and(|failing| failing.is_isolated);
-                if is_isolated && unavailable_for.is_none() { HealthReport::FailedAlone } else { report }
+                let is_isolated = self
+                    .types
+                    .get(&key)
+                    .is_some_and(|failing| failing.is_isolated);
+                if is_isolated && unavailable_for.is_none() {
+                    HealthReport::FailedAlone
+                } else {
+                    report
+                }
             }
             _ => report,
         }
@@ -84,10 +94,19 @@ impl FailingTypes {
     }
 
     pub(crate) fn mark_tried(&mut self, key: TypeKey, now: Instant) {
-        self.types.entry(key).or_insert(FailingType { last_tried: now, is_isolated: false }).last_tried = now;
+        self.types
+            .entry(key)
+            .or_insert(FailingType {
+                last_tried: now,
+                is_isolated: false,
+            })
+            .last_tried = now;
 
         if self.types.len() > MAX_TYPES
-            && let Some((&oldest, _)) = self.types.iter().min_by_key(|(_, failing)| failing.last_tried)
+            && let Some((&oldest, _)) = self
+                .types
+                .iter()
+                .min_by_key(|(_, failing)| failing.last_tried)
         {
             self.types.remove(&oldest);
         }
@@ -105,7 +124,9 @@ impl FailingTypes {
 
     /// Returns `true` at most once in each [`SEARCH_INTERVAL`].
     pub(crate) fn start_search(&mut self, now: Instant) -> bool {
-        let is_due = self.last_search.is_none_or(|last| now >= last + SEARCH_INTERVAL);
+        let is_due = self
+            .last_search
+            .is_none_or(|last| now >= last + SEARCH_INTERVAL);
         if is_due {
             self.last_search = Some(now);
         }
@@ -117,12 +138,15 @@ impl FailingTypes {
 mod tests {
     use super::*;
 
-    const FAILED: HealthReport = HealthReport::Failed { unavailable_for: None };
+    const FAILED: HealthReport = HealthReport::Failed {
+        unavailable_for: None,
+    };
 
     #[test]
     fn a_type_stops_counting_once_another_succeeds_and_counts_again_after_it_recovers() {
         let mut types = FailingTypes::default();
-        let mut record = |name, report| types.record(TypeKey::of(Some(name)), report, None, Instant::now());
+        let mut record =
+            |name, report| types.record(TypeKey::of(Some(name)), report, None, Instant::now());
 
         assert_eq!(record("invoice", FAILED), FAILED);
         assert_eq!(record("invoice", FAILED), FAILED);
@@ -130,8 +154,14 @@ mod tests {
         assert_eq!(record("invoice", FAILED), HealthReport::FailedAlone);
         assert_eq!(record("checkout", FAILED), FAILED, "an outage still counts");
 
-        let unavailable = HealthReport::Failed { unavailable_for: Some(Duration::from_secs(5)) };
-        assert_eq!(record("invoice", unavailable), unavailable, "so does a 503 with Retry-After");
+        let unavailable = HealthReport::Failed {
+            unavailable_for: Some(Duration::from_secs(5)),
+        };
+        assert_eq!(
+            record("invoice", unavailable),
+            unavailable,
+            "so does a 503 with Retry-After"
+        );
 
         record("invoice", HealthReport::Succeeded);
         assert_eq!(record("invoice", FAILED), FAILED);
@@ -146,7 +176,12 @@ mod tests {
         }
         assert_eq!(types.types.len(), MAX_TYPES);
 
-        types.record(TypeKey(0), HealthReport::Succeeded, Some(200), now + MAX_AGE);
+        types.record(
+            TypeKey(0),
+            HealthReport::Succeeded,
+            Some(200),
+            now + MAX_AGE,
+        );
         assert!(types.is_empty());
     }
 }

@@ -34,15 +34,27 @@ struct Reserved {
 }
 
 impl Taker for Worker {
-    fn reserve(self: Arc<Self>, rows: &NewRows<'_>, table: &RoutingTable) -> Option<Box<dyn Reservation>> {
+    fn reserve(
+        self: Arc<Self>,
+        rows: &NewRows<'_>,
+        table: &RoutingTable,
+    ) -> Option<Box<dyn Reservation>> {
         let _running = self.running.token();
         if self.stop.is_cancelled() {
             return None;
         }
         let list = self.handlers.load();
-        let token = Token { worker: self.id, n: self.own_claims.begin().0 };
+        let token = Token {
+            worker: self.id,
+            n: self.own_claims.begin().0,
+        };
         let largest = payload::largest(&self, rows.jobs.len()) as usize;
-        let positions: HashMap<_, _> = rows.deliveries.iter().enumerate().map(|(at, one)| (one.id, at)).collect();
+        let positions: HashMap<_, _> = rows
+            .deliveries
+            .iter()
+            .enumerate()
+            .map(|(at, one)| (one.id, at))
+            .collect();
         let mut in_lane = HashMap::<_, usize>::new();
         for (lane, _) in rows.jobs.iter().filter_map(|job| job.lane.as_ref()) {
             *in_lane.entry(lane).or_default() += 1;
@@ -54,8 +66,13 @@ impl Taker for Worker {
             if !(is_alone && starts_at_once(job) && is_small(delivery, largest)) {
                 return None;
             }
-            let subscription = table.on(delivery.source).iter().find(|one| one.id == job.subscription)?;
-            let active = list.named(&subscription.handler).filter(|active| takes_new_jobs(active))?;
+            let subscription = table
+                .on(delivery.source)
+                .iter()
+                .find(|one| one.id == job.subscription)?;
+            let active = list
+                .named(&subscription.handler)
+                .filter(|active| takes_new_jobs(active))?;
             Some((at, self.slot_for(active, job, token, table.generation)?))
         };
         let claims: Vec<_> = rows.jobs.iter().map(reserve).collect();
@@ -63,12 +80,26 @@ impl Taker for Worker {
         let claims: Vec<_> = claims.into_iter().flatten().collect();
         let subscriptions: BTreeMap<_, _> = claims
             .iter()
-            .map(|(_, claim)| (claim.jobs[0].subscription, claim.active.handler.breaker.clone()))
+            .map(|(_, claim)| {
+                (
+                    claim.jobs[0].subscription,
+                    claim.active.handler.breaker.clone(),
+                )
+            })
             .collect();
         if claims.is_empty() {
             return None;
         }
-        Some(Box::new(Reserved { worker: self, offer: Offer { token, jobs, subscriptions }, claims, _running }))
+        Some(Box::new(Reserved {
+            worker: self,
+            offer: Offer {
+                token,
+                jobs,
+                subscriptions,
+            },
+            claims,
+            _running,
+        }))
     }
 }
 
@@ -79,7 +110,8 @@ fn starts_at_once(job: &NewJob) -> bool {
 
 /// Whether the payload needs no memory of its own. Each job gets a copy.
 fn is_small(delivery: &NewDelivery<'_>, largest: usize) -> bool {
-    delivery.events == 1 && delivery.target.len() + delivery.headers.len() + delivery.body.len() <= largest
+    delivery.events == 1
+        && delivery.target.len() + delivery.headers.len() + delivery.body.len() <= largest
 }
 
 /// A pull handler runs elsewhere, a rate's tokens are in the database, and a batch is better filled by one claim of many jobs.
@@ -89,16 +121,31 @@ fn takes_new_jobs(active: &ActiveHandler) -> bool {
 
 impl Worker {
     /// Takes one of the handler's slots for a new job, unless an older job may be waiting for it.
-    fn slot_for(&self, active: &Arc<ActiveHandler>, job: &NewJob, token: Token, generation: i64) -> Option<Claim> {
+    fn slot_for(
+        &self,
+        active: &Arc<ActiveHandler>,
+        job: &NewJob,
+        token: Token,
+        generation: i64,
+    ) -> Option<Claim> {
         let mut caught_up = locked(&active.caught_up);
-        if !active.slots.has_room(active.ahead(self.handlers.load().all.len()), Instant::now()) {
+        if !active
+            .slots
+            .has_room(active.ahead(self.handlers.load().all.len()), Instant::now())
+        {
             *caught_up = None;
         }
         if *caught_up != Some(generation) {
             return None;
         }
         let job = job.first_attempt();
-        let mut claim = Claim::new(self, active, (job.target(), &job), token, Sequence::Received);
+        let mut claim = Claim::new(
+            self,
+            active,
+            (job.target(), &job),
+            token,
+            Sequence::Received,
+        );
         (claim.jobs, claim.is_handed_over) = ([job].into(), true);
         attempt::may_start(self, &claim).then_some(claim)
     }
@@ -118,7 +165,12 @@ impl Reservation for Reserved {
         &self.offer
     }
 
-    fn start(mut self: Box<Self>, rows: &NewRows<'_>, table: &RoutingTable, written: &RecordedRows) {
+    fn start(
+        mut self: Box<Self>,
+        rows: &NewRows<'_>,
+        table: &RoutingTable,
+        written: &RecordedRows,
+    ) {
         for (at, mut claim) in std::mem::take(&mut self.claims) {
             let job = &mut claim.jobs[0];
             let Some(&seq) = written.taken.get(&(job.delivery, job.subscription)) else {
@@ -128,7 +180,9 @@ impl Reservation for Reserved {
             (job.seq, job.due) = (seq, written.at);
             claim.is_stale = claim.made_at.elapsed() > STALE;
             let delivery = &rows.deliveries[at];
-            claim.payload = table.labels(delivery.source).map(|source| PayloadRow::of_new(delivery, source));
+            claim.payload = table
+                .labels(delivery.source)
+                .map(|source| PayloadRow::of_new(delivery, source));
             drop(self.worker.start(claim));
         }
     }
@@ -138,7 +192,9 @@ impl Drop for Reserved {
     fn drop(&mut self) {
         if !self.claims.is_empty() {
             self.worker.own_claims.note_unconfirmed(self.offer.token.n);
-            self.claims.drain(..).for_each(|(_, claim)| self.worker.free_slot(claim));
+            self.claims
+                .drain(..)
+                .for_each(|(_, claim)| self.worker.free_slot(claim));
         }
     }
 }

@@ -47,7 +47,13 @@ struct Beats {
 impl Heartbeats {
     pub(crate) fn new(lease: Duration) -> Self {
         let now = Instant::now();
-        Self { valid_for: lease.mul_f64(0.75), beats: Mutex::new(Beats { last_sent: now, unbroken_since: now }) }
+        Self {
+            valid_for: lease.mul_f64(0.75),
+            beats: Mutex::new(Beats {
+                last_sent: now,
+                unbroken_since: now,
+            }),
+        }
     }
 
     fn mark(&self, sent: Instant) {
@@ -109,7 +115,10 @@ pub async fn beat(worker: &Worker, pool: &PgPool) {
     let sweeps = async {
         loop {
             sent.notified().await;
-            outage::noted("sweep", &with_timeout(worker.timeout(), sweep(worker, pool)).await);
+            outage::noted(
+                "sweep",
+                &with_timeout(worker.timeout(), sweep(worker, pool)).await,
+            );
         }
     };
     let unconfirmed = async {
@@ -125,7 +134,9 @@ pub async fn beat(worker: &Worker, pool: &PgPool) {
 
 async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'static>> {
     let engine = tokio::time::sleep(FALL_BACK_AFTER).then(|()| single(&worker.pool));
-    select_ok([single(operator).boxed(), engine.boxed()]).await.map(|(conn, _)| conn)
+    select_ok([single(operator).boxed(), engine.boxed()])
+        .await
+        .map(|(conn, _)| conn)
 }
 
 /// Sends a heartbeat with the lookout's next look, and returns whether the worker has any claim. Returns `None` if
@@ -134,7 +145,14 @@ async fn send_along(worker: &Worker) -> Option<bool> {
     let sent = Instant::now();
     let within = NEXT_LOOK.min(worker.settings.heartbeat / 4);
     let beating = workers::beating(worker.id, &worker.handler_names());
-    let has_claims: bool = worker.wake.lookout.along(beating, within).await?.first()?.try_get(0).ok()?;
+    let has_claims: bool = worker
+        .wake
+        .lookout
+        .along(beating, within)
+        .await?
+        .first()?
+        .try_get(0)
+        .ok()?;
     worker.heartbeats.mark(sent);
     Some(has_claims)
 }

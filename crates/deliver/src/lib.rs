@@ -11,7 +11,11 @@
     async_fn_in_trait,
     reason = "each trait in `internal` has one type, so callers see that its futures are `Send`"
 )]
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;
@@ -187,14 +191,27 @@ pub struct Worker {
 
 impl Worker {
     pub fn new(pools: &Pools, settings: Settings, handlers: Vec<Handler>, shared: Shared) -> Self {
-        let Shared { state, wake, answers, data_keys, stop, tracer } = shared;
+        let Shared {
+            state,
+            wake,
+            answers,
+            data_keys,
+            stop,
+            tracer,
+        } = shared;
         let abort = CancellationToken::new();
         let running = TaskTracker::new();
         let timeout = query_timeout(settings.lease);
         let policy = settings.breaker.clone();
         let worker = Self {
             id: Uuid::new_v4(),
-            breakers: Breakers::new(pools.operator.clone(), policy, Arc::clone(&wake), abort.clone()).into(),
+            breakers: Breakers::new(
+                pools.operator.clone(),
+                policy,
+                Arc::clone(&wake),
+                abort.clone(),
+            )
+            .into(),
             update_queues: UpdateQueues::start(&pools.engine, timeout),
             memory: payload::Memory::new(settings.memory),
             reading_payload: tokio::sync::Mutex::default(),
@@ -225,13 +242,23 @@ impl Worker {
             changed: Notify::new(),
             pulling: tokio::sync::Mutex::default(),
         };
-        worker.set_handlers(handlers, &BTreeSet::new(), worker.settings.release, worker.settings.config_hash.clone());
+        worker.set_handlers(
+            handlers,
+            &BTreeSet::new(),
+            worker.settings.release,
+            worker.settings.config_hash.clone(),
+        );
         worker
     }
 
     /// The handlers that the worker runs now.
     pub fn definitions(&self) -> Vec<Handler> {
-        self.handlers.load().all.iter().map(|active| Handler::clone(&active.handler)).collect()
+        self.handlers
+            .load()
+            .all
+            .iter()
+            .map(|active| Handler::clone(&active.handler))
+            .collect()
     }
 
     fn note_progress(&self) {

@@ -30,7 +30,11 @@ const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// How long to wait before repeating a scan from the front that took this long.
 pub(super) fn rest(took: Duration) -> Duration {
-    if took <= QUICK { Duration::ZERO } else { (took * REST).min(LONGEST_REST) }
+    if took <= QUICK {
+        Duration::ZERO
+    } else {
+        (took * REST).min(LONGEST_REST)
+    }
 }
 
 /// How late the scout may be before the searches begin at the front again.
@@ -79,13 +83,29 @@ impl LowWater {
         let known = self.0.get(&queue).copied();
         // The scout may have changed the mark during the scan.
         let is_skipped = from > FRONT;
-        let planned = known.map(|mark| mark.front_at.max(now)).filter(|_| is_skipped);
+        let planned = known
+            .map(|mark| mark.front_at.max(now))
+            .filter(|_| is_skipped);
         let behind = known.and_then(|mark| mark.behind).filter(|due| *due < from);
-        let pause = if took <= QUICK { Duration::ZERO } else { took + rest(took) };
-        let found = first.map(|first| (first, now)).or(known.map(|mark| (mark.first, mark.found_at)));
+        let pause = if took <= QUICK {
+            Duration::ZERO
+        } else {
+            took + rest(took)
+        };
+        let found = first
+            .map(|first| (first, now))
+            .or(known.map(|mark| (mark.first, mark.found_at)));
         if let Some((first, found_at)) = found {
-            self.0
-                .insert(queue, Mark { first, front_at: planned.unwrap_or(now + pause), found_at, behind, is_skipped });
+            self.0.insert(
+                queue,
+                Mark {
+                    first,
+                    front_at: planned.unwrap_or(now + pause),
+                    found_at,
+                    behind,
+                    is_skipped,
+                },
+            );
         }
         planned.map(|front_at| front_at - now)
     }
@@ -94,17 +114,28 @@ impl LowWater {
     /// expire, because a worker keeps searching for as long as it skips a front.
     pub(super) fn take_skipped(&mut self, now: Instant) -> Vec<(Queue, DateTime<Utc>)> {
         let skipped = |(queue, mark): (&Queue, &mut Mark)| {
-            (std::mem::take(&mut mark.is_skipped) && now < mark.found_at + LONGEST_REST).then_some((*queue, mark.first))
+            (std::mem::take(&mut mark.is_skipped) && now < mark.found_at + LONGEST_REST)
+                .then_some((*queue, mark.first))
         };
         self.0.iter_mut().filter_map(skipped).collect()
     }
 
     /// Notes the earliest due time that the scout has `found` before a queue's mark. It looks again after `pause`. With
     /// no pause, the front is quick to read, and the mark expires.
-    pub(super) fn scouted(&mut self, queue: Queue, found: Option<DateTime<Utc>>, now: Instant, pause: Duration) {
+    pub(super) fn scouted(
+        &mut self,
+        queue: Queue,
+        found: Option<DateTime<Utc>>,
+        now: Instant,
+        pause: Duration,
+    ) {
         if let Some(mark) = self.0.get_mut(&queue) {
             mark.behind = mark.behind.into_iter().chain(found).min();
-            mark.front_at = if pause.is_zero() { now } else { now + pause + SCOUT_LATE };
+            mark.front_at = if pause.is_zero() {
+                now
+            } else {
+                now + pause + SCOUT_LATE
+            };
         }
     }
 
@@ -121,15 +152,30 @@ impl LowWater {
 mod tests {
     use super::*;
 
-    const QUEUE: Queue = Queue { subscription: 1, tenant_key: None, class: 0, in_lanes: true };
+    const QUEUE: Queue = Queue {
+        subscription: 1,
+        tenant_key: None,
+        class: 0,
+        in_lanes: true,
+    };
     const TOOK: Duration = Duration::from_millis(10);
 
     fn at(second: i64) -> Option<DateTime<Utc>> {
         DateTime::from_timestamp(second, 0)
     }
 
-    fn search(marks: &mut LowWater, first: Option<DateTime<Utc>>, now: Instant, took: Duration) -> Option<Duration> {
-        marks.learn(QUEUE, (marks.of(QUEUE, now).unwrap_or(FRONT), first), now, took)
+    fn search(
+        marks: &mut LowWater,
+        first: Option<DateTime<Utc>>,
+        now: Instant,
+        took: Duration,
+    ) -> Option<Duration> {
+        marks.learn(
+            QUEUE,
+            (marks.of(QUEUE, now).unwrap_or(FRONT), first),
+            now,
+            took,
+        )
     }
 
     #[test]
@@ -171,7 +217,8 @@ mod tests {
     }
 
     #[test]
-    fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time() {
+    fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time()
+     {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         assert_eq!(marks.of(QUEUE, start), None);
         assert_eq!(search(&mut marks, at(100), start, TOOK), None);
@@ -186,7 +233,10 @@ mod tests {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         let took = Duration::from_secs(9);
         search(&mut marks, at(100), start, took);
-        assert_eq!(marks.of(QUEUE, start + took + Duration::from_secs(10)), None);
+        assert_eq!(
+            marks.of(QUEUE, start + took + Duration::from_secs(10)),
+            None
+        );
     }
 
     #[test]
@@ -200,7 +250,10 @@ mod tests {
     fn a_search_that_began_at_a_mark_and_found_nothing_says_when_to_search_from_the_front() {
         let (mut marks, start) = (LowWater::default(), Instant::now());
         search(&mut marks, at(100), start, TOOK);
-        assert_eq!(search(&mut marks, None, start + TOOK, TOOK), Some(TOOK * 20));
+        assert_eq!(
+            search(&mut marks, None, start + TOOK, TOOK),
+            Some(TOOK * 20)
+        );
         assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
     }
 

@@ -60,10 +60,18 @@ impl Worker {
                 // starting hundreds of them would delay that search by milliseconds.
                 Ok((claims, _)) => {
                     let worker = Arc::clone(&self);
-                    self.running.spawn(async move { claims.into_iter().for_each(|claim| drop(worker.start(claim))) });
+                    self.running.spawn(async move {
+                        claims
+                            .into_iter()
+                            .for_each(|claim| drop(worker.start(claim)))
+                    });
                 }
                 Err(_) => {
-                    self.handlers.load().all.iter().for_each(|active| *locked(&active.caught_up) = None);
+                    self.handlers
+                        .load()
+                        .all
+                        .iter()
+                        .for_each(|active| *locked(&active.caught_up) = None);
                     metrics::counter!(telemetry::CLAIM_FAILURES).increment(1);
                     // Back off after the error. Notifications of new jobs do not end this pause early.
                     let _stopped = tokio::time::timeout(AFTER_FAILURE, self.stop.cancelled()).await;
@@ -71,15 +79,24 @@ impl Worker {
             }
         }
         self.running.close();
-        if tokio::time::timeout(grace, self.running.wait()).await.is_err() {
-            tracing::warn!(left = self.running.len(), "worker.grace_over: handlers that still run are stopped");
+        if tokio::time::timeout(grace, self.running.wait())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                left = self.running.len(),
+                "worker.grace_over: handlers that still run are stopped"
+            );
             // Stop the handlers: an open transaction would hold its connection and keep the process from exiting.
             self.abort.cancel();
             self.with_programs.close();
             self.with_programs.wait().await;
             // A handler that blocks its thread can't be cancelled. Crash recovery requeues its job after this worker's
             // heartbeats have stopped.
-            if tokio::time::timeout(self.timeout(), self.running.wait()).await.is_err() {
+            if tokio::time::timeout(self.timeout(), self.running.wait())
+                .await
+                .is_err()
+            {
                 tracing::error!(
                     left = self.running.len(),
                     "worker.blocked: some handlers block their thread and can't be stopped; the process ends without them"
@@ -88,7 +105,10 @@ impl Worker {
         }
         // Only this process knows that such a job has not run. Crash recovery would have to doubt that.
         if self.own_claims.has_unstarted() {
-            outage::noted("sweep", &with_timeout(LAST_SWEEP, sweep(&self, &self.pool)).await);
+            outage::noted(
+                "sweep",
+                &with_timeout(LAST_SWEEP, sweep(&self, &self.pool)).await,
+            );
         }
     }
 
@@ -98,7 +118,9 @@ impl Worker {
         let began = Instant::now();
         let sleep = async {
             match again_in {
-                Some(soon) => tokio::time::sleep(soon.clamp(SHORTEST_SLEEP, poll.max(SHORTEST_SLEEP))).await,
+                Some(soon) => {
+                    tokio::time::sleep(soon.clamp(SHORTEST_SLEEP, poll.max(SHORTEST_SLEEP))).await
+                }
                 None => self.until_poll().await,
             }
         };
@@ -117,7 +139,10 @@ impl Worker {
             // full, because a search also notices changes that operators have made.
             let list = self.handlers.load();
             if began.elapsed() >= WHILE_FULL
-                || list.all.iter().any(|active| active.slots_for_search(list.all.len()) > 0)
+                || list
+                    .all
+                    .iter()
+                    .any(|active| active.slots_for_search(list.all.len()) > 0)
             {
                 return;
             }
@@ -137,7 +162,11 @@ impl Worker {
 
     /// Claims work for every handler that has free slots and is not blocked by a breaker or a rate limit. Also returns
     /// the time until more work is expected, if known.
-    async fn search(&self, known: &mut Known, round: usize) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
+    async fn search(
+        &self,
+        known: &mut Known,
+        round: usize,
+    ) -> sqlx::Result<(Vec<Claim>, Option<Duration>)> {
         if !self.heartbeats.cover(Instant::now()) {
             // Claim nothing: the last heartbeat is so old that crash recovery might revoke new claims. But search again
             // soon. If a notification of new jobs triggered this search, that notification will not be repeated, and
@@ -152,27 +181,39 @@ impl Worker {
                 None => with_timeout(self.timeout(), self.routing_table(cached)).await?,
             };
             self.breakers.refresh().await;
-            let step_in = with_timeout(self.timeout(), self.survey(table.generation, Instant::now())).await?;
+            let step_in = with_timeout(
+                self.timeout(),
+                self.survey(table.generation, Instant::now()),
+            )
+            .await?;
             let probe_in = with_timeout(self.timeout(), self.hurry_probes(table)).await?;
             Ok::<_, sqlx::Error>((table, sooner(step_in, probe_in)))
         };
         // While the database is away, this is where a search waits. Unlike a claim, it can be given up at any point.
-        let Some((table, step_in)) = self.stop.run_until_cancelled(reading).await.transpose()? else {
+        let Some((table, step_in)) = self.stop.run_until_cancelled(reading).await.transpose()?
+        else {
             return Ok((Vec::new(), None));
         };
         let (mut requests, blocked_for) = self.claim_requests(table, Instant::now());
         let blocked_for = sooner(blocked_for, step_in);
         if requests.is_empty() {
             // No claim will check the registry, which may have a subscription that this table lacks.
-            return Ok((Vec::new(), sooner(blocked_for, is_trusted.then_some(Duration::ZERO))));
+            return Ok((
+                Vec::new(),
+                sooner(blocked_for, is_trusted.then_some(Duration::ZERO)),
+            ));
         }
         // Rotate the order of handlers, so that they take turns at being first. The first handler has priority for
         // shared resources, such as the only permit to run a job that is suspected of crashing workers.
         let first = round % requests.len();
         requests.rotate_left(first);
-        let (claims, again_in) = with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
+        let (claims, again_in) =
+            with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
         known.is_confirmed = requests.iter().all(|request| request.is_confirmed);
-        if requests.iter().any(|request| request.probes.is_some() && request.blocked_for.is_some()) {
+        if requests
+            .iter()
+            .any(|request| request.probes.is_some() && request.blocked_for.is_some())
+        {
             self.breakers.expire();
         }
         Ok((claims, sooner(blocked_for, again_in)))
@@ -180,12 +221,22 @@ impl Worker {
 
     /// Returns a [`ClaimRequest`] for each handler that can take jobs now. Also returns the time until the first of the
     /// blocked handlers can take jobs again, if known.
-    pub fn claim_requests(&self, table: &RoutingTable, now: Instant) -> (Vec<ClaimRequest>, Option<Duration>) {
+    pub fn claim_requests(
+        &self,
+        table: &RoutingTable,
+        now: Instant,
+    ) -> (Vec<ClaimRequest>, Option<Duration>) {
         let list = self.handlers.load();
         let mut requests = Vec::new();
         let mut blocked_for = None;
         for active in list.all.iter().filter(|active| !active.is_pulled()) {
-            match ClaimRequest::new(self, active, active.slots_for_search(list.all.len()), table, now) {
+            match ClaimRequest::new(
+                self,
+                active,
+                active.slots_for_search(list.all.len()),
+                table,
+                now,
+            ) {
                 Ok(request) => requests.push(request),
                 Err(wait) => {
                     // This search will not see what waits.
@@ -229,14 +280,22 @@ impl Worker {
             drop(claim);
             // The lane may have further jobs.
             worker.wake.hint_local(lane);
-            if is_handed_over { worker.wake.notify() } else { worker.wake.notify_local() }
+            if is_handed_over {
+                worker.wake.notify()
+            } else {
+                worker.wake.notify_local()
+            }
         })
     }
 
     /// Returns the cached registry of sources, handlers and subscriptions, after reloading it if it has changed. The
     /// reload matters because a new source may add subscriptions for this worker's handlers.
-    pub async fn routing_table<'a>(&self, table: &'a mut Option<RoutingTable>) -> sqlx::Result<&'a RoutingTable> {
-        let generation = hookgate_store::sql::registry::generation(&mut *single(&self.pool).await?).await?;
+    pub async fn routing_table<'a>(
+        &self,
+        table: &'a mut Option<RoutingTable>,
+    ) -> sqlx::Result<&'a RoutingTable> {
+        let generation =
+            hookgate_store::sql::registry::generation(&mut *single(&self.pool).await?).await?;
         match table.take().filter(|table| table.generation == generation) {
             Some(current) => Ok(table.insert(current)),
             None => Ok(table.insert(registry::load(&self.pool).await?)),

@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn a_claim_is_in_use_until_its_own_task_is_gone() {
         let own = Arc::new(OwnClaims::default());
-        let ((n, transaction), [one, other]) = (own.begin(), [1, 2].map(|n| ClaimTarget::Lane([n; 16])));
+        let ((n, transaction), [one, other]) =
+            (own.begin(), [1, 2].map(|n| ClaimTarget::Lane([n; 16])));
         assert_ne!(n, own.begin().0);
         assert!(own.contains(n, one), "the transaction may have claimed it");
         let (first, second) = (own.register(n, Some(one)), own.register(n, Some(other)));

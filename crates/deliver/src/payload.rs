@@ -77,24 +77,46 @@ impl Memory {
         let all = u32::try_from(bytes / 1024).unwrap_or(u32::MAX).max(1);
         let free = Arc::new(Semaphore::new(all as usize));
         let waiting = watch::Sender::new(0);
-        Self { all, free, waiting, in_batches: Arc::default(), weighing: Turns::shared() }
+        Self {
+            all,
+            free,
+            waiting,
+            in_batches: Arc::default(),
+            weighing: Turns::shared(),
+        }
     }
 
     /// Waits for memory and reserves `bytes` of it. A request larger than the whole budget reserves the whole budget.
     async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let reserved = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(self.all);
+        let reserved = u32::try_from(bytes / 1024 + 1)
+            .unwrap_or(u32::MAX)
+            .min(self.all);
         if let Ok(permit) = Arc::clone(&self.free).try_acquire_many_owned(reserved) {
             return Some(permit);
         }
         self.waiting.send_modify(|jobs| *jobs += 1);
         let _waiting = Waiting(&self.waiting);
-        Arc::clone(&self.free).acquire_many_owned(reserved).await.ok()
+        Arc::clone(&self.free)
+            .acquire_many_owned(reserved)
+            .await
+            .ok()
     }
 
     /// Reserves `bytes` for a claim's event in a batch, unless it has memory for a `large` payload already.
-    pub(super) async fn keep(&self, large: Option<OwnedSemaphorePermit>, bytes: usize) -> Option<Reserved> {
-        let _permit = if let Some(permit) = large { permit } else { self.reserve(bytes).await? };
-        Some(Reserved { _permit, _claim: Some(Arc::clone(&self.in_batches)) })
+    pub(super) async fn keep(
+        &self,
+        large: Option<OwnedSemaphorePermit>,
+        bytes: usize,
+    ) -> Option<Reserved> {
+        let _permit = if let Some(permit) = large {
+            permit
+        } else {
+            self.reserve(bytes).await?
+        };
+        Some(Reserved {
+            _permit,
+            _claim: Some(Arc::clone(&self.in_batches)),
+        })
     }
 
     /// Reserves memory for up to `most` small payloads and a copy of each, and says for how many. It takes at most half
@@ -102,13 +124,26 @@ impl Memory {
     pub(super) fn for_small_payloads(&self, most: usize) -> Option<(usize, Reserved)> {
         let each = 2 * SMALL / 1024;
         let count = most.min(self.free.available_permits() / 2 / each);
-        let _permit = Arc::clone(&self.free).try_acquire_many_owned(u32::try_from(count * each).ok()?).ok()?;
-        (count > 0).then_some((count, Reserved { _permit, _claim: None }))
+        let _permit = Arc::clone(&self.free)
+            .try_acquire_many_owned(u32::try_from(count * each).ok()?)
+            .ok()?;
+        (count > 0).then_some((
+            count,
+            Reserved {
+                _permit,
+                _claim: None,
+            },
+        ))
     }
 
     /// Returns when a job waits for memory. A batch then must not keep its share while it waits for more events.
     pub(super) async fn is_wanted(&self) {
-        let _never_closed = self.waiting.subscribe().wait_for(|jobs| *jobs > 0).await.is_ok();
+        let _never_closed = self
+            .waiting
+            .subscribe()
+            .wait_for(|jobs| *jobs > 0)
+            .await
+            .is_ok();
     }
 }
 
@@ -116,8 +151,15 @@ impl Memory {
 /// memory budget `TOGETHER`, so more claims mean a lower limit for each. Claims in a batch don't count, because they
 /// have reserved memory.
 pub(super) fn room(worker: &Worker) -> PayloadRoom {
-    let claims = worker.running.len().saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
-    PayloadRoom { together: TOGETHER as i32, most_each: SMALL as i32, claims: claims as i32 }
+    let claims = worker
+        .running
+        .len()
+        .saturating_sub(Arc::strong_count(&worker.memory.in_batches) - 1);
+    PayloadRoom {
+        together: TOGETHER as i32,
+        most_each: SMALL as i32,
+        claims: claims as i32,
+    }
 }
 
 /// The size of the largest such payload, if the caller is about to add `new_claims`.
@@ -142,11 +184,18 @@ pub(super) async fn open_or_load(
 }
 
 pub(super) fn packed(payload: &Payload) -> Option<Packed<'_>> {
-    payload.as_ref().ok().and_then(|stored| Packed::of_stored(&stored.headers, &stored.body))
+    payload
+        .as_ref()
+        .ok()
+        .and_then(|stored| Packed::of_stored(&stored.headers, &stored.body))
 }
 
 /// Adds the memory for the unpacked payload.
-async fn with_room_to_unpack(worker: &Worker, job: &Job, (payload, reserved): Loaded) -> sqlx::Result<Loaded> {
+async fn with_room_to_unpack(
+    worker: &Worker,
+    job: &Job,
+    (payload, reserved): Loaded,
+) -> sqlx::Result<Loaded> {
     let size = match packed(&payload) {
         Some(packed) => packed.weigh(&[&worker.memory.weighing]).await.0,
         None => 0,
@@ -193,11 +242,19 @@ async fn as_stored(
 
 /// The job's delay after [`open_or_load`] failed with this error.
 pub(super) fn retry_delay(error: &sqlx::Error) -> Duration {
-    if sealing::missing_key(error).is_some() { KEY_MISSING } else { UNREADABLE }
+    if sealing::missing_key(error).is_some() {
+        KEY_MISSING
+    } else {
+        UNREADABLE
+    }
 }
 
 /// Removes the payload's origins if the job's first attempt did not use them, so that the job keeps its downstream key.
-pub(super) async fn keep_first_key(worker: &Worker, job: &Job, stored: &mut Stored) -> sqlx::Result<()> {
+pub(super) async fn keep_first_key(
+    worker: &Worker,
+    job: &Job,
+    stored: &mut Stored,
+) -> sqlx::Result<()> {
     let asked = async { origins::began_formerly(&mut *single(&worker.pool).await?, job).await };
     if stored.origins.is_some() && read_in_turn(worker, asked).await? {
         stored.origins = None;
@@ -208,28 +265,56 @@ pub(super) async fn keep_first_key(worker: &Worker, job: &Job, stored: &mut Stor
 /// Reads a job's payload, and reserves memory if the payload is large. Holds no connection while waiting for memory. An
 /// outer `Err` means that the payload itself is not at fault, so the error does not count against the job.
 async fn load(worker: &Worker, job: &Job, unpacked: usize) -> sqlx::Result<Loaded> {
-    let measured = async { deliveries::size(&mut *single(&worker.pool).await?, job.delivery, &job.retention).await };
-    let size = read_in_turn(worker, measured).await?.unwrap_or_default().unsigned_abs() as usize + unpacked;
-    let reserved = if size > SMALL { worker.memory.reserve(size).await } else { None };
+    let measured = async {
+        deliveries::size(
+            &mut *single(&worker.pool).await?,
+            job.delivery,
+            &job.retention,
+        )
+        .await
+    };
+    let size = read_in_turn(worker, measured)
+        .await?
+        .unwrap_or_default()
+        .unsigned_abs() as usize
+        + unpacked;
+    let reserved = if size > SMALL {
+        worker.memory.reserve(size).await
+    } else {
+        None
+    };
     let loading = async {
         let mut conn = single(&worker.pool).await?;
-        deliveries::load(&mut conn, &worker.data_keys, job.delivery, Some(&job.retention)).await
+        deliveries::load(
+            &mut conn,
+            &worker.data_keys,
+            job.delivery,
+            Some(&job.retention),
+        )
+        .await
     };
     match read_in_turn(worker, loading).await {
-        Ok(stored) => {
-            Ok((stored.ok_or_else(|| HandlerError::permanently("the payload is past its retention")), reserved))
-        }
+        Ok(stored) => Ok((
+            stored.ok_or_else(|| HandlerError::permanently("the payload is past its retention")),
+            reserved,
+        )),
         // The payload will never become readable. Count a failed attempt, so that the job's retry limit applies.
-        Err(error) if is_of_the_payload(&error) => {
-            Ok((Err(HandlerError::because(format!("the payload can't be read: {error}"))), None))
-        }
+        Err(error) if is_of_the_payload(&error) => Ok((
+            Err(HandlerError::because(format!(
+                "the payload can't be read: {error}"
+            ))),
+            None,
+        )),
         Err(error) => Err(error),
     }
 }
 
 /// Runs one query for a payload at a time. If a payload table is locked, these queries would otherwise block all of the
 /// engine's connections, and no job's result could be stored.
-async fn read_in_turn<T>(worker: &Worker, query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+async fn read_in_turn<T>(
+    worker: &Worker,
+    query: impl Future<Output = sqlx::Result<T>>,
+) -> sqlx::Result<T> {
     let _turn = worker.reading_payload.lock().await;
     with_timeout(worker.timeout(), query).await
 }
@@ -242,6 +327,9 @@ fn is_of_the_payload(error: &sqlx::Error) -> bool {
     match ErrorClass::of(error) {
         Some(Conflict | Locked | NoRight | NoTable | OtherState | Transaction) => false,
         Some(refusal) => !refusal.is_outage(),
-        None => matches!(error, sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_)),
+        None => matches!(
+            error,
+            sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_)
+        ),
     }
 }

@@ -33,28 +33,52 @@ pub(super) struct Permits {
 impl Permits {
     /// Locks the rows of these handlers' rate limits, and of any breakers that the handlers are about to probe. Then
     /// lowers each request's number of slots to the number of jobs that its rate limit and breaker allow.
-    pub(super) async fn lock(tx: &mut PgConnection, requests: &mut [ClaimRequest], token: Token) -> sqlx::Result<Self> {
+    pub(super) async fn lock(
+        tx: &mut PgConnection,
+        requests: &mut [ClaimRequest],
+        token: Token,
+    ) -> sqlx::Result<Self> {
         let mut locked = Self::default();
         let handlers = requests.iter().map(|request| &request.active.handler);
-        let limits: HashMap<&str, Limit> =
-            handlers.filter_map(|h| h.limit().map(|(rate, burst)| (&*h.name, Limit::new(rate, burst)))).collect();
+        let limits: HashMap<&str, Limit> = handlers
+            .filter_map(|h| {
+                h.limit()
+                    .map(|(rate, burst)| (&*h.name, Limit::new(rate, burst)))
+            })
+            .collect();
         if !limits.is_empty() {
-            let (names, full): (Vec<&str>, Vec<f64>) = limits.iter().map(|(name, limit)| (*name, limit.full())).unzip();
+            let (names, full): (Vec<&str>, Vec<f64>) = limits
+                .iter()
+                .map(|(name, limit)| (*name, limit.full()))
+                .unzip();
             for row in bucket::sql::lock(&mut *tx, &names, &full).await? {
                 let passed = (row.now - row.filled_at).to_std().unwrap_or_default();
                 let bucket = Bucket::filled(row.tokens, passed, limits[&*row.handler]);
                 locked.buckets.insert(row.handler, (bucket, row.now));
             }
         }
-        let names: Vec<&str> = requests.iter().filter_map(|request| request.probes.as_deref()).collect();
+        let names: Vec<&str> = requests
+            .iter()
+            .filter_map(|request| request.probes.as_deref())
+            .collect();
         if !names.is_empty() {
             let rows = breakers::lock_free(tx, &names).await?.into_iter();
-            let due = rows.filter(|named| named.breaker.probed(token, named.now, named.now).is_some());
+            let due =
+                rows.filter(|named| named.breaker.probed(token, named.now, named.now).is_some());
             locked.probes = due.map(|named| (named.name.clone(), named)).collect();
         }
-        for ClaimRequest { active, group, probes, blocked_for, .. } in requests {
+        for ClaimRequest {
+            active,
+            group,
+            probes,
+            blocked_for,
+            ..
+        } in requests
+        {
             let bucket = locked.buckets.get(&*active.handler.name);
-            let lacks_probe = probes.as_deref().is_some_and(|name| !locked.probes.contains_key(name));
+            let lacks_probe = probes
+                .as_deref()
+                .is_some_and(|name| !locked.probes.contains_key(name));
             if lacks_probe || (active.handler.limit().is_some() && bucket.is_none()) {
                 (group.slots, *blocked_for) = (0, Some(ELSEWHERE));
             } else if let Some((bucket, _)) = bucket {
@@ -74,14 +98,32 @@ impl Permits {
         breakers: &Breakers,
     ) -> sqlx::Result<()> {
         let mut left = Vec::new();
-        for ClaimRequest { active, probes, started, blocked_for, .. } in requests {
+        for ClaimRequest {
+            active,
+            probes,
+            started,
+            blocked_for,
+            ..
+        } in requests
+        {
             if let Some((bucket, at)) = self.buckets.get(&*active.handler.name) {
                 let bucket = bucket.without(*started);
                 *blocked_for = blocked_for.or(Some(bucket.wait()).filter(|wait| !wait.is_zero()));
-                left.extend((*started > 0).then_some((&*active.handler.name, bucket.tokens(), *at)));
+                left.extend((*started > 0).then_some((
+                    &*active.handler.name,
+                    bucket.tokens(),
+                    *at,
+                )));
             }
-            if let Some(named) = probes.as_deref().filter(|_| *started > 0).and_then(|name| self.probes.get_mut(name)) {
-                let until = later(named.now, active.handler.timeout.saturating_add(PROBE_MARGIN));
+            if let Some(named) = probes
+                .as_deref()
+                .filter(|_| *started > 0)
+                .and_then(|name| self.probes.get_mut(name))
+            {
+                let until = later(
+                    named.now,
+                    active.handler.timeout.saturating_add(PROBE_MARGIN),
+                );
                 if let Some(tried) = named.breaker.probed(token, until, named.now) {
                     breakers::write(&mut *tx, &named.name, &tried).await?;
                     named.breaker = tried;
@@ -89,6 +131,10 @@ impl Permits {
                 }
             }
         }
-        if left.is_empty() { Ok(()) } else { bucket::sql::leave(tx, &left).await }
+        if left.is_empty() {
+            Ok(())
+        } else {
+            bucket::sql::leave(tx, &left).await
+        }
     }
 }

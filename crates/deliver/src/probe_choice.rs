@@ -25,15 +25,26 @@ const MAX_SUBSCRIPTIONS: usize = 250;
 
 impl Worker {
     /// If this request claims a probe, makes it scan for the best candidate first.
-    pub(super) async fn choose_probe(&self, tx: &mut PgConnection, request: &mut ClaimRequest) -> sqlx::Result<()> {
+    pub(super) async fn choose_probe(
+        &self,
+        tx: &mut PgConnection,
+        request: &mut ClaimRequest,
+    ) -> sqlx::Result<()> {
         let active = &request.active;
-        if request.probes.is_none() || request.group.slots == 0 || locked(&active.failing_types).is_empty() {
+        if request.probes.is_none()
+            || request.group.slots == 0
+            || locked(&active.failing_types).is_empty()
+        {
             return Ok(());
         }
 
-        let candidates = self.candidates(tx, active, request.sources.keys().copied().collect()).await?;
+        let candidates = self
+            .candidates(tx, active, request.sources.keys().copied().collect())
+            .await?;
         let best = candidates.iter().min_by_key(|candidate| {
-            let tenant = self.survey.customer(&active.handler.name, candidate.queue().owner());
+            let tenant = self
+                .survey
+                .customer(&active.handler.name, candidate.queue().owner());
             let tenant_failed = tenant.and_then(|key| active.slots.failed_at(key));
             let type_failed = locked(&active.failing_types).last_tried(type_of(candidate));
             (rank(type_failed, tenant_failed), candidate.due)
@@ -48,24 +59,38 @@ impl Worker {
         {
             let queue = best.queue();
             request.sources.entry(queue.subscription).or_default();
-            request.group.scans.insert(0, Scan { queue, at_most: 1, from: Some(due) });
+            request.group.scans.insert(
+                0,
+                Scan {
+                    queue,
+                    at_most: 1,
+                    from: Some(due),
+                },
+            );
         }
         Ok(())
     }
 
     /// Ends the wait of each open breaker that holds back a tenant or an event type which has not failed. Returns when to
     /// call again.
-    pub(super) async fn hurry_probes(&self, table: &RoutingTable) -> sqlx::Result<Option<Duration>> {
+    pub(super) async fn hurry_probes(
+        &self,
+        table: &RoutingTable,
+    ) -> sqlx::Result<Option<Duration>> {
         let mut again_in = None;
         let handlers = self.handlers.load_full();
         for active in &handlers.all {
-            let Some(name) = &active.handler.breaker else { continue };
+            let Some(name) = &active.handler.breaker else {
+                continue;
+            };
             if active.is_pulled() || !self.breakers.may_hurry(name) {
                 continue;
             }
 
             let suggests_bug = locked(&active.failing_types).suggests_bug();
-            if has_untried_tenant(active) || (suggests_bug && self.has_untried_type(active, table).await?) {
+            if has_untried_tenant(active)
+                || (suggests_bug && self.has_untried_type(active, table).await?)
+            {
                 again_in = sooner(again_in, self.breakers.hurry(name).await?);
             }
             again_in = sooner(again_in, suggests_bug.then_some(SEARCH_INTERVAL));
@@ -73,16 +98,27 @@ impl Worker {
         Ok(again_in)
     }
 
-    async fn has_untried_type(&self, active: &ActiveHandler, table: &RoutingTable) -> sqlx::Result<bool> {
+    async fn has_untried_type(
+        &self,
+        active: &ActiveHandler,
+        table: &RoutingTable,
+    ) -> sqlx::Result<bool> {
         if !locked(&active.failing_types).start_search(Instant::now()) {
             return Ok(false);
         }
 
-        let subscriptions = table.of_handler(&active.handler.name).map(|subscription| subscription.id).collect();
-        let candidates = self.candidates(&mut *single(&self.pool).await?, active, subscriptions).await?;
+        let subscriptions = table
+            .of_handler(&active.handler.name)
+            .map(|subscription| subscription.id)
+            .collect();
+        let candidates = self
+            .candidates(&mut *single(&self.pool).await?, active, subscriptions)
+            .await?;
 
         let failing = locked(&active.failing_types);
-        Ok(candidates.iter().any(|candidate| failing.last_tried(type_of(candidate)).is_none()))
+        Ok(candidates
+            .iter()
+            .any(|candidate| failing.last_tried(type_of(candidate)).is_none()))
     }
 
     /// Finds due jobs in these subscriptions and in those of the handler's busy endpoints. Leaves out tenants that are
@@ -94,15 +130,26 @@ impl Worker {
         subscriptions: Vec<i32>,
     ) -> sqlx::Result<Vec<Candidate>> {
         let mut all: HashSet<i32> = subscriptions.into_iter().collect();
-        all.extend(locked(&active.schedule).rotation.owners().map(|(subscription, _)| subscription));
+        all.extend(
+            locked(&active.schedule)
+                .rotation
+                .owners()
+                .map(|(subscription, _)| subscription),
+        );
         // Each set has its own random order, so repeated searches cover all subscriptions.
         let searched: Vec<i32> = all.into_iter().take(MAX_SUBSCRIPTIONS).collect();
         let mut candidates = sql::candidates(conn, &searched).await?;
 
         let handler = &active.handler;
-        let paused = handler.breaker.as_ref().map(|name| self.breakers.paused_endpoints(name)).unwrap_or_default();
+        let paused = handler
+            .breaker
+            .as_ref()
+            .map(|name| self.breakers.paused_endpoints(name))
+            .unwrap_or_default();
         candidates.retain(|candidate| {
-            let tenant = self.survey.customer(&handler.name, candidate.queue().owner());
+            let tenant = self
+                .survey
+                .customer(&handler.name, candidate.queue().owner());
             tenant.is_none_or(|key| !paused.contains_key(&key))
         });
         Ok(candidates)
@@ -111,7 +158,8 @@ impl Worker {
 
 /// Among thousands of tenants, a few always fail. So one that has not failed need not wait for the regular probe.
 fn has_untried_tenant(active: &ActiveHandler) -> bool {
-    let is_untried = |(_, tenant): Owner| tenant.is_some_and(|key| key < 0 && !active.slots.has_failed(key));
+    let is_untried =
+        |(_, tenant): Owner| tenant.is_some_and(|key| key < 0 && !active.slots.has_failed(key));
     locked(&active.schedule).rotation.owners().any(is_untried)
 }
 
@@ -121,7 +169,10 @@ fn type_of(candidate: &Candidate) -> TypeKey {
 
 /// Orders candidates, best first, by the more recent of the two failures and then by the other.
 fn rank(type_failed: Option<Instant>, tenant_failed: Option<Instant>) -> [Option<Instant>; 2] {
-    [type_failed.max(tenant_failed), type_failed.min(tenant_failed)]
+    [
+        type_failed.max(tenant_failed),
+        type_failed.min(tenant_failed),
+    ]
 }
 
 #[cfg(test)]
@@ -134,8 +185,14 @@ mod tests {
         let (earlier, last) = (Some(start), Some(start + Duration::from_secs(1)));
 
         assert!(rank(None, None) < rank(None, earlier));
-        assert!(rank(earlier, earlier) < rank(last, None), "a broken type has many new tenants");
-        assert!(rank(earlier, earlier) < rank(None, last), "a broken tenant has many new types");
+        assert!(
+            rank(earlier, earlier) < rank(last, None),
+            "a broken type has many new tenants"
+        );
+        assert!(
+            rank(earlier, earlier) < rank(None, last),
+            "a broken tenant has many new types"
+        );
         assert!(rank(None, last) < rank(last, last));
     }
 }

@@ -84,7 +84,10 @@ pub struct Ticket {
 impl Worker {
     fn pulled(&self, handler: &str) -> Result<Arc<ActiveHandler>, PullError> {
         let list = self.handlers.load();
-        let found = list.all.iter().find(|active| active.is_pulled() && &*active.handler.name == handler);
+        let found = list
+            .all
+            .iter()
+            .find(|active| active.is_pulled() && &*active.handler.name == handler);
         found.cloned().ok_or(PullError::NoHandler)
     }
 
@@ -104,7 +107,10 @@ impl Worker {
         let lease = Lease {
             // A pull worker may reuse the id of a claim that has ended. The claim number `n` is random, so that the new
             // claim still gets a different token.
-            token: Token { worker: pull::claimant(handler, claim), n: rand::random::<i64>() },
+            token: Token {
+                worker: pull::claimant(handler, claim),
+                n: rand::random::<i64>(),
+            },
             claim: claim.to_owned(),
             handler: handler.to_owned(),
             length: active.handler.timeout,
@@ -115,14 +121,17 @@ impl Worker {
             // Subscribe before searching for jobs, so that no later notification is missed.
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
-            let until = self.query(async |conn| workers::leased_until(conn, lease.token.worker).await).await?;
+            let until = self
+                .query(async |conn| workers::leased_until(conn, lease.token.worker).await)
+                .await?;
             if let Some(until) = until {
                 let loaded = self.load_lease(&active, &lease, until).await?;
                 if !(loaded.has_held && loaded.jobs.is_empty()) {
                     return Ok(loaded);
                 }
                 // The pull worker must not learn of held jobs, so its claim is as if it had not been made.
-                self.query(async |conn| workers::leave(conn, lease.token.worker).await).await?;
+                self.query(async |conn| workers::leave(conn, lease.token.worker).await)
+                    .await?;
                 if began.elapsed() >= wait.max(PAST_HELD) {
                     return Ok(loaded);
                 }
@@ -137,12 +146,17 @@ impl Worker {
                 continue;
             }
             // A search may have read only some queues, or met another gateway's. An empty answer must mean that nothing is due.
-            if let Some(moment) = again_in.filter(|soon| *soon <= ELSEWHERE && began.elapsed() < PAST_EMPTY) {
+            if let Some(moment) =
+                again_in.filter(|soon| *soon <= ELSEWHERE && began.elapsed() < PAST_EMPTY)
+            {
                 tokio::time::sleep(moment).await;
                 continue;
             }
             let left = wait.saturating_sub(began.elapsed());
-            if left.is_zero() || self.stop.is_cancelled() || active.is_replaced.load(Ordering::Acquire) {
+            if left.is_zero()
+                || self.stop.is_cancelled()
+                || active.is_replaced.load(Ordering::Acquire)
+            {
                 return Ok(LeasedJobs::default());
             }
             if turn.is_none() {
@@ -175,15 +189,26 @@ impl Worker {
         let table = self.routing_table(&mut table).await?;
         self.breakers.refresh().await;
         // A delay of zero would mean that jobs were claimed.
-        let step_in =
-            self.survey(table.generation, Instant::now()).await?.map(|wait| wait.max(Duration::from_millis(1)));
+        let step_in = self
+            .survey(table.generation, Instant::now())
+            .await?
+            .map(|wait| wait.max(Duration::from_millis(1)));
         let slots = most.min(active.handler.concurrency);
         let request = match ClaimRequest::new(self, active, slots, table, Instant::now()) {
             Ok(request) => request,
-            Err(again_in) => return Ok(sooner(step_in, again_in.map(|wait| wait.max(Duration::from_millis(1))))),
+            Err(again_in) => {
+                return Ok(sooner(
+                    step_in,
+                    again_in.map(|wait| wait.max(Duration::from_millis(1))),
+                ));
+            }
         };
         let (claims, again_in) = claiming::claim(self, &mut [request], Some(lease)).await?;
-        Ok(if claims.is_empty() { sooner(step_in, again_in) } else { Some(Duration::ZERO) })
+        Ok(if claims.is_empty() {
+            sooner(step_in, again_in)
+        } else {
+            Some(Duration::ZERO)
+        })
     }
 
     /// Loads a claim's jobs and their events. If a job's payload is damaged, the attempt is recorded as failed. A job
@@ -197,7 +222,9 @@ impl Worker {
     ) -> Result<LeasedJobs, PullError> {
         let handler = &active.handler;
         let worker = lease.token.worker;
-        let leased = self.query(async |conn| pulled::all(conn, worker).await).await?;
+        let leased = self
+            .query(async |conn| pulled::all(conn, worker).await)
+            .await?;
         if leased.is_empty() {
             return Err(PullError::Over);
         }
@@ -206,32 +233,63 @@ impl Worker {
         let mut has_held = false;
         let wanted: Vec<_> = leased.iter().map(|leased| &leased.job).collect();
         let largest = payload::largest(self, leased.len());
-        let small = self.query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await).await?;
+        let small = self
+            .query(async |conn| deliveries::small_payloads(conn, &wanted, largest).await)
+            .await?;
         for leased in leased {
             let job = &leased.job;
-            let token = Token { worker, n: leased.claim };
+            let token = Token {
+                worker,
+                n: leased.claim,
+            };
             if bytes >= MOST_BYTES {
-                unclaim(self, job.target(), token, UnclaimReason::NotStarted(Duration::ZERO)).await;
+                unclaim(
+                    self,
+                    job.target(),
+                    token,
+                    UnclaimReason::NotStarted(Duration::ZERO),
+                )
+                .await;
                 continue;
             }
-            let (payload, _memory) = match payload::open_or_load(self, job, handler, small.get(&job.delivery)).await {
-                Ok(loaded) => loaded,
-                // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
-                // receives the same jobs when it retries.
-                Err(error) if error.as_database_error().is_none() && sealing::missing_key(&error).is_none() => {
-                    return Err(error.into());
-                }
-                Err(error) => {
-                    unclaim(self, job.target(), token, UnclaimReason::NotStarted(payload::retry_delay(&error))).await;
-                    continue;
-                }
-            };
+            let (payload, _memory) =
+                match payload::open_or_load(self, job, handler, small.get(&job.delivery)).await {
+                    Ok(loaded) => loaded,
+                    // The connection probably failed, so the other reads would fail too. Fail the whole request. The worker
+                    // receives the same jobs when it retries.
+                    Err(error)
+                        if error.as_database_error().is_none()
+                            && sealing::missing_key(&error).is_none() =>
+                    {
+                        return Err(error.into());
+                    }
+                    Err(error) => {
+                        unclaim(
+                            self,
+                            job.target(),
+                            token,
+                            UnclaimReason::NotStarted(payload::retry_delay(&error)),
+                        )
+                        .await;
+                        continue;
+                    }
+                };
             let is_packed = payload::packed(&payload).is_some();
-            let event = event::for_handler(payload, job, handler)
-                .and_then(|event| aside(is_packed, || Pulled::of(active.under_hold_in_force(event), &handler.name)));
-            if event.as_ref().is_ok_and(|event| aside(is_packed, || handler.needs_approval(&event.delivery))) {
-                if !self.query(async |conn| holds::is_approved(conn, job.key()).await).await? {
-                    self.conclude(active, &leased, token, HandlerError::unapproved().into()).await?;
+            let event = event::for_handler(payload, job, handler).and_then(|event| {
+                aside(is_packed, || {
+                    Pulled::of(active.under_hold_in_force(event), &handler.name)
+                })
+            });
+            if event
+                .as_ref()
+                .is_ok_and(|event| aside(is_packed, || handler.needs_approval(&event.delivery)))
+            {
+                if !self
+                    .query(async |conn| holds::is_approved(conn, job.key()).await)
+                    .await?
+                {
+                    self.conclude(active, &leased, token, HandlerError::unapproved().into())
+                        .await?;
                     has_held = true;
                     continue;
                 }
@@ -244,15 +302,34 @@ impl Worker {
                         remote::add_history(self, job, &mut event.delivery).await?;
                     }
                     bytes += event.body.len();
-                    jobs.push((Ticket { key: job.key(), attempt: job.attempt, n: leased.claim }, event));
+                    jobs.push((
+                        Ticket {
+                            key: job.key(),
+                            attempt: job.attempt,
+                            n: leased.claim,
+                        },
+                        event,
+                    ));
                 }
-                Ok(_) => unclaim(self, job.target(), token, UnclaimReason::NotStarted(Duration::ZERO)).await,
+                Ok(_) => {
+                    unclaim(
+                        self,
+                        job.target(),
+                        token,
+                        UnclaimReason::NotStarted(Duration::ZERO),
+                    )
+                    .await
+                }
                 Err(error) => {
                     self.conclude(active, &leased, token, error.into()).await?;
                 }
             }
         }
-        Ok(LeasedJobs { until: Some(until).filter(|_| !jobs.is_empty()), jobs, has_held })
+        Ok(LeasedJobs {
+            until: Some(until).filter(|_| !jobs.is_empty()),
+            jobs,
+            has_held,
+        })
     }
 
     /// Stores the result that a pull worker reports. The worker may safely repeat the report if the response was lost.
@@ -268,22 +345,46 @@ impl Worker {
         let active = self.pulled(handler)?;
         let worker = pull::claimant(handler, claim);
         let outcome = result.outcome.as_str();
-        let leased = self.query(async |conn| pulled::one(conn, worker, ticket.key).await).await?;
-        if let Some(leased) = leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt)) {
+        let leased = self
+            .query(async |conn| pulled::one(conn, worker, ticket.key).await)
+            .await?;
+        if let Some(leased) =
+            leased.filter(|leased| (leased.claim, leased.job.attempt) == (ticket.n, ticket.attempt))
+        {
             let (result, reply) = match self.messages(&active, &leased, drafts).await? {
                 Ok(messages) => (AttemptResult { messages, ..result }, Ok(())),
                 Err(error) => {
                     let why = error.describe();
-                    (AttemptResult::from(error), Err(PullError::NotPublished(why)))
+                    (
+                        AttemptResult::from(error),
+                        Err(PullError::NotPublished(why)),
+                    )
                 }
             };
-            if self.conclude(&active, &leased, Token { worker, n: ticket.n }, result).await? {
+            if self
+                .conclude(
+                    &active,
+                    &leased,
+                    Token {
+                        worker,
+                        n: ticket.n,
+                    },
+                    result,
+                )
+                .await?
+            {
                 return reply;
             }
         }
         let Ticket { key, attempt, .. } = ticket;
-        let before = self.query(async |conn| pulled::outcome(conn, worker, key, attempt).await).await?;
-        if before.as_deref() == Some(outcome) { Ok(()) } else { Err(PullError::Lost) }
+        let before = self
+            .query(async |conn| pulled::outcome(conn, worker, key, attempt).await)
+            .await?;
+        if before.as_deref() == Some(outcome) {
+            Ok(())
+        } else {
+            Err(PullError::Lost)
+        }
     }
 
     /// Completes a job's messages from its event. The inner error ends the attempt, as it would that of a Rust handler.
@@ -296,7 +397,8 @@ impl Worker {
         if drafts.is_empty() {
             return Ok(Ok(Vec::new()));
         }
-        let (payload, _memory) = payload::open_or_load(self, job, &active.handler, None::<PayloadRow>).await?;
+        let (payload, _memory) =
+            payload::open_or_load(self, job, &active.handler, None::<PayloadRow>).await?;
         let cause = event::for_handler(payload, job, &active.handler);
         Ok(cause.and_then(|cause| Draft::all(drafts, &cause, &active.handler.name)))
     }
@@ -310,12 +412,17 @@ impl Worker {
     ) -> Result<DateTime<Utc>, PullError> {
         let length = length.unwrap_or(self.pulled(handler)?.handler.timeout);
         let claimant = pull::claimant(handler, claim);
-        let until = self.query(async |conn| workers::extend(conn, claimant, length).await).await?;
+        let until = self
+            .query(async |conn| workers::extend(conn, claimant, length).await)
+            .await?;
         until.ok_or(PullError::Lost)
     }
 
     /// Runs one statement on a connection from the worker's own pool. Fails if the database does not answer in time.
-    async fn query<T>(&self, statement: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>) -> sqlx::Result<T> {
+    async fn query<T>(
+        &self,
+        statement: impl AsyncFnOnce(&mut PgConnection) -> sqlx::Result<T>,
+    ) -> sqlx::Result<T> {
         with_timeout(self.timeout(), query(&self.pool, statement)).await
     }
 
@@ -327,8 +434,20 @@ impl Worker {
         token: Token,
         result: AttemptResult,
     ) -> sqlx::Result<bool> {
-        let Leased { job, sequence, started_at, .. } = leased;
+        let Leased {
+            job,
+            sequence,
+            started_at,
+            ..
+        } = leased;
         let claim = Claim::new(self, active, (job.target(), job), token, *sequence);
-        Attempt { worker: self, claim: &claim, job, started_at: *started_at }.conclude_pulled(result).await
+        Attempt {
+            worker: self,
+            claim: &claim,
+            job,
+            started_at: *started_at,
+        }
+        .conclude_pulled(result)
+        .await
     }
 }

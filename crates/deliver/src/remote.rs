@@ -40,20 +40,48 @@ impl Guarding {
         let is_latest = handler.order == Order::Latest;
         // An application skips what is older than the last event with the same id, so a job that must run gets none.
         let is_compared = !is_latest || job.is_replaceable();
-        let lane = job.seq.filter(|_| is_remote(handler) && is_compared).map(|_| {
-            let order = if is_latest { "latest" } else { "lane" };
-            let (tenant, key) = (delivery.tenant().unwrap_or_default(), delivery.ordering_key().unwrap_or_default());
-            let versions = handler.options.version.as_deref().unwrap_or_default().join("\n");
-            let mut parts =
-                [delivery.source(), &handler.name, tenant, key, order, &versions].map(str::as_bytes).to_vec();
+        let lane = job
+            .seq
+            .filter(|_| is_remote(handler) && is_compared)
+            .map(|_| {
+                let order = if is_latest { "latest" } else { "lane" };
+                let (tenant, key) = (
+                    delivery.tenant().unwrap_or_default(),
+                    delivery.ordering_key().unwrap_or_default(),
+                );
+                let versions = handler
+                    .options
+                    .version
+                    .as_deref()
+                    .unwrap_or_default()
+                    .join("\n");
+                let mut parts = [
+                    delivery.source(),
+                    &handler.name,
+                    tenant,
+                    key,
+                    order,
+                    &versions,
+                ]
+                .map(str::as_bytes)
+                .to_vec();
 
-            // A whole lane keeps the id that earlier releases sent, unless they sent this version in another unit.
-            let needs_own_id = job.object != Some(WHOLE_LANE) || job.version != delivery.version();
-            let object = job.object.filter(|_| is_latest && needs_own_id).map(i64::to_be_bytes);
-            parts.extend(object.as_ref().map(|object| object.as_slice()));
-            (derived("hookgate lane 1", &parts), order)
-        });
-        Self { run: job.run.into(), lane, decisions: None, discarded_steps: None }
+                // A whole lane keeps the id that earlier releases sent, unless they sent this version in another unit.
+                let needs_own_id =
+                    job.object != Some(WHOLE_LANE) || job.version != delivery.version();
+                let object = job
+                    .object
+                    .filter(|_| is_latest && needs_own_id)
+                    .map(i64::to_be_bytes);
+                parts.extend(object.as_ref().map(|object| object.as_slice()));
+                (derived("hookgate lane 1", &parts), order)
+            });
+        Self {
+            run: job.run.into(),
+            lane,
+            decisions: None,
+            discarded_steps: None,
+        }
     }
 }
 
@@ -67,7 +95,11 @@ pub(crate) fn has_history(job: &Job, handler: &Handler) -> bool {
 }
 
 /// Adds the number of a forced replay, operators' decisions on the handler's questions, and the discarded steps.
-pub(crate) async fn add_history(worker: &Worker, job: &Job, delivery: &mut Delivery) -> sqlx::Result<()> {
+pub(crate) async fn add_history(
+    worker: &Worker,
+    job: &Job,
+    delivery: &mut Delivery,
+) -> sqlx::Result<()> {
     let guarding = &mut delivery.facts.guarding;
     let reading = async {
         let mut conn = single(&worker.pool).await?;
@@ -78,10 +110,13 @@ pub(crate) async fn add_history(worker: &Worker, job: &Job, delivery: &mut Deliv
         }
         // An attempt that asks for a review counts no failure.
         if job.attempt > job.failures + 1 {
-            let decisions = decisions::about_questions(&mut conn, &worker.data_keys, job.key()).await?;
+            let decisions =
+                decisions::about_questions(&mut conn, &worker.data_keys, job.key()).await?;
             guarding.decisions = decisions.map(|json| in_ascii(&json));
         }
-        guarding.discarded_steps = discarded_steps::of_job(&mut conn, job.key()).await?.map(|json| in_ascii(&json));
+        guarding.discarded_steps = discarded_steps::of_job(&mut conn, job.key())
+            .await?
+            .map(|json| in_ascii(&json));
         drop(conn);
 
         if guarding.decisions.is_some() {
@@ -102,8 +137,17 @@ pub fn job_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, S
         ("hookgate-event", delivery.event_type().map(encoded)),
         ("hookgate-delivery-id", Some(delivery.id().to_string())),
         ("hookgate-run", (run > 0).then(|| run.to_string())),
-        ("hookgate-sequence", delivery.sequence().map(|it| it.to_string())),
-        ("hookgate-lane", delivery.sequence().and(delivery.ordering_key()).map(encoded)),
+        (
+            "hookgate-sequence",
+            delivery.sequence().map(|it| it.to_string()),
+        ),
+        (
+            "hookgate-lane",
+            delivery
+                .sequence()
+                .and(delivery.ordering_key())
+                .map(encoded),
+        ),
     ])
     .chain(object_headers(delivery))
 }
@@ -111,22 +155,46 @@ pub fn job_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, S
 /// The headers that name the event's object.
 fn object_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, String)> {
     let encoded = |text: &str| percent_encoded(text, IN_HEADER);
-    let object = delivery.object().filter(|object| object.key().len() <= MAX_OBJECT_BYTES);
+    let object = delivery
+        .object()
+        .filter(|object| object.key().len() <= MAX_OBJECT_BYTES);
     present([
-        ("hookgate-object-type", object.map(|object| encoded(&object.kind))),
-        ("hookgate-object-id", object.map(|object| encoded(&object.id))),
-        ("hookgate-object-account", object.and_then(|object| object.account.as_deref()).map(encoded)),
+        (
+            "hookgate-object-type",
+            object.map(|object| encoded(&object.kind)),
+        ),
+        (
+            "hookgate-object-id",
+            object.map(|object| encoded(&object.id)),
+        ),
+        (
+            "hookgate-object-account",
+            object
+                .and_then(|object| object.account.as_deref())
+                .map(encoded),
+        ),
     ])
 }
 
 /// The further headers for an application, which a queue has no room for.
 pub fn guard_headers(delivery: &Delivery) -> impl Iterator<Item = (&'static str, String)> {
-    let Guarding { lane, decisions, discarded_steps, .. } = &delivery.facts.guarding;
+    let Guarding {
+        lane,
+        decisions,
+        discarded_steps,
+        ..
+    } = &delivery.facts.guarding;
     present([
-        ("hookgate-received-at", Some(delivery.received_at().timestamp().to_string())),
+        (
+            "hookgate-received-at",
+            Some(delivery.received_at().timestamp().to_string()),
+        ),
         ("hookgate-lane-id", lane.map(|(id, _)| id.to_string())),
         ("hookgate-order", lane.map(|(_, order)| order.to_owned())),
-        ("hookgate-version", lane.and(delivery.version()).map(|it| it.to_string())),
+        (
+            "hookgate-version",
+            lane.and(delivery.version()).map(|it| it.to_string()),
+        ),
         ("hookgate-decisions", decisions.clone()),
         ("hookgate-discarded-steps", discarded_steps.clone()),
     ])
@@ -137,8 +205,11 @@ pub fn around_header(delivery: &Delivery) -> Option<(&'static str, String)> {
     from_delivery::around(delivery).map(|json| ("hookgate-around", in_ascii(&json)))
 }
 
-fn present<const N: usize>(all: [(&'static str, Option<String>); N]) -> impl Iterator<Item = (&'static str, String)> {
-    all.into_iter().filter_map(|(name, value)| Some((name, value?)))
+fn present<const N: usize>(
+    all: [(&'static str, Option<String>); N],
+) -> impl Iterator<Item = (&'static str, String)> {
+    all.into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
 }
 
 /// Ends an attempt as the application says.
@@ -146,7 +217,9 @@ pub fn ending(stated: Stated, why: String) -> HandlerError {
     match stated {
         Stated::Permanent => HandlerError::new(Outcome::Permanent, why),
         // Such a snooze would be a failure too, but without its wait.
-        Stated::Later(wait) if wait > Policy::default().snooze_limit => HandlerError::because(why).retry_after(wait),
+        Stated::Later(wait) if wait > Policy::default().snooze_limit => {
+            HandlerError::because(why).retry_after(wait)
+        }
         Stated::Later(wait) => HandlerError::new(Outcome::Snoozed { wait }, why),
         Stated::Uncertain(step) => {
             let why = why.trim_end_matches('.');
@@ -154,7 +227,14 @@ pub fn ending(stated: Stated, why: String) -> HandlerError {
                 Some(_) => format!("{why}. {CHOICES_FOR_QUESTION}"),
                 None => format!("it may have had its effect: {why}. {CHOICES}"),
             };
-            HandlerError::new(Outcome::Held { tried: true, unanswered: false, step }, text)
+            HandlerError::new(
+                Outcome::Held {
+                    tried: true,
+                    unanswered: false,
+                    step,
+                },
+                text,
+            )
         }
     }
 }
@@ -166,12 +246,25 @@ mod tests {
 
     #[test]
     fn a_review_promises_another_call_only_if_the_gateway_makes_it() {
-        let text = |question| AttemptResult::from(ending(Stated::Uncertain(question), "why".to_owned())).error.unwrap();
+        let text = |question| {
+            AttemptResult::from(ending(Stated::Uncertain(question), "why".to_owned()))
+                .error
+                .unwrap()
+        };
         assert!(text(None).ends_with(CHOICES));
 
         let about_question = text(Some(Uuid::nil()));
-        assert!(about_question.contains("receives your decision"), "{about_question}");
-        assert!(!about_question.contains("makes the call"), "{about_question}");
-        assert!(!about_question.contains("effect"), "the question may be about a step that never ran");
+        assert!(
+            about_question.contains("receives your decision"),
+            "{about_question}"
+        );
+        assert!(
+            !about_question.contains("makes the call"),
+            "{about_question}"
+        );
+        assert!(
+            !about_question.contains("effect"),
+            "the question may be about a step that never ran"
+        );
     }
 }

@@ -7,13 +7,16 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
-use hookgate_store::database::{begin, engine_session_names, query, single, with_timeout, without_rows};
+use hookgate_store::database::{
+    begin, engine_session_names, query, single, with_timeout, without_rows,
+};
 use hookgate_store::job::{self, LaneTransition, Transition};
 use hookgate_store::outage;
 use hookgate_store::sql::job_updates::{AttemptRow, JobUpdate};
 use hookgate_store::sql::jobs::{self, Lost};
 use hookgate_store::sql::{
-    ClaimTarget, JobKey, LaneKey, Token, attempts, compensations, lanes, partitions, session, stretches, workers,
+    ClaimTarget, JobKey, LaneKey, Token, attempts, compensations, lanes, partitions, session,
+    stretches, workers,
 };
 use hookgate_telemetry as telemetry;
 use sqlx::{Connection, PgConnection, PgPool, Postgres, Transaction};
@@ -37,7 +40,10 @@ pub struct Contact {
 
 impl Contact {
     pub fn new(began_cut_off: bool) -> Self {
-        Self { began_cut_off, ..Self::default() }
+        Self {
+            began_cut_off,
+            ..Self::default()
+        }
     }
 
     /// Records that the database responded at the time `now`, and had nothing to recover.
@@ -49,7 +55,10 @@ impl Contact {
     /// `lease`, because pull workers could not report results while no gateway was running.
     fn may_end_leases(&mut self, now: DateTime<Utc>, lease: Duration) -> bool {
         let first = *self.first.get_or_insert(now);
-        (now - first).to_std().ok().is_none_or(|since| since > lease)
+        (now - first)
+            .to_std()
+            .ok()
+            .is_none_or(|since| since > lease)
     }
 
     /// Records that the database responded, and returns whether workers without heartbeats may be treated as dead.
@@ -71,7 +80,12 @@ impl Contact {
 }
 
 /// Runs one round of crash recovery. Returns the number of revoked claims.
-pub async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact: &mut Contact) -> sqlx::Result<usize> {
+pub async fn rescue(
+    pool: &PgPool,
+    lease: Duration,
+    rescues: u32,
+    contact: &mut Contact,
+) -> sqlx::Result<usize> {
     let search = async {
         let mut conn = single(pool).await?;
         workers::forget_leases(&mut conn).await?;
@@ -97,7 +111,10 @@ pub async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact: &mut 
     }
     if taken > 0 {
         metrics::counter!(telemetry::RESCUED).increment(taken as u64);
-        tracing::warn!(claims = taken, "worker.rescued: claims of silent workers were taken back");
+        tracing::warn!(
+            claims = taken,
+            "worker.rescued: claims of silent workers were taken back"
+        );
     }
     Ok(taken)
 }
@@ -106,30 +123,54 @@ pub async fn rescue(pool: &PgPool, lease: Duration, rescues: u32, contact: &mut 
 /// session keeps its locks on lanes and jobs. Recovery would skip the locked rows for ever, and new webhooks for those
 /// lanes could not be recorded.
 async fn free_locks(pool: &PgPool) -> sqlx::Result<()> {
-    let sessions = session::end_blocked(&mut *single(pool).await?, &engine_session_names(), IDLE_AT_MOST).await?;
+    let sessions = session::end_blocked(
+        &mut *single(pool).await?,
+        &engine_session_names(),
+        IDLE_AT_MOST,
+    )
+    .await?;
     if sessions > 0 {
-        tracing::warn!(sessions, "worker.frozen: database sessions that held locks but read no results were ended");
+        tracing::warn!(
+            sessions,
+            "worker.frozen: database sessions that held locks but read no results were ended"
+        );
     }
     Ok(())
 }
 
-async fn rescue_all_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
+async fn rescue_all_from(
+    pool: &PgPool,
+    worker: Uuid,
+    lease: Duration,
+    rescues: u32,
+) -> sqlx::Result<usize> {
     let mut taken = 0;
     loop {
-        let now = with_timeout(query_timeout(lease), rescue_from(pool, worker, lease, rescues)).await?;
+        let now = with_timeout(
+            query_timeout(lease),
+            rescue_from(pool, worker, lease, rescues),
+        )
+        .await?;
         if now == 0 {
             break;
         }
         taken += now;
     }
-    let removed = query(pool, async |conn| workers::remove_silent(conn, worker, lease).await);
+    let removed = query(pool, async |conn| {
+        workers::remove_silent(conn, worker, lease).await
+    });
     with_timeout(query_timeout(lease), removed).await?;
     Ok(taken)
 }
 
 /// Transaction: the revoked claims, the requeued jobs and the attempt records commit together. If Postgres refuses the
 /// batch, each claim is retried under its own savepoint, so that one bad row does not block the others.
-async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32) -> sqlx::Result<usize> {
+async fn rescue_from(
+    pool: &PgPool,
+    worker: Uuid,
+    lease: Duration,
+    rescues: u32,
+) -> sqlx::Result<usize> {
     let mut tx = begin(pool).await?;
     let updates = revocations(&mut tx, worker, rescues).await?;
     // The worker may have resumed and made new claims, so check its lease again now that the claims are locked. A
@@ -155,10 +196,20 @@ async fn rescue_from(pool: &PgPool, worker: Uuid, lease: Duration, rescues: u32)
 }
 
 /// Applies these updates, and publishes the compensations of the jobs that they mark dead. Returns how many applied.
-pub(super) async fn requeue(savepoint: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<usize> {
-    let applied = savepoints::apply(&mut *savepoint, updates).await?.iter().flatten().count();
+pub(super) async fn requeue(
+    savepoint: &mut PgConnection,
+    updates: &[&JobUpdate],
+) -> sqlx::Result<usize> {
+    let applied = savepoints::apply(&mut *savepoint, updates)
+        .await?
+        .iter()
+        .flatten()
+        .count();
     let jobs = updates.iter().filter_map(|update| update.job);
-    let dead: Vec<JobKey> = jobs.filter(|(_, to)| matches!(to, Transition::Dead(_))).map(|(key, _)| key).collect();
+    let dead: Vec<JobKey> = jobs
+        .filter(|(_, to)| matches!(to, Transition::Dead(_)))
+        .map(|(key, _)| key)
+        .collect();
     if !dead.is_empty() {
         compensations::publish(savepoint, &dead).await?;
     }
@@ -167,7 +218,10 @@ pub(super) async fn requeue(savepoint: &mut PgConnection, updates: &[&JobUpdate]
 
 /// Commits the savepoint, or rolls it back if `moved` shows that Postgres refused the update. Returns whether the
 /// savepoint was committed.
-async fn commit_unless_refused<T>(savepoint: Transaction<'_, Postgres>, moved: sqlx::Result<T>) -> sqlx::Result<bool> {
+async fn commit_unless_refused<T>(
+    savepoint: Transaction<'_, Postgres>,
+    moved: sqlx::Result<T>,
+) -> sqlx::Result<bool> {
     match moved {
         Ok(_) => savepoint.commit().await.map(|()| true),
         Err(error) if error.as_database_error().is_some() => {
@@ -179,20 +233,46 @@ async fn commit_unless_refused<T>(savepoint: Transaction<'_, Postgres>, moved: s
 }
 
 /// Locks this worker's claims, and returns the updates that revoke them.
-async fn revocations(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx::Result<Vec<JobUpdate>> {
+async fn revocations(
+    tx: &mut PgConnection,
+    worker: Uuid,
+    rescues: u32,
+) -> sqlx::Result<Vec<JobUpdate>> {
     let orphans = lanes::lock_orphans(&mut *tx, worker, BATCH).await?;
     let keys: Vec<LaneKey> = orphans.iter().map(|orphan| orphan.lane).collect();
-    let running = if keys.is_empty() { Vec::new() } else { jobs::running_in(&mut *tx, &keys).await? };
+    let running = if keys.is_empty() {
+        Vec::new()
+    } else {
+        jobs::running_in(&mut *tx, &keys).await?
+    };
     let singles = jobs::lock_orphans(&mut *tx, worker, BATCH).await?;
     // `rescues` limits the crashes of all other jobs. This process may not know the forwards' `attempts`.
-    let forwarded: Vec<JobKey> =
-        running.iter().chain(&singles).filter(|one| one.forwarded).map(|one| one.key).collect();
-    let endless =
-        attempts::cut_off_too_often(&mut *tx, &forwarded, worker, job::most_cut_off(u32::MAX, rescues)).await?;
+    let forwarded: Vec<JobKey> = running
+        .iter()
+        .chain(&singles)
+        .filter(|one| one.forwarded)
+        .map(|one| one.key)
+        .collect();
+    let endless = attempts::cut_off_too_often(
+        &mut *tx,
+        &forwarded,
+        worker,
+        job::most_cut_off(u32::MAX, rescues),
+    )
+    .await?;
     let lanes = orphans.iter().map(|orphan| {
         let lost = running.iter().find(|lost| lost.lane == Some(orphan.lane));
-        let token = Token { worker, n: orphan.claim };
-        let mut update = rescued(ClaimTarget::Lane(orphan.lane), token, lost, rescues, orphan.halts);
+        let token = Token {
+            worker,
+            n: orphan.claim,
+        };
+        let mut update = rescued(
+            ClaimTarget::Lane(orphan.lane),
+            token,
+            lost,
+            rescues,
+            orphan.halts,
+        );
         if lost.is_some_and(|lost| endless.contains(&lost.key)) {
             cut_off::give_up(&mut update, orphan.halts);
         }
@@ -201,8 +281,17 @@ async fn revocations(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx:
     let mut updates: Vec<JobUpdate> = lanes.collect();
     for lost in singles {
         // A job in a stretch (`store/sql/stretches.rs`) has a claim besides its lane's, and is requeued only once.
-        if let Some(n) = lost.claim.filter(|_| running.iter().all(|first| first.key != lost.key)) {
-            let mut update = rescued(ClaimTarget::Job(lost.key), Token { worker, n }, Some(&lost), rescues, false);
+        if let Some(n) = lost
+            .claim
+            .filter(|_| running.iter().all(|first| first.key != lost.key))
+        {
+            let mut update = rescued(
+                ClaimTarget::Job(lost.key),
+                Token { worker, n },
+                Some(&lost),
+                rescues,
+                false,
+            );
             // A job leaves its lane only while that is locked.
             if endless.contains(&lost.key) && lost.lane.is_none_or(|lane| keys.contains(&lane)) {
                 if let Some(lane) = &lost.lane {
@@ -218,14 +307,29 @@ async fn revocations(tx: &mut PgConnection, worker: Uuid, rescues: u32) -> sqlx:
 
 /// Builds the update that revokes a dead worker's claim. `lost` is the job that was running. If `halts` is set and that
 /// job is marked dead, its lane halts.
-fn rescued(target: ClaimTarget, token: Token, lost: Option<&Lost>, rescues: u32, halts: bool) -> JobUpdate {
+fn rescued(
+    target: ClaimTarget,
+    token: Token,
+    lost: Option<&Lost>,
+    rescues: u32,
+    halts: bool,
+) -> JobUpdate {
     const TEXT: &str = "its worker fell silent";
-    let Some(lost) = lost else { return JobUpdate::unclaim(target, token, LaneTransition::KeepsPosition) };
+    let Some(lost) = lost else {
+        return JobUpdate::unclaim(target, token, LaneTransition::KeepsPosition);
+    };
     // A forward runs only hookgate's own code, so its job is not blamed for the worker's crash.
-    let transition =
-        if lost.forwarded { Transition::Interrupted } else { job::decide_rescue(lost.rescues.unsigned_abs(), rescues) };
+    let transition = if lost.forwarded {
+        Transition::Interrupted
+    } else {
+        job::decide_rescue(lost.rescues.unsigned_abs(), rescues)
+    };
     let is_dead = matches!(transition, Transition::Dead(_));
-    let lane = if halts && is_dead { LaneTransition::Halts } else { LaneTransition::KeepsPosition };
+    let lane = if halts && is_dead {
+        LaneTransition::Halts
+    } else {
+        LaneTransition::KeepsPosition
+    };
     JobUpdate {
         job: Some((lost.key, transition)),
         dead_error: is_dead.then(|| TEXT.to_owned()),
@@ -255,7 +359,10 @@ mod tests {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");
             contact.may_end_leases(now, Duration::from_secs(20))
         };
-        assert_eq!([0, 10, 20, 21, 100].map(&mut ends_at), [false, false, false, true, true]);
+        assert_eq!(
+            [0, 10, 20, 21, 100].map(&mut ends_at),
+            [false, false, false, true, true]
+        );
     }
 
     #[test]
@@ -265,7 +372,10 @@ mod tests {
             let now = DateTime::from_timestamp(1_000_000 + seconds, 0).expect("a time");
             contact.may_blame(now, Duration::from_secs(20))
         };
-        assert!(blames_at(0), "whoever looks for the first time had no outage");
+        assert!(
+            blames_at(0),
+            "whoever looks for the first time had no outage"
+        );
         assert!(blames_at(10), "a moment keeps nobody from speaking");
         for (seconds, blames) in [(30, false), (40, false), (50, false), (51, true)] {
             assert_eq!(blames_at(seconds), blames, "{seconds}");

@@ -62,28 +62,47 @@ pub(super) struct Turn {
 impl Member {
     /// By how much one job advances the counter of this queue.
     fn stride(&self, classes: &[f64; 3], queue: Queue) -> f64 {
-        let kinds = self.queues.iter().filter(|account| account.queue.class == queue.class).count();
+        let kinds = self
+            .queues
+            .iter()
+            .filter(|account| account.queue.class == queue.class)
+            .count();
         kinds as f64 / classes.get(queue.class as usize).copied().unwrap_or(1.0)
     }
 
     /// Shares out slots among the member's queues, lowest counter first.
     fn split(&self, classes: &[f64; 3], slots: i64) -> Vec<(Queue, i64)> {
-        let mut shares: Vec<(Account, i64)> = self.queues.iter().map(|account| (*account, 0)).collect();
+        let mut shares: Vec<(Account, i64)> =
+            self.queues.iter().map(|account| (*account, 0)).collect();
         shares.sort_by_key(|(account, _)| account.counter.to_bits());
         for _ in 0..slots {
-            if let Some((account, share)) = shares.iter_mut().min_by_key(|(account, _)| account.counter.to_bits()) {
+            if let Some((account, share)) = shares
+                .iter_mut()
+                .min_by_key(|(account, _)| account.counter.to_bits())
+            {
                 account.counter += self.stride(classes, account.queue);
                 *share += 1;
             }
         }
-        shares.into_iter().filter(|(_, share)| *share > 0).map(|(account, share)| (account.queue, share)).collect()
+        shares
+            .into_iter()
+            .filter(|(_, share)| *share > 0)
+            .map(|(account, share)| (account.queue, share))
+            .collect()
     }
 }
 
 impl Rotation {
     pub(super) fn new(classes: [u32; 3]) -> Self {
         let (members, line) = (HashMap::new(), BTreeSet::new());
-        Self { classes: classes.map(f64::from), members, line, weight: 0.0, floor: 0.0, clock: 0 }
+        Self {
+            classes: classes.map(f64::from),
+            members,
+            line,
+            weight: 0.0,
+            floor: 0.0,
+            clock: 0,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -100,30 +119,60 @@ impl Rotation {
         let place = (self.floor.to_bits(), self.clock, queue.owner());
         let member = self.members.entry(queue.owner()).or_insert_with(|| {
             self.line.insert(place);
-            Member { weight: 0.0, place, queues: Vec::with_capacity(1) }
+            Member {
+                weight: 0.0,
+                place,
+                queues: Vec::with_capacity(1),
+            }
         });
         self.weight += weight - member.weight;
         member.weight = weight;
-        if let Some(account) = member.queues.iter_mut().find(|account| account.queue == queue) {
+        if let Some(account) = member
+            .queues
+            .iter_mut()
+            .find(|account| account.queue == queue)
+        {
             account.found_at = self.clock;
             return false;
         }
-        let counter = member.queues.iter().map(|account| account.counter).reduce(f64::min).unwrap_or(0.0);
-        member.queues.push(Account { queue, counter, found_at: self.clock });
+        let counter = member
+            .queues
+            .iter()
+            .map(|account| account.counter)
+            .reduce(f64::min)
+            .unwrap_or(0.0);
+        member.queues.push(Account {
+            queue,
+            counter,
+            found_at: self.clock,
+        });
         true
     }
 
     /// Plans a claim of `slots` jobs. `room(owner, free)` says how many of `free` slots a member may take.
     pub(super) fn turn(&self, slots: i64, room: impl Fn(Owner, i64) -> i64) -> Turn {
         let room = |member: &Member, free| room(member.place.2, free);
-        let mut able = self.line.iter().map(|(_, _, id)| &self.members[id]).filter(|member| room(member, slots) > 0);
-        let tried: Vec<&Member> = able.by_ref().take(FEWEST_TRIED.max(2 * slots as usize)).collect();
+        let mut able = self
+            .line
+            .iter()
+            .map(|(_, _, id)| &self.members[id])
+            .filter(|member| room(member, slots) > 0);
+        let tried: Vec<&Member> = able
+            .by_ref()
+            .take(FEWEST_TRIED.max(2 * slots as usize))
+            .collect();
         let total: f64 = tried.iter().map(|member| member.weight).sum();
-        let mut turn = Turn { queues: Vec::new(), is_partial: able.next().is_some(), planned_at: self.clock };
+        let mut turn = Turn {
+            queues: Vec::new(),
+            is_partial: able.next().is_some(),
+            planned_at: self.clock,
+        };
         let mut free = slots;
         for member in tried {
             // Ask for at least two jobs, so that the usual queue with a single job is seen to be empty.
-            let share = ((slots as f64 * member.weight / total).ceil() as i64).max(2).min(room(member, free));
+            let share = ((slots as f64 * member.weight / total).ceil() as i64)
+                .max(2)
+                .min(room(member, free));
             let queues = member.split(&self.classes, share);
             turn.is_partial |= queues.len() < member.queues.len();
             turn.queues.extend(queues);
@@ -140,7 +189,9 @@ impl Rotation {
         let lowest = self.floor - read.iter().map(|(_, jobs, _)| jobs).sum::<i64>() as f64;
         let weight = self.weight.max(1.0);
         for &(queue, jobs, may_have_more) in read {
-            let Some(member) = self.members.get_mut(&queue.owner()) else { continue };
+            let Some(member) = self.members.get_mut(&queue.owner()) else {
+                continue;
+            };
             let stride = member.stride(&self.classes, queue);
             member.queues.retain_mut(|account| {
                 if account.queue != queue {
@@ -158,7 +209,8 @@ impl Rotation {
             }
             if jobs > 0 {
                 self.clock += 1;
-                let counter = f64::from_bits(member.place.0).max(lowest) + jobs as f64 / member.weight;
+                let counter =
+                    f64::from_bits(member.place.0).max(lowest) + jobs as f64 / member.weight;
                 member.place = (counter.to_bits(), self.clock, queue.owner());
             }
             self.line.insert(member.place);

@@ -11,18 +11,30 @@ use hookgate_telemetry as telemetry;
 use sqlx::{Connection, PgConnection};
 
 /// Applies these job updates under a savepoint. If Postgres refuses them, retries without writing the attempt log.
-pub(super) async fn apply(tx: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx::Result<Vec<Option<Applied>>> {
+pub(super) async fn apply(
+    tx: &mut PgConnection,
+    updates: &[&JobUpdate],
+) -> sqlx::Result<Vec<Option<Applied>>> {
     // Use raw SQL, so that the savepoint need not be released. sqlx's savepoint type would need an extra `RELEASE`
     // statement before the commit.
     sqlx::raw_sql("savepoint steps").execute(&mut *tx).await?;
     match job_updates::apply(&mut *tx, updates, true).await {
         Err(error) if error.as_database_error().is_some() => {
-            sqlx::raw_sql("rollback to savepoint steps").execute(&mut *tx).await?;
+            sqlx::raw_sql("rollback to savepoint steps")
+                .execute(&mut *tx)
+                .await?;
             let applied = job_updates::apply(tx, updates, false).await?;
             metrics::counter!(telemetry::ATTEMPT_LOG_FAILURES).increment(updates.len() as u64);
-            let delivery = updates.iter().find_map(|update| Some(update.job.as_ref()?.0.delivery));
+            let delivery = updates
+                .iter()
+                .find_map(|update| Some(update.job.as_ref()?.0.delivery));
             let delivery = delivery.map(tracing::field::display);
-            tracing::error!(error = without_rows(&error), delivery, count = updates.len(), "attempt.not_logged");
+            tracing::error!(
+                error = without_rows(&error),
+                delivery,
+                count = updates.len(),
+                "attempt.not_logged"
+            );
             Ok(applied)
         }
         applied => applied,
@@ -31,7 +43,12 @@ pub(super) async fn apply(tx: &mut PgConnection, updates: &[&JobUpdate]) -> sqlx
 
 /// Stores the handler's response (for the webhook's sender) under a savepoint. If Postgres refuses the write, the
 /// response is neither stored nor sent. The transaction continues, because committing the job's effects matters more.
-pub(super) async fn keep(tx: &mut PgConnection, keys: &DataKeys, key: JobKey, answer: &Answer) -> sqlx::Result<bool> {
+pub(super) async fn keep(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    key: JobKey,
+    answer: &Answer,
+) -> sqlx::Result<bool> {
     let mut savepoint = tx.begin().await?;
     match answers::insert(&mut savepoint, keys, key, answer).await {
         Ok(kept) => savepoint.commit().await.map(|()| kept),

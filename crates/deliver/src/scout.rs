@@ -31,8 +31,16 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
     let list = worker.handlers.load_full();
     let (mut owners, mut marks) = (Vec::new(), Vec::new());
     // A survey reads the fronts of its handlers' queues in the worker's loop anyway.
-    for active in list.all.iter().filter(|active| !worker.survey.serves(&active.handler.name)) {
-        marks.extend(locked(&active.schedule).low_water.take_skipped(Instant::now()));
+    for active in list
+        .all
+        .iter()
+        .filter(|active| !worker.survey.serves(&active.handler.name))
+    {
+        marks.extend(
+            locked(&active.schedule)
+                .low_water
+                .take_skipped(Instant::now()),
+        );
         owners.resize(marks.len(), active);
     }
     if marks.is_empty() {
@@ -42,7 +50,9 @@ async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
     let pause = low_water::rest_of_scout(took);
     let now = Instant::now();
     for ((active, (queue, _)), first) in owners.iter().zip(&marks).zip(&found) {
-        locked(&active.schedule).low_water.scouted(*queue, *first, now, pause);
+        locked(&active.schedule)
+            .low_water
+            .scouted(*queue, *first, now, pause);
     }
     if pause.is_zero() || found.iter().any(Option::is_some) {
         worker.wake.notify_local();

@@ -47,7 +47,8 @@ impl Account {
         path.map(|(id, _)| {
             let floor = account.map_or(0.0, |account| account.floor);
             account = account.and_then(|account| account.members.get(&id));
-            let (counter, is_busy) = account.map_or((0.0, false), |member| (member.counter, member.is_busy));
+            let (counter, is_busy) =
+                account.map_or((0.0, false), |member| (member.counter, member.is_busy));
             (counter.max(floor).to_bits(), is_busy, id)
         })
     }
@@ -65,8 +66,17 @@ impl Account {
     /// Raises `floor` in this account and all accounts below it. The new floor is the lowest counter among the busy
     /// members, or the highest counter if all members are idle.
     fn raise_floors(&mut self) {
-        let busy = self.members.values().filter(|member| member.is_busy).map(|member| member.counter).reduce(f64::min);
-        let highest = self.members.values().map(|member| member.counter).fold(0.0, f64::max);
+        let busy = self
+            .members
+            .values()
+            .filter(|member| member.is_busy)
+            .map(|member| member.counter)
+            .reduce(f64::min);
+        let highest = self
+            .members
+            .values()
+            .map(|member| member.counter)
+            .fold(0.0, f64::max);
         self.floor = self.floor.max(busy.unwrap_or(highest));
         self.members.values_mut().for_each(Self::raise_floors);
     }
@@ -74,10 +84,22 @@ impl Account {
 
 impl Shares {
     pub(super) fn new(classes: [u32; 3]) -> Self {
-        Self { classes: classes.map(f64::from), root: Account::default() }
+        Self {
+            classes: classes.map(f64::from),
+            root: Account::default(),
+        }
     }
 
-    fn path(&self, sources: &HashMap<i32, f64>, Queue { subscription, class, in_lanes, .. }: Queue) -> Path {
+    fn path(
+        &self,
+        sources: &HashMap<i32, f64>,
+        Queue {
+            subscription,
+            class,
+            in_lanes,
+            ..
+        }: Queue,
+    ) -> Path {
         [
             (subscription, sources[&subscription]),
             (class.into(), self.classes[class as usize]),
@@ -89,8 +111,12 @@ impl Shares {
     /// maps each subscription to its weight.
     pub(super) fn order(&mut self, sources: &HashMap<i32, f64>, slots: i64) -> Vec<(Queue, i64)> {
         self.root.members.retain(|id, _| sources.contains_key(id));
-        let mut queues: Vec<(Queue, i64)> =
-            sources.keys().copied().flat_map(Queue::all_of).map(|queue| (queue, 0)).collect();
+        let mut queues: Vec<(Queue, i64)> = sources
+            .keys()
+            .copied()
+            .flat_map(Queue::all_of)
+            .map(|queue| (queue, 0))
+            .collect();
         queues.sort_by_cached_key(|(queue, _)| self.root.rank(&self.path(sources, *queue)));
         let total = sources.values().sum::<f64>();
         let mut busy = Vec::new();
@@ -102,7 +128,9 @@ impl Shares {
             let share = slots as f64 * path[0].1 / total;
             match self.root.rank(&path).map(|(_, is_busy, _)| is_busy) {
                 [.., true] => busy.push((path, at_most)),
-                [true, ..] => *at_most = (share * path[1].1 / self.classes.iter().sum::<f64>()).ceil() as i64,
+                [true, ..] => {
+                    *at_most = (share * path[1].1 / self.classes.iter().sum::<f64>()).ceil() as i64
+                }
                 _ => *at_most = share.ceil() as i64,
             }
         }
@@ -110,21 +138,28 @@ impl Shares {
         // the real counters must advance only for jobs that the query finds.
         let mut copy = self.root.clone();
         for _ in 0..slots {
-            let Some((path, at_most)) = busy.iter_mut().min_by_key(|(path, _)| copy.rank(path)) else { break };
+            let Some((path, at_most)) = busy.iter_mut().min_by_key(|(path, _)| copy.rank(path))
+            else {
+                break;
+            };
             **at_most += 1;
             copy.charge(path, 1, true);
         }
         // A busy queue that got no slot goes last, with a limit of one. So it gets a job only if all other queues leave
         // a slot free.
         queues.sort_by_key(|(_, at_most)| *at_most == 0);
-        queues.into_iter().map(|(queue, at_most)| (queue, at_most.max(1))).collect()
+        queues
+            .into_iter()
+            .map(|(queue, at_most)| (queue, at_most.max(1)))
+            .collect()
     }
 
     /// Records a claim query's result. `read` has a `(queue, jobs, may_have_more)` entry for each queue that the query
     /// reached, where `jobs` is the number of jobs that the queue supplied.
     pub(super) fn charge(&mut self, sources: &HashMap<i32, f64>, read: &[(Queue, i64, bool)]) {
         for &(queue, jobs, may_have_more) in read {
-            self.root.charge(&self.path(sources, queue), jobs, may_have_more);
+            self.root
+                .charge(&self.path(sources, queue), jobs, may_have_more);
         }
         self.root.raise_floors();
     }

@@ -47,7 +47,12 @@ struct Health {
 
 impl Health {
     fn is_recent(&self) -> bool {
-        self.at.elapsed() < if self.is_slow || self.has_failed { TROUBLED_FOR } else { SLOW }
+        self.at.elapsed()
+            < if self.is_slow || self.has_failed {
+                TROUBLED_FOR
+            } else {
+                SLOW
+            }
     }
 }
 
@@ -124,7 +129,10 @@ impl Slots {
     /// Creates the slots. After a reload, `before` has the handler's previous slots, so that jobs from before the
     /// reload count towards the new limit while they run.
     pub(super) fn new(concurrency: usize, before: Option<&Self>) -> Self {
-        let permits = before.map_or_else(|| Arc::new(Semaphore::new(0)), |before| Arc::clone(&before.permits));
+        let permits = before.map_or_else(
+            || Arc::new(Semaphore::new(0)),
+            |before| Arc::clone(&before.permits),
+        );
         let had = before.map_or(0, |before| before.concurrency);
         permits.add_permits(concurrency.saturating_sub(had));
         if let Ok(fewer @ 1..) = u32::try_from(had.saturating_sub(concurrency)) {
@@ -155,12 +163,20 @@ impl Slots {
 
     /// Lets each slot take a batch of up to `jobs` jobs.
     pub(super) fn shared_by(self, jobs: usize, most_each: Option<u32>) -> Self {
-        Self { most_each, most_per_slot: jobs, per_slot: AtomicUsize::new(jobs), ..self }
+        Self {
+            most_each,
+            most_per_slot: jobs,
+            per_slot: AtomicUsize::new(jobs),
+            ..self
+        }
     }
 
     /// Turns the slow start on or off. It takes seconds, which a sender that is waiting for a response does not have.
     pub(super) fn with_slow_start(self, has_slow_start: bool) -> Self {
-        Self { has_slow_start, ..self }
+        Self {
+            has_slow_start,
+            ..self
+        }
     }
 
     fn is_in_slow_start(&self, key: EndpointKey) -> bool {
@@ -173,7 +189,14 @@ impl Slots {
         let before = self.per_slot.load(Ordering::Relaxed);
         let jobs = jobs.unwrap_or(self.most_per_slot).max(1);
         let step = before.abs_diff(jobs).div_ceil(4);
-        self.per_slot.store(if jobs > before { before + step } else { before - step }, Ordering::Relaxed);
+        self.per_slot.store(
+            if jobs > before {
+                before + step
+            } else {
+                before - step
+            },
+            Ordering::Relaxed,
+        );
     }
 
     /// Notes a batch that got no slot, unless its endpoint is in the slow start. Slots may then be free, and claiming fewer
@@ -186,7 +209,9 @@ impl Slots {
 
     /// The number of claims that keep this many slots busy. One batch can always fill.
     fn claims_for(&self, slots: usize) -> usize {
-        slots.saturating_mul(self.per_slot.load(Ordering::Relaxed)).max(self.most_per_slot)
+        slots
+            .saturating_mul(self.per_slot.load(Ordering::Relaxed))
+            .max(self.most_per_slot)
     }
 
     /// How many claims exist.
@@ -195,7 +220,11 @@ impl Slots {
     }
 
     /// Waits for a slot. Returns `None` if the timeout `within` expires or the worker stops first.
-    async fn acquire(&self, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
+    async fn acquire(
+        &self,
+        within: Duration,
+        stop: &CancellationToken,
+    ) -> Option<OwnedSemaphorePermit> {
         acquire(&self.permits, within, stop).await
     }
 
@@ -217,7 +246,11 @@ impl Slots {
         };
         let own = match endpoint {
             Some(EndpointSlots { key, first, .. }) => {
-                let first = if self.account(*key).is_some() { first } else { &self.troubled };
+                let first = if self.account(*key).is_some() {
+                    first
+                } else {
+                    &self.troubled
+                };
                 Some(tokio::select! {
                     biased;
                     own = acquire(first, within, stop) => own?,
@@ -226,7 +259,10 @@ impl Slots {
             }
             None => None,
         };
-        Some(Slot { _permits: (self.acquire(within, stop).await?, [own, allowed]), _batch })
+        Some(Slot {
+            _permits: (self.acquire(within, stop).await?, [own, allowed]),
+            _batch,
+        })
     }
 
     /// Waits until the slow start lets the endpoint run another batch. The limit on claims in [`Slots::room`] is not
@@ -268,11 +304,21 @@ impl Slots {
         }
         let is_slow = *outcome == Outcome::Timeout || took >= SLOW;
         let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::Timeout);
-        health.insert(endpoint.key, Health { at: Instant::now(), is_slow, has_failed });
+        health.insert(
+            endpoint.key,
+            Health {
+                at: Instant::now(),
+                is_slow,
+                has_failed,
+            },
+        );
     }
 
     fn health(&self, key: EndpointKey) -> Option<Health> {
-        locked(&self.health).get(&key).copied().filter(Health::is_recent)
+        locked(&self.health)
+            .get(&key)
+            .copied()
+            .filter(Health::is_recent)
     }
 
     pub(super) fn has_failed(&self, key: EndpointKey) -> bool {
@@ -281,29 +327,38 @@ impl Slots {
 
     /// When the endpoint's last run ended, if it failed.
     pub(super) fn failed_at(&self, key: EndpointKey) -> Option<Instant> {
-        self.health(key).filter(|last| last.has_failed).map(|last| last.at)
+        self.health(key)
+            .filter(|last| last.has_failed)
+            .map(|last| last.at)
     }
 
     /// The key of an endpoint in [`Held::claims`].
     fn account(&self, key: EndpointKey) -> Option<EndpointKey> {
-        self.health(key).is_none_or(|last| !last.is_slow).then_some(key)
+        self.health(key)
+            .is_none_or(|last| !last.is_slow)
+            .then_some(key)
     }
 
     /// Counts one more claim of the endpoint with this key, until the result is dropped.
     pub(super) fn of_endpoint(&self, key: EndpointKey) -> Arc<EndpointSlots> {
         let mut endpoints = locked(&self.endpoints);
-        endpoints.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let all = self.most_each.map(|most| Arc::new(Semaphore::new(most as usize)));
-            let slots = Arc::new(EndpointSlots {
-                key,
-                all,
-                busy_since: Instant::now(),
-                first: Arc::new(Semaphore::new(1)),
-                batches: Arc::default(),
-            });
-            endpoints.insert(key, Arc::downgrade(&slots));
-            slots
-        })
+        endpoints
+            .get(&key)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| {
+                let all = self
+                    .most_each
+                    .map(|most| Arc::new(Semaphore::new(most as usize)));
+                let slots = Arc::new(EndpointSlots {
+                    key,
+                    all,
+                    busy_since: Instant::now(),
+                    first: Arc::new(Semaphore::new(1)),
+                    batches: Arc::default(),
+                });
+                endpoints.insert(key, Arc::downgrade(&slots));
+                slots
+            })
     }
 
     pub(super) fn held(&self) -> Held {
@@ -315,7 +370,10 @@ impl Slots {
         }
         Held {
             total: claims.values().sum(),
-            further: claims.values().map(|held| held.saturating_sub(self.claims_for(1))).sum(),
+            further: claims
+                .values()
+                .map(|held| held.saturating_sub(self.claims_for(1)))
+                .sum(),
             claims,
         }
     }
@@ -325,21 +383,36 @@ impl Slots {
     pub(super) fn room(&self, all: &Held, key: EndpointKey, planned: usize, ahead: usize) -> usize {
         let account = self.account(key);
         let held = all.claims.get(&account).copied().unwrap_or(0);
-        let (first, most) = (self.claims_for(1), self.claims_for(most_for_one(self.concurrency)));
+        let (first, most) = (
+            self.claims_for(1),
+            self.claims_for(most_for_one(self.concurrency)),
+        );
         if self.health(key).is_none() {
             let (own_limit, total_limit) = if self.has_slow_start {
                 let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
-                (self.claims_for(own.map_or(1, |own| own.slow_start_limit())), most)
+                (
+                    self.claims_for(own.map_or(1, |own| own.slow_start_limit())),
+                    most,
+                )
             } else {
                 // These jobs may hang, so the last slot is left for an endpoint that has nothing running.
                 (most, self.claims_for(self.concurrency.saturating_sub(1)))
             };
-            let room = own_limit.saturating_sub(held).min(total_limit.saturating_sub(all.total + planned));
+            let room = own_limit
+                .saturating_sub(held)
+                .min(total_limit.saturating_sub(all.total + planned));
             return room.max(first.saturating_sub(held));
         }
         if ahead == 0 {
-            let own = first.saturating_sub(if account.is_some() { held } else { held + planned });
-            return own + most.saturating_sub(first + all.further.max(self.further_in_use(key, held)) + planned);
+            let own = first.saturating_sub(if account.is_some() {
+                held
+            } else {
+                held + planned
+            });
+            return own
+                + most.saturating_sub(
+                    first + all.further.max(self.further_in_use(key, held)) + planned,
+                );
         }
         let room = (most + ahead / 2).saturating_sub(held);
         if room <= ahead / 4 { 0 } else { room }
@@ -348,9 +421,15 @@ impl Slots {
     /// A job keeps its further slot when the job in its endpoint's first slot ends. Only that endpoint can make up for it.
     fn further_in_use(&self, key: EndpointKey, held: usize) -> usize {
         let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
-        let first = if self.account(key).is_some() { own.as_ref().map(|own| &own.first) } else { Some(&self.troubled) };
-        let free =
-            self.further.available_permits() + first.filter(|_| held > 0).map_or(0, |first| first.available_permits());
+        let first = if self.account(key).is_some() {
+            own.as_ref().map(|own| &own.first)
+        } else {
+            Some(&self.troubled)
+        };
+        let free = self.further.available_permits()
+            + first
+                .filter(|_| held > 0)
+                .map_or(0, |first| first.available_permits());
         (most_for_one(self.concurrency) - 1).saturating_sub(free)
     }
 
@@ -360,7 +439,11 @@ impl Slots {
         let before = self.run_time.load(Ordering::Relaxed);
         // A concurrent update may be lost, which is acceptable for an estimate. A slower run raises the estimate by
         // half of the difference. A faster run lowers the estimate by a sixteenth of the difference.
-        let after = if took > before { took / 2 + before / 2 } else { before - (before - took) / 16 };
+        let after = if took > before {
+            took / 2 + before / 2
+        } else {
+            before - (before - took) / 16
+        };
         self.run_time.store(after, Ordering::Relaxed);
         self.runs.fetch_add(1, Ordering::Relaxed);
         *locked(&self.last_run_ended) = Some(Instant::now());
@@ -378,14 +461,19 @@ impl Slots {
             return 0;
         }
         let per_slot = AHEAD_FOR.as_nanos() as u64 / self.run_time.load(Ordering::Relaxed).max(1);
-        (per_slot as usize).saturating_mul(self.claims_for(self.concurrency)).min(MOST_AHEAD / handlers.max(1))
+        (per_slot as usize)
+            .saturating_mul(self.claims_for(self.concurrency))
+            .min(MOST_AHEAD / handlers.max(1))
     }
 
     /// How many more claims the handler can accept, if it prefetches `ahead` claims. Returns zero until more than a
     /// quarter of the prefetch capacity is free. The worker thus claims in large batches, which costs less for each job.
     /// Several batches fit, so one can be claimed while another runs and the results of a third are stored.
     pub(super) fn free(&self, ahead: usize) -> usize {
-        let free = self.claims_for(self.concurrency).saturating_add(ahead).saturating_sub(self.claimed());
+        let free = self
+            .claims_for(self.concurrency)
+            .saturating_add(ahead)
+            .saturating_sub(self.claimed());
         if free <= ahead / 4 { 0 } else { free }
     }
 }
@@ -395,7 +483,11 @@ fn most_for_one(concurrency: usize) -> usize {
     (concurrency.saturating_mul(3) / 4).max(1)
 }
 
-async fn acquire(permits: &Arc<Semaphore>, within: Duration, stop: &CancellationToken) -> Option<OwnedSemaphorePermit> {
+async fn acquire(
+    permits: &Arc<Semaphore>,
+    within: Duration,
+    stop: &CancellationToken,
+) -> Option<OwnedSemaphorePermit> {
     tokio::select! {
         biased;
         slot = Arc::clone(permits).acquire_owned() => slot.ok(),
@@ -441,7 +533,9 @@ mod tests {
         let (slots, stop, ahead) = (Slots::new(4, None), CancellationToken::new(), 100);
         slots.note_health(&slots.of_endpoint(1), Duration::ZERO, &Outcome::Ok);
         let most = slots.room(&slots.held(), 1, 0, ahead);
-        let claims: Vec<_> = (0..most).map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims))).collect();
+        let claims: Vec<_> = (0..most)
+            .map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims)))
+            .collect();
         assert_eq!(slots.room(&slots.held(), 1, 0, ahead), 0);
         assert!(slots.free(ahead) > 0);
         let mut running = Vec::new();
@@ -449,7 +543,12 @@ mod tests {
             running.extend(slots.acquire_for(Some(own), Duration::ZERO, &stop).await);
         }
         assert_eq!(running.len(), 3);
-        assert!(slots.acquire_for(Some(&slots.of_endpoint(2)), Duration::ZERO, &stop).await.is_some());
+        assert!(
+            slots
+                .acquire_for(Some(&slots.of_endpoint(2)), Duration::ZERO, &stop)
+                .await
+                .is_some()
+        );
         drop(claims);
         assert!(slots.held().claims.is_empty());
     }
@@ -463,12 +562,31 @@ mod tests {
                 slots.note_health(&slots.of_endpoint(id), Duration::ZERO, &outcome);
                 for _ in 0..slots.room(&slots.held(), id, 0, 0) {
                     let own = slots.of_endpoint(id);
-                    running.push((slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap(), own));
+                    running.push((
+                        slots
+                            .acquire_for(Some(&own), Duration::ZERO, &stop)
+                            .await
+                            .unwrap(),
+                        own,
+                    ));
                 }
-                assert!(slots.acquire_for(Some(&slots.of_endpoint(id)), Duration::ZERO, &stop).await.is_none());
+                assert!(
+                    slots
+                        .acquire_for(Some(&slots.of_endpoint(id)), Duration::ZERO, &stop)
+                        .await
+                        .is_none()
+                );
             }
-            assert_eq!((running.len(), slots.room(&slots.held(), 99, 0, 0)), (most, 1));
-            assert!(slots.acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop).await.is_some());
+            assert_eq!(
+                (running.len(), slots.room(&slots.held(), 99, 0, 0)),
+                (most, 1)
+            );
+            assert!(
+                slots
+                    .acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop)
+                    .await
+                    .is_some()
+            );
         }
     }
 
@@ -476,12 +594,21 @@ mod tests {
     async fn no_job_is_claimed_for_a_further_slot_that_an_endpoints_last_job_still_has() {
         let (slots, stop) = (Slots::new(3, None), CancellationToken::new());
         let own = slots.of_endpoint(1);
-        let first = slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap();
-        let further = slots.acquire_for(Some(&own), Duration::ZERO, &stop).await.unwrap();
+        let first = slots
+            .acquire_for(Some(&own), Duration::ZERO, &stop)
+            .await
+            .unwrap();
+        let further = slots
+            .acquire_for(Some(&own), Duration::ZERO, &stop)
+            .await
+            .unwrap();
         drop(first);
         slots.note_health(&slots.of_endpoint(2), Duration::ZERO, &Outcome::Ok);
         slots.note_health(&own, Duration::ZERO, &Outcome::Ok);
-        assert_eq!([1, 2].map(|key| slots.room(&slots.held(), key, 0, 0)), [1, 1]);
+        assert_eq!(
+            [1, 2].map(|key| slots.room(&slots.held(), key, 0, 0)),
+            [1, 1]
+        );
         drop(further);
         assert_eq!(slots.room(&slots.held(), 2, 0, 0), 2);
     }
@@ -489,7 +616,11 @@ mod tests {
     #[test]
     fn endpoints_that_begin_to_hang_together_leave_a_slot() {
         let slots = Slots::new(10, None);
-        let claim = |id| vec![id; slots.room(&slots.held(), id, 0, 0)].into_iter().map(|id| slots.of_endpoint(id));
+        let claim = |id| {
+            vec![id; slots.room(&slots.held(), id, 0, 0)]
+                .into_iter()
+                .map(|id| slots.of_endpoint(id))
+        };
         let claims: Vec<_> = (1..=9).chain(1..=9).flat_map(claim).collect();
         assert_eq!((claims.len(), slots.room(&slots.held(), 99, 0, 0)), (9, 1));
     }
@@ -542,7 +673,10 @@ mod tests {
 
     #[tokio::test]
     async fn endpoints_whose_batches_begin_to_hang_together_leave_a_slot() {
-        let (slots, stop) = (Slots::new(10, None).shared_by(100, None), CancellationToken::new());
+        let (slots, stop) = (
+            Slots::new(10, None).shared_by(100, None),
+            CancellationToken::new(),
+        );
         let endpoint = |key| EndpointSlots {
             key,
             busy_since: Instant::now(),
@@ -562,7 +696,12 @@ mod tests {
             }
             assert_eq!(running.len(), expected);
         }
-        assert!(slots.acquire_for(Some(&endpoint(5)), Duration::ZERO, &stop).await.is_some());
+        assert!(
+            slots
+                .acquire_for(Some(&endpoint(5)), Duration::ZERO, &stop)
+                .await
+                .is_some()
+        );
     }
 
     #[tokio::test]
@@ -577,10 +716,22 @@ mod tests {
         // Yield, so that the background task that lowers the concurrency limit can start.
         tokio::task::yield_now().await;
         running.truncate(1);
-        assert!(one.acquire(Duration::from_millis(20), &stop).await.is_none(), "the last of three still runs");
+        assert!(
+            one.acquire(Duration::from_millis(20), &stop)
+                .await
+                .is_none(),
+            "the last of three still runs"
+        );
         running.clear();
-        let only = one.acquire(Duration::from_secs(10), &stop).await.expect("its one slot");
-        assert!(one.acquire(Duration::from_millis(20), &stop).await.is_none());
+        let only = one
+            .acquire(Duration::from_secs(10), &stop)
+            .await
+            .expect("its one slot");
+        assert!(
+            one.acquire(Duration::from_millis(20), &stop)
+                .await
+                .is_none()
+        );
         let two = Slots::new(2, Some(&one));
         assert!(two.acquire(Duration::from_secs(10), &stop).await.is_some());
         drop(only);

@@ -54,8 +54,10 @@ impl Stages {
     /// Describes what the handler's jobs are waiting for. Returns `None` if every slot is running the handler's code,
     /// which is not a stall.
     fn why_waiting(&self, slots: usize) -> Option<String> {
-        let waits =
-            [(Stage::Starting, "for their payload"), (Stage::Storing, "for the database to take their results")];
+        let waits = [
+            (Stage::Starting, "for their payload"),
+            (Stage::Storing, "for the database to take their results"),
+        ];
         let waits = waits.into_iter().filter_map(|(stage, what)| {
             let count = self.count(stage);
             (count > 0).then(|| format!("{count} wait {what}"))
@@ -108,7 +110,11 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
             tokio::time::sleep(lease / 4).await;
             false
         } else {
-            worker.wake.lookout.finds_none(&[Sign::Jobs], lease / 4).await
+            worker
+                .wake
+                .lookout
+                .finds_none(&[Sign::Jobs], lease / 4)
+                .await
         };
         if !has_no_jobs {
             limited.sample(&worker, &pool).await;
@@ -125,7 +131,8 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
                 .await
                 .filter(|_| worker.progress.load(Ordering::Relaxed) == moves),
         };
-        metrics::gauge!(telemetry::STANDSTILL_SECONDS).set(why.as_ref().map_or(0.0, |_| still.as_secs_f64()));
+        metrics::gauge!(telemetry::STANDSTILL_SECONDS)
+            .set(why.as_ref().map_or(0.0, |_| still.as_secs_f64()));
         match why {
             Some(why) => {
                 if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REPEAT) {
@@ -150,7 +157,13 @@ pub async fn watch(worker: Arc<Worker>, pool: PgPool) {
 
 /// Explains why jobs have been overdue for at least `long`. Returns `None` if no such job exists, or if the wait is
 /// expected, for example because of a rate limit.
-async fn waits(worker: &Worker, pool: &PgPool, limited: &Limited, long: Duration, has_no_jobs: bool) -> Option<String> {
+async fn waits(
+    worker: &Worker,
+    pool: &PgPool,
+    limited: &Limited,
+    long: Duration,
+    has_no_jobs: bool,
+) -> Option<String> {
     let list = worker.handlers.load_full();
     let stuck = list.all.iter().filter(|active| {
         let breaker = active.handler.breaker.as_ref();
@@ -160,21 +173,37 @@ async fn waits(worker: &Worker, pool: &PgPool, limited: &Limited, long: Duration
             && active.handler.limit().is_none()
             && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
     });
-    let stuck: Vec<_> =
-        stuck.filter_map(|active| Some((active, active.stages.why_waiting(active.handler.concurrency)?))).collect();
-    let names: Vec<&str> = stuck.iter().map(|(active, _)| &*active.handler.name).collect();
+    let stuck: Vec<_> = stuck
+        .filter_map(|active| {
+            Some((
+                active,
+                active.stages.why_waiting(active.handler.concurrency)?,
+            ))
+        })
+        .collect();
+    let names: Vec<&str> = stuck
+        .iter()
+        .map(|(active, _)| &*active.handler.name)
+        .collect();
     let due = async || unserved::overdue(&mut *single(pool).await?, &names, long).await;
     // Database errors are reported elsewhere.
-    let due = if has_no_jobs { Vec::new() } else { with_timeout(worker.timeout(), due()).await.ok()? };
+    let due = if has_no_jobs {
+        Vec::new()
+    } else {
+        with_timeout(worker.timeout(), due()).await.ok()?
+    };
     // `due` lists only the handlers with overdue jobs that no worker has claimed. A handler is also stalled if one of
     // its claimed jobs is still waiting to store its result.
     let late = stuck.iter().zip(names).filter(|((active, _), name)| {
         // A tenant whose jobs are running may have used up its share of the handler's slots.
         let is_at_share = worker.survey.serves(name) && active.stages.count(Stage::Running) > 0;
         let is_expected = is_at_share || limited.was_limited_within(name, long);
-        active.stages.count(Stage::Storing) > 0 || (!is_expected && due.iter().any(|due| due == name))
+        active.stages.count(Stage::Storing) > 0
+            || (!is_expected && due.iter().any(|due| due == name))
     });
-    let reasons: Vec<String> = late.map(|((_, why), name)| format!("{name}: {why}")).collect();
+    let reasons: Vec<String> = late
+        .map(|((_, why), name)| format!("{name}: {why}"))
+        .collect();
     (!reasons.is_empty()).then(|| reasons.join("; "))
 }
 
@@ -192,6 +221,9 @@ mod tests {
         let _two = [stages.enter(Stage::Storing), stages.enter(Stage::Storing)];
         let _one = stages.enter(Stage::Starting);
         let why = stages.why_waiting(1).expect("they wait");
-        assert_eq!(why, "1 wait for their payload, 2 wait for the database to take their results");
+        assert_eq!(
+            why,
+            "1 wait for their payload, 2 wait for the database to take their results"
+        );
     }
 }

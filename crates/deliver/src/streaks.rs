@@ -29,7 +29,13 @@ pub(super) struct Streaks {
 
 impl Streaks {
     pub(super) fn succeeded(&self, handler: &Arc<str>) {
-        self.change(handler, |streak| *streak = Streak { succeeded: Some(Instant::now()), failed: None, ..*streak });
+        self.change(handler, |streak| {
+            *streak = Streak {
+                succeeded: Some(Instant::now()),
+                failed: None,
+                ..*streak
+            }
+        });
     }
 
     pub(super) fn doubted(&self, handler: &Arc<str>, delivery: Uuid) {
@@ -40,7 +46,9 @@ impl Streaks {
     }
 
     pub(super) fn began_to_fail(&self, handler: &Arc<str>, delivery: Uuid) {
-        self.change(handler, |streak| streak.failed = streak.failed.or(Some((Instant::now(), delivery))));
+        self.change(handler, |streak| {
+            streak.failed = streak.failed.or(Some((Instant::now(), delivery)))
+        });
     }
 
     fn change(&self, handler: &Arc<str>, change: impl FnOnce(&mut Streak)) {
@@ -57,8 +65,15 @@ pub async fn store_streaks(worker: Arc<Worker>, pool: PgPool) {
     loop {
         worker.streaks.news.notified().await;
         let taken = std::mem::take(&mut *locked(&worker.streaks.noted));
-        let rows: Vec<_> = taken.iter().map(|(handler, streak)| (handler.to_string(), *streak)).collect();
-        let stored = with_timeout(worker.timeout(), query(&pool, async |conn| streaks::note(conn, &rows).await)).await;
+        let rows: Vec<_> = taken
+            .iter()
+            .map(|(handler, streak)| (handler.to_string(), *streak))
+            .collect();
+        let stored = with_timeout(
+            worker.timeout(),
+            query(&pool, async |conn| streaks::note(conn, &rows).await),
+        )
+        .await;
         outage::noted("streaks", &stored);
         for (handler, older) in taken.into_iter().filter(|_| stored.is_err()) {
             worker.streaks.change(&handler, |newer| {

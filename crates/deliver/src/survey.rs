@@ -56,20 +56,40 @@ struct Catalog {
 
 impl Catalog {
     fn has_tenants(&self, subscription: i32) -> bool {
-        self.subscriptions.get(&subscription).is_some_and(|row| row.has_tenants)
+        self.subscriptions
+            .get(&subscription)
+            .is_some_and(|row| row.has_tenants)
     }
 
-    fn new(generation: i64, declared: Vec<Declared>, is_large: bool, limited: Vec<Arc<str>>) -> Self {
-        let mut surveyed: HashMap<String, Vec<i32>> =
-            limited.iter().map(|name| (name.to_string(), Vec::new())).collect();
-        for row in declared.iter().filter(|row| row.has_endpoints || row.has_tenants || is_large) {
+    fn new(
+        generation: i64,
+        declared: Vec<Declared>,
+        is_large: bool,
+        limited: Vec<Arc<str>>,
+    ) -> Self {
+        let mut surveyed: HashMap<String, Vec<i32>> = limited
+            .iter()
+            .map(|name| (name.to_string(), Vec::new()))
+            .collect();
+        for row in declared
+            .iter()
+            .filter(|row| row.has_endpoints || row.has_tenants || is_large)
+        {
             surveyed.entry(row.handler.clone()).or_default();
         }
         for row in &declared {
-            surveyed.get_mut(&row.handler).into_iter().for_each(|ids| ids.push(row.id));
+            surveyed
+                .get_mut(&row.handler)
+                .into_iter()
+                .for_each(|ids| ids.push(row.id));
         }
         let subscriptions = declared.into_iter().map(|row| (row.id, row)).collect();
-        Self { generation: Some(generation), subscriptions, surveyed, limited }
+        Self {
+            generation: Some(generation),
+            subscriptions,
+            surveyed,
+            limited,
+        }
     }
 }
 
@@ -86,7 +106,11 @@ struct Round {
 
 impl Default for Round {
     fn default() -> Self {
-        Self { at: FRONT, keyless: HashMap::new(), rests_until: None }
+        Self {
+            at: FRONT,
+            keyless: HashMap::new(),
+            rests_until: None,
+        }
     }
 }
 
@@ -94,8 +118,13 @@ impl Round {
     /// Keeps the queues without a key from being handed out more often than [`KEYLESS_EVERY`].
     fn hold_back(&mut self, found: &mut [Found], catalog: &Catalog, now: Instant) {
         self.keyless.retain(|_, at| now < *at + KEYLESS_EVERY);
-        for one in found.iter_mut().filter(|one| one.tenant_key.is_none() && !one.is_hinted) {
-            if catalog.has_tenants(one.subscription) && *self.keyless.entry(one.queue()).or_insert(now) < now {
+        for one in found
+            .iter_mut()
+            .filter(|one| one.tenant_key.is_none() && !one.is_hinted)
+        {
+            if catalog.has_tenants(one.subscription)
+                && *self.keyless.entry(one.queue()).or_insert(now) < now
+            {
                 one.declared = None;
             }
         }
@@ -104,16 +133,31 @@ impl Round {
     /// Moves past the queues that a step has found. `new` of them were not known to have work.
     fn advance(&mut self, found: &[Found], new: usize, took: Duration) {
         self.at = [(false, false), (false, true), (true, false), (true, true)].map(|index| {
-            let read =
-                found.iter().filter(|queue| !queue.is_hinted && (queue.tenant_key.is_some(), queue.in_lanes) == index);
-            let read = read.map(|queue| (queue.subscription, queue.class, queue.tenant_key.unwrap_or(NOBODY)));
-            if read.clone().count() < STEP { None } else { read.max() }
+            let read = found.iter().filter(|queue| {
+                !queue.is_hinted && (queue.tenant_key.is_some(), queue.in_lanes) == index
+            });
+            let read = read.map(|queue| {
+                (
+                    queue.subscription,
+                    queue.class,
+                    queue.tenant_key.unwrap_or(NOBODY),
+                )
+            });
+            if read.clone().count() < STEP {
+                None
+            } else {
+                read.max()
+            }
         });
         if self.at == [None; 4] {
             self.at = FRONT;
         }
         // A step that found much new work was worth its time.
-        let rest = if new >= STEP / 2 { Duration::ZERO } else { low_water::rest(took) };
+        let rest = if new >= STEP / 2 {
+            Duration::ZERO
+        } else {
+            low_water::rest(took)
+        };
         self.rests_until = (!rest.is_zero()).then(|| Instant::now() + rest);
     }
 }
@@ -125,14 +169,23 @@ impl Survey {
     }
 
     /// The endpoint or tenant that owns these queues of the handler, if one does.
-    pub(super) fn customer(&self, handler: &str, (subscription, tenant): Owner) -> Option<EndpointKey> {
+    pub(super) fn customer(
+        &self,
+        handler: &str,
+        (subscription, tenant): Owner,
+    ) -> Option<EndpointKey> {
         tenant.filter(|key| *key != NOBODY).or_else(|| {
             let catalog = self.catalog.load();
-            let is_endpoint =
-                catalog.surveyed.contains_key(handler) && !catalog.subscriptions.contains_key(&subscription);
+            let is_endpoint = catalog.surveyed.contains_key(handler)
+                && !catalog.subscriptions.contains_key(&subscription);
             // Among tenants, the events without one count as a further tenant.
-            let is_among_tenants = catalog.subscriptions.get(&subscription).is_some_and(|row| row.reads_tenants);
-            is_endpoint.then_some(subscription.into()).or(is_among_tenants.then_some(EndpointKey::MIN))
+            let is_among_tenants = catalog
+                .subscriptions
+                .get(&subscription)
+                .is_some_and(|row| row.reads_tenants);
+            is_endpoint
+                .then_some(subscription.into())
+                .or(is_among_tenants.then_some(EndpointKey::MIN))
         })
     }
 
@@ -143,9 +196,16 @@ impl Survey {
 
     /// Returns subscriptions of the handler that may have a retry waiting. If it has many, this is the next one above
     /// `after`, so that the same customer's event does not decide every test of the destination.
-    pub(super) async fn waiting(&self, conn: &mut PgConnection, handler: &str, after: i32) -> sqlx::Result<Vec<i32>> {
+    pub(super) async fn waiting(
+        &self,
+        conn: &mut PgConnection,
+        handler: &str,
+        after: i32,
+    ) -> sqlx::Result<Vec<i32>> {
         let catalog = self.catalog.load_full();
-        let Some(ids) = catalog.surveyed.get(handler) else { return Ok(Vec::new()) };
+        let Some(ids) = catalog.surveyed.get(handler) else {
+            return Ok(Vec::new());
+        };
         if ids.len() <= FEW && !ids.iter().any(|id| catalog.subscriptions[id].has_endpoints) {
             return Ok(ids.clone());
         }
@@ -161,16 +221,27 @@ impl Worker {
     /// Follows the hints, and makes the next step unless the survey rests. `generation` is that of the registry.
     /// Returns the time until a further step is needed, if it must not wait for the next poll.
     pub async fn survey(&self, generation: i64, now: Instant) -> sqlx::Result<Option<Duration>> {
-        let Survey { catalog: known, round, is_owed, .. } = &self.survey;
+        let Survey {
+            catalog: known,
+            round,
+            is_owed,
+            ..
+        } = &self.survey;
         let mut round = round.lock().await;
         let handlers = self.handlers.load_full();
-        let limited = handlers.all.iter().map(|active| &active.handler).filter(|it| it.per_tenant.are_set());
+        let limited = handlers
+            .all
+            .iter()
+            .map(|active| &active.handler)
+            .filter(|it| it.per_tenant.are_set());
         let limited: Vec<_> = limited.map(|handler| Arc::clone(&handler.name)).collect();
         if known.load().generation != Some(generation) || known.load().limited != limited {
             let declared = due::declared(&mut *single(&self.pool).await?).await?;
             let is_large = declared.len() > FEW;
             let is_large = is_large || self.survey.serves_all.load(Ordering::Relaxed);
-            known.store(Arc::new(Catalog::new(generation, declared, is_large, limited)));
+            known.store(Arc::new(Catalog::new(
+                generation, declared, is_large, limited,
+            )));
             *round = Round::default();
         }
         let catalog = known.load_full();
@@ -189,8 +260,13 @@ impl Worker {
             let mut found = due::queues(&mut conn, [jobs, lanes], STEP as i32, &hinted).await?;
             for (in_lanes, after) in [false, true].into_iter().zip(of_tenants) {
                 // The first two indexes have the tenants' work too.
-                let read = || found.iter().filter(|one| one.in_lanes == in_lanes && !one.is_hinted);
-                let has_work = read().count() >= STEP || read().any(|one| catalog.has_tenants(one.subscription));
+                let read = || {
+                    found
+                        .iter()
+                        .filter(|one| one.in_lanes == in_lanes && !one.is_hinted)
+                };
+                let has_work = read().count() >= STEP
+                    || read().any(|one| catalog.has_tenants(one.subscription));
                 if let Some(after) = after.filter(|after| *after != START || has_work) {
                     found.extend(due::of_tenants(&mut conn, in_lanes, after, STEP as i32).await?);
                 }
@@ -212,13 +288,20 @@ impl Worker {
         let mut by_handler: HashMap<&str, Vec<(&Found, &Declared)>> = HashMap::new();
         for queue in found {
             let declared = queue.declared.and_then(|id| catalog.subscriptions.get(&id));
-            if let Some(declared) = declared.filter(|declared| catalog.surveyed.contains_key(&declared.handler)) {
-                by_handler.entry(&declared.handler).or_default().push((queue, declared));
+            if let Some(declared) =
+                declared.filter(|declared| catalog.surveyed.contains_key(&declared.handler))
+            {
+                by_handler
+                    .entry(&declared.handler)
+                    .or_default()
+                    .push((queue, declared));
             }
         }
         let mut new = 0;
         for active in &self.handlers.load().all {
-            let Some(queues) = by_handler.get(&*active.handler.name) else { continue };
+            let Some(queues) = by_handler.get(&*active.handler.name) else {
+                continue;
+            };
             let mut schedule = locked(&active.schedule);
             let mut has_new = false;
             for (queue, declared) in queues {

@@ -27,7 +27,9 @@ pub(super) fn threshold(handler: &Handler) -> i32 {
     match handler.kind {
         HandlerKind::Forward => i32::MAX,
         HandlerKind::Rust | HandlerKind::Pull => {
-            i32::try_from(handler.policy.rescues.saturating_sub(1)).unwrap_or(i32::MAX).max(1)
+            i32::try_from(handler.policy.rescues.saturating_sub(1))
+                .unwrap_or(i32::MAX)
+                .max(1)
         }
     }
 }

@@ -38,14 +38,24 @@ impl UpdateQueues {
     pub(super) async fn store(&self, update: JobUpdate) -> sqlx::Result<Option<Applied>> {
         // Lane keys are hashes, so their first byte splits the lanes evenly between the two writer tasks. One task is
         // enough for unordered jobs, because they don't wait for an earlier job's result to be stored.
-        let writer = if let ClaimTarget::Lane(lane) = update.target { usize::from(lane[0] % 2) } else { 0 };
+        let writer = if let ClaimTarget::Lane(lane) = update.target {
+            usize::from(lane[0] % 2)
+        } else {
+            0
+        };
         // Sending and receiving fail only if the task has exited, in which case no result can be stored.
-        let applied = self.0[writer].submit(update).map_err(|_| sqlx::Error::WorkerCrashed)?;
+        let applied = self.0[writer]
+            .submit(update)
+            .map_err(|_| sqlx::Error::WorkerCrashed)?;
         applied.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
     }
 }
 
-async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches: Batches<QueuedUpdate>) {
+async fn write_batches(
+    mut kept: KeptConnection,
+    timeout: Duration,
+    mut batches: Batches<QueuedUpdate>,
+) {
     let mut batch = Vec::new();
     loop {
         // The last batch's lanes have just been woken. If their jobs are short, their next updates share this batch, and
@@ -53,7 +63,9 @@ async fn write_batches(mut kept: KeptConnection, timeout: Duration, mut batches:
         batches.top_up(&mut batch).await;
         if batch.is_empty() {
             kept.vouch();
-            let Some(first) = batches.next().await else { return };
+            let Some(first) = batches.next().await else {
+                return;
+            };
             batch = first;
             batches.top_up(&mut batch).await;
         }

@@ -27,12 +27,23 @@ use super::sign::Signer;
 use super::{Route, headers};
 
 /// The headers of a message that say nothing about an event in a batch.
-const OF_A_REQUEST: [&str; 6] =
-    ["content-length", "idempotency-key", "webhook-id", "webhook-timestamp", "user-agent", "content-encoding"];
+const OF_A_REQUEST: [&str; 6] = [
+    "content-length",
+    "idempotency-key",
+    "webhook-id",
+    "webhook-timestamp",
+    "user-agent",
+    "content-encoding",
+];
 
 /// The headers that differ between attempts. In an item they would change the body under one key, which a destination
 /// may refuse: <https://datatracker.ietf.org/doc/draft-ietf-httpapi-idempotency-key-header/>.
-const OF_AN_ATTEMPT: [&str; 4] = ["hookgate-attempt", "hookgate-replay", "hookgate-run", TRACEPARENT];
+const OF_AN_ATTEMPT: [&str; 4] = [
+    "hookgate-attempt",
+    "hookgate-replay",
+    "hookgate-run",
+    TRACEPARENT,
+];
 
 /// The most bytes of `hookgate-runs`. That is enough for 200 events of different forced replays.
 const LONGEST_RUNS: usize = 4096;
@@ -61,7 +72,9 @@ pub(super) struct Packer {
 
 impl Packer {
     pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Option<Self>, BoxError> {
-        let Some(settings) = forward.batch.clone() else { return Ok(None) };
+        let Some(settings) = forward.batch.clone() else {
+            return Ok(None);
+        };
         Ok(Some(Self {
             settings,
             signer: Signer::of(forward)?,
@@ -71,15 +84,32 @@ impl Packer {
     }
 
     /// Turns the message of the event with the downstream key `key` into an item. The error says why it can't be one.
-    pub(super) fn item(&self, delivery: &Delivery, key: &str, message: &Outgoing) -> Result<Item, String> {
+    pub(super) fn item(
+        &self,
+        delivery: &Delivery,
+        key: &str,
+        message: &Outgoing,
+    ) -> Result<Item, String> {
         if let Some(field) = message.route.chosen().next() {
             return Err(format!(
                 "the script returned `{field}`, but the events of a `batch` share one request: leave it out"
             ));
         }
-        let lines = || message.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-        let codings: Headers = lines().filter(|(name, _)| *name == "content-encoding").collect();
-        let body = decoded(&Request { method: "POST", url: "", headers: &codings, body: &message.body });
+        let lines = || {
+            message
+                .headers
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_bytes()))
+        };
+        let codings: Headers = lines()
+            .filter(|(name, _)| *name == "content-encoding")
+            .collect();
+        let body = decoded(&Request {
+            method: "POST",
+            url: "",
+            headers: &codings,
+            body: &message.body,
+        });
         let json = match (one_line(&body), self.settings.envelope) {
             (Some(body), false) => body,
             (None, false) => {
@@ -89,9 +119,9 @@ impl Packer {
             }
             (json, true) => {
                 let mut headers = BTreeMap::<&str, String>::new();
-                for (name, value) in
-                    lines().filter(|(name, _)| !OF_A_REQUEST.contains(name) && !OF_AN_ATTEMPT.contains(name))
-                {
+                for (name, value) in lines().filter(|(name, _)| {
+                    !OF_A_REQUEST.contains(name) && !OF_AN_ATTEMPT.contains(name)
+                }) {
                     let value = String::from_utf8_lossy(value);
                     headers
                         .entry(name)
@@ -116,7 +146,11 @@ impl Packer {
             key: key.to_owned(),
             tenant: delivery.tenant().map(str::to_owned),
             hops: hops::so_far(lines()),
-            run: message.headers.get("hookgate-run").and_then(|run| run.to_str().ok()).map(str::to_owned),
+            run: message
+                .headers
+                .get("hookgate-run")
+                .and_then(|run| run.to_str().ok())
+                .map(str::to_owned),
             marks: [delivery.is_ambiguous(), delivery.is_out_of_order()],
             json,
         })
@@ -138,31 +172,58 @@ impl Packer {
         // A destination that drops requests by their key must never take other events for a repeat.
         let key = match items {
             [only] => only.key.clone(),
-            all => derived("hookgate batch key 1", &all.iter().map(|item| item.key.as_bytes()).collect::<Vec<_>>())
-                .to_string(),
+            all => derived(
+                "hookgate batch key 1",
+                &all.iter()
+                    .map(|item| item.key.as_bytes())
+                    .collect::<Vec<_>>(),
+            )
+            .to_string(),
         };
         let (route, now) = (Route::default(), Utc::now().timestamp());
-        let signed = self.signer.sign(self.headers.clone(), &key, now, body.as_bytes(), &route);
+        let signed = self
+            .signer
+            .sign(self.headers.clone(), &key, now, body.as_bytes(), &route);
         let mut headers = signed.map_err(|error| format!("it cannot be signed: {error}"))?;
-        let mark = |n: usize| (MARKS[n], items.iter().any(|item| item.marks[n]).then(|| "true".to_owned()));
+        let mark = |n: usize| {
+            (
+                MARKS[n],
+                items
+                    .iter()
+                    .any(|item| item.marks[n])
+                    .then(|| "true".to_owned()),
+            )
+        };
         let own = [
             mark(0),
             mark(1),
-            ("hookgate-test", first.facts().envelope.test.then(|| "true".to_owned())),
+            (
+                "hookgate-test",
+                first.facts().envelope.test.then(|| "true".to_owned()),
+            ),
             ("idempotency-key", Some(key)),
             ("hookgate-batch", Some(items.len().to_string())),
-            ("hookgate-envelope", self.settings.envelope.then(|| "true".to_owned())),
+            (
+                "hookgate-envelope",
+                self.settings.envelope.then(|| "true".to_owned()),
+            ),
             ("hookgate-source", Some(first.facts().source.clone())),
             (
                 "hookgate-tenant",
-                first
-                    .facts()
-                    .envelope
-                    .tenant
-                    .clone()
-                    .filter(|_| items.iter().all(|item| item.tenant.as_deref() == first.tenant())),
+                first.facts().envelope.tenant.clone().filter(|_| {
+                    items
+                        .iter()
+                        .all(|item| item.tenant.as_deref() == first.tenant())
+                }),
             ),
-            (hops::HEADER, items.iter().map(|item| item.hops).max().map(|hops| hops.to_string())),
+            (
+                hops::HEADER,
+                items
+                    .iter()
+                    .map(|item| item.hops)
+                    .max()
+                    .map(|hops| hops.to_string()),
+            ),
             (TRACEPARENT, trace),
         ];
         for (name, text) in own {
@@ -171,27 +232,44 @@ impl Packer {
             }
         }
         if self.settings.envelope && items.iter().any(|item| item.run.is_some()) {
-            headers.insert("hookgate-runs", runs(items).ok_or("it has too many forced replays for one request")?);
+            headers.insert(
+                "hookgate-runs",
+                runs(items).ok_or("it has too many forced replays for one request")?,
+            );
         }
-        headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
+        headers
+            .entry(header::CONTENT_TYPE)
+            .or_insert(HeaderValue::from_static(content_type));
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         self.signer.sign_headers(&mut headers, now);
-        Ok(Outgoing { headers, body: body.into(), route })
+        Ok(Outgoing {
+            headers,
+            body: body.into(),
+            route,
+        })
     }
 }
 
 /// The items' runs in their order, as `COUNT*RUN` for each stretch of equal ones. Those of a bulk replay are mostly equal.
 fn runs(items: &[Arc<Item>]) -> Option<HeaderValue> {
-    let stretch = |same: &[Arc<Item>]| format!("{}*{}", same.len(), same[0].run.as_deref().unwrap_or("0"));
-    let text = items.chunk_by(|a, b| a.run == b.run).map(stretch).collect::<Vec<_>>().join(",");
-    HeaderValue::try_from(text).ok().filter(|value| value.len() <= LONGEST_RUNS)
+    let stretch =
+        |same: &[Arc<Item>]| format!("{}*{}", same.len(), same[0].run.as_deref().unwrap_or("0"));
+    let text = items
+        .chunk_by(|a, b| a.run == b.run)
+        .map(stretch)
+        .collect::<Vec<_>>()
+        .join(",");
+    HeaderValue::try_from(text)
+        .ok()
+        .filter(|value| value.len() <= LONGEST_RUNS)
 }
 
 /// The body as JSON on one line, if it is JSON. Numbers and strings keep their bytes, because a line break can only be
 /// white space: <https://www.rfc-editor.org/rfc/rfc8259#section-7>.
 fn one_line(body: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(body).ok()?;
-    let json: &RawValue = serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).ok()?;
+    let json: &RawValue =
+        serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).ok()?;
     Some(json.get().replace(['\n', '\r'], " "))
 }
 
@@ -202,8 +280,18 @@ mod tests {
     #[test]
     fn a_body_is_one_value_on_one_line_or_no_json() {
         let pretty = b"{\r\n\"a\": \"x\\ny\",\n\"n\": 12345678901234567890123\n}\n";
-        assert_eq!(one_line(pretty).as_deref(), Some("{  \"a\": \"x\\ny\", \"n\": 12345678901234567890123 }"));
-        for body in [&b""[..], b"a=1", b"{}\n{}", b"1},{\"key\":2", b"\"a\nb\"", b"\"\xff\""] {
+        assert_eq!(
+            one_line(pretty).as_deref(),
+            Some("{  \"a\": \"x\\ny\", \"n\": 12345678901234567890123 }")
+        );
+        for body in [
+            &b""[..],
+            b"a=1",
+            b"{}\n{}",
+            b"1},{\"key\":2",
+            b"\"a\nb\"",
+            b"\"\xff\"",
+        ] {
             assert_eq!(one_line(body), None);
         }
     }

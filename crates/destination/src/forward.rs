@@ -38,16 +38,30 @@ const BEHIND_OTHERS: Duration = Duration::from_secs(1);
 const FOR_A_VERDICT: Duration = Duration::from_secs(300);
 
 /// Makes the handler for a `[[forward]]` of the configuration. Opens no connection yet.
-pub fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>, schemes: &OwnSchemes) -> Result<Handler, BoxError> {
+pub fn configured(
+    forward: &ForwardSettings,
+    dialer: &Arc<Dialer>,
+    schemes: &OwnSchemes,
+) -> Result<Handler, BoxError> {
     let patterns: Vec<&str> = forward.events.iter().map(Pattern::as_str).collect();
-    let named = on(forward.from.as_str(), &patterns).name(forward.name.as_str()).policy(
-        &forward.policy,
-        forward.handler.waiting(forward.policy.order),
-        forward.handler.tenant_limits(),
-    );
+    let named = on(forward.from.as_str(), &patterns)
+        .name(forward.name.as_str())
+        .policy(
+            &forward.policy,
+            forward.handler.waiting(forward.policy.order),
+            forward.handler.tenant_limits(),
+        );
     let named = forward.when.iter().cloned().fold(named, Named::when);
-    let named = if forward.respond { named.respond() } else { named };
-    let named = if forward.repeats.hold { named.hold_but_commands() } else { named };
+    let named = if forward.respond {
+        named.respond()
+    } else {
+        named
+    };
+    let named = if forward.repeats.hold {
+        named.hold_but_commands()
+    } else {
+        named
+    };
     let breaker = names::configured(forward).map(Arc::from);
     let mut forwarder = Forwarder::new(forward, dialer)?;
     forwarder.composer.schemes = schemes.clone();
@@ -56,12 +70,20 @@ pub fn configured(forward: &ForwardSettings, dialer: &Arc<Dialer>, schemes: &Own
     let forwarder = Arc::new(forwarder);
     let batching = match (&forward.batch, Packer::of(&forwarder.settings)?) {
         (Some(batch), Some(packer)) => {
-            let runner = Arc::new(InBatches { forwarder: Arc::clone(&forwarder), packer });
-            Some(Batching { limits: Batch::from(batch), runner })
+            let runner = Arc::new(InBatches {
+                forwarder: Arc::clone(&forwarder),
+                packer,
+            });
+            Some(Batching {
+                limits: Batch::from(batch),
+                runner,
+            })
         }
         _ => None,
     };
-    let handler = named.complete(HandlerKind::Forward, forwarder).forwarding(breaker, per_event, script, batching);
+    let handler = named
+        .complete(HandlerKind::Forward, forwarder)
+        .forwarding(breaker, per_event, script, batching);
     Ok(handler.holding(forward.hold_when.as_ref(), forward.repeats.hold_for))
 }
 
@@ -105,15 +127,24 @@ impl Forwarder {
 
     /// The deadline for [`Self::until`].
     fn end(&self, cx: &Context) -> Option<Instant> {
-        self.script.as_ref().map(|_| Instant::now() + cx.left() + self.overtime())
+        self.script
+            .as_ref()
+            .map(|_| Instant::now() + cx.left() + self.overtime())
     }
 
     /// Makes the event's message, unless the destination has the event already.
-    async fn make(&self, cx: &mut Context, end: Option<Instant>) -> Result<Option<Outgoing>, HandlerError> {
+    async fn make(
+        &self,
+        cx: &mut Context,
+        end: Option<Instant>,
+    ) -> Result<Option<Outgoing>, HandlerError> {
         if was_sent_directly(cx, self.settings.name.as_str()) {
             return Ok(None);
         }
-        cx.notes_mut().transformed = self.script.clone().map(|script| Transformed { script, sent: None });
+        cx.notes_mut().transformed = self
+            .script
+            .clone()
+            .map(|script| Transformed { script, sent: None });
         let asking = async {
             self.wait_for_approval(cx).await?;
             self.wait_for_pause(cx)?;
@@ -133,16 +164,24 @@ impl Forwarder {
         Ok(Some(outgoing))
     }
 
-    async fn send(&self, cx: &mut Context, outgoing: Outgoing, end: Option<Instant>) -> Result<(), HandlerError> {
+    async fn send(
+        &self,
+        cx: &mut Context,
+        outgoing: Outgoing,
+        end: Option<Instant>,
+    ) -> Result<(), HandlerError> {
         if cx.notes().may_have_lost_claim() {
             cx.notes_mut().sent = Some(false);
-            let why = "not sent: this process was frozen or cut off, so another may have the job by now";
+            let why =
+                "not sent: this process was frozen or cut off, so another may have the job by now";
             return Err(HandlerError::deferred(BEHIND_OTHERS, why.to_owned()));
         }
         let sending = self.destination.send(self.message(cx, outgoing));
         let sent = if self.holds_repeats(cx) {
             let late = |_| Err(Failure::TimedOut("no answer came in time".to_owned()));
-            timeout(self.time_limit(cx) + self.overtime(), sending).await.unwrap_or_else(late)
+            timeout(self.time_limit(cx) + self.overtime(), sending)
+                .await
+                .unwrap_or_else(late)
         } else {
             self.until(end, sending).await?
         };
@@ -160,15 +199,30 @@ impl Forwarder {
             Err(failure) => {
                 let is_held = self.must_hold(&failure, cx);
                 let error = self.record(failure, cx);
-                Err(if is_held { retry_safety::held_unanswered(&error, cx) } else { error })
+                Err(if is_held {
+                    retry_safety::held_unanswered(&error, cx)
+                } else {
+                    error
+                })
             }
         }
     }
 
     /// Keeps the deadline in place of the worker, which gives a forward with a script more time.
-    async fn until<T>(&self, end: Option<Instant>, work: impl Future<Output = T>) -> Result<T, HandlerError> {
-        let Some(end) = end else { return Ok(work.await) };
-        let late = |_| HandlerError::timed_out(format!("not done within {:?}", self.settings.policy.timeout));
+    async fn until<T>(
+        &self,
+        end: Option<Instant>,
+        work: impl Future<Output = T>,
+    ) -> Result<T, HandlerError> {
+        let Some(end) = end else {
+            return Ok(work.await);
+        };
+        let late = |_| {
+            HandlerError::timed_out(format!(
+                "not done within {:?}",
+                self.settings.policy.timeout
+            ))
+        };
         timeout_at(end, work).await.map_err(late)
     }
 
@@ -176,8 +230,15 @@ impl Forwarder {
     /// then. This check covers forwards without a breaker, and jobs that were about to start when the pause began.
     fn wait_for_pause(&self, cx: &Context) -> Result<(), HandlerError> {
         let now = std::time::Instant::now();
-        let Some(left) = locked(&self.paces).known(customer(cx)).and_then(|pace| pace.left(now)) else { return Ok(()) };
-        let why = "not sent: the destination answered 429 to another event, and this forward pauses".to_owned();
+        let Some(left) = locked(&self.paces)
+            .known(customer(cx))
+            .and_then(|pace| pace.left(now))
+        else {
+            return Ok(());
+        };
+        let why =
+            "not sent: the destination answered 429 to another event, and this forward pauses"
+                .to_owned();
         Err(HandlerError::deferred(left, why))
     }
 
@@ -194,21 +255,30 @@ impl Forwarder {
         let mut choosing = pin!(self.composer.choose(delivery, key, &start));
         let (chosen, lines) = match timeout(quarter, &mut choosing).await {
             Ok(ended) => ended,
-            Err(_) if start.has_come() => {
-                timeout(cx.left() + FOR_A_VERDICT, choosing).await.map_err(|_| self.script_is_late())?
-            }
+            Err(_) if start.has_come() => timeout(cx.left() + FOR_A_VERDICT, choosing)
+                .await
+                .map_err(|_| self.script_is_late())?,
             Err(_) => return Err(busy("the script is busy with other events")),
         };
         for line in lines {
             cx.notes().printed.push((line + "\n").as_bytes());
         }
         let traceparent = cx.traceparent();
-        let at = Occasion { key, attempt: cx.attempt(), traceparent: traceparent.as_deref() };
-        let Some(chosen) = chosen? else { return Ok(None) };
+        let at = Occasion {
+            key,
+            attempt: cx.attempt(),
+            traceparent: traceparent.as_deref(),
+        };
+        let Some(chosen) = chosen? else {
+            return Ok(None);
+        };
         if self.script.is_some() && cx.left() < quarter {
             return Err(self.script_is_late());
         }
-        let digest = self.script.as_ref().map(|_| recorded::digest(&chosen, &self.settings.transform_env));
+        let digest = self
+            .script
+            .as_ref()
+            .map(|_| recorded::digest(&chosen, &self.settings.transform_env));
         Ok(Some((self.composer.compose(delivery, chosen, at)?, digest)))
     }
 
@@ -217,11 +287,23 @@ impl Forwarder {
         if self.settings.transform_limits.time <= self.settings.policy.timeout / 2 {
             return busy("the machine was too busy to run the script in time");
         }
-        let why = "not sent: the script did not end within half of the forward's `timeout`: raise that";
-        Unmade { why: why.to_owned(), cause: Cause::Transient }
+        let why =
+            "not sent: the script did not end within half of the forward's `timeout`: raise that";
+        Unmade {
+            why: why.to_owned(),
+            cause: Cause::Transient,
+        }
     }
 
-    fn message<'a>(&self, cx: &'a Context, Outgoing { headers, body, route }: Outgoing) -> Message<'a> {
+    fn message<'a>(
+        &self,
+        cx: &'a Context,
+        Outgoing {
+            headers,
+            body,
+            route,
+        }: Outgoing,
+    ) -> Message<'a> {
         let (delivery, key) = (cx.delivery(), cx.idempotency_key());
         // The caller of a command fetches the answer as the command's result.
         let wants_answer = self.settings.respond || delivery.facts().provider.takes_commands();
@@ -261,7 +343,14 @@ impl Forwarder {
             }
             Failure::TimedOut(why) if cx.left().is_zero() => HandlerError::timed_out(why),
             Failure::TimedOut(why) => HandlerError::because(why),
-            Failure::Refused(Refusal { status, why, retry, proves_no_effect, is_by_rule, is_handler_failure }) => {
+            Failure::Refused(Refusal {
+                status,
+                why,
+                retry,
+                proves_no_effect,
+                is_by_rule,
+                is_handler_failure,
+            }) => {
                 cx.notes_mut().is_handler_failure = is_handler_failure;
                 cx.notes_mut().status = Some(status);
                 // Unless the user says otherwise, these may mean that another call has used the key.
@@ -271,7 +360,9 @@ impl Forwarder {
                 match retry {
                     // A made-up body may be the cause, and real events must not wait for that.
                     Retry::AfterPause(None) if is_test => HandlerError::because(why),
-                    Retry::AfterPause(Some(wait)) if is_test => HandlerError::because(why).retry_after(wait),
+                    Retry::AfterPause(Some(wait)) if is_test => {
+                        HandlerError::because(why).retry_after(wait)
+                    }
                     Retry::Later(None) => HandlerError::because(why),
                     Retry::Later(Some(wait)) => HandlerError::because(why).retry_after(wait),
                     Retry::AfterPause(asked) => self.pause(&why, asked, cx),
@@ -301,7 +392,11 @@ impl Forwarder {
     /// error postpones the job without counting a failure.
     fn pause(&self, why: &str, asked: Option<Duration>, cx: &Context) -> HandlerError {
         let now = std::time::Instant::now();
-        let pause = locked(&self.paces).of(customer(cx), now).limited(asked, self.settings.policy.backoff_cap, now);
+        let pause = locked(&self.paces).of(customer(cx), now).limited(
+            asked,
+            self.settings.policy.backoff_cap,
+            now,
+        );
         let wait = config::show_duration(pause.wait);
         if pause.is_news {
             tracing::warn!(
@@ -312,12 +407,18 @@ impl Forwarder {
                 "forward.limited: the destination answers 429, so the forward pauses; this uses up no retries"
             );
         }
-        HandlerError::deferred(pause.wait, format!("{why} (no failure: this forward pauses for {wait})"))
+        HandlerError::deferred(
+            pause.wait,
+            format!("{why} (no failure: this forward pauses for {wait})"),
+        )
     }
 }
 
 fn customer(cx: &Context) -> Option<hookgate_store::breaker::EndpointKey> {
-    cx.delivery().facts().envelope.customer(cx.delivery().source())
+    cx.delivery()
+        .facts()
+        .envelope
+        .customer(cx.delivery().source())
 }
 
 /// Whether the event is an alert that this forward accepted before it could be stored. A replay sends it again.
@@ -327,11 +428,16 @@ fn was_sent_directly(cx: &Context, forward: &str) -> bool {
         return false;
     }
     let alert: serde_json::Value = serde_json::from_slice(delivery.body()).unwrap_or_default();
-    alert[config::builtin_source::SENT_TO].as_array().is_some_and(|names| names.iter().any(|name| name == forward))
+    alert[config::builtin_source::SENT_TO]
+        .as_array()
+        .is_some_and(|names| names.iter().any(|name| name == forward))
 }
 
 fn busy(why: &str) -> Unmade {
-    Unmade { why: format!("not sent yet: {why} (no failure: the job waits for its turn)"), cause: Cause::Busy }
+    Unmade {
+        why: format!("not sent yet: {why} (no failure: the job waits for its turn)"),
+        cause: Cause::Busy,
+    }
 }
 
 /// Ends an attempt that sent nothing, because the script skipped its event (`None`) or there is no message.
@@ -340,13 +446,30 @@ async fn unsent(unmade: Option<Unmade>, cx: &mut Context) -> HandlerError {
     // With another script, or none, an earlier attempt may have sent something.
     cx.keep_left(Duration::from_secs(10));
     let attempt = cx.attempt();
-    let is_sure = attempt == 1 || cx.earlier().await.is_ok_and(|earlier| !earlier.may_have_acted(attempt));
-    let doubt = if is_sure { "" } else { "; an earlier attempt may have been delivered" };
+    let is_sure = attempt == 1
+        || cx
+            .earlier()
+            .await
+            .is_ok_and(|earlier| !earlier.may_have_acted(attempt));
+    let doubt = if is_sure {
+        ""
+    } else {
+        "; an earlier attempt may have been delivered"
+    };
     match unmade {
         None => HandlerError::skipped(format!("the script returned null{doubt}")),
-        Some(Unmade { why, cause: Cause::Busy }) => HandlerError::deferred(BEHIND_OTHERS, why + doubt),
-        Some(Unmade { why, cause: Cause::Transient }) => HandlerError::unprepared(why + doubt),
-        Some(Unmade { why, cause: Cause::Lasting }) => HandlerError::permanently(why + doubt),
+        Some(Unmade {
+            why,
+            cause: Cause::Busy,
+        }) => HandlerError::deferred(BEHIND_OTHERS, why + doubt),
+        Some(Unmade {
+            why,
+            cause: Cause::Transient,
+        }) => HandlerError::unprepared(why + doubt),
+        Some(Unmade {
+            why,
+            cause: Cause::Lasting,
+        }) => HandlerError::permanently(why + doubt),
     }
 }
 
@@ -365,7 +488,11 @@ impl Run for Forwarder {
 
     fn time_for_script(&self) -> Duration {
         // The attempt then still has the time to say why it sent nothing.
-        if self.script.is_some() { 2 * FOR_A_VERDICT } else { Duration::ZERO }
+        if self.script.is_some() {
+            2 * FOR_A_VERDICT
+        } else {
+            Duration::ZERO
+        }
     }
 }
 
@@ -376,25 +503,44 @@ struct InBatches {
 }
 
 impl RunMany for InBatches {
-    fn prepare<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
+    fn prepare<'a>(
+        &'a self,
+        cx: &'a mut Context,
+    ) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
         Box::pin(async move {
             let end = self.forwarder.end(cx);
-            let Some(outgoing) = self.forwarder.make(cx, end).await? else { return Ok(None) };
-            let item = self.packer.item(cx.delivery(), cx.idempotency_key(), &outgoing);
+            let Some(outgoing) = self.forwarder.make(cx, end).await? else {
+                return Ok(None);
+            };
+            let item = self
+                .packer
+                .item(cx.delivery(), cx.idempotency_key(), &outgoing);
             match item {
                 // Two more bytes leave room for separators and brackets.
-                Ok(item) => Ok(Some(Part { bytes: item.json.len() + 2, value: Arc::new(item) })),
+                Ok(item) => Ok(Some(Part {
+                    bytes: item.json.len() + 2,
+                    value: Arc::new(item),
+                })),
                 Err(why) => Err(unsent(Some(why.into()), cx).await),
             }
         })
     }
 
-    fn run_many<'a>(&'a self, parts: &'a [Part], cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
+    fn run_many<'a>(
+        &'a self,
+        parts: &'a [Part],
+        cx: &'a mut Context,
+    ) -> BoxFuture<'a, Result<(), HandlerError>> {
         Box::pin(async move {
             let end = self.forwarder.end(cx);
             self.forwarder.wait_for_pause(cx)?;
-            let request = self.packer.request(&Part::values::<Item>(parts)?, cx.delivery(), cx.traceparent());
-            let request = request.map_err(|why| self.forwarder.record(Failure::Unsendable(why), cx))?;
+            let request = self.packer.request(
+                &Part::values::<Item>(parts)?,
+                cx.delivery(),
+                cx.traceparent(),
+            );
+            let request =
+                request.map_err(|why| self.forwarder.record(Failure::Unsendable(why), cx))?;
             self.forwarder.send(cx, request, end).await?;
             // A rule takes "exists already" for done. That may be true of one event, while the others were rolled back.
             if parts.len() > 1 && matches!(cx.notes().status, Some(400 | 409 | 422)) {

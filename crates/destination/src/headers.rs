@@ -40,7 +40,12 @@ pub(super) struct Facts<'a> {
 /// The headers that a forward's settings add to every message. `auth` is one only for HTTP: other kinds log in with it.
 pub(super) fn configured(forward: &ForwardSettings, with_auth: bool) -> HeaderMap {
     let auth = forward.auth.iter().filter(|_| with_auth);
-    forward.headers.iter().chain(auth).map(|header| (header.name.clone(), header.value.clone())).collect()
+    forward
+        .headers
+        .iter()
+        .chain(auth)
+        .map(|header| (header.name.clone(), header.value.clone()))
+        .collect()
 }
 
 /// Merges the received end-to-end headers, the configured headers and hookgate's own headers, in that order. If names
@@ -61,7 +66,10 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
             || is_unwanted(name.as_str(), delivery.headers(), &facts)
     });
     out.extend(facts.configured.clone());
-    let mut out = facts.signer.sign(out, facts.id, facts.timestamp, delivery.body(), facts.route)?;
+    let mut out =
+        facts
+            .signer
+            .sign(out, facts.id, facts.timestamp, delivery.body(), facts.route)?;
     let mut set_header = |name: &'static str, text: &str| {
         if let Some(value) = header_value(text) {
             out.insert(HeaderName::from_static(name), value);
@@ -72,20 +80,39 @@ pub(super) fn outgoing(delivery: &Delivery, facts: Facts<'_>) -> Result<HeaderMa
     }
     set_header("idempotency-key", facts.id);
     if !delivery.facts().indexes.is_empty() {
-        set_header("hookgate-event-indexes", &indexes::ranges(&delivery.facts().indexes));
+        set_header(
+            "hookgate-event-indexes",
+            &indexes::ranges(&delivery.facts().indexes),
+        );
     }
     set_header("hookgate-operation-id", &delivery.operation());
     set_header("hookgate-attempt", &facts.attempt.to_string());
-    let received = delivery.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let received = delivery
+        .headers()
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_bytes()));
     set_header(hops::HEADER, &(hops::so_far(received) + 1).to_string());
-    set_header("hookgate-replay", if delivery.is_replay() { "true" } else { "false" });
+    set_header(
+        "hookgate-replay",
+        if delivery.is_replay() {
+            "true"
+        } else {
+            "false"
+        },
+    );
     let is_http = facts.forward.is_http();
     if is_http && !delivery.facts().indexes.is_empty() {
-        set_header("hookgate-events", &delivery.facts().indexes.len().to_string());
+        set_header(
+            "hookgate-events",
+            &delivery.facts().indexes.len().to_string(),
+        );
     }
     let of_job = remote::job_headers(delivery).filter(|(_, text)| text.len() <= LONGEST_VALUE);
     let for_guards = remote::guard_headers(delivery).filter(|_| is_http);
-    for (name, text) in of_job.chain(for_guards).chain(delivery.facts().envelope.headers()) {
+    for (name, text) in of_job
+        .chain(for_guards)
+        .chain(delivery.facts().envelope.headers())
+    {
         if let Ok(value) = HeaderValue::try_from(text) {
             out.insert(HeaderName::from_static(name), value);
         }
@@ -123,11 +150,22 @@ fn end_to_end(received: &HeaderMap, is_left_out: impl Fn(&HeaderName) -> bool) -
 
 /// Whether a received header is left out because the forward's settings say so, or else because a proxy wrote it. What
 /// a new signature of the provider's kind needs stays in any case.
-fn is_unwanted(name: &str, received: &HeaderMap, Facts { forward, provider, .. }: &Facts<'_>) -> bool {
-    let lines = received.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+fn is_unwanted(
+    name: &str,
+    received: &HeaderMap,
+    Facts {
+        forward, provider, ..
+    }: &Facts<'_>,
+) -> bool {
+    let lines = received
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_bytes()));
     match is_kept(name, &forward.keep_headers, &forward.drop_headers) {
         Some(true) => false,
-        Some(false) => !(matches!(forward.signing, Signing::Provider { .. }) && provider.signature_needs(name, lines)),
+        Some(false) => {
+            !(matches!(forward.signing, Signing::Provider { .. })
+                && provider.signature_needs(name, lines))
+        }
         None => is_of_a_proxy(name, provider, lines),
     }
 }
@@ -135,9 +173,15 @@ fn is_unwanted(name: &str, received: &HeaderMap, Facts { forward, provider, .. }
 /// Whether a received header must not reach a queue, a table or a program's environment, where many can read it for
 /// long. A signature passes, because consumers may verify it. `keep_headers` brings back a name that only looks like
 /// a credential, but never a secret.
-fn is_unfit_to_store(name: &str, Facts { forward, provider, .. }: &Facts<'_>) -> bool {
+fn is_unfit_to_store(
+    name: &str,
+    Facts {
+        forward, provider, ..
+    }: &Facts<'_>,
+) -> bool {
     is_secret(name, provider)
-        || is_login(name, provider) && is_kept(name, &forward.keep_headers, &forward.drop_headers) != Some(true)
+        || is_login(name, provider)
+            && is_kept(name, &forward.keep_headers, &forward.drop_headers) != Some(true)
 }
 
 /// Whether a header of an API command is meant only for hookgate. `Authorization` holds the caller's token, and
@@ -164,7 +208,11 @@ fn is_of_trace(name: &HeaderName) -> bool {
 /// header injection. Returns `None` if the value would be too long.
 pub(super) fn header_value(text: &str) -> Option<HeaderValue> {
     let encoded = percent_encoded(text, IN_HEADER);
-    if encoded.len() > LONGEST_VALUE { None } else { HeaderValue::from_str(&encoded).ok() }
+    if encoded.len() > LONGEST_VALUE {
+        None
+    } else {
+        HeaderValue::from_str(&encoded).ok()
+    }
 }
 
 #[cfg(test)]
@@ -202,7 +250,9 @@ mod tests {
     }
 
     fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-        headers.get(name).map(|value| value.to_str().expect("ASCII"))
+        headers
+            .get(name)
+            .map(|value| value.to_str().expect("ASCII"))
     }
 
     #[test]
@@ -216,7 +266,10 @@ mod tests {
             ("x-twice", "a"),
             ("x-twice", "b"),
         ]);
-        let out = outgoing_of(&Delivery::of(DeliveryFacts { headers: headers.clone(), ..sample().into_facts() }));
+        let out = outgoing_of(&Delivery::of(DeliveryFacts {
+            headers: headers.clone(),
+            ..sample().into_facts()
+        }));
         for name in headers.keys() {
             assert!(headers.get_all(name).iter().eq(out.get_all(name)), "{name}");
         }
@@ -224,8 +277,16 @@ mod tests {
 
     #[test]
     fn with_traces_the_attempts_span_replaces_the_senders_trace_headers() {
-        let sent = [("traceparent", "00-1-2-01"), ("tracestate", "a=1"), ("baggage", "tenant=1"), ("x-other", "1")];
-        let delivery = Delivery::of(DeliveryFacts { headers: received(&sent), ..sample().into_facts() });
+        let sent = [
+            ("traceparent", "00-1-2-01"),
+            ("tracestate", "a=1"),
+            ("baggage", "tenant=1"),
+            ("x-other", "1"),
+        ];
+        let delivery = Delivery::of(DeliveryFacts {
+            headers: received(&sent),
+            ..sample().into_facts()
+        });
         let facts = Facts {
             id: "key-1",
             attempt: 1,
@@ -239,7 +300,10 @@ mod tests {
         };
         let out = outgoing(&delivery, facts).expect("nothing to sign");
         let found = sent.map(|(name, _)| text(&out, name));
-        assert_eq!(found, [Some("00-3-4-01"), None, Some("configured=1"), Some("1")]);
+        assert_eq!(
+            found,
+            [Some("00-3-4-01"), None, Some("configured=1"), Some("1")]
+        );
     }
 
     #[test]
@@ -267,18 +331,34 @@ mod tests {
             ("webhook_id", "forged"),
             ("content_length", "2"),
         ]);
-        headers.append("connection", HeaderValue::from_bytes(b"\xff, x-hidden-hop").expect("a value"));
-        let out = outgoing_of(&Delivery::of(DeliveryFacts { headers: headers.clone(), ..sample().into_facts() }));
+        headers.append(
+            "connection",
+            HeaderValue::from_bytes(b"\xff, x-hidden-hop").expect("a value"),
+        );
+        let out = outgoing_of(&Delivery::of(DeliveryFacts {
+            headers: headers.clone(),
+            ..sample().into_facts()
+        }));
         for (name, value) in &headers {
-            assert!(!out.get_all(name).iter().any(|sent| sent == value), "{name} passed");
+            assert!(
+                !out.get_all(name).iter().any(|sent| sent == value),
+                "{name} passed"
+            );
         }
-        assert_eq!(text(&out, "user-agent"), Some(concat!("hookgate/", env!("CARGO_PKG_VERSION"))));
+        assert_eq!(
+            text(&out, "user-agent"),
+            Some(concat!("hookgate/", env!("CARGO_PKG_VERSION")))
+        );
     }
 
     #[test]
     fn ours_tell_what_the_work_is() {
         let id = sample().id().to_string();
-        let lane = Delivery::of(DeliveryFacts { sequence: Some(41), replay: true, ..sample().into_facts() });
+        let lane = Delivery::of(DeliveryFacts {
+            sequence: Some(41),
+            replay: true,
+            ..sample().into_facts()
+        });
         let out = outgoing_of(&lane);
         let expected = [
             ("webhook-id", "key-1"),
@@ -297,8 +377,16 @@ mod tests {
         for (name, value) in expected {
             assert_eq!(text(&out, name), Some(value), "{name}");
         }
-        assert_eq!(text(&out, "webhook-signature"), None, "no secret, no signature");
-        assert_eq!(text(&outgoing_of(&sample()), "hookgate-lane"), None, "unordered jobs stand in no lane");
+        assert_eq!(
+            text(&out, "webhook-signature"),
+            None,
+            "no secret, no signature"
+        );
+        assert_eq!(
+            text(&outgoing_of(&sample()), "hookgate-lane"),
+            None,
+            "unordered jobs stand in no lane"
+        );
     }
 
     #[test]
@@ -323,7 +411,10 @@ mod tests {
         let out = outgoing(&delivery, facts).expect("signed");
         assert_eq!(out.get_all("authorization").iter().count(), 1);
         assert_eq!(text(&out, "authorization"), Some("Bearer ours"));
-        assert_eq!(text(&out, "webhook-signature"), Some("v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="));
+        assert_eq!(
+            text(&out, "webhook-signature"),
+            Some("v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=")
+        );
     }
 
     #[test]
@@ -335,7 +426,10 @@ mod tests {
             ..sample().into_facts()
         });
         let out = outgoing_of(&hostile);
-        assert_eq!(text(&out, "hookgate-event"), Some("a%0D%0Ax-admin:%201%20%C3%A9%25"));
+        assert_eq!(
+            text(&out, "hookgate-event"),
+            Some("a%0D%0Ax-admin:%201%20%C3%A9%25")
+        );
         assert_eq!(text(&out, "hookgate-lane"), None, "too long to send");
         assert_eq!(text(&out, "x-admin"), None);
     }

@@ -10,7 +10,13 @@ pub(super) fn ranges(indexes: &[i32]) -> String {
             _ => runs.push((index, index)),
         }
     }
-    let text = |(first, last)| if first == last { format!("{first}") } else { format!("{first}-{last}") };
+    let text = |(first, last)| {
+        if first == last {
+            format!("{first}")
+        } else {
+            format!("{first}-{last}")
+        }
+    };
     runs.into_iter().map(text).collect::<Vec<_>>().join(",")
 }
 
@@ -26,7 +32,10 @@ mod tests {
             let (first, last) = run.split_once('-').unwrap_or((run, run));
             first.parse::<i32>().unwrap()..=last.parse().unwrap()
         };
-        text.split(',').filter(|run| !run.is_empty()).flat_map(run).collect()
+        text.split(',')
+            .filter(|run| !run.is_empty())
+            .flat_map(run)
+            .collect()
     }
 
     #[test]

@@ -13,7 +13,9 @@ pub(super) fn is_interaction(provider: &str, body: &[u8]) -> bool {
         // The Events API sends JSON, and everything else is a form.
         "slack" => body.first().is_some_and(u8::is_ascii_alphabetic),
         // Only an interaction has a token for follow-up messages.
-        "discord" => serde_json::from_slice::<Value>(body).is_ok_and(|json| json["token"].is_string()),
+        "discord" => {
+            serde_json::from_slice::<Value>(body).is_ok_and(|json| json["token"].is_string())
+        }
         _ => false,
     }
 }
@@ -22,7 +24,8 @@ pub(super) fn is_interaction(provider: &str, body: &[u8]) -> bool {
 /// application that verifies hookgate's own signature is expected to deduplicate by `webhook-id`.
 pub(super) fn expects_no_duplicates(forward: &ForwardSettings) -> bool {
     let repeats = &forward.repeats;
-    let is_safe_to_retry = repeats.idempotent || repeats.lookup.is_some() || repeats.method == Method::Put;
+    let is_safe_to_retry =
+        repeats.idempotent || repeats.lookup.is_some() || repeats.method == Method::Put;
     let gets_original_request = forward.is_http()
         && forward.transform.is_none()
         && !matches!(forward.signing, Signing::StandardWebhooks { .. });
@@ -52,6 +55,13 @@ mod tests {
                 }
             }
         }
-        assert_eq!(interactions, [("slack", "block_actions"), ("slack", "/deploy"), ("discord", "2")]);
+        assert_eq!(
+            interactions,
+            [
+                ("slack", "block_actions"),
+                ("slack", "/deploy"),
+                ("discord", "2")
+            ]
+        );
     }
 }

@@ -72,7 +72,11 @@ impl<T: Shared> Kept<T> {
     pub(super) fn to(servers: &[Url], shown: String, dialer: &Dialer) -> Self {
         Self {
             shown,
-            hosts: servers.iter().filter_map(Url::host_str).map(str::to_owned).collect(),
+            hosts: servers
+                .iter()
+                .filter_map(Url::host_str)
+                .map(str::to_owned)
+                .collect(),
             resolver: dialer.resolver.clone(),
             current: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
@@ -92,14 +96,30 @@ impl<T: Shared> Kept<T> {
             Some(connection) => connection,
             None => {
                 let opened = timeout_at(limit, Box::pin(self.open(open))).await;
-                let opened = opened.unwrap_or_else(|_| Err("it was not ready within `timeout`".to_owned()));
-                opened.map_err(|why| Failure::Unreachable(format!("no connection to {}: {why}", self.shown)))?
+                let opened =
+                    opened.unwrap_or_else(|_| Err("it was not ready within `timeout`".to_owned()));
+                opened.map_err(|why| {
+                    Failure::Unreachable(format!("no connection to {}: {why}", self.shown))
+                })?
             }
         };
-        let late = |_| Err(Failure::TimedOut(format!("{} did not confirm the event in time", self.shown)));
-        let mut in_flight = InFlight { kept: self, connection: Some(&connection) };
-        let result = timeout_at(limit, work(Arc::clone(&connection))).await.unwrap_or_else(late);
-        if matches!(result, Err(Failure::Unreachable(_) | Failure::Unanswered(_) | Failure::TimedOut(_))) {
+        let late = |_| {
+            Err(Failure::TimedOut(format!(
+                "{} did not confirm the event in time",
+                self.shown
+            )))
+        };
+        let mut in_flight = InFlight {
+            kept: self,
+            connection: Some(&connection),
+        };
+        let result = timeout_at(limit, work(Arc::clone(&connection)))
+            .await
+            .unwrap_or_else(late);
+        if matches!(
+            result,
+            Err(Failure::Unreachable(_) | Failure::Unanswered(_) | Failure::TimedOut(_))
+        ) {
             self.forget(&connection);
             if Arc::strong_count(&connection) > 1 && connection.is_open() {
                 tokio::time::sleep(FOR_THE_OTHERS.min(left(deadline) / 2)).await;
@@ -122,7 +142,10 @@ impl<T: Shared> Kept<T> {
     }
 
     /// Messages that wait for a connection share the result of one try, instead of each trying in turn.
-    async fn open(&self, open: impl Future<Output = Result<T, BoxError>>) -> Result<Arc<T>, String> {
+    async fn open(
+        &self,
+        open: impl Future<Output = Result<T, BoxError>>,
+    ) -> Result<Arc<T>, String> {
         let asked = Instant::now();
         let mut failure = self.opening.lock().await;
         if let Some(connection) = self.current() {
@@ -132,10 +155,19 @@ impl<T: Shared> Kept<T> {
             return Err(why.clone());
         }
         let opened = open.await.map_err(|error| with_causes(&*error));
-        *failure = opened.as_ref().err().map(|why| (Instant::now(), why.clone()));
+        *failure = opened
+            .as_ref()
+            .err()
+            .map(|why| (Instant::now(), why.clone()));
         let connection = Arc::new(opened?);
-        let watch = AbortOnDropHandle::new(tokio::spawn(until_moved(self.resolver.clone(), self.hosts.clone())));
-        *locked(&self.current) = Some(Current { connection: Arc::clone(&connection), watch });
+        let watch = AbortOnDropHandle::new(tokio::spawn(until_moved(
+            self.resolver.clone(),
+            self.hosts.clone(),
+        )));
+        *locked(&self.current) = Some(Current {
+            connection: Arc::clone(&connection),
+            watch,
+        });
         Ok(connection)
     }
 }

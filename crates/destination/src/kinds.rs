@@ -8,7 +8,9 @@ use hookgate_config::{Repeats, kinds};
 use super::Kind;
 
 /// Every kind of destination.
-pub(super) const KINDS: &[&Kind] = &[&HTTP, &NATS, &COMMAND, &TABLE, &SQS, &KAFKA, &RABBITMQ, &REDIS];
+pub(super) const KINDS: &[&Kind] = &[
+    &HTTP, &NATS, &COMMAND, &TABLE, &SQS, &KAFKA, &RABBITMQ, &REDIS,
+];
 
 const HTTP: Kind = Kind {
     rules: kinds::http::RULES,

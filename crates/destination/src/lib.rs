@@ -13,7 +13,11 @@
 //! - Nothing of an attempt leaves this machine after it has been given up.
 //! - An event is done only when the destination has confirmed it.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 #![cfg_attr(
     not(all(
         feature = "command",
@@ -23,7 +27,10 @@
         feature = "kafka",
         feature = "redis"
     )),
-    allow(dead_code, reason = "some of what the kinds share is used only by those that are not built")
+    allow(
+        dead_code,
+        reason = "some of what the kinds share is used only by those that are not built"
+    )
 )]
 
 #[macro_use(module_path)]
@@ -90,23 +97,50 @@ struct Kind {
 impl Kind {
     /// A forward's kind. A program can change `to` after the configuration was loaded, so there may be none.
     fn of(forward: &ForwardSettings) -> Result<&'static Self, BoxError> {
-        let kind = KINDS.iter().find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
-        kind.copied().ok_or_else(|| format!("`to` must begin with one of {}://", schemes().join("://, ")).into())
+        let kind = KINDS
+            .iter()
+            .find(|kind| kind.rules.schemes.contains(&forward.to.scheme()));
+        kind.copied().ok_or_else(|| {
+            format!("`to` must begin with one of {}://", schemes().join("://, ")).into()
+        })
     }
 
-    fn open(&self, forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-        let Self { rules: Rules { noun, .. }, feature, .. } = self;
-        let missing = || format!("this build can't deliver to {noun}: build hookgate with the feature `{feature}`");
-        self.open.ok_or_else(missing)?(forward, &Arc::new(dialer.expecting(forward.server_name.as_deref())))
+    fn open(
+        &self,
+        forward: &Arc<ForwardSettings>,
+        dialer: &Arc<Dialer>,
+    ) -> Result<Box<dyn Destination>, BoxError> {
+        let Self {
+            rules: Rules { noun, .. },
+            feature,
+            ..
+        } = self;
+        let missing = || {
+            format!(
+                "this build can't deliver to {noun}: build hookgate with the feature `{feature}`"
+            )
+        };
+        self.open.ok_or_else(missing)?(
+            forward,
+            &Arc::new(dialer.expecting(forward.server_name.as_deref())),
+        )
     }
 
     /// Refuses a script's choice that means nothing to this kind.
     fn permit(&self, route: &Route) -> Result<(), String> {
-        let Some(field) = route.chosen().find(|field| !self.routes.contains(field)) else { return Ok(()) };
-        let taken: Vec<String> = ["body", "headers"].iter().chain(self.routes).map(|it| format!("`{it}`")).collect();
+        let Some(field) = route.chosen().find(|field| !self.routes.contains(field)) else {
+            return Ok(());
+        };
+        let taken: Vec<String> = ["body", "headers"]
+            .iter()
+            .chain(self.routes)
+            .map(|it| format!("`{it}`"))
+            .collect();
         let noun = self.rules.noun;
         let taken = taken.join(", ");
-        Err(format!("the script returned `{field}`, but {noun} takes only {taken}: leave it out"))
+        Err(format!(
+            "the script returned `{field}`, but {noun} takes only {taken}: leave it out"
+        ))
     }
 }
 
@@ -121,8 +155,15 @@ trait Destination: Send + Sync {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure>;
 
     /// Asks at this URL what the message with this key has created. Only kinds that take the setting `lookup` are asked.
-    async fn look_up(&self, _key: &str, _url: String, _deadline: Instant) -> Result<Looked, Failure> {
-        Err(Failure::Unsendable("this kind of destination has no `lookup`".to_owned()))
+    async fn look_up(
+        &self,
+        _key: &str,
+        _url: String,
+        _deadline: Instant,
+    ) -> Result<Looked, Failure> {
+        Err(Failure::Unsendable(
+            "this kind of destination has no `lookup`".to_owned(),
+        ))
     }
 
     /// How much later its futures are dropped, if it keeps the deadline itself and then has to stop what it started.
@@ -153,10 +194,18 @@ struct Accepted {
 
 impl Accepted {
     /// The confirmation of a destination that has no status and no answer.
-    const PLAIN: Self = Self { status: 200, answer: None, is_doubted: false, unhandled: UnhandledJobs::NONE };
+    const PLAIN: Self = Self {
+        status: 200,
+        answer: None,
+        is_doubted: false,
+        unhandled: UnhandledJobs::NONE,
+    };
 }
 
 /// The URL schemes of all kinds.
 pub fn schemes() -> Vec<&'static str> {
-    Rules::all().flat_map(|rules| rules.schemes).copied().collect()
+    Rules::all()
+        .flat_map(|rules| rules.schemes)
+        .copied()
+        .collect()
 }

@@ -81,7 +81,15 @@ pub(super) struct Route {
 impl Route {
     /// The names of the fields that are set.
     pub(super) fn chosen(&self) -> impl Iterator<Item = &'static str> {
-        let Self { method, path, query, key, subject, args, .. } = self;
+        let Self {
+            method,
+            path,
+            query,
+            key,
+            subject,
+            args,
+            ..
+        } = self;
         let fields = [
             ("method", method.is_some()),
             ("path", path.is_some()),
@@ -90,7 +98,9 @@ impl Route {
             ("subject", subject.is_some()),
             ("args", args.is_some()),
         ];
-        fields.into_iter().filter_map(|(name, is_set)| is_set.then_some(name))
+        fields
+            .into_iter()
+            .filter_map(|(name, is_set)| is_set.then_some(name))
     }
 }
 
@@ -98,7 +108,11 @@ impl Message<'_> {
     /// The id of a job's messages. Retries share it, so that a broker drops a repeat. A forced replay is another `run`
     /// and has another id, because the operator wants the message stored again.
     pub(super) fn id_of(key: &str, run: i32) -> String {
-        if run == 0 { key.to_owned() } else { format!("{key}.{run}") }
+        if run == 0 {
+            key.to_owned()
+        } else {
+            format!("{key}.{run}")
+        }
     }
 
     /// The key by which a destination keeps messages in order: the script's, or else the event's.
@@ -118,12 +132,17 @@ impl Message<'_> {
 
     /// The headers that are stored with the message, the most important first. Values that are not UTF-8 are left out.
     pub(super) fn attributes(&self) -> impl Iterator<Item = (&str, &str)> {
-        let stored = self.headers.iter().filter(|(name, _)| **name != CONTENT_LENGTH && **name != USER_AGENT);
-        let mut stored: Vec<_> = stored.map(|(name, value)| (self.rank(name, value), name, value)).collect();
+        let stored = self
+            .headers
+            .iter()
+            .filter(|(name, _)| **name != CONTENT_LENGTH && **name != USER_AGENT);
+        let mut stored: Vec<_> = stored
+            .map(|(name, value)| (self.rank(name, value), name, value))
+            .collect();
         stored.sort_by_key(|(rank, ..)| *rank);
-        stored
-            .into_iter()
-            .filter_map(|(_, name, value)| Some((name.as_str(), std::str::from_utf8(value.as_bytes()).ok()?)))
+        stored.into_iter().filter_map(|(_, name, value)| {
+            Some((name.as_str(), std::str::from_utf8(value.as_bytes()).ok()?))
+        })
     }
 
     /// Like [`Self::attributes`], for a broker: a name that the settings or the script wrote has its capitals.
@@ -131,7 +150,9 @@ impl Message<'_> {
         // Two names may differ only in case, so each spelling is used once.
         let mut unused: Vec<&str> = self.route.spellings.iter().map(String::as_str).collect();
         self.attributes().map(move |(name, value)| {
-            let found = unused.iter().position(|spelling| spelling.eq_ignore_ascii_case(name));
+            let found = unused
+                .iter()
+                .position(|spelling| spelling.eq_ignore_ascii_case(name));
             (found.map_or(name, |found| unused.remove(found)), value)
         })
     }
@@ -142,7 +163,15 @@ impl Message<'_> {
             (Some(place), _) => (0, place),
             (_, Some(place)) => (2, place),
             _ if is_ours(name.as_str()) => (3, 0),
-            _ if self.delivery.headers().get_all(name).iter().any(|received| received == value) => (4, 0),
+            _ if self
+                .delivery
+                .headers()
+                .get_all(name)
+                .iter()
+                .any(|received| received == value) =>
+            {
+                (4, 0)
+            }
             // The settings or a script added it.
             _ => (1, 0),
         }
@@ -150,10 +179,15 @@ impl Message<'_> {
 }
 
 /// The attributes for a destination that takes each name once. Repeated ones are joined with commas, as in HTTP.
-pub(super) fn joined<'a>(attributes: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<&'a str, String> {
+pub(super) fn joined<'a>(
+    attributes: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<&'a str, String> {
     let mut joined = BTreeMap::<&str, String>::new();
     for (name, value) in attributes {
-        joined.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
+        joined
+            .entry(name)
+            .and_modify(|all| all.extend([", ", value]))
+            .or_insert_with(|| value.to_owned());
     }
     joined
 }
@@ -164,8 +198,16 @@ fn filled(template: &str, delivery: &Delivery) -> Result<String, String> {
         return Ok(place);
     }
     let event = delivery.event_type();
-    let event = event.ok_or_else(|| format!("the event has no type to put into `{template}`: leave out {{event}}"))?;
-    Ok(place.replace("{event}", &event.replace(|c: char| c.is_whitespace() || c.is_control() || "*>".contains(c), "_")))
+    let event = event.ok_or_else(|| {
+        format!("the event has no type to put into `{template}`: leave out {{event}}")
+    })?;
+    Ok(place.replace(
+        "{event}",
+        &event.replace(
+            |c: char| c.is_whitespace() || c.is_control() || "*>".contains(c),
+            "_",
+        ),
+    ))
 }
 
 #[cfg(test)]
@@ -179,13 +221,28 @@ mod tests {
         let of = |template: &str, event: Option<&str>| {
             filled(
                 template,
-                &Delivery::of(DeliveryFacts { event_type: event.map(str::to_owned), ..sample().into_facts() }),
+                &Delivery::of(DeliveryFacts {
+                    event_type: event.map(str::to_owned),
+                    ..sample().into_facts()
+                }),
             )
         };
-        assert_eq!(of("hooks.{source}.{event}", Some("invoice.paid")).as_deref(), Ok("hooks.stripe.invoice.paid"));
-        let at_endpoint = Delivery::of(DeliveryFacts { source: "shop.acme.eu".to_owned(), ..sample().into_facts() });
-        assert_eq!(filled("hooks.{source}", &at_endpoint).as_deref(), Ok("hooks.shop"));
-        assert_eq!(of("{event}", Some("a b.*.>{source}")).as_deref(), Ok("a_b._._{source}"));
+        assert_eq!(
+            of("hooks.{source}.{event}", Some("invoice.paid")).as_deref(),
+            Ok("hooks.stripe.invoice.paid")
+        );
+        let at_endpoint = Delivery::of(DeliveryFacts {
+            source: "shop.acme.eu".to_owned(),
+            ..sample().into_facts()
+        });
+        assert_eq!(
+            filled("hooks.{source}", &at_endpoint).as_deref(),
+            Ok("hooks.shop")
+        );
+        assert_eq!(
+            of("{event}", Some("a b.*.>{source}")).as_deref(),
+            Ok("a_b._._{source}")
+        );
         assert_eq!(of("hooks", None).as_deref(), Ok("hooks"));
         assert!(of("{event}", None).is_err());
     }

@@ -32,8 +32,12 @@ impl Paces {
 
     /// The state for events of this customer, which has just met a 429.
     pub(super) fn of(&mut self, customer: Option<EndpointKey>, now: Instant) -> &mut Pace {
-        let is_recent = |pace: &Pace| pace.until.is_some_and(|until| now.saturating_duration_since(until) < REMEMBERED);
-        self.0.retain(|endpoint, pace| endpoint.is_none() || is_recent(pace));
+        let is_recent = |pace: &Pace| {
+            pace.until
+                .is_some_and(|until| now.saturating_duration_since(until) < REMEMBERED)
+        };
+        self.0
+            .retain(|endpoint, pace| endpoint.is_none() || is_recent(pace));
         self.0.entry(customer).or_default()
     }
 }
@@ -72,17 +76,29 @@ impl Pace {
     /// Starts a pause after a 429. The first pause is one second. Each further pause doubles, up to a minute, until the
     /// destination accepts a request. If the destination requested a longer delay (`asked`), that delay is used
     /// instead. In both cases the pause is capped at `longest`, but lasts at least one second.
-    pub(super) fn limited(&mut self, asked: Option<Duration>, longest: Duration, now: Instant) -> Pause {
+    pub(super) fn limited(
+        &mut self,
+        asked: Option<Duration>,
+        longest: Duration,
+        now: Instant,
+    ) -> Pause {
         let left = self.left(now);
         // Concurrent requests get their 429s together, so a 429 during a pause does not count as a new pause.
         if left.is_none() {
             self.pauses = self.pauses.saturating_add(1);
         }
-        let doubled = Backoff::doubling(SHORTEST, LONGEST_UNASKED).delay(self.pauses.saturating_sub(1));
-        let wanted = asked.unwrap_or_default().max(if left.is_none() { doubled } else { SHORTEST });
-        let wait = wanted.min(longest.max(SHORTEST)).max(left.unwrap_or_default());
+        let doubled =
+            Backoff::doubling(SHORTEST, LONGEST_UNASKED).delay(self.pauses.saturating_sub(1));
+        let wanted = asked
+            .unwrap_or_default()
+            .max(if left.is_none() { doubled } else { SHORTEST });
+        let wait = wanted
+            .min(longest.max(SHORTEST))
+            .max(left.unwrap_or_default());
         self.until = now.checked_add(wait).or(self.until);
-        let is_news = self.told.is_none_or(|told| now.saturating_duration_since(told) >= TELL_EVERY);
+        let is_news = self
+            .told
+            .is_none_or(|told| now.saturating_duration_since(told) >= TELL_EVERY);
         if is_news {
             self.told = Some(now);
         }
@@ -114,11 +130,26 @@ mod tests {
     #[test]
     fn a_pause_is_what_was_asked_for_and_grows_while_nothing_is_accepted() {
         assert_eq!(pauses(None, HOUR, 8), [1, 2, 4, 8, 16, 32, 60, 60]);
-        assert_eq!(pauses(Some(secs(1)), HOUR, 4), [1, 2, 4, 8], "it said 1 s and still refuses");
-        assert_eq!(pauses(Some(secs(30)), HOUR, 7), [30, 30, 30, 30, 30, 32, 60]);
-        assert_eq!(pauses(Some(secs(7200)), HOUR, 2), [3600, 3600], "at most the forward's longest wait");
+        assert_eq!(
+            pauses(Some(secs(1)), HOUR, 4),
+            [1, 2, 4, 8],
+            "it said 1 s and still refuses"
+        );
+        assert_eq!(
+            pauses(Some(secs(30)), HOUR, 7),
+            [30, 30, 30, 30, 30, 32, 60]
+        );
+        assert_eq!(
+            pauses(Some(secs(7200)), HOUR, 2),
+            [3600, 3600],
+            "at most the forward's longest wait"
+        );
         assert_eq!(pauses(Some(Duration::MAX), Duration::MAX, 1), [u64::MAX]);
-        assert_eq!(pauses(None, Duration::ZERO, 3), [1, 1, 1], "never without a pause");
+        assert_eq!(
+            pauses(None, Duration::ZERO, 3),
+            [1, 1, 1],
+            "never without a pause"
+        );
     }
 
     #[test]
@@ -128,7 +159,11 @@ mod tests {
         let soon = now + Duration::from_millis(400);
         assert_eq!(pace.left(soon), Some(Duration::from_millis(600)));
         assert_eq!(pace.limited(None, HOUR, soon).wait, secs(1));
-        assert_eq!(pace.limited(Some(secs(5)), HOUR, soon).wait, secs(5), "the longest of them counts");
+        assert_eq!(
+            pace.limited(Some(secs(5)), HOUR, soon).wait,
+            secs(5),
+            "the longest of them counts"
+        );
         assert_eq!(pace.limited(Some(secs(1)), HOUR, soon).wait, secs(5));
         assert_eq!(pace.left(soon + secs(5)), None);
         assert_eq!(pace.limited(None, HOUR, soon + secs(5)).wait, secs(2));

@@ -30,7 +30,9 @@ impl Forwarder {
     pub(super) async fn was_done(&self, cx: &mut Context) -> Result<bool, HandlerError> {
         let repeats = &self.settings.repeats;
         let minds_restores = cx.delivery().is_command() && self.key_ttl.is_none();
-        if !is_retry_or_replay(cx) && !minds_restores || (repeats.lookup.is_none() && self.key_ttl.is_none()) {
+        if !is_retry_or_replay(cx) && !minds_restores
+            || (repeats.lookup.is_none() && self.key_ttl.is_none())
+        {
             return Ok(false);
         }
         // A 404 from the lookup is trusted only if `lookup_wait` has passed since the last attempt with an unknown
@@ -38,7 +40,10 @@ impl Forwarder {
         // so the lookup's own duration must not count as waiting time.
         let mut earlier = cx.earlier().await?;
         match earlier.restored_ago.filter(|_| minds_restores) {
-            Some(ago) => earlier.doubtful_ago = Some(earlier.doubtful_ago.map_or(ago, |other| other.min(ago))),
+            Some(ago) => {
+                earlier.doubtful_ago =
+                    Some(earlier.doubtful_ago.map_or(ago, |other| other.min(ago)))
+            }
             None if !is_retry_or_replay(cx) => return Ok(false),
             None => {}
         }
@@ -46,27 +51,42 @@ impl Forwarder {
             Some(key_ttl) if !is_forgotten(cx, earlier, key_ttl) => return Ok(false),
             Some(key_ttl) if repeats.lookup.is_none() => {
                 let key_ttl = config::show_duration(key_ttl);
-                let why =
-                    format!("it was sent longer ago than the destination remembers its key (`key_ttl`, {key_ttl})");
+                let why = format!(
+                    "it was sent longer ago than the destination remembers its key (`key_ttl`, {key_ttl})"
+                );
                 return Err(held(&why, cx));
             }
             _ => {}
         }
-        let had_no_effect = earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
+        let had_no_effect =
+            earlier.doubtful_ago.is_none() && (earlier.is_approved || !cx.delivery().is_replay());
         // If this request has certainly done nothing, whatever a lookup by its fields finds belongs to another.
-        let is_by_fields = repeats.lookup.as_ref().is_some_and(|url| config::with_key(url, "") == url.as_str());
-        if is_by_fields && had_no_effect && !earlier.is_approved && !earlier.has_gaps(cx.attempt()) {
+        let is_by_fields = repeats
+            .lookup
+            .as_ref()
+            .is_some_and(|url| config::with_key(url, "") == url.as_str());
+        if is_by_fields && had_no_effect && !earlier.is_approved && !earlier.has_gaps(cx.attempt())
+        {
             return Ok(false);
         }
-        let url = match self.composer.lookup_url(cx.delivery(), cx.idempotency_key()) {
+        let url = match self
+            .composer
+            .lookup_url(cx.delivery(), cx.idempotency_key())
+        {
             Ok(Some(url)) => url,
             // An earlier attempt may have had another `lookup`, or none.
             Err(why) if !had_no_effect || earlier.has_gaps(cx.attempt()) => {
-                return Err(held(&format!("the URL in `lookup` can't be made: {why}"), cx));
+                return Err(held(
+                    &format!("the URL in `lookup` can't be made: {why}"),
+                    cx,
+                ));
             }
             Ok(None) | Err(_) => return Ok(false),
         };
-        let found = self.destination.look_up(cx.idempotency_key(), url, Instant::now() + cx.left()).await;
+        let found = self
+            .destination
+            .look_up(cx.idempotency_key(), url, Instant::now() + cx.left())
+            .await;
         let found = found.map_err(|failure| match failure {
             // It is the lookup that got no answer. The event was not sent.
             Failure::Unanswered(why) => self.record(Failure::Unreachable(why), cx),
@@ -129,7 +149,10 @@ impl Forwarder {
             ));
         }
         if earlier.is_unclear || earlier.has_gaps(cx.attempt()) {
-            return Err(held("an earlier attempt was cut off or got no clear answer", cx));
+            return Err(held(
+                "an earlier attempt was cut off or got no clear answer",
+                cx,
+            ));
         }
         // A forced replay repeats a finished job, and this destination does not recognise a repeat.
         if cx.delivery().is_command() && cx.delivery().is_replay() && !earlier.is_approved {
@@ -166,7 +189,11 @@ impl Forwarder {
     /// The time for sending one message. If the job must be held when no answer comes, it ends shortly before the
     /// attempt does.
     pub(super) fn time_limit(&self, cx: &Context) -> Duration {
-        if self.holds_repeats(cx) { cx.left().mul_f64(PART) } else { cx.left() }
+        if self.holds_repeats(cx) {
+            cx.left().mul_f64(PART)
+        } else {
+            cx.left()
+        }
     }
 }
 
@@ -184,7 +211,11 @@ pub(super) fn held_unanswered(error: &HandlerError, cx: &Context) -> HandlerErro
 /// been made as soon as the event arrived.
 fn is_forgotten(cx: &Context, earlier: EarlierAttempts, key_ttl: Duration) -> bool {
     let since_arrival = || (Utc::now() - cx.delivery().received_at()).as_seconds_f64();
-    let ago = if earlier.has_gaps(cx.attempt()) { Some(since_arrival()) } else { earlier.first_ago };
+    let ago = if earlier.has_gaps(cx.attempt()) {
+        Some(since_arrival())
+    } else {
+        earlier.first_ago
+    };
     ago.is_some_and(|ago| ago.max(0.0) >= key_ttl.as_secs_f64())
 }
 
@@ -198,7 +229,9 @@ pub(super) fn is_unclear(failure: &Failure) -> bool {
     match failure {
         Failure::Unsendable(_) | Failure::Unreachable(_) => false,
         Failure::Unanswered(_) | Failure::TimedOut(_) => true,
-        Failure::Refused(refusal) => !refusal.proves_no_effect && !matches!(refusal.retry, Retry::AsStated(_)),
+        Failure::Refused(refusal) => {
+            !refusal.proves_no_effect && !matches!(refusal.retry, Retry::AsStated(_))
+        }
     }
 }
 

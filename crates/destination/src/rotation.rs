@@ -35,9 +35,16 @@ impl Rotation {
                     return Ok(connection);
                 }
                 Ok(Err(error)) => with_causes(&*error),
-                Err(_) => format!("no answer within `connect_timeout` ({})", show_duration(limit)),
+                Err(_) => format!(
+                    "no answer within `connect_timeout` ({})",
+                    show_duration(limit)
+                ),
             };
-            failures.push(if servers.len() == 1 { why } else { format!("{}: {why}", server.authority()) });
+            failures.push(if servers.len() == 1 {
+                why
+            } else {
+                format!("{}: {why}", server.authority())
+            });
         }
         Err(failures.join("; ").into())
     }

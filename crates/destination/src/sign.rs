@@ -22,12 +22,17 @@ impl Signer {
     pub(super) fn of(forward: &Arc<ForwardSettings>) -> Result<Self, &'static str> {
         let key = match &forward.signing {
             Signing::StandardWebhooks { secret } => {
-                let key = SharedKey::parse(secret.expose().trim().as_bytes()).ok().filter(|key| !key.is_short());
+                let key = SharedKey::parse(secret.expose().trim().as_bytes())
+                    .ok()
+                    .filter(|key| !key.is_short());
                 Some(key.ok_or("the forward's secret is not `whsec_` and the base64 of at least 24 random bytes")?)
             }
             Signing::Provider { .. } | Signing::None => None,
         };
-        Ok(Self { forward: Arc::clone(forward), key })
+        Ok(Self {
+            forward: Arc::clone(forward),
+            key,
+        })
     }
 
     /// A signer for the events of a batch, of which only the request is signed.
@@ -39,14 +44,17 @@ impl Signer {
     /// is normally reserved for hookgate.
     pub(super) fn is_of_provider(&self, name: &HeaderName) -> bool {
         const RESERVED: &str = "webhook-";
-        let Signing::Provider { provider, .. } = &self.forward.signing else { return false };
+        let Signing::Provider { provider, .. } = &self.forward.signing else {
+            return false;
+        };
         name.as_str().starts_with(RESERVED) && provider.families.contains(&RESERVED)
     }
 
     /// Adds the attempt's timeout, and signs hookgate's own headers. Call this once all other headers are set.
     pub(super) fn sign_headers(&self, headers: &mut HeaderMap, now: i64) {
         if let Some(key) = self.key.as_ref().filter(|_| self.forward.is_http()) {
-            let timeout_ms = u64::try_from(self.forward.policy.timeout.as_millis()).unwrap_or(u64::MAX);
+            let timeout_ms =
+                u64::try_from(self.forward.policy.timeout.as_millis()).unwrap_or(u64::MAX);
             headers.insert("hookgate-timeout-ms", HeaderValue::from(timeout_ms));
             hookgate_base::handler_protocol::sign_headers(key, headers, now);
         }
@@ -62,19 +70,39 @@ impl Signer {
         route: &Route,
     ) -> Result<HeaderMap, SignError> {
         let Signing::Provider { provider, key, .. } = &self.forward.signing else {
-            let signature = self.key.iter().map(|key| ("webhook-signature", key.sign(id, now, body)));
-            let own =
-                [("webhook-id", id.to_owned()), ("webhook-timestamp", now.to_string())].into_iter().chain(signature);
+            let signature = self
+                .key
+                .iter()
+                .map(|key| ("webhook-signature", key.sign(id, now, body)));
+            let own = [
+                ("webhook-id", id.to_owned()),
+                ("webhook-timestamp", now.to_string()),
+            ]
+            .into_iter()
+            .chain(signature);
             headers.extend(own.filter_map(|(name, value)| header(name, value.as_bytes())));
             return Ok(headers);
         };
         // Don't set `webhook-id` and `webhook-timestamp` here. The provider's signature may cover headers of the same
         // names, and overwriting them would make the signature invalid.
-        let headers: Headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+        let headers: Headers = headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+            .collect();
         let method = target::method(&self.forward, route);
         let url = target::url(&self.forward.to, id, route);
-        let unsigned = Unsigned { method: method.as_str(), url: &url, headers: &headers, body, id: "", now };
-        Ok(resign(provider, &unsigned, key)?.iter().filter_map(|(name, value)| header(name, value)).collect())
+        let unsigned = Unsigned {
+            method: method.as_str(),
+            url: &url,
+            headers: &headers,
+            body,
+            id: "",
+            now,
+        };
+        Ok(resign(provider, &unsigned, key)?
+            .iter()
+            .filter_map(|(name, value)| header(name, value))
+            .collect())
     }
 }
 
@@ -92,13 +120,24 @@ mod tests {
     #[test]
     fn a_signature_that_covers_the_method_differs_for_put() {
         let signed = |method| {
-            let mut forward = settings("https://example.com/", "sign = 'provider'\nsecret = 'a-client-secret'");
-            let Signing::Provider { provider, .. } = &mut forward.signing else { panic!("another signature") };
+            let mut forward = settings(
+                "https://example.com/",
+                "sign = 'provider'\nsecret = 'a-client-secret'",
+            );
+            let Signing::Provider { provider, .. } = &mut forward.signing else {
+                panic!("another signature")
+            };
             **provider = *hookgate_providers::find("hubspot").unwrap();
             forward.repeats.method = method;
             Signer::of(&Arc::new(forward))
                 .unwrap()
-                .sign(HeaderMap::new(), "key-1", 1_700_000_000, b"[]", &Route::default())
+                .sign(
+                    HeaderMap::new(),
+                    "key-1",
+                    1_700_000_000,
+                    b"[]",
+                    &Route::default(),
+                )
                 .unwrap()
         };
         assert_eq!(signed(config::Method::Post), signed(config::Method::Post));

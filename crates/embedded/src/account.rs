@@ -12,8 +12,17 @@ use super::{EmbeddedError, diagnose};
 
 /// Environment variables that are removed before running a Postgres program, because they could point it at the wrong
 /// server or change its options.
-const STRAY: &[&str] =
-    &["PGDATA", "PGHOST", "PGHOSTADDR", "PGPORT", "PGUSER", "PGDATABASE", "PGOPTIONS", "PGSERVICE", "PGCTLTIMEOUT"];
+const STRAY: &[&str] = &[
+    "PGDATA",
+    "PGHOST",
+    "PGHOSTADDR",
+    "PGPORT",
+    "PGUSER",
+    "PGDATABASE",
+    "PGOPTIONS",
+    "PGSERVICE",
+    "PGCTLTIMEOUT",
+];
 
 /// The user and group the server and its programs run as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,18 +40,30 @@ impl Account {
         let uid = rustix::process::geteuid().as_raw();
         if uid != 0 {
             let gid = rustix::process::getegid().as_raw();
-            return Ok(Self { uid, gid, switch: false });
+            return Ok(Self {
+                uid,
+                gid,
+                switch: false,
+            });
         }
         if let Ok(found) = std::fs::metadata(cluster)
             && found.uid() != 0
         {
-            return Ok(Self { uid: found.uid(), gid: found.gid(), switch: true });
+            return Ok(Self {
+                uid: found.uid(),
+                gid: found.gid(),
+                switch: true,
+            });
         }
         for name in ["postgres", "nobody"] {
             if let (Some(uid), Some(gid)) = (id("-u", name).await, id("-g", name).await)
                 && uid != 0
             {
-                return Ok(Self { uid, gid, switch: true });
+                return Ok(Self {
+                    uid,
+                    gid,
+                    switch: true,
+                });
             }
         }
         Err(EmbeddedError::NoAccount)
@@ -74,24 +95,35 @@ impl Account {
         std::fs::set_permissions(path, Permissions::from_mode(mode))
             .map_err(EmbeddedError::io("set the permissions of", path))?;
         if self.switch {
-            chown(path, Some(self.uid), Some(self.gid)).map_err(EmbeddedError::io("change the owner of", path))?;
+            chown(path, Some(self.uid), Some(self.gid))
+                .map_err(EmbeddedError::io("change the owner of", path))?;
         }
         Ok(())
     }
 
     /// Refuses a path that belongs to another user. Postgres would refuse it too, with a less helpful message.
     pub(super) fn must_own(self, path: &Path) -> Result<(), EmbeddedError> {
-        let owner = std::fs::symlink_metadata(path).map_err(EmbeddedError::io("inspect", path))?.uid();
+        let owner = std::fs::symlink_metadata(path)
+            .map_err(EmbeddedError::io("inspect", path))?
+            .uid();
         if owner == self.uid {
             return Ok(());
         }
-        Err(EmbeddedError::ForeignOwner { path: path.to_owned(), owner, uid: self.uid })
+        Err(EmbeddedError::ForeignOwner {
+            path: path.to_owned(),
+            owner,
+            uid: self.uid,
+        })
     }
 }
 
 /// Runs a program to completion. If it can't start or exits with a failure, returns an error that includes its output.
 pub(super) async fn run(mut command: Command) -> Result<Output, EmbeddedError> {
-    let program = command.as_std().get_program().to_string_lossy().into_owned();
+    let program = command
+        .as_std()
+        .get_program()
+        .to_string_lossy()
+        .into_owned();
     let output = match command.output().await {
         Ok(output) => output,
         Err(error) => {
@@ -103,12 +135,24 @@ pub(super) async fn run(mut command: Command) -> Result<Output, EmbeddedError> {
         return Ok(output);
     }
     let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    Err(EmbeddedError::Program { program, output: if said.is_empty() { output.status.to_string() } else { said } })
+    Err(EmbeddedError::Program {
+        program,
+        output: if said.is_empty() {
+            output.status.to_string()
+        } else {
+            said
+        },
+    })
 }
 
 /// Looks up a user's uid or gid by running `id`. Reading `/etc/passwd` is not enough: that file lacks users from
 /// directory services such as LDAP, and most users on macOS.
 async fn id(what: &str, user: &str) -> Option<u32> {
-    let output = Command::new("id").args([what, user]).stderr(Stdio::null()).output().await.ok()?;
+    let output = Command::new("id")
+        .args([what, user])
+        .stderr(Stdio::null())
+        .output()
+        .await
+        .ok()?;
     String::from_utf8(output.stdout).ok()?.trim().parse().ok()
 }

@@ -17,7 +17,9 @@ const UNFINISHED: &str = "postgres.new-";
 /// The major version that created the cluster, or `None` if there is no cluster yet.
 pub(super) fn major(folder: &Folder) -> Result<Option<u32>, EmbeddedError> {
     let cluster = folder.cluster();
-    let not_a_cluster = || EmbeddedError::NotACluster { path: cluster.clone() };
+    let not_a_cluster = || EmbeddedError::NotACluster {
+        path: cluster.clone(),
+    };
     match fs::read_to_string(cluster.join("PG_VERSION")) {
         Ok(text) => text.trim().parse().map(Some).map_err(|_| not_a_cluster()),
         Err(_) if is_empty_or_missing(&cluster) => Ok(None),
@@ -36,15 +38,24 @@ pub(super) fn is_empty_or_missing(path: &Path) -> bool {
 /// Creates the cluster by running initdb in a temporary folder and renaming that folder into place. After a crash, the
 /// next start removes the temporary folder. Each attempt uses a new folder name, because the initdb of a killed gateway
 /// may still be writing to the previous folder.
-pub(super) async fn create(folder: &Folder, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
+pub(super) async fn create(
+    folder: &Folder,
+    binaries: &Binaries,
+    account: Account,
+) -> Result<(), EmbeddedError> {
     remove_unfinished(folder);
-    let fresh = folder.path().join(format!("{UNFINISHED}{}", uuid::Uuid::now_v7().simple()));
+    let fresh = folder
+        .path()
+        .join(format!("{UNFINISHED}{}", uuid::Uuid::now_v7().simple()));
     fs::create_dir(&fresh).map_err(EmbeddedError::io("create", &fresh))?;
     account.own(&fresh, 0o700)?;
 
     tracing::info!(folder = %folder.path().display(), postgres = binaries.major(), "creating the embedded Postgres cluster");
     let mut initdb = account.command(&binaries.program("initdb"));
-    initdb.arg("-D").arg(&fresh).args(["-U", NAME, "-E", "UTF8", "--locale=C"]);
+    initdb
+        .arg("-D")
+        .arg(&fresh)
+        .args(["-U", NAME, "-E", "UTF8", "--locale=C"]);
     // Trust local connections, because the Unix socket is in a private folder. TCP is off, but reject TCP connections
     // in case an operator turns it on.
     initdb.args(["--auth-local=trust", "--auth-host=reject"]);
@@ -79,24 +90,46 @@ fn include_settings(conf: &Path) -> Result<(), EmbeddedError> {
 /// Creates the database `hookgate` before the cluster is moved into place, so that a cluster never exists without its
 /// database. Postgres runs in single-user mode, in which each input line is one statement. `exit_on_error` makes
 /// Postgres exit at the first error.
-async fn create_database(cluster: &Path, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
+async fn create_database(
+    cluster: &Path,
+    binaries: &Binaries,
+    account: Account,
+) -> Result<(), EmbeddedError> {
     let program = binaries.program("postgres");
-    let failed = |output: String| EmbeddedError::Program { program: program.display().to_string(), output };
+    let failed = |output: String| EmbeddedError::Program {
+        program: program.display().to_string(),
+        output,
+    };
     let mut command = account.command(&program);
-    command.args(["--single", "-c", "exit_on_error=on", "-D"]).arg(cluster).arg("postgres");
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+    command
+        .args(["--single", "-c", "exit_on_error=on", "-D"])
+        .arg(cluster)
+        .arg("postgres");
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|error| failed(error.to_string()))?;
     if let Some(mut stdin) = child.stdin.take() {
         // Ignore write errors. They mean that Postgres has already exited, which the status check below reports.
-        let _ = stdin.write_all(format!("create database {NAME}\n").as_bytes()).await;
+        let _ = stdin
+            .write_all(format!("create database {NAME}\n").as_bytes())
+            .await;
     }
-    let output = child.wait_with_output().await.map_err(|error| failed(error.to_string()))?;
+    let output = child
+        .wait_with_output()
+        .await
+        .map_err(|error| failed(error.to_string()))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
+    Err(failed(
+        String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+    ))
 }
 
 pub(super) fn sync_folder(path: &Path) -> Result<(), EmbeddedError> {
-    File::open(path).and_then(|folder| folder.sync_all()).map_err(EmbeddedError::io("sync", path))
+    File::open(path)
+        .and_then(|folder| folder.sync_all())
+        .map_err(EmbeddedError::io("sync", path))
 }

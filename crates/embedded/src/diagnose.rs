@@ -4,12 +4,19 @@ use std::io;
 use std::path::Path;
 
 /// How the loaders of glibc, musl and macOS report a missing library.
-const MISSING_LIBRARY: &[&str] =
-    &["error while loading shared libraries", "Error loading shared library", "Library not loaded"];
+const MISSING_LIBRARY: &[&str] = &[
+    "error while loading shared libraries",
+    "Error loading shared library",
+    "Library not loaded",
+];
 
 /// How they report a library whose version doesn't match the program.
-const INCOMPATIBLE_LIBRARY: &[&str] =
-    &["not found (required by", "symbol lookup error", "Error relocating", "Symbol not found"];
+const INCOMPATIBLE_LIBRARY: &[&str] = &[
+    "not found (required by",
+    "symbol lookup error",
+    "Error relocating",
+    "Symbol not found",
+];
 
 /// The libraries that the downloaded Linux programs link to, and their Debian packages. libxml2 has its own advice.
 const DEBIAN_PACKAGES: &[(&str, &str)] = &[
@@ -54,7 +61,10 @@ pub(super) fn with_advice(output: &str) -> String {
 }
 
 fn advice(output: &str) -> Option<String> {
-    if let Some(line) = output.lines().find(|line| contains_any(line, MISSING_LIBRARY)) {
+    if let Some(line) = output
+        .lines()
+        .find(|line| contains_any(line, MISSING_LIBRARY))
+    {
         return Some(match install_command(line) {
             Some(command) => format!("Install that library ({command})"),
             None => "Install the package that provides that library".to_owned(),
@@ -74,7 +84,10 @@ fn advice(output: &str) -> Option<String> {
 
 /// Says how to install the library that a line of the loader's output names.
 fn install_command(line: &str) -> Option<String> {
-    for homebrew in ["Library not loaded: /opt/homebrew/opt/", "Library not loaded: /usr/local/opt/"] {
+    for homebrew in [
+        "Library not loaded: /opt/homebrew/opt/",
+        "Library not loaded: /usr/local/opt/",
+    ] {
         if let Some((_, path)) = line.split_once(homebrew) {
             let (formula, _) = path.split_once('/')?;
             return Some(format!("`brew install {formula}`"));
@@ -85,7 +98,9 @@ fn install_command(line: &str) -> Option<String> {
                         Ubuntu 25.10 and later don't have it, so use `apt-get install postgresql` there";
         return Some(commands.to_owned());
     }
-    let (_, package) = DEBIAN_PACKAGES.iter().find(|(library, _)| line.contains(library))?;
+    let (_, package) = DEBIAN_PACKAGES
+        .iter()
+        .find(|(library, _)| line.contains(library))?;
     Some(format!("Debian and Ubuntu: `apt-get install {package}`"))
 }
 
@@ -100,16 +115,37 @@ mod tests {
     #[test]
     fn each_loaders_message_gets_advice() {
         let cases = [
-            ("postgres: error while loading shared libraries: libxml2.so.2: cannot open", "libxml2-legacy"),
-            ("initdb: error while loading shared libraries: libssl.so.3: cannot open", "`apt-get install libssl3`"),
-            ("Error loading shared library libicuuc.so.74: No such file", "the package that provides"),
-            ("dyld[7]: Library not loaded: /opt/homebrew/opt/openssl@3/lib/libssl.3.dylib", "`brew install openssl@3`"),
-            ("dyld[7]: Library not loaded: /usr/local/opt/lz4/lib/liblz4.1.dylib", "`brew install lz4`"),
-            ("/lib64/libc.so.6: version `GLIBC_2.34' not found (required by postgres)", "the system's own Postgres"),
+            (
+                "postgres: error while loading shared libraries: libxml2.so.2: cannot open",
+                "libxml2-legacy",
+            ),
+            (
+                "initdb: error while loading shared libraries: libssl.so.3: cannot open",
+                "`apt-get install libssl3`",
+            ),
+            (
+                "Error loading shared library libicuuc.so.74: No such file",
+                "the package that provides",
+            ),
+            (
+                "dyld[7]: Library not loaded: /opt/homebrew/opt/openssl@3/lib/libssl.3.dylib",
+                "`brew install openssl@3`",
+            ),
+            (
+                "dyld[7]: Library not loaded: /usr/local/opt/lz4/lib/liblz4.1.dylib",
+                "`brew install lz4`",
+            ),
+            (
+                "/lib64/libc.so.6: version `GLIBC_2.34' not found (required by postgres)",
+                "the system's own Postgres",
+            ),
         ];
         for (output, expected) in cases {
             let message = with_advice(output);
-            assert!(message.starts_with(output) && message.contains(expected), "{message}");
+            assert!(
+                message.starts_with(output) && message.contains(expected),
+                "{message}"
+            );
             assert!(is_load_failure(output), "{output}");
         }
     }

@@ -105,7 +105,9 @@ pub enum EmbeddedError {
     },
 
     /// The socket folder is accessible to other users, or is not a folder.
-    #[error("the socket folder {path} is not a private folder (mode 0700); remove it and start again")]
+    #[error(
+        "the socket folder {path} is not a private folder (mode 0700); remove it and start again"
+    )]
     NotPrivate {
         /// The socket folder.
         path: PathBuf,
@@ -216,7 +218,9 @@ pub enum EmbeddedError {
     },
 
     /// `pg_restore` could not read or load the backup.
-    #[error("{path} can't be restored ({reason}). If the file is cut short or damaged, use another copy")]
+    #[error(
+        "{path} can't be restored ({reason}). If the file is cut short or damaged, use another copy"
+    )]
     NotRestored {
         /// The file.
         path: PathBuf,
@@ -243,7 +247,14 @@ fn quoted(path: &Path) -> String {
 
 impl EmbeddedError {
     /// For `map_err`: adds the operation and the path to an I/O error.
-    pub(super) fn io<'a>(doing: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Self + use<'a> {
-        move |source| Self::Io { doing, path: path.to_owned(), source }
+    pub(super) fn io<'a>(
+        doing: &'static str,
+        path: &'a Path,
+    ) -> impl FnOnce(io::Error) -> Self + use<'a> {
+        move |source| Self::Io {
+            doing,
+            path: path.to_owned(),
+            source,
+        }
     }
 }

@@ -28,17 +28,28 @@ const LOCK_FILE: &str = "download.lock";
 const STAGING: &str = "unpacking";
 
 /// Returns the folder with the programs of a major version. Downloads its newest release unless one is cached.
-pub(super) async fn fetch(options: &Options, folder: &Folder, account: Account, major: u32) -> Result<PathBuf, String> {
+pub(super) async fn fetch(
+    options: &Options,
+    folder: &Folder,
+    account: Account,
+    major: u32,
+) -> Result<PathBuf, String> {
     let servers = match &options.cache {
         Some(cache) if prepare_cache(cache, account) => cache.clone(),
         // A service often has no home folder that it can write to.
         _ => folder.servers(),
     };
-    create_readable(&servers).map_err(|error| format!("could not create {}: {error}", servers.display()))?;
+    create_readable(&servers)
+        .map_err(|error| format!("could not create {}: {error}", servers.display()))?;
 
-    let lock = lock_downloads(&servers).await.map_err(|error| with_causes(&error))?;
+    let lock = lock_downloads(&servers)
+        .await
+        .map_err(|error| with_causes(&error))?;
     let downloaded = find::entries(&servers, &format!("{major}."), "bin");
-    if let Some(programs) = downloaded.into_iter().find(|programs| find::has_programs(programs)) {
+    if let Some(programs) = downloaded
+        .into_iter()
+        .find(|programs| find::has_programs(programs))
+    {
         return Ok(programs);
     }
 
@@ -60,9 +71,18 @@ pub(super) async fn fetch(options: &Options, folder: &Folder, account: Account, 
         let result = install(&archive, &release.name, &staging, &destination);
         // If this fails, the next download removes the folder.
         let _ = fs::remove_dir_all(&staging);
-        result.map_err(|error| format!("could not unpack into {}: {}", servers.display(), with_causes(&error)))?;
+        result.map_err(|error| {
+            format!(
+                "could not unpack into {}: {}",
+                servers.display(),
+                with_causes(&error)
+            )
+        })?;
 
-        report(&format!("Verified and installed Postgres {}", release.version));
+        report(&format!(
+            "Verified and installed Postgres {}",
+            release.version
+        ));
         Ok(destination.join("bin"))
     });
     install_task.await.map_err(|error| error.to_string())?
@@ -79,7 +99,10 @@ fn prepare_cache(cache: &Path, account: Account) -> bool {
 /// Creates a folder and its missing parents. Root's are readable by all regardless of the umask, because root runs
 /// Postgres as another user.
 fn create_readable(folder: &Path) -> io::Result<()> {
-    let missing: Vec<_> = folder.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
+    let missing: Vec<_> = folder
+        .ancestors()
+        .take_while(|ancestor| !ancestor.exists())
+        .collect();
     fs::create_dir_all(folder)?;
     if rustix::process::geteuid().is_root() {
         for created in missing {
@@ -94,7 +117,10 @@ async fn lock_downloads(servers: &Path) -> Result<File, super::EmbeddedError> {
     if let Some(lock) = lock::exclusive_if_free(&path)? {
         return Ok(lock);
     }
-    report(&format!("Waiting for another download of Postgres into {}", servers.display()));
+    report(&format!(
+        "Waiting for another download of Postgres into {}",
+        servers.display()
+    ));
     lock::exclusive(&path).await
 }
 

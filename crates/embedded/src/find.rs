@@ -58,7 +58,10 @@ impl Search {
         if !has_programs(place) {
             return;
         }
-        match probe(place, account).await.map_err(|error| error.to_string()) {
+        match probe(place, account)
+            .await
+            .map_err(|error| error.to_string())
+        {
             Ok(binaries) if !self.found.contains(&binaries) => self.found.push(binaries),
             Err(problem) if !self.problems.contains(&problem) => self.problems.push(problem),
             _ => {}
@@ -77,13 +80,25 @@ impl Search {
         if choose(&self.found, needed).is_none() && options.fetch && options.pg_bin.is_none() {
             match fetch(options, folder, account, needed.unwrap_or(*SUPPORTED.end())).await {
                 Ok(programs) => self.look_in(&programs, account).await,
-                Err(reason) => self.problems.push(format!("the download failed ({reason})")),
+                Err(reason) => self
+                    .problems
+                    .push(format!("the download failed ({reason})")),
             }
         }
 
         choose(&self.found, needed).ok_or_else(|| {
-            let problems = self.problems.iter().map(|problem| format!("; {problem}")).collect();
-            refusal(folder, options.pg_bin.as_deref(), &self.found, needed, problems)
+            let problems = self
+                .problems
+                .iter()
+                .map(|problem| format!("; {problem}"))
+                .collect();
+            refusal(
+                folder,
+                options.pg_bin.as_deref(),
+                &self.found,
+                needed,
+                problems,
+            )
         })
     }
 }
@@ -115,9 +130,16 @@ pub(super) async fn obtain_anywhere(
     account: Account,
     needed: u32,
 ) -> Result<Binaries, EmbeddedError> {
-    let named = options.pg_bin.as_ref().and_then(|named| std::path::absolute(named).ok());
+    let named = options
+        .pg_bin
+        .as_ref()
+        .and_then(|named| std::path::absolute(named).ok());
     let mut search = Search::default();
-    for place in named.into_iter().chain(last_used(folder)).chain(places(options, folder).await) {
+    for place in named
+        .into_iter()
+        .chain(last_used(folder))
+        .chain(places(options, folder).await)
+    {
         search.look_in(&place, account).await;
         if let Some(chosen) = choose(&search.found, Some(needed)) {
             return Ok(chosen);
@@ -140,7 +162,12 @@ fn choose(found: &[Binaries], needed: Option<u32>) -> Option<Binaries> {
         None => SUPPORTED.contains(&candidate.major),
     };
     // On a tie, `max_by_key` returns the last element. The list is reversed, so that the installation found first wins.
-    found.iter().rev().filter(fits).max_by_key(|candidate| candidate.major).cloned()
+    found
+        .iter()
+        .rev()
+        .filter(fits)
+        .max_by_key(|candidate| candidate.major)
+        .cloned()
 }
 
 fn refusal(
@@ -150,16 +177,31 @@ fn refusal(
     needed: Option<u32>,
     problems: String,
 ) -> EmbeddedError {
-    let list: Vec<_> = found.iter().map(|one| format!("{} in {}", one.major, one.folder.display())).collect();
+    let list: Vec<_> = found
+        .iter()
+        .map(|one| format!("{} in {}", one.major, one.folder.display()))
+        .collect();
     if let Some(needs) = needed {
-        let found = if list.is_empty() { "none".to_owned() } else { list.join(", ") };
-        return EmbeddedError::WrongVersion { folder: folder.path().to_owned(), needs, found: found + &problems };
+        let found = if list.is_empty() {
+            "none".to_owned()
+        } else {
+            list.join(", ")
+        };
+        return EmbeddedError::WrongVersion {
+            folder: folder.path().to_owned(),
+            needs,
+            found: found + &problems,
+        };
     }
     let looked = match named {
         Some(named) => format!(" in {}", named.display()),
         None => " on the PATH, through pg_config or in the usual installation folders".to_owned(),
     };
-    let others = if list.is_empty() { String::new() } else { format!(" (only {})", list.join(", ")) };
+    let others = if list.is_empty() {
+        String::new()
+    } else {
+        format!(" (only {})", list.join(", "))
+    };
     EmbeddedError::NoServer {
         wanted: format!("version {} to {}", SUPPORTED.start(), SUPPORTED.end()),
         looked: looked + &others,
@@ -185,17 +227,24 @@ async fn probe(place: &Path, account: Account) -> Result<Binaries, EmbeddedError
         program: server.display().to_string(),
         output: format!("`--version` printed {:?}", version.trim()),
     })?;
-    Ok(Binaries { folder: place.to_owned(), major })
+    Ok(Binaries {
+        folder: place.to_owned(),
+        major,
+    })
 }
 
 pub(super) fn has_programs(place: &Path) -> bool {
-    ["postgres", "initdb", "pg_ctl"].iter().all(|name| place.join(name).is_file())
+    ["postgres", "initdb", "pg_ctl"]
+        .iter()
+        .all(|name| place.join(name).is_file())
 }
 
 /// Reads the major version from `postgres (PostgreSQL) 15.4 (Debian …)` or `… 18beta1`.
 fn major_in(version: &str) -> Option<u32> {
     let number = version.split_once("(PostgreSQL) ")?.1;
-    let digits = number.find(|c: char| !c.is_ascii_digit()).unwrap_or(number.len());
+    let digits = number
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(number.len());
     number[..digits].parse().ok()
 }
 
@@ -214,7 +263,11 @@ async fn places(options: &Options, folder: &Folder) -> Vec<PathBuf> {
         places.extend(entries(Path::new(parent), begins, below));
     }
     places.push(PathBuf::from("/usr/bin")); // Fedora, Arch
-    if let Some(cache) = options.cache.as_deref().filter(|cache| cache::is_owned(cache)) {
+    if let Some(cache) = options
+        .cache
+        .as_deref()
+        .filter(|cache| cache::is_owned(cache))
+    {
         // This comes last, so that an installed server of the same version wins. Only that one gets updates.
         places.extend(entries(cache, "", "bin"));
     }
@@ -227,13 +280,20 @@ async fn places(options: &Options, folder: &Folder) -> Vec<PathBuf> {
 /// may not be in the same folder as `initdb` and `pg_ctl`.
 fn bin_folder(path: &str) -> Option<PathBuf> {
     let real = fs::canonicalize(path).ok()?;
-    if real.is_dir() { Some(real) } else { real.parent().map(Path::to_owned) }
+    if real.is_dir() {
+        Some(real)
+    } else {
+        real.parent().map(Path::to_owned)
+    }
 }
 
 pub(super) fn entries(parent: &Path, begins: &str, below: &str) -> Vec<PathBuf> {
     let fits = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().starts_with(begins);
     let found = fs::read_dir(parent).into_iter().flatten().flatten();
-    found.filter(fits).map(|entry| entry.path().join(below)).collect()
+    found
+        .filter(fits)
+        .map(|entry| entry.path().join(below))
+        .collect()
 }
 
 #[cfg(test)]
@@ -241,12 +301,21 @@ mod tests {
     use super::*;
 
     fn server(folder: &str, major: u32) -> Binaries {
-        Binaries { folder: folder.into(), major }
+        Binaries {
+            folder: folder.into(),
+            major,
+        }
     }
 
     #[test]
     fn the_newest_supported_server_is_chosen_and_the_first_of_equals() {
-        let found = [server("/a", 15), server("/b", 17), server("/c", 17), server("/d", 19), server("/e", 13)];
+        let found = [
+            server("/a", 15),
+            server("/b", 17),
+            server("/c", 17),
+            server("/d", 19),
+            server("/e", 13),
+        ];
         assert_eq!(choose(&found, None), Some(server("/b", 17)));
         assert_eq!(choose(&[server("/d", 19)], None), None);
     }
@@ -260,7 +329,10 @@ mod tests {
 
     #[test]
     fn the_major_is_read_from_releases_and_betas() {
-        assert_eq!(major_in("postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)\n"), Some(15));
+        assert_eq!(
+            major_in("postgres (PostgreSQL) 15.18 (Debian 15.18-0+deb12u1)\n"),
+            Some(15)
+        );
         assert_eq!(major_in("postgres (PostgreSQL) 18beta1"), Some(18));
         assert_eq!(major_in("something else 9"), None);
     }

@@ -53,7 +53,9 @@ fn cluster_in(folder: &Path) -> PathBuf {
 
 /// The cluster that the next start will run.
 fn next_cluster_in(folder: &Path) -> PathBuf {
-    Some(folder.join(RESTORED)).filter(|restored| restored.exists()).unwrap_or_else(|| cluster_in(folder))
+    Some(folder.join(RESTORED))
+        .filter(|restored| restored.exists())
+        .unwrap_or_else(|| cluster_in(folder))
 }
 
 /// Chooses the data folder and the server's user, and creates the folder.
@@ -66,7 +68,9 @@ pub(super) async fn existing(options: &Options) -> Result<(Folder, Account), Emb
     let wanted = resolve(&options.data)?;
     let version = next_cluster_in(&wanted).join("PG_VERSION");
     let is_root = rustix::process::geteuid().is_root();
-    if version.try_exists().map_err(EmbeddedError::io("read the database in", &wanted))?
+    if version
+        .try_exists()
+        .map_err(EmbeddedError::io("read the database in", &wanted))?
         || is_root && has_cluster(&resolve(&options.fallback)?.join(subfolder_for(&wanted)))
     {
         return prepare(options).await;
@@ -79,23 +83,38 @@ pub(super) async fn existing(options: &Options) -> Result<(Folder, Account), Emb
 
 /// Like [`prepare`]. If root restores into a place that belongs to a user, such as a service's, that user gets the
 /// cluster. Otherwise the user's gateway could not open it.
-pub(super) async fn prepare_for_restore(options: &Options) -> Result<(Folder, Account), EmbeddedError> {
+pub(super) async fn prepare_for_restore(
+    options: &Options,
+) -> Result<(Folder, Account), EmbeddedError> {
     let wanted = resolve(&options.data)?;
-    let nearest = wanted.ancestors().find_map(|place| fs::metadata(place).ok());
+    let nearest = wanted
+        .ancestors()
+        .find_map(|place| fs::metadata(place).ok());
     let mut owner = None;
-    if let Some(found) = nearest.filter(|found| found.uid() != 0 && rustix::process::geteuid().is_root()) {
+    if let Some(found) =
+        nearest.filter(|found| found.uid() != 0 && rustix::process::geteuid().is_root())
+    {
         // initdb fails for a uid that has no name.
         let mut id = tokio::process::Command::new("id");
         id.arg(found.uid().to_string());
-        owner = run(id).await.ok().map(|_| Account { uid: found.uid(), gid: found.gid(), switch: true });
+        owner = run(id).await.ok().map(|_| Account {
+            uid: found.uid(),
+            gid: found.gid(),
+            switch: true,
+        });
     }
     prepare_as(options, owner.filter(|_| !has_cluster(&wanted))).await
 }
 
-async fn prepare_as(options: &Options, owner: Option<Account>) -> Result<(Folder, Account), EmbeddedError> {
+async fn prepare_as(
+    options: &Options,
+    owner: Option<Account>,
+) -> Result<(Folder, Account), EmbeddedError> {
     let wanted = resolve(&options.data)?;
     if wanted.exists() && !wanted.is_dir() {
-        return Err(EmbeddedError::io("keep data in", &wanted)(ErrorKind::NotADirectory.into()));
+        return Err(EmbeddedError::io("keep data in", &wanted)(
+            ErrorKind::NotADirectory.into(),
+        ));
     }
     if let Some(found) = data_beside(&wanted) {
         return Err(EmbeddedError::BesideData { wanted, found });
@@ -119,7 +138,11 @@ async fn prepare_as(options: &Options, owner: Option<Account>) -> Result<(Folder
                 if parent == wanted {
                     refuse_roots(&wanted, &wanted, account)?;
                 }
-                Err(EmbeddedError::Unreachable { folder: wanted, parent, uid: account.uid })
+                Err(EmbeddedError::Unreachable {
+                    folder: wanted,
+                    parent,
+                    uid: account.uid,
+                })
             }
         };
     }
@@ -131,7 +154,11 @@ async fn prepare_as(options: &Options, owner: Option<Account>) -> Result<(Folder
         // out of them.
         return match closed_ancestor(&wanted, account) {
             None => Ok((Folder(wanted), account)),
-            Some(parent) => Err(EmbeddedError::Unreachable { folder: wanted, parent, uid: account.uid }),
+            Some(parent) => Err(EmbeddedError::Unreachable {
+                folder: wanted,
+                parent,
+                uid: account.uid,
+            }),
         };
     }
 
@@ -146,14 +173,26 @@ async fn prepare_as(options: &Options, owner: Option<Account>) -> Result<(Folder
     make(&fallback, account)?;
     match closed_ancestor(&fallback, account) {
         None => Ok((Folder(fallback), account)),
-        Some(parent) => Err(EmbeddedError::Unreachable { folder: fallback, parent, uid: account.uid }),
+        Some(parent) => Err(EmbeddedError::Unreachable {
+            folder: fallback,
+            parent,
+            uid: account.uid,
+        }),
     }
 }
 
 /// Refuses the data folder if `part` of it belongs to root, while the server must run as another user.
-pub(super) fn refuse_roots(folder: &Path, part: &Path, account: Account) -> Result<(), EmbeddedError> {
+pub(super) fn refuse_roots(
+    folder: &Path,
+    part: &Path,
+    account: Account,
+) -> Result<(), EmbeddedError> {
     if account.switch && fs::metadata(part).is_ok_and(|found| found.uid() == 0) {
-        return Err(EmbeddedError::OwnedByRoot { folder: folder.to_owned(), uid: account.uid, gid: account.gid });
+        return Err(EmbeddedError::OwnedByRoot {
+            folder: folder.to_owned(),
+            uid: account.uid,
+            gid: account.gid,
+        });
     }
     Ok(())
 }
@@ -168,10 +207,16 @@ fn data_beside(wanted: &Path) -> Option<PathBuf> {
     if has_cluster(wanted) {
         return None;
     }
-    if let Some(parent) = wanted.parent().filter(|parent| cluster_in(parent) == wanted && has_cluster(parent)) {
+    if let Some(parent) = wanted
+        .parent()
+        .filter(|parent| cluster_in(parent) == wanted && has_cluster(parent))
+    {
         return Some(parent.to_owned());
     }
-    let mut entries = fs::read_dir(wanted).ok()?.flatten().filter(|entry| entry.file_name() != "lost+found");
+    let mut entries = fs::read_dir(wanted)
+        .ok()?
+        .flatten()
+        .filter(|entry| entry.file_name() != "lost+found");
     let only = entries.next()?.path();
     (entries.next().is_none() && has_cluster(&only)).then_some(only)
 }
@@ -189,12 +234,22 @@ fn make(folder: &Path, account: Account) -> Result<(), EmbeddedError> {
 /// Makes a path absolute and resolves symlinks in the part that exists, so that permission checks see the real parent
 /// folders.
 fn resolve(path: &Path) -> Result<PathBuf, EmbeddedError> {
-    let absolute = std::path::absolute(path).map_err(EmbeddedError::io("resolve the path", path))?;
-    let existing = absolute.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/"));
-    let real = existing.canonicalize().map_err(EmbeddedError::io("inspect", existing))?;
+    let absolute =
+        std::path::absolute(path).map_err(EmbeddedError::io("resolve the path", path))?;
+    let existing = absolute
+        .ancestors()
+        .find(|ancestor| ancestor.exists())
+        .unwrap_or(Path::new("/"));
+    let real = existing
+        .canonicalize()
+        .map_err(EmbeddedError::io("inspect", existing))?;
     let rest = absolute.strip_prefix(existing).unwrap_or(Path::new(""));
     // Don't join an empty `rest`, because that would add a trailing slash.
-    Ok(if rest.as_os_str().is_empty() { real } else { real.join(rest) })
+    Ok(if rest.as_os_str().is_empty() {
+        real
+    } else {
+        real.join(rest)
+    })
 }
 
 /// Checks the data folder and its existing ancestors. Returns the topmost one that the server's user may not enter.
@@ -214,7 +269,11 @@ struct Bits {
 
 impl Bits {
     fn of(found: &Metadata) -> Self {
-        Self { mode: found.mode(), uid: found.uid(), gid: found.gid() }
+        Self {
+            mode: found.mode(),
+            uid: found.uid(),
+            gid: found.gid(),
+        }
     }
 }
 
@@ -232,7 +291,10 @@ fn may_enter(bits: &Bits, account: Account) -> bool {
 /// Returns a readable name for the fallback folder. The name is the last component of `wanted` plus a hash of the whole
 /// path, so that `/a/data` and `/b/data` get different folders.
 fn subfolder_for(wanted: &Path) -> String {
-    let name = wanted.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let name = wanted
+        .file_name()
+        .map(|name| name.to_string_lossy().into_owned())
+        .unwrap_or_default();
     format!("{name}-{}", short_hash(wanted))
 }
 
@@ -245,7 +307,11 @@ pub(super) fn short_hash(path: &Path) -> String {
 mod tests {
     use super::*;
 
-    const SERVER: Account = Account { uid: 101, gid: 104, switch: true };
+    const SERVER: Account = Account {
+        uid: 101,
+        gid: 104,
+        switch: true,
+    };
 
     #[test]
     fn the_first_class_that_fits_decides() {
@@ -259,13 +325,20 @@ mod tests {
             (0o077, 101, 0, false),
         ];
         for (mode, uid, gid, expected) in cases {
-            assert_eq!(may_enter(&Bits { mode, uid, gid }, SERVER), expected, "{mode:o} {uid}:{gid}");
+            assert_eq!(
+                may_enter(&Bits { mode, uid, gid }, SERVER),
+                expected,
+                "{mode:o} {uid}:{gid}"
+            );
         }
     }
 
     #[test]
     fn two_wanted_folders_of_one_name_get_two_fallbacks() {
-        let (one, two) = (subfolder_for(Path::new("/a/data")), subfolder_for(Path::new("/b/data")));
+        let (one, two) = (
+            subfolder_for(Path::new("/a/data")),
+            subfolder_for(Path::new("/b/data")),
+        );
         assert!(one.starts_with("data-") && two.starts_with("data-"));
         assert_ne!(one, two);
     }

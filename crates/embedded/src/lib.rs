@@ -154,7 +154,9 @@ impl Embedded {
         restore::settle(&folder).await?;
 
         let needed = cluster::major(&folder)?;
-        let needed = needed.ok_or_else(|| EmbeddedError::NoDatabase { folder: folder.path().to_owned() })?;
+        let needed = needed.ok_or_else(|| EmbeddedError::NoDatabase {
+            folder: folder.path().to_owned(),
+        })?;
         let binaries = find::obtain_anywhere(options, &folder, account, needed).await?;
         Self::run(options, folder, binaries, account, in_use).await
     }
@@ -167,7 +169,8 @@ impl Embedded {
         account: Account,
         in_use: File,
     ) -> Result<Self, EmbeddedError> {
-        let (running, attached) = server::start_or_attach(options.durable, &folder, &binaries, account).await?;
+        let (running, attached) =
+            server::start_or_attach(options.durable, &folder, &binaries, account).await?;
         tracing::info!(
             folder = %folder.path().display(),
             postgres = binaries.major(),
@@ -175,7 +178,16 @@ impl Embedded {
             "embedded Postgres accepts connections"
         );
         let durable = options.durable;
-        Ok(Self { folder, binaries, account, socket: running.socket, port: running.port, durable, attached, in_use })
+        Ok(Self {
+            folder,
+            binaries,
+            account,
+            socket: running.socket,
+            port: running.port,
+            durable,
+            attached,
+            in_use,
+        })
     }
 
     /// Returns a future that restarts Postgres whenever it exits, since no other process supervises it. Drop the future

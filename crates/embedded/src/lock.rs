@@ -35,7 +35,10 @@ pub(super) fn is_last(held: &File) -> bool {
 
 /// Acquires a file lock by polling. A blocking call can't be cancelled, so it would tie up a thread even if the gateway
 /// stopped waiting for the lock.
-async fn acquire(path: &Path, take: fn(&File) -> Result<(), TryLockError>) -> Result<File, EmbeddedError> {
+async fn acquire(
+    path: &Path,
+    take: fn(&File) -> Result<(), TryLockError>,
+) -> Result<File, EmbeddedError> {
     let file = open(path)?;
     loop {
         match take(&file) {
@@ -47,6 +50,10 @@ async fn acquire(path: &Path, take: fn(&File) -> Result<(), TryLockError>) -> Re
 }
 
 fn open(path: &Path) -> Result<File, EmbeddedError> {
-    let file = OpenOptions::new().create(true).truncate(false).write(true).open(path);
+    let file = OpenOptions::new()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(path);
     file.map_err(EmbeddedError::io("open the lock file", path))
 }

@@ -20,7 +20,9 @@ use super::cluster::{is_empty_or_missing, sync_folder};
 use super::diagnose::is_load_failure;
 use super::find::Binaries;
 use super::folder::Folder;
-use super::{Embedded, EmbeddedError, Options, backup, cluster, find, folder, lock, server, socket};
+use super::{
+    Embedded, EmbeddedError, Options, backup, cluster, find, folder, lock, server, socket,
+};
 
 /// The start of the name of a subfolder in which a cluster is being restored.
 const UNFINISHED: &str = "restoring-";
@@ -70,40 +72,64 @@ impl Restore {
     ///
     /// Fails if `file` is no backup of hookgate, if a process uses the data folder, or if that folder has a database and
     /// `replace` is not set.
-    pub async fn begin(options: &Options, file: &Path, replace: bool) -> Result<Self, EmbeddedError> {
+    pub async fn begin(
+        options: &Options,
+        file: &Path,
+        replace: bool,
+    ) -> Result<Self, EmbeddedError> {
         let mut backup = open(file)?;
         let (folder, account) = folder::prepare_for_restore(options).await?;
         let starting = lock::exclusive(&folder.starting_lock()).await?;
         let alone = lock::exclusive_if_free(&folder.gateways_lock())?;
-        let alone = alone.ok_or_else(|| EmbeddedError::InUse { folder: folder.path().to_owned() })?;
+        let alone = alone.ok_or_else(|| EmbeddedError::InUse {
+            folder: folder.path().to_owned(),
+        })?;
         // If root has just created these files, the folder's owner could not lock them.
-        for path in [folder.starting_lock(), folder.gateways_lock()].iter().filter(|_| account.switch) {
+        for path in [folder.starting_lock(), folder.gateways_lock()]
+            .iter()
+            .filter(|_| account.switch)
+        {
             lchown(path, Some(account.uid), Some(account.gid))
                 .map_err(EmbeddedError::io("change the owner of", path))?;
         }
         settle(&folder).await?;
         if !replace && !is_empty_or_missing(&folder.cluster()) {
-            return Err(EmbeddedError::HasDatabase { folder: folder.path().to_owned() });
+            return Err(EmbeddedError::HasDatabase {
+                folder: folder.path().to_owned(),
+            });
         }
 
         let binaries = find::obtain(options, &folder, account, None).await?;
-        let contents = match backup::contents(&binaries, account, from_start(&mut backup, file)?).await {
-            Ok(contents) if backup::has_schema(&contents) => contents,
-            Ok(_) => {
-                return Err(not_a_backup(file, "it is a dump without the tables and rows of the schema `hookgate`"));
-            }
-            Err(error) => return Err(unreadable(file, &binaries, error)),
-        };
+        let contents =
+            match backup::contents(&binaries, account, from_start(&mut backup, file)?).await {
+                Ok(contents) if backup::has_schema(&contents) => contents,
+                Ok(_) => {
+                    return Err(not_a_backup(
+                        file,
+                        "it is a dump without the tables and rows of the schema `hookgate`",
+                    ));
+                }
+                Err(error) => return Err(unreadable(file, &binaries, error)),
+            };
 
         let id = uuid::Uuid::new_v4().simple().to_string();
         let unfinished = folder.inside(&format!("{UNFINISHED}{}", &id[..8]));
-        fs::create_dir(unfinished.path()).map_err(EmbeddedError::io("create", unfinished.path()))?;
+        fs::create_dir(unfinished.path())
+            .map_err(EmbeddedError::io("create", unfinished.path()))?;
         account.own(unfinished.path(), 0o700)?;
         let watchdog = watch(&unfinished, &binaries, account)?;
         let in_use = lock::shared(&unfinished.gateways_lock()).await?;
         cluster::create(&unfinished, &binaries, account).await?;
         let server = Embedded::run(options, unfinished, binaries, account, in_use).await?;
-        Ok(Self { folder, file: file.to_owned(), backup, contents, server, watchdog, _locks: [starting, alone] })
+        Ok(Self {
+            folder,
+            file: file.to_owned(),
+            backup,
+            contents,
+            server,
+            watchdog,
+            _locks: [starting, alone],
+        })
     }
 
     /// Loads the backup into the new cluster. All objects go to the role `hookgate`, because a dump holds no roles.
@@ -113,16 +139,26 @@ impl Restore {
     /// Fails if the backup is cut short or damaged, or if Postgres refuses a part of it.
     pub async fn load(&mut self) -> Result<(), EmbeddedError> {
         let mut restore = self.server.client("pg_restore")?;
-        restore.args(["--exit-on-error", "--no-owner", "--no-privileges", "--no-tablespaces"]);
+        restore.args([
+            "--exit-on-error",
+            "--no-owner",
+            "--no-privileges",
+            "--no-tablespaces",
+        ]);
         restore.stdin(from_start(&mut self.backup, &self.file)?);
-        run(restore).await.map_err(|error| unreadable(&self.file, &self.server.binaries, error))?;
+        run(restore)
+            .await
+            .map_err(|error| unreadable(&self.file, &self.server.binaries, error))?;
         // A dump holds no statistics, and without them the first queries would get poor plans.
         let analyze = async {
             let mut connection = self.connect_options().connect().await?;
             connection.execute("analyze").await?;
             connection.close().await
         };
-        analyze.await.map_err(|error| EmbeddedError::Program { program: "analyze".into(), output: error.to_string() })
+        analyze.await.map_err(|error| EmbeddedError::Program {
+            program: "analyze".into(),
+            output: error.to_string(),
+        })
     }
 
     /// Returns options for connecting to the new cluster.
@@ -137,7 +173,10 @@ impl Restore {
     /// Fails if a server does not stop, or a cluster can't be renamed.
     pub async fn finish(self) -> Result<Restored, EmbeddedError> {
         let moved = self.move_into_place().await;
-        let taken_at = self.contents.lines().find_map(|line| line.strip_prefix("; Archive created at "));
+        let taken_at = self
+            .contents
+            .lines()
+            .find_map(|line| line.strip_prefix("; Archive created at "));
         let restored = moved.map(|set_aside| Restored {
             folder: self.folder.path().to_owned(),
             major: self.server.binaries.major(),
@@ -157,12 +196,18 @@ impl Restore {
     }
 
     async fn move_into_place(&self) -> Result<Option<PathBuf>, EmbeddedError> {
-        let Embedded { folder: unfinished, binaries, account, .. } = &self.server;
+        let Embedded {
+            folder: unfinished,
+            binaries,
+            account,
+            ..
+        } = &self.server;
         server::stop(unfinished, binaries, *account).await?;
         // A gateway that was killed has left its server running.
         server::signal_and_wait(&self.folder, Signal::INT).await?;
         let restored = self.folder.restored();
-        fs::rename(unfinished.cluster(), &restored).map_err(EmbeddedError::io("move the new cluster to", &restored))?;
+        fs::rename(unfinished.cluster(), &restored)
+            .map_err(EmbeddedError::io("move the new cluster to", &restored))?;
         sync_folder(self.folder.path())?;
         take_place(&self.folder).inspect_err(|_| {
             // The previous cluster can't be moved, as if it is a mount point. Every start would fail at the same step.
@@ -179,9 +224,14 @@ pub(super) async fn settle(folder: &Folder) -> Result<(), EmbeddedError> {
     for entry in fs::read_dir(folder.path()).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let is_ours = |name: &&str| {
-            name.strip_prefix(UNFINISHED).is_some_and(|id| id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit()))
+            name.strip_prefix(UNFINISHED)
+                .is_some_and(|id| id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit()))
         };
-        if let Some(unfinished) = name.to_str().filter(is_ours).map(|name| folder.inside(name)) {
+        if let Some(unfinished) = name
+            .to_str()
+            .filter(is_ours)
+            .map(|name| folder.inside(name))
+        {
             // Ignore errors: the next start tries again.
             let _ = server::signal_and_wait(&unfinished, Signal::QUIT).await;
             let _ = fs::remove_dir_all(unfinished.path());
@@ -196,58 +246,101 @@ pub(super) async fn settle(folder: &Folder) -> Result<(), EmbeddedError> {
 /// Moves the restored cluster into place. Returns the new path of the cluster that was there.
 fn take_place(folder: &Folder) -> Result<Option<PathBuf>, EmbeddedError> {
     let cluster = folder.cluster();
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let aside = (!is_empty_or_missing(&cluster)).then(|| folder.path().join(format!("postgres.before-{now}")));
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis();
+    let aside = (!is_empty_or_missing(&cluster))
+        .then(|| folder.path().join(format!("postgres.before-{now}")));
     if let Some(aside) = &aside {
         fs::rename(&cluster, aside).map_err(EmbeddedError::io("set aside", &cluster))?;
     }
-    fs::rename(folder.restored(), &cluster).map_err(EmbeddedError::io("move the new cluster to", &cluster))?;
+    fs::rename(folder.restored(), &cluster)
+        .map_err(EmbeddedError::io("move the new cluster to", &cluster))?;
     sync_folder(folder.path()).map(|()| aside)
 }
 
-fn watch(unfinished: &Folder, binaries: &Binaries, account: Account) -> Result<Child, EmbeddedError> {
+fn watch(
+    unfinished: &Folder,
+    binaries: &Binaries,
+    account: Account,
+) -> Result<Child, EmbeddedError> {
     let mut shell = account.command(Path::new("sh"));
     shell.args(["-c", WATCHDOG]).arg(binaries.program("pg_ctl"));
-    shell.arg(unfinished.path()).arg(socket::place(unfinished.path()));
-    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    shell.spawn().map_err(|error| EmbeddedError::Program { program: "sh".into(), output: error.to_string() })
+    shell
+        .arg(unfinished.path())
+        .arg(socket::place(unfinished.path()));
+    shell
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    shell.spawn().map_err(|error| EmbeddedError::Program {
+        program: "sh".into(),
+        output: error.to_string(),
+    })
 }
 
 /// Opens a file that begins as `pg_dump`'s custom format does.
 fn open(path: &Path) -> Result<File, EmbeddedError> {
-    if !fs::metadata(path).map_err(EmbeddedError::io("read", path))?.is_file() {
-        return Err(EmbeddedError::NotAFile { path: path.to_owned() });
+    if !fs::metadata(path)
+        .map_err(EmbeddedError::io("read", path))?
+        .is_file()
+    {
+        return Err(EmbeddedError::NotAFile {
+            path: path.to_owned(),
+        });
     }
     let mut file = File::open(path).map_err(EmbeddedError::io("read", path))?;
     let mut start = [0; 5];
     match file.read_exact(&mut start) {
         Ok(()) if start == *b"PGDMP" => Ok(file),
-        Ok(()) if start.starts_with(b"\x1f\x8b") => Err(not_a_backup(path, "it is compressed with gzip")),
-        Ok(()) => Err(not_a_backup(path, "it is not in the custom format of pg_dump")),
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(not_a_backup(path, "it is empty or cut short")),
+        Ok(()) if start.starts_with(b"\x1f\x8b") => {
+            Err(not_a_backup(path, "it is compressed with gzip"))
+        }
+        Ok(()) => Err(not_a_backup(
+            path,
+            "it is not in the custom format of pg_dump",
+        )),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            Err(not_a_backup(path, "it is empty or cut short"))
+        }
         Err(error) => Err(EmbeddedError::io("read", path)(error)),
     }
 }
 
 /// Another handle of the open backup, for a program that reads it from the start.
 fn from_start(backup: &mut File, path: &Path) -> Result<File, EmbeddedError> {
-    backup.rewind().and_then(|()| backup.try_clone()).map_err(EmbeddedError::io("read", path))
+    backup
+        .rewind()
+        .and_then(|()| backup.try_clone())
+        .map_err(EmbeddedError::io("read", path))
 }
 
 fn not_a_backup(path: &Path, reason: &'static str) -> EmbeddedError {
-    EmbeddedError::NotABackup { path: path.to_owned(), reason }
+    EmbeddedError::NotABackup {
+        path: path.to_owned(),
+        reason,
+    }
 }
 
 /// Explains a failure of `pg_restore`.
 fn unreadable(path: &Path, binaries: &Binaries, error: EmbeddedError) -> EmbeddedError {
-    let EmbeddedError::Program { output, .. } = &error else { return error };
+    let EmbeddedError::Program { output, .. } = &error else {
+        return error;
+    };
     if output.lines().next().is_some_and(is_load_failure) {
         return error;
     }
     let path = path.to_owned();
     if output.contains("unsupported version") {
-        return EmbeddedError::NewerBackup { path, major: binaries.major() };
+        return EmbeddedError::NewerBackup {
+            path,
+            major: binaries.major(),
+        };
     }
     // Later lines may quote rows.
-    EmbeddedError::NotRestored { path, reason: output.lines().next().unwrap_or_default().to_owned() }
+    EmbeddedError::NotRestored {
+        path,
+        reason: output.lines().next().unwrap_or_default().to_owned(),
+    }
 }

@@ -65,9 +65,17 @@ pub(super) async fn start_or_attach(
         };
         // Keep trying until the timeout. If the server is shutting down, a later iteration finds it gone and restarts
         // it.
-        let limit = if refusal.recovering { START_LIMIT } else { ANSWER_LIMIT };
+        let limit = if refusal.recovering {
+            START_LIMIT
+        } else {
+            ANSWER_LIMIT
+        };
         if refused_since.get_or_insert_with(Instant::now).elapsed() > limit {
-            return Err(EmbeddedError::NotAnswering { pid: running.pid, folder: cluster, reason: refusal.reason });
+            return Err(EmbeddedError::NotAnswering {
+                pid: running.pid,
+                folder: cluster,
+                reason: refusal.reason,
+            });
         }
         tokio::time::sleep(RETRY).await;
     }
@@ -99,7 +107,8 @@ struct Refusal {
 /// Tries to connect. The timeout is needed because a suspended server (SIGSTOP) accepts connections but never responds.
 async fn try_connect(running: &Running) -> Result<(), Refusal> {
     let connecting = async {
-        let mut connection = PgConnection::connect_with(&connect_options(&running.socket, running.port)).await?;
+        let mut connection =
+            PgConnection::connect_with(&connect_options(&running.socket, running.port)).await?;
         connection.ping().await?;
         connection.close().await
     };
@@ -107,14 +116,25 @@ async fn try_connect(running: &Running) -> Result<(), Refusal> {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) => {
             let code = error.as_database_error().and_then(|refused| refused.code());
-            Err(Refusal { recovering: code.as_deref() == Some(CANNOT_CONNECT_NOW), reason: error.to_string() })
+            Err(Refusal {
+                recovering: code.as_deref() == Some(CANNOT_CONNECT_NOW),
+                reason: error.to_string(),
+            })
         }
-        Err(_) => Err(Refusal { reason: "the connection timed out".to_owned(), recovering: false }),
+        Err(_) => Err(Refusal {
+            reason: "the connection timed out".to_owned(),
+            recovering: false,
+        }),
     }
 }
 
 /// Starts Postgres. Returns `false` if another process turns out to have started it already.
-async fn start(durable: bool, folder: &Folder, binaries: &Binaries, account: Account) -> Result<bool, EmbeddedError> {
+async fn start(
+    durable: bool,
+    folder: &Folder,
+    binaries: &Binaries,
+    account: Account,
+) -> Result<bool, EmbeddedError> {
     let socket = socket::prepare(folder, account)?;
     settings::write(durable, folder, &socket, binaries, account).await?;
     remove_misleading_pid(&folder.cluster())?;
@@ -141,15 +161,26 @@ async fn start(durable: bool, folder: &Folder, binaries: &Binaries, account: Acc
         }
         let said = log_since(&folder.log(), logged);
         if !held_by_leftovers(&said) || since.elapsed() > LEFTOVER_LIMIT {
-            let output = if said.is_empty() { failure.to_string() } else { said };
-            return Err(EmbeddedError::Program { program: format!("starting Postgres {}", binaries.major()), output });
+            let output = if said.is_empty() {
+                failure.to_string()
+            } else {
+                said
+            };
+            return Err(EmbeddedError::Program {
+                program: format!("starting Postgres {}", binaries.major()),
+                output,
+            });
         }
         tokio::time::sleep(RETRY).await;
     }
 }
 
 /// Stops the server if it is running.
-pub(super) async fn stop(folder: &Folder, binaries: &Binaries, account: Account) -> Result<(), EmbeddedError> {
+pub(super) async fn stop(
+    folder: &Folder,
+    binaries: &Binaries,
+    account: Account,
+) -> Result<(), EmbeddedError> {
     if postmaster(&folder.cluster()).is_none() {
         return Ok(());
     }
@@ -162,15 +193,23 @@ pub(super) async fn stop(folder: &Folder, binaries: &Binaries, account: Account)
 /// shutdown, and SIGQUIT for an immediate one: <https://www.postgresql.org/docs/current/server-shutdown.html>
 pub(super) async fn signal_and_wait(folder: &Folder, signal: Signal) -> Result<(), EmbeddedError> {
     let cluster = folder.cluster();
-    let Some(running) = postmaster(&cluster).filter(|running| works_in(running.pid, &cluster)) else { return Ok(()) };
+    let Some(running) = postmaster(&cluster).filter(|running| works_in(running.pid, &cluster))
+    else {
+        return Ok(());
+    };
     if let Some(pid) = Pid::from_raw(running.pid) {
-        kill_process(pid, signal).map_err(|error| EmbeddedError::io("stop the server of", &cluster)(error.into()))?;
+        kill_process(pid, signal)
+            .map_err(|error| EmbeddedError::io("stop the server of", &cluster)(error.into()))?;
     }
     let since = Instant::now();
     while postmaster(&cluster).is_some() {
         if since.elapsed() > STOP_LIMIT {
             let reason = "it does not shut down".to_owned();
-            return Err(EmbeddedError::NotAnswering { pid: running.pid, folder: cluster, reason });
+            return Err(EmbeddedError::NotAnswering {
+                pid: running.pid,
+                folder: cluster,
+                reason,
+            });
         }
         tokio::time::sleep(RETRY).await;
     }
@@ -179,14 +218,28 @@ pub(super) async fn signal_and_wait(folder: &Folder, signal: Signal) -> Result<(
 
 /// Whether this is the server of `cluster`. A copy of a running cluster has the pid file of the original.
 fn works_in(pid: i32, cluster: &Path) -> bool {
-    let named = || Some(PathBuf::from(fs::read_to_string(pid_file(cluster)).ok()?.lines().nth(1)?));
-    let folder = fs::read_link(format!("/proc/{pid}/cwd")).ok().or_else(named);
+    let named = || {
+        Some(PathBuf::from(
+            fs::read_to_string(pid_file(cluster)).ok()?.lines().nth(1)?,
+        ))
+    };
+    let folder = fs::read_link(format!("/proc/{pid}/cwd"))
+        .ok()
+        .or_else(named);
     folder.and_then(|folder| folder.canonicalize().ok()) == cluster.canonicalize().ok()
 }
 
-fn pg_ctl(folder: &Folder, binaries: &Binaries, account: Account, limit: Duration) -> tokio::process::Command {
+fn pg_ctl(
+    folder: &Folder,
+    binaries: &Binaries,
+    account: Account,
+    limit: Duration,
+) -> tokio::process::Command {
     let mut command = account.command(&binaries.program("pg_ctl"));
-    command.arg("-D").arg(folder.cluster()).args(["-w", "-s", "-t", &limit.as_secs().to_string()]);
+    command
+        .arg("-D")
+        .arg(folder.cluster())
+        .args(["-w", "-s", "-t", &limit.as_secs().to_string()]);
     command
 }
 
@@ -216,7 +269,10 @@ fn is_postgres(pid: i32) -> bool {
         return false;
     }
     match fs::read(format!("/proc/{pid}/cmdline")) {
-        Ok(words) => words.split(|byte| *byte == 0).next().is_some_and(is_server_program),
+        Ok(words) => words
+            .split(|byte| *byte == 0)
+            .next()
+            .is_some_and(is_server_program),
         // `/proc` is missing or hides other users' processes. The pid exists, so assume that it is Postgres.
         Err(_) => true,
     }
@@ -242,7 +298,10 @@ fn exists(pid: i32) -> bool {
 /// detects a running server by its shared memory.
 fn remove_misleading_pid(cluster: &Path) -> Result<(), EmbeddedError> {
     let path = pid_file(cluster);
-    let Some(stale) = fs::read_to_string(&path).ok().and_then(|text| text.lines().next()?.trim().parse().ok()) else {
+    let Some(stale) = fs::read_to_string(&path)
+        .ok()
+        .and_then(|text| text.lines().next()?.trim().parse().ok())
+    else {
         return Ok(());
     };
     if exists(stale) && !is_postgres(stale) {
@@ -254,7 +313,8 @@ fn remove_misleading_pid(cluster: &Path) -> Result<(), EmbeddedError> {
 /// Whether the start failed because of a killed server's lock files or shared memory. A killed process keeps its pid
 /// until it is reaped. Until then, Postgres treats the lock files of the cluster and of the socket as in use.
 fn held_by_leftovers(log: &str) -> bool {
-    let is_locked = |line: &str| line.contains("lock file \"") && line.contains("\" already exists");
+    let is_locked =
+        |line: &str| line.contains("lock file \"") && line.contains("\" already exists");
     log.contains("pre-existing shared memory block") || log.lines().any(is_locked)
 }
 
@@ -262,13 +322,19 @@ fn prepare_log(log: &Path, account: Account) -> Result<(), EmbeddedError> {
     if fs::metadata(log).is_ok_and(|found| found.len() > LOG_BYTES) {
         let _ = fs::rename(log, log.with_extension("log.old"));
     }
-    OpenOptions::new().create(true).append(true).open(log).map_err(EmbeddedError::io("open", log))?;
+    OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(log)
+        .map_err(EmbeddedError::io("open", log))?;
     account.own(log, 0o600)
 }
 
 fn log_since(log: &Path, offset: u64) -> String {
     let bytes = fs::read(log).unwrap_or_default();
-    let fresh = bytes.get(usize::try_from(offset).unwrap_or(usize::MAX)..).unwrap_or_default();
+    let fresh = bytes
+        .get(usize::try_from(offset).unwrap_or(usize::MAX)..)
+        .unwrap_or_default();
     String::from_utf8_lossy(fresh).trim().to_owned()
 }
 
@@ -279,18 +345,29 @@ mod tests {
     #[test]
     fn a_pid_file_tells_where_to_connect_and_a_half_written_one_nothing() {
         let whole = "12\n/d/postgres\n1700000000\n5432\n/d/socket\n\n 1 2\nready   \n";
-        assert_eq!(parse(whole), Some(Running { pid: 12, port: 5432, socket: "/d/socket".into() }));
+        assert_eq!(
+            parse(whole),
+            Some(Running {
+                pid: 12,
+                port: 5432,
+                socket: "/d/socket".into()
+            })
+        );
         assert_eq!(parse("12\n/d/postgres\n"), None);
         assert_eq!(parse(""), None);
     }
 
     #[test]
     fn a_lock_of_a_server_that_was_just_killed_is_waited_for() {
-        assert!(held_by_leftovers("FATAL:  lock file \"postmaster.pid\" already exists\n"));
+        assert!(held_by_leftovers(
+            "FATAL:  lock file \"postmaster.pid\" already exists\n"
+        ));
         assert!(held_by_leftovers(
             "LOG:  starting\nFATAL:  lock file \"/d/socket/.s.PGSQL.5432.lock\" already exists\n"
         ));
-        assert!(!held_by_leftovers("FATAL:  could not create lock file \"postmaster.pid\": Permission denied\n"));
+        assert!(!held_by_leftovers(
+            "FATAL:  could not create lock file \"postmaster.pid\": Permission denied\n"
+        ));
     }
 
     #[test]

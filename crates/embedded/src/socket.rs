@@ -24,7 +24,11 @@ pub(super) fn prepare(folder: &Folder, account: Account) -> Result<PathBuf, Embe
     match DirBuilder::new().mode(0o700).create(&socket) {
         Ok(()) => account.own(&socket, 0o700)?,
         Err(error) if error.kind() == ErrorKind::AlreadyExists => take_over(&socket, account)?,
-        Err(error) => return Err(EmbeddedError::io("create the socket folder", &socket)(error)),
+        Err(error) => {
+            return Err(EmbeddedError::io("create the socket folder", &socket)(
+                error,
+            ));
+        }
     }
     Ok(socket)
 }
@@ -34,7 +38,11 @@ pub(super) fn prepare(folder: &Folder, account: Account) -> Result<PathBuf, Embe
 pub(super) fn place(data: &Path) -> PathBuf {
     let inside = data.join("socket");
     let longest = inside.as_os_str().len() + format!("/.s.PGSQL.{PORT}").len();
-    if longest <= PATH_MAX { inside } else { Path::new("/tmp").join(format!("hookgate-{}", short_hash(data))) }
+    if longest <= PATH_MAX {
+        inside
+    } else {
+        Path::new("/tmp").join(format!("hookgate-{}", short_hash(data)))
+    }
 }
 
 /// Checks a folder that already exists. In `/tmp` any user may have created it, so links and other users' folders are
@@ -42,7 +50,9 @@ pub(super) fn place(data: &Path) -> PathBuf {
 fn take_over(socket: &Path, account: Account) -> Result<(), EmbeddedError> {
     let found = fs::symlink_metadata(socket).map_err(EmbeddedError::io("inspect", socket))?;
     if !found.is_dir() || found.mode() & 0o077 != 0 {
-        return Err(EmbeddedError::NotPrivate { path: socket.to_owned() });
+        return Err(EmbeddedError::NotPrivate {
+            path: socket.to_owned(),
+        });
     }
     // Fix the owner if a gateway running as root created the folder but crashed before calling `chown`.
     if account.switch && found.uid() == 0 {

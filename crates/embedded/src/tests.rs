@@ -8,8 +8,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::{Embedded, EmbeddedError, Options, Restore};
 
-pub(crate) const UNLOADABLE: &str =
-    "#!/bin/sh\necho \"$0: error while loading shared libraries: libxml2.so.2: cannot open\" >&2\nexit 127\n";
+pub(crate) const UNLOADABLE: &str = "#!/bin/sh\necho \"$0: error while loading shared libraries: libxml2.so.2: cannot open\" >&2\nexit 127\n";
 
 pub(crate) fn prints_version(major: u32) -> String {
     format!("#!/bin/sh\necho 'postgres (PostgreSQL) {major}.1'\n")
@@ -20,7 +19,10 @@ pub(crate) fn set_mode(path: &Path, mode: u32) {
 }
 
 pub(crate) fn write_programs(bin: &Path, script: &str) {
-    let missing: Vec<_> = bin.ancestors().take_while(|folder| !folder.exists()).collect();
+    let missing: Vec<_> = bin
+        .ancestors()
+        .take_while(|folder| !folder.exists())
+        .collect();
     fs::create_dir_all(bin).unwrap();
     for folder in missing {
         set_mode(folder, 0o755);
@@ -45,7 +47,10 @@ impl TestFolder {
 
         let folder = tempfile::tempdir().unwrap();
         set_mode(folder.path(), 0o755);
-        Self { folder, _serial: serial }
+        Self {
+            folder,
+            _serial: serial,
+        }
     }
 
     pub(crate) fn join(&self, path: &str) -> PathBuf {
@@ -64,14 +69,20 @@ impl TestFolder {
 
     fn options_with_programs(&self, script: &str) -> Options {
         write_programs(&self.join("bin"), script);
-        Options { pg_bin: Some(self.join("bin")), ..self.options("data") }
+        Options {
+            pg_bin: Some(self.join("bin")),
+            ..self.options("data")
+        }
     }
 }
 
 #[track_caller]
 pub(crate) fn assert_mentions(message: &impl ToString, expected: &str) {
     let message = message.to_string();
-    assert!(message.contains(expected), "{expected:?} is missing from: {message}");
+    assert!(
+        message.contains(expected),
+        "{expected:?} is missing from: {message}"
+    );
 }
 
 #[track_caller]
@@ -97,7 +108,11 @@ async fn a_missing_library_is_explained_for_new_and_existing_clusters() {
     // A backup also tries the programs that last ran the cluster.
     let last_command = format!("{} \"-D\"", folder.join("bin/postgres").display());
     fs::write(folder.join("data/postgres/postmaster.opts"), last_command).unwrap();
-    assert_explains_missing_library(&Embedded::start_existing(&folder.options("data")).await.unwrap_err());
+    assert_explains_missing_library(
+        &Embedded::start_existing(&folder.options("data"))
+            .await
+            .unwrap_err(),
+    );
 }
 
 #[tokio::test]
@@ -116,7 +131,9 @@ async fn a_library_that_pg_restore_needs_is_not_blamed_on_the_backup() {
     fs::write(folder.join("bin/pg_restore"), UNLOADABLE).unwrap();
     fs::write(folder.join("backup"), "PGDMP and the rest").unwrap();
 
-    let error = Restore::begin(&options, &folder.join("backup"), false).await.unwrap_err();
+    let error = Restore::begin(&options, &folder.join("backup"), false)
+        .await
+        .unwrap_err();
     assert!(matches!(error, EmbeddedError::Program { .. }), "{error}");
     assert_explains_missing_library(&error);
 }
@@ -125,7 +142,11 @@ async fn a_library_that_pg_restore_needs_is_not_blamed_on_the_backup() {
 async fn other_reasons_why_a_server_does_not_run_are_given() {
     let folder = TestFolder::new().await;
     let cases = [
-        ("#!/missing/loader\n", 0o755, "loader or interpreter is missing"),
+        (
+            "#!/missing/loader\n",
+            0o755,
+            "loader or interpreter is missing",
+        ),
         ("#!/bin/sh\n", 0o644, "needs execute permission"),
         ("#!/bin/sh\nkill -KILL $$\n", 0o755, "SIGKILL"),
         ("#!/bin/sh\necho something else\n", 0o755, "something else"),

@@ -11,7 +11,9 @@ const REISSUE: &str = "issue it again with the host in `subjectAltName`, as with
 
 /// Continues "the certificate …", if that is the cause of `error`. `option` is the table that holds `ca`.
 pub fn remedy(error: &(dyn Error + 'static), option: &str) -> Option<String> {
-    let rustls::Error::InvalidCertificate(fault) = cause(error)? else { return None };
+    let rustls::Error::InvalidCertificate(fault) = cause(error)? else {
+        return None;
+    };
     let is = |known| matches!(fault, Fault::Other(other) if other.0.downcast_ref::<webpki::Error>() == Some(&known));
     Some(match fault {
         Fault::UnknownIssuer => {

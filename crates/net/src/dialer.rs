@@ -16,7 +16,9 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -58,52 +60,93 @@ pub struct Dialer {
 impl Dialer {
     /// The dialer for a gateway's calls, which heed the proxy and the certificates of `outbound`.
     pub fn of(outbound: &OutboundSettings, resolver: Resolver) -> Arc<Self> {
-        Arc::new(Self { resolver, outbound: Some(Arc::new(outbound.clone())), ..Self::direct() })
+        Arc::new(Self {
+            resolver,
+            outbound: Some(Arc::new(outbound.clone())),
+            ..Self::direct()
+        })
     }
 
     /// A dialer that heeds nothing of `[outbound]`: for commands, and for the metadata services of this machine.
     pub fn direct() -> Self {
         let provider = CryptoProvider::get_default().cloned();
-        let provider = provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
-        Self { resolver: Resolver::unrestricted(), outbound: None, server_name: None, provider, system: Arc::default() }
+        let provider =
+            provider.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()));
+        Self {
+            resolver: Resolver::unrestricted(),
+            outbound: None,
+            server_name: None,
+            provider,
+            system: Arc::default(),
+        }
     }
 
     /// Like [`Self::direct`], but accepts every certificate. Only for requests that hold no secret.
     pub fn trusting_anybody() -> Self {
         let dialer = Self::direct();
         let algorithms = dialer.provider.signature_verification_algorithms;
-        dialer.system.get_or_init(|| Arc::new(OwnAuthority { usual: None, named: Vec::new(), algorithms }));
+        dialer.system.get_or_init(|| {
+            Arc::new(OwnAuthority {
+                usual: None,
+                named: Vec::new(),
+                algorithms,
+            })
+        });
         dialer
     }
 
     /// This dialer with another [`Self::server_name`].
     pub fn expecting(&self, name: Option<&str>) -> Self {
-        Self { server_name: name.map(str::to_owned), ..self.clone() }
+        Self {
+            server_name: name.map(str::to_owned),
+            ..self.clone()
+        }
     }
 
     /// The dialer for buckets and for AWS's services that hand out credentials.
     pub(crate) fn for_aws(&self) -> Self {
-        Self { resolver: self.resolver.with_private(), ..self.clone() }
+        Self {
+            resolver: self.resolver.with_private(),
+            ..self.clone()
+        }
     }
 
     /// The addresses of `host` that `outbound` allows: at least one. `host` is a name or an address, as in a URL.
     pub async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BoxError> {
-        Ok(self.resolver.addresses_of(host).await?.into_iter().map(|address| (address, port).into()).collect())
+        Ok(self
+            .resolver
+            .addresses_of(host)
+            .await?
+            .into_iter()
+            .map(|address| (address, port).into())
+            .collect())
     }
 
     /// Connects to a server within the forward's `connect_timeout`.
-    pub async fn connect(&self, host: &str, port: u16, tls: bool, settings: &Connection) -> Result<Dialed, BoxError> {
+    pub async fn connect(
+        &self,
+        host: &str,
+        port: u16,
+        tls: bool,
+        settings: &Connection,
+    ) -> Result<Dialed, BoxError> {
         let deadline = Instant::now() + settings.connect_timeout;
         let connecting = async {
             let tcp = reach(self.addresses(host, port).await?, deadline).await?;
             let (tcp, reset) = Socket::new(tcp)?;
             if !tls {
-                return Ok::<_, BoxError>(Dialed { stream: Box::new(tcp), reset });
+                return Ok::<_, BoxError>(Dialed {
+                    stream: Box::new(tcp),
+                    reset,
+                });
             }
             let name = tls_name(self.server_name.as_deref().unwrap_or(host))?;
             let connector = TlsConnector::from(Arc::new(self.tls(settings.tls.as_ref())?));
             let failed = |error| format!("TLS failed: {}", certificate::explained(&error));
-            Ok(Dialed { stream: Box::new(connector.connect(name, tcp).await.map_err(failed)?), reset })
+            Ok(Dialed {
+                stream: Box::new(connector.connect(name, tcp).await.map_err(failed)?),
+                reset,
+            })
         };
         timeout_at(deadline, connecting).await.map_err(|_| SILENT)?
     }
@@ -120,11 +163,17 @@ impl Dialer {
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
-        let Some((certificate, key)) = tls.and_then(|tls| tls.client_cert.as_ref().zip(tls.client_key.as_ref())) else {
+        let Some((certificate, key)) =
+            tls.and_then(|tls| tls.client_cert.as_ref().zip(tls.client_key.as_ref()))
+        else {
             return Ok(config.with_no_client_auth());
         };
-        let chain = CertificateDer::pem_slice_iter(certificate.expose().as_bytes()).collect::<Result<_, _>>()?;
-        Ok(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.expose().as_bytes())?)?)
+        let chain = CertificateDer::pem_slice_iter(certificate.expose().as_bytes())
+            .collect::<Result<_, _>>()?;
+        Ok(config.with_client_auth_cert(
+            chain,
+            PrivateKeyDer::from_pem_slice(key.expose().as_bytes())?,
+        )?)
     }
 
     fn system(&self) -> Result<Arc<dyn ServerCertVerifier>, Error> {
@@ -138,7 +187,9 @@ impl Dialer {
 
 /// The host name to check the certificate against. Strips the brackets that URLs put around IPv6 addresses.
 pub(crate) fn tls_name(host: &str) -> Result<ServerName<'static>, BoxError> {
-    Ok(ServerName::try_from(host.trim_matches(['[', ']']).to_owned())?)
+    Ok(ServerName::try_from(
+        host.trim_matches(['[', ']']).to_owned(),
+    )?)
 }
 
 const SILENT: &str = "it did not answer within `connect_timeout`";
@@ -147,10 +198,18 @@ const SILENT: &str = "it did not answer within `connect_timeout`";
 async fn reach(addresses: Vec<SocketAddr>, deadline: Instant) -> Result<TcpStream, BoxError> {
     let mut why = BoxError::from(SILENT);
     for (tried, address) in addresses.iter().enumerate() {
-        match timeout(left(deadline) / (addresses.len() - tried) as u32, TcpStream::connect(address)).await {
+        match timeout(
+            left(deadline) / (addresses.len() - tried) as u32,
+            TcpStream::connect(address),
+        )
+        .await
+        {
             Ok(Ok(tcp)) => {
                 tcp.set_nodelay(true)?;
-                let probes = TcpKeepalive::new().with_time(PROBE).with_interval(PROBE).with_retries(PROBES);
+                let probes = TcpKeepalive::new()
+                    .with_time(PROBE)
+                    .with_interval(PROBE)
+                    .with_retries(PROBES);
                 SockRef::from(&tcp).set_tcp_keepalive(&probes)?;
                 return Ok(tcp);
             }
@@ -171,13 +230,20 @@ struct OwnAuthority {
 
 impl OwnAuthority {
     fn new(ca: &[u8], provider: &Arc<CryptoProvider>) -> Result<Self, BoxError> {
-        let named: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(ca).collect::<Result<_, _>>()?;
+        let named: Vec<CertificateDer<'static>> =
+            CertificateDer::pem_slice_iter(ca).collect::<Result<_, _>>()?;
         let mut roots = RootCertStore::empty();
         for certificate in &named {
             roots.add(certificate.clone())?;
         }
-        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build()?;
-        Ok(Self { usual: Some(usual), named, algorithms: provider.signature_verification_algorithms })
+        let usual =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider))
+                .build()?;
+        Ok(Self {
+            usual: Some(usual),
+            named,
+            algorithms: provider.signature_verification_algorithms,
+        })
     }
 }
 
@@ -190,7 +256,9 @@ impl ServerCertVerifier for OwnAuthority {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(usual) = &self.usual else { return Ok(ServerCertVerified::assertion()) };
+        let Some(usual) = &self.usual else {
+            return Ok(ServerCertVerified::assertion());
+        };
         match usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
             // Accept a CA certificate as the server's certificate if `tls.ca` lists it. The standard verifier has
             // already checked the dates, so only the host name is left to check.
@@ -198,7 +266,10 @@ impl ServerCertVerifier for OwnAuthority {
                 if why.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
                     && self.named.contains(end_entity) =>
             {
-                rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+                rustls::client::verify_server_name(
+                    &ParsedCertificate::try_from(end_entity)?,
+                    server_name,
+                )?;
                 Ok(ServerCertVerified::assertion())
             }
             judged => judged,

@@ -26,7 +26,11 @@ pub enum Failure {
 impl Failure {
     /// The server answered that it did not take the message. `status` is the nearest code of HTTP.
     pub fn refused(status: u16, why: String, permanent: &Permanent) -> Self {
-        let retry = if permanent.holds(status) { Retry::Never } else { Retry::Later(None) };
+        let retry = if permanent.holds(status) {
+            Retry::Never
+        } else {
+            Retry::Later(None)
+        };
         Self::Refused(Refusal {
             status,
             why,
@@ -51,13 +55,16 @@ impl Failure {
 
     /// The message has `size` bytes, and `whose` limit, such as "the server's `max_payload`", is lower.
     pub fn too_large(size: usize, limit: usize, whose: &str) -> Self {
-        Self::above(&format!("it has {size} bytes, and {whose} is {limit} bytes"))
+        Self::above(&format!(
+            "it has {size} bytes, and {whose} is {limit} bytes"
+        ))
     }
 
     /// The message is too large, as `how` explains. No retry would change that, so the job is dead at once.
     pub fn above(how: &str) -> Self {
-        let why =
-            format!("the message is too large: {how}. Raise the limit or shorten it with `transform`, and replay it");
+        let why = format!(
+            "the message is too large: {how}. Raise the limit or shorten it with `transform`, and replay it"
+        );
         Self::Refused(Refusal {
             status: 413,
             why,
@@ -101,11 +108,17 @@ pub fn left(deadline: Instant) -> Duration {
 }
 
 /// The first error of this type among an error and its causes.
-pub(crate) fn cause<'a, E: std::error::Error + 'static>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a E> {
+pub(crate) fn cause<'a, E: std::error::Error + 'static>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> Option<&'a E> {
     // An I/O error does not give the error that it wraps as its source.
     let causes = std::iter::successors(Some(error), |&error| {
-        let wrapped = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        wrapped.map(|inner| inner as &(dyn std::error::Error + 'static)).or_else(|| error.source())
+        let wrapped = error
+            .downcast_ref::<std::io::Error>()
+            .and_then(std::io::Error::get_ref);
+        wrapped
+            .map(|inner| inner as &(dyn std::error::Error + 'static))
+            .or_else(|| error.source())
     });
     causes.into_iter().find_map(|error| error.downcast_ref())
 }

@@ -8,7 +8,11 @@
 //! - A connection whose request is given up is reset, so that the request does not arrive later.
 //! - A failure says whether anything may have been sent, so that the caller knows whether a retry is safe.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[allow(unused_imports, reason = "for whatever logs here later")]
 #[macro_use(module_path)]

@@ -26,14 +26,25 @@ impl MaskedSecrets {
     pub fn mask_so_far<'t>(&self, text: &'t [u8]) -> (Vec<u8>, &'t [u8]) {
         let mut masked = Vec::with_capacity(text.len());
         let mut is_first_byte = [false; 256];
-        self.0.iter().for_each(|secret| is_first_byte[usize::from(secret[0])] = true);
+        self.0
+            .iter()
+            .for_each(|secret| is_first_byte[usize::from(secret[0])] = true);
         let mut rest = text;
         loop {
-            let plain = rest.iter().position(|byte| is_first_byte[usize::from(*byte)]).unwrap_or(rest.len());
+            let plain = rest
+                .iter()
+                .position(|byte| is_first_byte[usize::from(*byte)])
+                .unwrap_or(rest.len());
             masked.extend_from_slice(&rest[..plain]);
             rest = &rest[plain..];
-            let Some((first, others)) = rest.split_first() else { return (masked, rest) };
-            match self.0.iter().find(|secret| rest.starts_with(secret) || secret.starts_with(rest)) {
+            let Some((first, others)) = rest.split_first() else {
+                return (masked, rest);
+            };
+            match self
+                .0
+                .iter()
+                .find(|secret| rest.starts_with(secret) || secret.starts_with(rest))
+            {
                 Some(secret) if secret.len() > rest.len() => return (masked, rest),
                 Some(secret) => {
                     masked.extend_from_slice(MASK);
@@ -54,7 +65,11 @@ mod tests {
 
     #[test]
     fn a_secret_is_masked_wherever_the_text_is_split() {
-        let secrets = MaskedSecrets::new(vec![b"ssecret".to_vec(), b"ssecret-too".to_vec(), b"a".to_vec()]);
+        let secrets = MaskedSecrets::new(vec![
+            b"ssecret".to_vec(),
+            b"ssecret-too".to_vec(),
+            b"a".to_vec(),
+        ]);
         let text = b"a sssecret, ssecret-too and ss";
         for cut in 0..text.len() {
             let (mut masked, rest) = secrets.mask_so_far(&text[..cut]);

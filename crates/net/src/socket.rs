@@ -41,7 +41,9 @@ pub struct Reset(Weak<Mutex<State>>);
 impl Reset {
     /// When this returns, nothing more leaves this machine on the connection.
     pub fn now(&self) {
-        let Some(state) = self.0.upgrade() else { return };
+        let Some(state) = self.0.upgrade() else {
+            return;
+        };
         let waiting = {
             let mut state = locked(&state);
             state.tcp = None;
@@ -56,9 +58,15 @@ impl Reset {
     pub(crate) fn at_first_loss(&self) {
         #[cfg(target_os = "linux")]
         if let Some(state) = self.0.upgrade()
-            && let State { tcp: Some(tcp), is_given_up, .. } = &mut *locked(&state)
+            && let State {
+                tcp: Some(tcp),
+                is_given_up,
+                ..
+            } = &mut *locked(&state)
             && is_stalled(tcp) == Some(false)
-            && SockRef::from(&*tcp).set_tcp_user_timeout(Some(std::time::Duration::from_millis(1))).is_ok()
+            && SockRef::from(&*tcp)
+                .set_tcp_user_timeout(Some(std::time::Duration::from_millis(1)))
+                .is_ok()
         {
             *is_given_up = true;
             return;
@@ -75,20 +83,37 @@ fn is_stalled(tcp: &TcpStream) -> Option<bool> {
     use std::os::fd::AsRawFd as _;
     use std::os::unix::fs::MetadataExt as _;
 
-    let own = std::fs::metadata(format!("/proc/self/fd/{}", tcp.as_raw_fd())).ok()?.ino().to_string();
-    let table = if tcp.local_addr().ok()?.is_ipv4() { "/proc/self/net/tcp" } else { "/proc/self/net/tcp6" };
-    io::BufReader::new(std::fs::File::open(table).ok()?).lines().map_while(Result::ok).find_map(|line| {
-        let [_, _, _, _, _, timer, resends, _, _, inode, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-            return None;
-        };
-        (inode == own).then(|| timer.starts_with("04:") || resends != "00000000")
-    })
+    let own = std::fs::metadata(format!("/proc/self/fd/{}", tcp.as_raw_fd()))
+        .ok()?
+        .ino()
+        .to_string();
+    let table = if tcp.local_addr().ok()?.is_ipv4() {
+        "/proc/self/net/tcp"
+    } else {
+        "/proc/self/net/tcp6"
+    };
+    io::BufReader::new(std::fs::File::open(table).ok()?)
+        .lines()
+        .map_while(Result::ok)
+        .find_map(|line| {
+            let [_, _, _, _, _, timer, resends, _, _, inode, ..] =
+                line.split_whitespace().collect::<Vec<_>>()[..]
+            else {
+                return None;
+            };
+            (inode == own).then(|| timer.starts_with("04:") || resends != "00000000")
+        })
 }
 
 impl Socket {
     pub(crate) fn new(tcp: TcpStream) -> io::Result<(Self, Reset)> {
         tcp.set_zero_linger()?;
-        let state = State { tcp: Some(tcp), awaits_answer: false, is_given_up: false, waiting: [None, None] };
+        let state = State {
+            tcp: Some(tcp),
+            awaits_answer: false,
+            is_given_up: false,
+            waiting: [None, None],
+        };
         let state = Arc::new(Mutex::new(state));
         let reset = Reset(Arc::downgrade(&state));
         Ok((Self(state), reset))
@@ -113,7 +138,11 @@ impl Socket {
 
 impl Drop for State {
     fn drop(&mut self) {
-        if let Some(tcp) = self.tcp.as_ref().filter(|_| !self.awaits_answer && !self.is_given_up) {
+        if let Some(tcp) = self
+            .tcp
+            .as_ref()
+            .filter(|_| !self.awaits_answer && !self.is_given_up)
+        {
             // This only spares the server a line in its log.
             let _ = SockRef::from(tcp).set_linger(None);
         }
@@ -121,13 +150,21 @@ impl Drop for State {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         self.poll(Side::Reading, cx, |tcp, cx| tcp.poll_read(cx, buffer))
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll(Side::Writing, cx, |tcp, cx| tcp.poll_write(cx, bytes))
     }
 
@@ -136,7 +173,9 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll(Side::Writing, cx, |tcp, cx| tcp.poll_write_vectored(cx, slices))
+        self.poll(Side::Writing, cx, |tcp, cx| {
+            tcp.poll_write_vectored(cx, slices)
+        })
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -148,9 +187,16 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let State { tcp, awaits_answer, is_given_up, .. } = &mut *locked(&self.0);
+        let State {
+            tcp,
+            awaits_answer,
+            is_given_up,
+            ..
+        } = &mut *locked(&self.0);
         *awaits_answer = false;
-        tcp.as_mut().filter(|_| !*is_given_up).map_or(Poll::Ready(Ok(())), |tcp| Pin::new(tcp).poll_shutdown(cx))
+        tcp.as_mut()
+            .filter(|_| !*is_given_up)
+            .map_or(Poll::Ready(Ok(())), |tcp| Pin::new(tcp).poll_shutdown(cx))
     }
 }
 
@@ -166,13 +212,18 @@ mod tests {
     async fn a_shared_connection_is_reset_at_once_only_if_its_bytes_are_stuck() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for is_stuck in [false, true] {
-            let (mut near, reset) =
-                Socket::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()).unwrap();
+            let (mut near, reset) = Socket::new(
+                TcpStream::connect(listener.local_addr().unwrap())
+                    .await
+                    .unwrap(),
+            )
+            .unwrap();
             let _far = listener.accept().await.unwrap();
             while is_stuck
-                && tokio::time::timeout(std::time::Duration::from_secs(1), near.write(&[0; 65_536])).await.is_ok()
-            {
-            }
+                && tokio::time::timeout(std::time::Duration::from_secs(1), near.write(&[0; 65_536]))
+                    .await
+                    .is_ok()
+            {}
             reset.at_first_loss();
             assert_eq!(locked(&near.0).tcp.is_none(), is_stuck);
         }
@@ -182,8 +233,12 @@ mod tests {
     async fn only_a_connection_that_has_its_answer_closes_in_the_ordinary_way() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for end in ["answered", "unanswered", "reset", "given up"] {
-            let (mut near, reset) =
-                Socket::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap()).unwrap();
+            let (mut near, reset) = Socket::new(
+                TcpStream::connect(listener.local_addr().unwrap())
+                    .await
+                    .unwrap(),
+            )
+            .unwrap();
             let (mut far, _) = listener.accept().await.unwrap();
             near.write_u8(1).await.unwrap();
             far.read_u8().await.unwrap();
@@ -192,7 +247,11 @@ mod tests {
                 near.read_u8().await.unwrap();
             }
             if end == "reset" {
-                assert!(tokio::join!(biased; near.read_u8(), async { reset.now() }).0.is_err());
+                assert!(
+                    tokio::join!(biased; near.read_u8(), async { reset.now() })
+                        .0
+                        .is_err()
+                );
             } else if end == "given up" {
                 reset.at_first_loss();
             }

@@ -42,7 +42,11 @@ enum Claim<'a> {
 
 impl Claim<'_> {
     fn covers(self, part: &Part) -> bool {
-        if let Self::Back(parts) = self { parts.contains(part) } else { true }
+        if let Self::Back(parts) = self {
+            parts.contains(part)
+        } else {
+            true
+        }
     }
 }
 
@@ -51,22 +55,46 @@ impl Claim<'_> {
 ///
 /// The caller's transaction holds the registry's lock until it ends.
 pub async fn put(tx: &mut PgConnection, file: &FileSettings, force: bool) -> sqlx::Result<()> {
-    claim(tx, file, if force { Claim::Forced } else { Claim::Declared }).await
+    claim(
+        tx,
+        file,
+        if force {
+            Claim::Forced
+        } else {
+            Claim::Declared
+        },
+    )
+    .await
 }
 
 async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> sqlx::Result<()> {
     let force = claim == Claim::Forced;
-    let (has_sources, has_handlers) =
-        (force || file.runs(ProcessRole::Ingest), force || file.runs(ProcessRole::Worker));
+    let (has_sources, has_handlers) = (
+        force || file.runs(ProcessRole::Ingest),
+        force || file.runs(ProcessRole::Worker),
+    );
     // Look before taking the lock, which stops the recording of webhooks.
     let is_new_to_limits = has_sources && !store::limits(tx).await?.are_set();
-    let may_be_shorter =
-        is_new_to_limits && store::leading(tx).await?.release.is_some() && would_delete(tx, &file.limits).await?;
+    let may_be_shorter = is_new_to_limits
+        && store::leading(tx).await?.release.is_some()
+        && would_delete(tx, &file.limits).await?;
     let has_source = |name: &String| has_sources && claim.covers(&Part::Source(name.clone()));
     let has_handler = |name: &String| has_handlers && claim.covers(&Part::Handler(name.clone()));
-    let names: Vec<&str> = file.sources.iter().map(|it| &it.name).filter(|it| has_source(it)).map(|it| &**it).collect();
-    let handlers: Vec<HandlerRow> = file.handlers.iter().filter(|it| has_handler(&it.name)).cloned().collect();
-    let (mut source_digests, mut handler_digests) = (file.source_digests.clone(), file.handler_digests.clone());
+    let names: Vec<&str> = file
+        .sources
+        .iter()
+        .map(|it| &it.name)
+        .filter(|it| has_source(it))
+        .map(|it| &**it)
+        .collect();
+    let handlers: Vec<HandlerRow> = file
+        .handlers
+        .iter()
+        .filter(|it| has_handler(&it.name))
+        .cloned()
+        .collect();
+    let (mut source_digests, mut handler_digests) =
+        (file.source_digests.clone(), file.handler_digests.clone());
     source_digests.retain(|name, _| has_source(name));
     handler_digests.retain(|name, _| has_handler(name));
     registry_rows::lock(tx).await?;
@@ -83,7 +111,13 @@ async fn claim(tx: &mut PgConnection, file: &FileSettings, claim: Claim<'_>) -> 
     if handlers.iter().any(|handler| handler.from == OUTBOX) {
         sources.push(registry::internal_source(OUTBOX));
     }
-    gaps::note_changes(tx, &handlers, (file.release, &file.fingerprint), matches!(claim, Claim::Back(_))).await?;
+    gaps::note_changes(
+        tx,
+        &handlers,
+        (file.release, &file.fingerprint),
+        matches!(claim, Claim::Back(_)),
+    )
+    .await?;
     registry::declare_on(tx, &sources, &handlers, file.release, &file.sources).await?;
     gaps::note_restored(tx).await?;
     if has_sources {
@@ -136,7 +170,10 @@ async fn put_limits(
     let mut sources = file.sources.clone();
     for source in &mut sources {
         let setting = written::class_setting(&source.name);
-        if let Some(in_force) = stored.get(&source.name).filter(|_| lower.contains_key(&setting)) {
+        if let Some(in_force) = stored
+            .get(&source.name)
+            .filter(|_| lower.contains_key(&setting))
+        {
             source.retention.clone_from(&in_force.retention);
             if in_force.release > file.release {
                 announced.remove(&setting);
@@ -146,9 +183,18 @@ async fn put_limits(
     // Raising the release is a deliberate act. With an equal one, this may be a stray process with the wrong file.
     let is_raised = before.is_some_and(|release| release < file.release);
     let is_deliberate = !matches!(claim, Claim::Back(_)) && (is_raised || !limits.are_set());
-    changed |= store::announce(tx, &announced, file.release, is_deliberate.then_some(NOTICE)).await?;
+    changed |= store::announce(
+        tx,
+        &announced,
+        file.release,
+        is_deliberate.then_some(NOTICE),
+    )
+    .await?;
     // A file of any release takes an announcement back, so that going back to the earlier file saves the data.
-    let content: Vec<String> = file.settings().filter(|setting| !lower.contains_key(setting)).collect();
+    let content: Vec<String> = file
+        .settings()
+        .filter(|setting| !lower.contains_key(setting))
+        .collect();
     changed |= store::withdraw(tx, &content).await?;
     Ok((sources, changed))
 }
@@ -160,14 +206,23 @@ async fn would_delete(conn: &mut PgConnection, limits: &Limits) -> sqlx::Result<
     let before = |age: Duration| now.checked_sub_signed(TimeDelta::from_std(age).ok()?);
     for class in RetentionClass::ALL {
         if let Some(end) = before(retention.of(class))
-            && store::has_payloads_before(conn, class.as_str(), partitions::first_id(end.date_naive()), end).await?
+            && store::has_payloads_before(
+                conn,
+                class.as_str(),
+                partitions::first_id(end.date_naive()),
+                end,
+            )
+            .await?
         {
             return Ok(true);
         }
     }
     // Receipts expire all the time, so a few have always outlived their limit.
-    if let Some(end) = before(retention.receipts.saturating_add(Duration::from_secs(86_400)))
-        && store::has_receipts_before(conn, partitions::first_id_at(end)).await?
+    if let Some(end) = before(
+        retention
+            .receipts
+            .saturating_add(Duration::from_secs(86_400)),
+    ) && store::has_receipts_before(conn, partitions::first_id_at(end)).await?
     {
         return Ok(true);
     }

@@ -12,7 +12,11 @@
 //! Each feature is a folder of `features/`. A command passes its files in this order: `cli.rs` → `routes.rs` → `mod.rs`
 //! → `sql.rs`. They share the types in `api.rs`.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;

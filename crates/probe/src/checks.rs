@@ -34,12 +34,21 @@ impl Plan {
         for check in &self.checks {
             if findings[0].outcome == Outcome::Failed {
                 let detail = "the first request did not create exactly one record".to_owned();
-                findings.push(Finding { check: *check, outcome: Outcome::Skipped, detail, took: Duration::ZERO });
+                findings.push(Finding {
+                    check: *check,
+                    outcome: Outcome::Skipped,
+                    detail,
+                    took: Duration::ZERO,
+                });
                 continue;
             }
             let begun = Instant::now();
             let held = match check {
-                Check::Once | Check::LateAttempt | Check::ForcedReplay | Check::Swapped | Check::Kill => continue,
+                Check::Once
+                | Check::LateAttempt
+                | Check::ForcedReplay
+                | Check::Swapped
+                | Check::Kill => continue,
                 Check::Repeat => self.repeat(&first).await,
                 Check::OtherBody => self.other_body(&first).await,
                 Check::Race => self.race().await,
@@ -62,7 +71,11 @@ impl Plan {
         let answer = self.send(connection, request.clone()).await?;
         let usual = begun.elapsed();
         if !answer.is_success() {
-            let hint = if answer.status.is_redirection() { "; redirects are not followed" } else { "" };
+            let hint = if answer.status.is_redirection() {
+                "; redirects are not followed"
+            } else {
+                ""
+            };
             return Err(Trouble::new(format!(
                 "the first request must succeed, but was answered {}{hint}",
                 self.summary(&answer)
@@ -83,9 +96,20 @@ impl Plan {
                 "one request made no record: {change}; if the service works in the background, set `wait`, otherwise \
                  correct [[state]]"
             ))),
-            Some(change) => Err(Trouble::new(format!("one request made {}: {change}", records(change.made())))),
+            Some(change) => Err(Trouble::new(format!(
+                "one request made {}: {change}",
+                records(change.made())
+            ))),
         };
-        Ok((First { intent, request, answer, usual }, held))
+        Ok((
+            First {
+                intent,
+                request,
+                answer,
+                usual,
+            },
+            held,
+        ))
     }
 
     async fn repeat(&self, first: &First) -> Result<String, Trouble> {
@@ -98,17 +122,25 @@ impl Plan {
             None => self.expect_success("the second identical request", &answer)?,
         }
         self.same_id(&first.answer, &answer)?;
-        Ok(format!("the second identical request changed nothing: {}", list(&changes)))
+        Ok(format!(
+            "the second identical request changed nothing: {}",
+            list(&changes)
+        ))
     }
 
     async fn other_body(&self, first: &First) -> Result<String, Trouble> {
         let before = self.read(&first.intent).await?;
-        let answer = self.send(self.open().await?, self.request(&first.intent, true)?).await?;
+        let answer = self
+            .send(self.open().await?, self.request(&first.intent, true)?)
+            .await?;
         let changes = self.changes(&first.intent, before).await?;
         expect_no_change("another body under the same key", &changes)?;
         let wanted = self.expect.other_body;
         self.expect_status(wanted, "another body under the same key", &answer)?;
-        Ok(format!("another body under the same key was answered {wanted} and changed nothing: {}", list(&changes)))
+        Ok(format!(
+            "another body under the same key was answered {wanted} and changed nothing: {}",
+            list(&changes)
+        ))
     }
 
     async fn race(&self) -> Result<String, Trouble> {
@@ -118,7 +150,10 @@ impl Plan {
             let request = self.request(&intent, false)?;
             // Open both connections first, so that the two requests arrive at nearly the same time.
             let (one, other) = (self.open().await?, self.open().await?);
-            let (one, other) = tokio::join!(self.send(one, request.clone()), self.send(other, request.clone()));
+            let (one, other) = tokio::join!(
+                self.send(one, request.clone()),
+                self.send(other, request.clone())
+            );
             let mut answers = [one?, other?];
             for answer in &mut answers {
                 if self.is_running(answer) {
@@ -132,7 +167,9 @@ impl Plan {
             }
             self.same_id(&answers[0], &answers[1])?;
         }
-        Ok(format!("two identical requests at once made one record, {RACES} times out of {RACES}"))
+        Ok(format!(
+            "two identical requests at once made one record, {RACES} times out of {RACES}"
+        ))
     }
 
     async fn lost_answer(&self, usual: Duration) -> Result<String, Trouble> {
@@ -145,8 +182,14 @@ impl Plan {
             // Wait before counting records, because the service may still be processing the disconnected request.
             sleep(usual * 2).await;
             let changes = self.changes(&intent, before).await?;
-            expect_one_record("a request that was sent again after its answer was lost", &changes)?;
-            self.expect_success("a request that was sent again after its answer was lost", &answer)?;
+            expect_one_record(
+                "a request that was sent again after its answer was lost",
+                &changes,
+            )?;
+            self.expect_success(
+                "a request that was sent again after its answer was lost",
+                &answer,
+            )?;
         }
         Ok("a request that was sent again after its answer was lost made one record".to_owned())
     }
@@ -155,7 +198,10 @@ impl Plan {
         if answer.status.as_u16() == wanted {
             return Ok(());
         }
-        Err(Trouble::new(format!("{who} must be answered {wanted}, but was answered {}", self.summary(answer))))
+        Err(Trouble::new(format!(
+            "{who} must be answered {wanted}, but was answered {}",
+            self.summary(answer)
+        )))
     }
 
     /// Checks that the response is a success or has the status in `expect.repeat`.
@@ -163,15 +209,23 @@ impl Plan {
         if answer.is_success() || self.expect.repeat == Some(answer.status.as_u16()) {
             return Ok(());
         }
-        Err(Trouble::new(format!("{who} must succeed, but was answered {}", self.summary(answer))))
+        Err(Trouble::new(format!(
+            "{who} must succeed, but was answered {}",
+            self.summary(answer)
+        )))
     }
 
     fn same_id(&self, one: &Answer, other: &Answer) -> Result<(), Trouble> {
-        let Some(pointer) = &self.expect.id else { return Ok(()) };
+        let Some(pointer) = &self.expect.id else {
+            return Ok(());
+        };
         match (id(one, pointer), id(other, pointer)) {
             (Some(one), Some(other)) if one != other => {
-                let [one, other] = [one, other].map(|id| self.secrets.excerpt(id.to_string().as_bytes()));
-                Err(Trouble::new(format!("two identical requests got two ids at {pointer}: {one} and {other}")))
+                let [one, other] =
+                    [one, other].map(|id| self.secrets.excerpt(id.to_string().as_bytes()));
+                Err(Trouble::new(format!(
+                    "two identical requests got two ids at {pointer}: {one} and {other}"
+                )))
             }
             _ => Ok(()),
         }
@@ -183,19 +237,32 @@ pub(crate) fn finding(check: Check, held: Result<String, Trouble>, took: Duratio
         Ok(detail) => (Outcome::Passed, detail),
         Err(trouble) => (Outcome::Failed, trouble.0),
     };
-    Finding { check, outcome, detail, took }
+    Finding {
+        check,
+        outcome,
+        detail,
+        took,
+    }
 }
 
 fn id(answer: &Answer, pointer: &str) -> Option<Value> {
-    serde_json::from_slice::<Value>(&answer.body).ok()?.pointer(pointer).cloned()
+    serde_json::from_slice::<Value>(&answer.body)
+        .ok()?
+        .pointer(pointer)
+        .cloned()
 }
 
 /// Checks that a repeated request changed no records.
 fn expect_no_change(who: &str, changes: &[Change]) -> Result<(), Trouble> {
     match changes.iter().find(|change| change.made() != 0) {
         None => Ok(()),
-        Some(change) if change.made() == 1 => Err(Trouble::new(format!("{who} made a second record: {change}"))),
-        Some(change) => Err(Trouble::new(format!("{who} made {}: {change}", records(change.made())))),
+        Some(change) if change.made() == 1 => Err(Trouble::new(format!(
+            "{who} made a second record: {change}"
+        ))),
+        Some(change) => Err(Trouble::new(format!(
+            "{who} made {}: {change}",
+            records(change.made())
+        ))),
     }
 }
 
@@ -203,7 +270,10 @@ fn expect_no_change(who: &str, changes: &[Change]) -> Result<(), Trouble> {
 fn expect_one_record(who: &str, changes: &[Change]) -> Result<(), Trouble> {
     match changes.iter().find(|change| change.made() != 1) {
         None => Ok(()),
-        Some(change) => Err(Trouble::new(format!("{who} made {}: {change}", records(change.made())))),
+        Some(change) => Err(Trouble::new(format!(
+            "{who} made {}: {change}",
+            records(change.made())
+        ))),
     }
 }
 
@@ -216,5 +286,9 @@ fn records(number: i64) -> String {
 }
 
 fn list(changes: &[Change]) -> String {
-    changes.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    changes
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -53,7 +53,9 @@ impl Connection {
         let found = lookup_host((target.host.as_str(), target.port)).await?;
         // If the probe may contact only the local machine, keep only loopback addresses. Checking the host name is not
         // enough, because even `localhost` could resolve to another machine.
-        let addresses: Vec<_> = found.filter(|address| !target.only_here || address.ip().is_loopback()).collect();
+        let addresses: Vec<_> = found
+            .filter(|address| !target.only_here || address.ip().is_loopback())
+            .collect();
         if addresses.is_empty() {
             return Err(format!("{} has no address on this machine", target.host).into());
         }
@@ -61,13 +63,20 @@ impl Connection {
         stream.set_nodelay(true)?;
         if target.tls {
             let name = ServerName::try_from(target.host.clone())?;
-            Self::over(TlsConnector::from(Arc::new(tls()?)).connect(name, stream).await?).await
+            Self::over(
+                TlsConnector::from(Arc::new(tls()?))
+                    .connect(name, stream)
+                    .await?,
+            )
+            .await
         } else {
             Self::over(stream).await
         }
     }
 
-    async fn over<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(stream: S) -> Result<Self, BoxError> {
+    async fn over<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+        stream: S,
+    ) -> Result<Self, BoxError> {
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // Connection errors can be ignored here, because the request in flight fails with an error too.
         let driver = tokio::spawn(async { drop(connection.await) });
@@ -77,11 +86,19 @@ impl Connection {
     pub(crate) async fn send(mut self, request: Request<Full<Bytes>>) -> Result<Answer, BoxError> {
         let (parts, body) = self.sender.send_request(request).await?.into_parts();
         let body = Limited::new(body, LONGEST).collect().await?.to_bytes();
-        Ok(Answer { status: parts.status, headers: parts.headers, body })
+        Ok(Answer {
+            status: parts.status,
+            headers: parts.headers,
+            body,
+        })
     }
 
     /// Sends the request and closes the connection without reading the answer. Fails if the connection breaks first.
-    pub(crate) async fn send_and_cut(mut self, request: Request<Full<Bytes>>, cut: Cut) -> Result<(), BoxError> {
+    pub(crate) async fn send_and_cut(
+        mut self,
+        request: Request<Full<Bytes>>,
+        cut: Cut,
+    ) -> Result<(), BoxError> {
         let answer = self.sender.send_request(request);
         match cut {
             Cut::After(time) => drop(timeout(time, answer).await.ok().transpose()?),
@@ -101,18 +118,25 @@ impl Drop for Connection {
 }
 
 fn tls() -> Result<ClientConfig, BoxError> {
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    Ok(config.with_safe_default_protocol_versions()?.with_platform_verifier()?.with_no_client_auth())
+    let config =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    Ok(config
+        .with_safe_default_protocol_versions()?
+        .with_platform_verifier()?
+        .with_no_client_auth())
 }
 
 impl Answer {
     /// Whether the request was carried out. Redirects count as failures, except for 302 and 303, which are the usual
     /// responses to a submitted form.
     pub(crate) fn is_success(&self) -> bool {
-        self.status.is_success() || [StatusCode::FOUND, StatusCode::SEE_OTHER].contains(&self.status)
+        self.status.is_success()
+            || [StatusCode::FOUND, StatusCode::SEE_OTHER].contains(&self.status)
     }
 
     pub(crate) fn location(&self) -> Option<&str> {
-        self.headers.get(header::LOCATION).and_then(|location| location.to_str().ok())
+        self.headers
+            .get(header::LOCATION)
+            .and_then(|location| location.to_str().ok())
     }
 }

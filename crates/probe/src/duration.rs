@@ -8,12 +8,19 @@ use crate::written::Written;
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duration, D::Error> {
     let expected = "a duration in quotes with its unit, as in \"200ms\" or \"10s\",";
-    Written { expected, text: parse, number: None }.read(input)
+    Written {
+        expected,
+        text: parse,
+        number: None,
+    }
+    .read(input)
 }
 
 fn parse(text: &str) -> Result<Duration, String> {
     let refused = || format!("`{text}` is not a duration: write a whole number and ms, s, m or h");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let digits = text
+        .find(|c: char| !c.is_ascii_digit())
+        .unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let millis: u64 = match unit {
         "ms" => 1,
@@ -23,5 +30,8 @@ fn parse(text: &str) -> Result<Duration, String> {
         _ => return Err(refused()),
     };
     let number: u64 = number.parse().map_err(|_| refused())?;
-    number.checked_mul(millis).map(Duration::from_millis).ok_or_else(refused)
+    number
+        .checked_mul(millis)
+        .map(Duration::from_millis)
+        .ok_or_else(refused)
 }

@@ -17,7 +17,8 @@ use crate::plan::Plan;
 use crate::state::{Change, Place, Reading, State};
 use crate::template::Template;
 
-const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate-probe/", env!("CARGO_PKG_VERSION")));
+const USER_AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("hookgate-probe/", env!("CARGO_PKG_VERSION")));
 /// The delay before a retry if the first attempt is still running.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
@@ -53,7 +54,11 @@ impl Plan {
         for (name, value) in headers.fill(intent) {
             lines.insert(name, value);
         }
-        let request = Request::builder().method(method).uri(format!("{}{}", self.target.prefix, intent.fill(path)));
+        let request = Request::builder().method(method).uri(format!(
+            "{}{}",
+            self.target.prefix,
+            intent.fill(path)
+        ));
         let mut request = request
             .body(Full::from(body))
             .map_err(|error| Trouble::new(format!("the request can't be made: {error}")))?;
@@ -63,22 +68,35 @@ impl Plan {
 
     pub(crate) async fn open(&self) -> Result<Connection, Trouble> {
         let opened = timeout(self.timeout, Connection::open(&self.target)).await;
-        opened.map_err(|late| late.into()).and_then(|opened| opened).map_err(|error| {
-            Trouble::new(format!(
-                "{} can't be reached: {}",
-                self.target.url(),
-                self.secrets.excerpt(with_causes(&*error).as_bytes())
-            ))
-        })
+        opened
+            .map_err(|late| late.into())
+            .and_then(|opened| opened)
+            .map_err(|error| {
+                Trouble::new(format!(
+                    "{} can't be reached: {}",
+                    self.target.url(),
+                    self.secrets.excerpt(with_causes(&*error).as_bytes())
+                ))
+            })
     }
 
     /// Sends a request once.
-    pub(crate) async fn send(&self, connection: Connection, request: Outgoing) -> Result<Answer, Trouble> {
+    pub(crate) async fn send(
+        &self,
+        connection: Connection,
+        request: Outgoing,
+    ) -> Result<Answer, Trouble> {
         let name = format!("{} {}", request.method(), request.uri());
         match timeout(self.timeout, connection.send(request)).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(Trouble::new(format!("{name} got no answer: {}", with_causes(&*error)))),
-            Err(_) => Err(Trouble::new(format!("{name} got no answer within {:?}", self.timeout))),
+            Ok(Err(error)) => Err(Trouble::new(format!(
+                "{name} got no answer: {}",
+                with_causes(&*error)
+            ))),
+            Err(_) => Err(Trouble::new(format!(
+                "{name} got no answer within {:?}",
+                self.timeout
+            ))),
         }
     }
 
@@ -101,7 +119,10 @@ impl Plan {
         match timeout(self.timeout, connection.send_and_cut(request, cut)).await {
             // The connection broke, so the service may never have seen the request. Report an error, because the retry
             // would then be the service's first request, and the check would pass without testing a duplicate.
-            Ok(Err(error)) => Err(Trouble::new(format!("{name} got no answer: {}", with_causes(&*error)))),
+            Ok(Err(error)) => Err(Trouble::new(format!(
+                "{name} got no answer: {}",
+                with_causes(&*error)
+            ))),
             // A timeout is not an error here. It also closes the connection before the answer is read, which is the
             // purpose of this function.
             Ok(Ok(())) | Err(_) => Ok(()),
@@ -117,9 +138,17 @@ impl Plan {
     /// Formats a response's status and the beginning of its body for an error message.
     pub(crate) fn summary(&self, answer: &Answer) -> String {
         let body = self.secrets.excerpt(&answer.body);
-        let place = answer.location().map(|place| format!(" (Location: {})", self.secrets.excerpt(place.as_bytes())));
-        let place = place.filter(|_| answer.status.is_redirection()).unwrap_or_default();
-        let body = if body.is_empty() { body } else { format!(": {body}") };
+        let place = answer
+            .location()
+            .map(|place| format!(" (Location: {})", self.secrets.excerpt(place.as_bytes())));
+        let place = place
+            .filter(|_| answer.status.is_redirection())
+            .unwrap_or_default();
+        let body = if body.is_empty() {
+            body
+        } else {
+            format!(": {body}")
+        };
         format!("{}{place}{body}", answer.status.as_u16())
     }
 
@@ -147,12 +176,29 @@ impl Plan {
     ) -> Result<Vec<Change>, Trouble> {
         let after = self.read(intent).await?;
         let changes = before.into_iter().zip(after);
-        Ok(changes.map(|((label, before), (_, after))| Change { label, before, after }).collect())
+        Ok(changes
+            .map(|((label, before), (_, after))| Change {
+                label,
+                before,
+                after,
+            })
+            .collect())
     }
 
-    async fn get(&self, state: &State, path: &Template, intent: &Intent) -> Result<(String, Reading), Trouble> {
+    async fn get(
+        &self,
+        state: &State,
+        path: &Template,
+        intent: &Intent,
+    ) -> Result<(String, Reading), Trouble> {
         let place = intent.fill(path);
-        let request = self.outgoing(&Method::GET, path, &self.reading_headers, intent, String::new())?;
+        let request = self.outgoing(
+            &Method::GET,
+            path,
+            &self.reading_headers,
+            intent,
+            String::new(),
+        )?;
         let answer = self.send(self.open().await?, request).await?;
         let reading = match answer.status {
             StatusCode::NOT_FOUND => Reading::Missing,
@@ -161,28 +207,49 @@ impl Plan {
                 .map_err(|trouble| Trouble::new(format!("the answer to GET {place} {trouble}")))?,
             _ => {
                 let told = self.summary(&answer);
-                return Err(Trouble::new(format!("the state can't be read: GET {place} was answered {told}")));
+                return Err(Trouble::new(format!(
+                    "the state can't be read: GET {place} was answered {told}"
+                )));
             }
         };
         Ok((state.label(&place), self.mask_secrets(reading)))
     }
 
-    async fn run_command(&self, state: &State, words: &[String]) -> Result<(String, Reading), Trouble> {
+    async fn run_command(
+        &self,
+        state: &State,
+        words: &[String],
+    ) -> Result<(String, Reading), Trouble> {
         // Show only the program's name in errors, because its arguments may contain a password.
         let program = format!("`{}`", words[0]);
         let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).stdin(Stdio::null()).stderr(Stdio::inherit()).kill_on_drop(true);
+        command
+            .args(&words[1..])
+            .stdin(Stdio::null())
+            .stderr(Stdio::inherit())
+            .kill_on_drop(true);
         let output = timeout(self.timeout, command.output())
             .await
             .map_err(|_| {
-                Trouble::new(format!("the state can't be read: {program} did not end within {:?}", self.timeout))
+                Trouble::new(format!(
+                    "the state can't be read: {program} did not end within {:?}",
+                    self.timeout
+                ))
             })?
-            .map_err(|error| Trouble::new(format!("the state can't be read: {program} can't be run: {error}")))?;
+            .map_err(|error| {
+                Trouble::new(format!(
+                    "the state can't be read: {program} can't be run: {error}"
+                ))
+            })?;
         if !output.status.success() {
-            return Err(Trouble::new(format!("the state can't be read: {program} ended with {}", output.status)));
+            return Err(Trouble::new(format!(
+                "the state can't be read: {program} ended with {}",
+                output.status
+            )));
         }
-        let reading =
-            state.find(&output.stdout).map_err(|trouble| Trouble::new(format!("the output of {program} {trouble}")))?;
+        let reading = state
+            .find(&output.stdout)
+            .map_err(|trouble| Trouble::new(format!("the output of {program} {trouble}")))?;
         Ok((state.label(&program), self.mask_secrets(reading)))
     }
 
@@ -201,7 +268,11 @@ fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut told = String::new();
     for text in causes.map(ToString::to_string) {
         if !told.contains(&text) {
-            told = if told.is_empty() { text } else { format!("{told}: {text}") };
+            told = if told.is_empty() {
+                text
+            } else {
+                format!("{told}: {text}")
+            };
         }
     }
     told

@@ -16,7 +16,9 @@ pub(crate) struct Headers(Vec<(HeaderName, Template)>);
 /// Omits the header values, because they may contain secrets.
 impl fmt::Debug for Headers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
+        f.debug_list()
+            .entries(self.0.iter().map(|(name, _)| name))
+            .finish()
     }
 }
 
@@ -36,7 +38,9 @@ impl Headers {
                 complaints.push(format!("{setting} is not a valid header name"));
                 continue;
             };
-            if [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(&header) && !text.contains("${") {
+            if [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(&header)
+                && !text.contains("${")
+            {
                 complaints.push(format!(
                     "{setting} holds a plaintext secret: move it to an environment variable and write \"${{NAME}}\""
                 ));
@@ -52,7 +56,9 @@ impl Headers {
             // Placeholders expand to letters and digits only, so if the header is valid with these sample values, it is
             // valid with any.
             if HeaderValue::from_str(&Intent::new().fill(&value)).is_err() {
-                complaints.push(format!("{setting} has a character that is invalid in a header, such as a line break"));
+                complaints.push(format!(
+                    "{setting} has a character that is invalid in a header, such as a line break"
+                ));
             }
             self.0.retain(|(other, _)| *other != header);
             self.0.push((header, value));
@@ -74,7 +80,11 @@ impl Headers {
     }
 }
 
-fn value(text: &str, env: &BTreeMap<String, String>, secrets: &mut Secrets) -> Result<Template, String> {
+fn value(
+    text: &str,
+    env: &BTreeMap<String, String>,
+    secrets: &mut Secrets,
+) -> Result<Template, String> {
     let mut template = Template::default();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
@@ -83,7 +93,9 @@ fn value(text: &str, env: &BTreeMap<String, String>, secrets: &mut Secrets) -> R
             format!("refers to the environment variable {name}, which is not set: set it, or change the reference")
         })?;
         if secret.trim().is_empty() {
-            return Err(format!("refers to the environment variable {name}, which is blank: put the value there"));
+            return Err(format!(
+                "refers to the environment variable {name}, which is blank: put the value there"
+            ));
         }
         secrets.add(name, secret);
         template.append(Template::new(before, is_place));

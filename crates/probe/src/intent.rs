@@ -21,17 +21,26 @@ pub(crate) struct Intent {
 
 impl Intent {
     pub(crate) fn new() -> Self {
-        Self { key: text(), random: text() }
+        Self {
+            key: text(),
+            random: text(),
+        }
     }
 
     /// Returns a copy with the same `{key}` but a new `{random}`.
     pub(crate) fn other(&self) -> Self {
-        Self { key: self.key.clone(), random: text() }
+        Self {
+            key: self.key.clone(),
+            random: text(),
+        }
     }
 
     /// Returns a copy with the same `{random}` but a new `{key}`.
     pub(crate) fn with_new_key(&self) -> Self {
-        Self { key: text(), random: self.random.clone() }
+        Self {
+            key: text(),
+            random: self.random.clone(),
+        }
     }
 
     pub(crate) fn random(&self) -> &str {
@@ -40,11 +49,18 @@ impl Intent {
 
     /// Replaces these values with placeholders, of which that of the key reads `key`.
     pub(crate) fn unfill(&self, text: &str, key: &str) -> String {
-        text.replace(&self.key, key).replace(&self.random, "{random}")
+        text.replace(&self.key, key)
+            .replace(&self.random, "{random}")
     }
 
     pub(crate) fn fill(&self, template: &Template) -> String {
-        template.fill(|place| if place == KEY { self.key.clone() } else { self.random.clone() })
+        template.fill(|place| {
+            if place == KEY {
+                self.key.clone()
+            } else {
+                self.random.clone()
+            }
+        })
     }
 }
 

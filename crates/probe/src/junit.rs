@@ -8,8 +8,17 @@ use crate::report::{Outcome, Report};
 impl Report {
     /// The report as JUnit XML. `suite` is the name of the scenario.
     pub fn to_junit(&self, suite: &str) -> String {
-        let number = |outcome| self.findings.iter().filter(|finding| finding.outcome == outcome).count();
-        let seconds: f64 = self.findings.iter().map(|finding| finding.took.as_secs_f64()).sum();
+        let number = |outcome| {
+            self.findings
+                .iter()
+                .filter(|finding| finding.outcome == outcome)
+                .count()
+        };
+        let seconds: f64 = self
+            .findings
+            .iter()
+            .map(|finding| finding.took.as_secs_f64())
+            .sum();
         let mut xml = format!(
             "{HEAD}<testsuite name=\"{}\" tests=\"{}\" failures=\"{}\" errors=\"0\" skipped=\"{}\" time=\"{seconds:.3}\">\n",
             escaped(suite),

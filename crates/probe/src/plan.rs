@@ -32,7 +32,13 @@ pub(crate) struct RequestSettings {
 impl RequestSettings {
     /// A request whose body and signature are added later.
     pub(crate) fn webhook(path: String) -> Self {
-        Self { method: post(), path, headers: BTreeMap::new(), body: "{key}".to_owned(), other_body: None }
+        Self {
+            method: post(),
+            path,
+            headers: BTreeMap::new(),
+            body: "{key}".to_owned(),
+            other_body: None,
+        }
     }
 }
 
@@ -95,21 +101,41 @@ impl Plan {
             ]));
         };
         let target = match &settings.url {
-            Some(url) => Target::new(url, &surroundings.allowed_hosts).map_err(|trouble| complaints.push(trouble)).ok(),
+            Some(url) => Target::new(url, &surroundings.allowed_hosts)
+                .map_err(|trouble| complaints.push(trouble))
+                .ok(),
             None => {
-                complaints.push("`url` is missing: write the service's base URL, or give --url".to_owned());
+                complaints.push(
+                    "`url` is missing: write the service's base URL, or give --url".to_owned(),
+                );
                 None
             }
         };
         let mut secrets = Secrets::default();
         let mut headers = Headers::default();
-        headers.add("headers", &settings.headers, &surroundings.env, &mut secrets, &mut complaints);
+        headers.add(
+            "headers",
+            &settings.headers,
+            &surroundings.env,
+            &mut secrets,
+            &mut complaints,
+        );
         let reading_headers = headers.clone();
-        headers.add("request.headers", &request.headers, &surroundings.env, &mut secrets, &mut complaints);
+        headers.add(
+            "request.headers",
+            &request.headers,
+            &surroundings.env,
+            &mut secrets,
+            &mut complaints,
+        );
 
-        let method = method(&request.method).map_err(|trouble| complaints.push(trouble)).ok();
+        let method = method(&request.method)
+            .map_err(|trouble| complaints.push(trouble))
+            .ok();
         let [path, body] = [&request.path, &request.body].map(|text| Template::new(text, is_place));
-        let other_body = request.other_body.map(|text| Template::new(&text, is_place));
+        let other_body = request
+            .other_body
+            .map(|text| Template::new(&text, is_place));
         check_path("request.path", &path, &mut complaints);
 
         let has = |place| headers.has(place) || path.has(place) || body.has(place);
@@ -122,14 +148,27 @@ impl Plan {
             );
         }
         let checks = settings.checks.unwrap_or_else(|| {
-            let all = [Check::Repeat, Check::OtherBody, Check::Race, Check::LostAnswer];
+            let all = [
+                Check::Repeat,
+                Check::OtherBody,
+                Check::Race,
+                Check::LostAnswer,
+            ];
             // Skip the `other_body` check if requests have no idempotency key. A different body is then a valid new
             // request, such as a PUT that replaces the record.
-            all.into_iter().filter(|check| keyed || *check != Check::OtherBody).collect()
+            all.into_iter()
+                .filter(|check| keyed || *check != Check::OtherBody)
+                .collect()
         });
-        let of_handlers = [Check::LateAttempt, Check::ForcedReplay, Check::Swapped, Check::Kill];
+        let of_handlers = [
+            Check::LateAttempt,
+            Check::ForcedReplay,
+            Check::Swapped,
+            Check::Kill,
+        ];
         let misplaced = checks.iter().filter(|check| of_handlers.contains(check));
-        complaints.extend(misplaced.map(|check| format!("the check {} needs a [handler]", check.name())));
+        complaints
+            .extend(misplaced.map(|check| format!("the check {} needs a [handler]", check.name())));
         if checks.contains(&Check::OtherBody) {
             if !keyed {
                 complaints
@@ -144,7 +183,9 @@ impl Plan {
         }
 
         if settings.state.is_empty() {
-            complaints.push("[[state]] is missing: say where the service's records can be counted".to_owned());
+            complaints.push(
+                "[[state]] is missing: say where the service's records can be counted".to_owned(),
+            );
         }
         let mut states = Vec::new();
         for state in settings.state {
@@ -159,14 +200,22 @@ impl Plan {
             }
         }
         let expect = settings.expect;
-        for (name, status) in
-            [("other_body", Some(expect.other_body)), ("running", Some(expect.running)), ("repeat", expect.repeat)]
-        {
+        for (name, status) in [
+            ("other_body", Some(expect.other_body)),
+            ("running", Some(expect.running)),
+            ("repeat", expect.repeat),
+        ] {
             if status.is_some_and(|status| !(200..600).contains(&status)) {
-                complaints.push(format!("`expect.{name}` is not a valid response status: write one from 200 to 599"));
+                complaints.push(format!(
+                    "`expect.{name}` is not a valid response status: write one from 200 to 599"
+                ));
             }
         }
-        if expect.id.as_ref().is_some_and(|pointer| !pointer.starts_with('/')) {
+        if expect
+            .id
+            .as_ref()
+            .is_some_and(|pointer| !pointer.starts_with('/'))
+        {
             complaints.push("`expect.id` must be a JSON pointer, as in \"/id\"".to_owned());
         }
         match (target, method) {
@@ -192,8 +241,12 @@ impl Plan {
 
 fn method(name: &str) -> Result<Method, String> {
     match name {
-        "POST" | "PUT" | "PATCH" | "DELETE" => Ok(Method::from_bytes(name.as_bytes()).unwrap_or_default()),
-        _ => Err(format!("`request.method` is `{name}`: write POST, PUT, PATCH or DELETE")),
+        "POST" | "PUT" | "PATCH" | "DELETE" => {
+            Ok(Method::from_bytes(name.as_bytes()).unwrap_or_default())
+        }
+        _ => Err(format!(
+            "`request.method` is `{name}`: write POST, PUT, PATCH or DELETE"
+        )),
     }
 }
 
@@ -201,6 +254,8 @@ fn method(name: &str) -> Result<Method, String> {
 fn check_path(setting: &str, path: &Template, complaints: &mut Vec<String>) {
     let path = Intent::new().fill(path);
     if !path.starts_with('/') || path.contains('#') || path.parse::<Uri>().is_err() {
-        complaints.push(format!("`{setting}` is not a valid path: begin with / and percent-encode special characters"));
+        complaints.push(format!(
+            "`{setting}` is not a valid path: begin with / and percent-encode special characters"
+        ));
     }
 }

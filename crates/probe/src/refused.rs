@@ -22,7 +22,13 @@ pub enum Refused {
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Refused> {
     toml::from_str(text).map_err(|error| {
         let before = error.span().map_or(0, |span| span.start.min(text.len()));
-        let line = 1 + text.as_bytes()[..before].iter().filter(|byte| **byte == b'\n').count();
-        Refused::Text { line, message: error.message().trim_end().to_owned() }
+        let line = 1 + text.as_bytes()[..before]
+            .iter()
+            .filter(|byte| **byte == b'\n')
+            .count();
+        Refused::Text {
+            line,
+            message: error.message().trim_end().to_owned(),
+        }
     })
 }

@@ -88,7 +88,9 @@ pub struct Report {
 impl Report {
     /// Returns whether every check passed.
     pub fn passed(&self) -> bool {
-        self.findings.iter().all(|finding| finding.outcome == Outcome::Passed)
+        self.findings
+            .iter()
+            .all(|finding| finding.outcome == Outcome::Passed)
     }
 
     /// Returns the report as JSON.

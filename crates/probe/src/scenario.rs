@@ -74,14 +74,23 @@ impl Scenario {
         settings.url = surroundings.url.clone().or(settings.url);
         if let Some(handler) = settings.handler.take() {
             if settings.client.is_some() || settings.request.is_some() {
-                let sentence = "a scenario with [handler] has no [request] or [client]: write two scenarios";
+                let sentence =
+                    "a scenario with [handler] has no [request] or [client]: write two scenarios";
                 return Err(Refused::Settings(vec![sentence.to_owned()]));
             }
-            return Ok(Self(Subject::Handler(Box::new(Handler::new(handler, settings, surroundings)?))));
+            return Ok(Self(Subject::Handler(Box::new(Handler::new(
+                handler,
+                settings,
+                surroundings,
+            )?))));
         }
         let subject = match settings.client.take() {
             None => Subject::Service(Box::new(Plan::new(settings, surroundings)?)),
-            Some(client) if settings.request.is_none() && settings.state.is_empty() && settings.url.is_none() => {
+            Some(client)
+                if settings.request.is_none()
+                    && settings.state.is_empty()
+                    && settings.url.is_none() =>
+            {
                 Subject::Client(Client::new(client, settings.timeout, surroundings)?)
             }
             Some(_) => {

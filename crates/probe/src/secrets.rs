@@ -14,7 +14,9 @@ pub(crate) struct Secrets(Vec<(String, String)>);
 
 impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
+        f.debug_list()
+            .entries(self.0.iter().map(|(name, _)| name))
+            .finish()
     }
 }
 
@@ -25,15 +27,19 @@ impl Secrets {
         let quoted = serde_json::Value::from(value).to_string();
         forms.push(quoted[1..quoted.len() - 1].to_owned());
         forms.dedup();
-        self.0.extend(forms.into_iter().map(|form| (name.to_owned(), form)));
+        self.0
+            .extend(forms.into_iter().map(|form| (name.to_owned(), form)));
         // Replace longer values first. If a value contains a shorter one, masking the shorter one first would leave the
         // rest of the longer one visible.
-        self.0.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
+        self.0
+            .sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
     }
 
     /// Replaces each secret value in the text with `${NAME}`.
     pub(crate) fn hide(&self, text: &str) -> String {
-        self.0.iter().fold(text.to_owned(), |text, (name, value)| text.replace(value, &format!("${{{name}}}")))
+        self.0.iter().fold(text.to_owned(), |text, (name, value)| {
+            text.replace(value, &format!("${{{name}}}"))
+        })
     }
 
     /// Returns the beginning of an untrusted text, on one line. Secrets are masked before the text is truncated, so
@@ -57,7 +63,10 @@ mod tests {
         let mut secrets = Secrets::default();
         secrets.add("SHORT", "tok");
         secrets.add("LONG", "a\"token\"");
-        assert_eq!(secrets.excerpt(br#"{"got": "a\"token\"", "or":  tok}"#), r#"{"got": "${LONG}", "or": ${SHORT}}"#);
+        assert_eq!(
+            secrets.excerpt(br#"{"got": "a\"token\"", "or":  tok}"#),
+            r#"{"got": "${LONG}", "or": ${SHORT}}"#
+        );
         assert!(!format!("{secrets:?}").contains("tok"));
         let cut = secrets.excerpt(format!("{}a\"token\"", "x".repeat(298)).as_bytes());
         assert!(cut.ends_with("x${…"), "{cut}");

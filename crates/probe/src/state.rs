@@ -53,17 +53,33 @@ pub(crate) enum Place {
 impl State {
     pub(crate) fn new(settings: StateSettings) -> Result<Self, String> {
         let place = match (settings.get, settings.command) {
-            (Some(path), None) if path.starts_with('/') => Place::Get(Template::new(&path, is_place)),
-            (Some(path), None) => return Err(format!("`state.get` is `{path}`: write a path that begins with /")),
-            (None, Some(command)) if !command.is_empty() => {
-                Place::Command(command.iter().map(|word| Template::new(word, is_place)).collect())
+            (Some(path), None) if path.starts_with('/') => {
+                Place::Get(Template::new(&path, is_place))
             }
+            (Some(path), None) => {
+                return Err(format!(
+                    "`state.get` is `{path}`: write a path that begins with /"
+                ));
+            }
+            (None, Some(command)) if !command.is_empty() => Place::Command(
+                command
+                    .iter()
+                    .map(|word| Template::new(word, is_place))
+                    .collect(),
+            ),
             _ => return Err("each [[state]] needs either `get` or `command`".to_owned()),
         };
         if !settings.pointer.is_empty() && !settings.pointer.starts_with('/') {
-            return Err(format!("`state.pointer` is `{}`: a JSON pointer begins with /", settings.pointer));
+            return Err(format!(
+                "`state.pointer` is `{}`: a JSON pointer begins with /",
+                settings.pointer
+            ));
         }
-        Ok(Self { place, pointer: settings.pointer, kind: settings.kind })
+        Ok(Self {
+            place,
+            pointer: settings.pointer,
+            kind: settings.kind,
+        })
     }
 
     /// Finds the value in a body or in a command's output. Text that is not JSON is treated as one string, which can
@@ -76,7 +92,10 @@ impl State {
             // A missing id is not an error, because the list of records may still be empty.
             (Kind::Id, None) => return Ok(Reading::Missing),
             (Kind::Count, None) => {
-                return Err(Trouble::new(format!("has nothing at the JSON pointer `{}`", self.pointer)));
+                return Err(Trouble::new(format!(
+                    "has nothing at the JSON pointer `{}`",
+                    self.pointer
+                )));
             }
         };
         match (self.kind, value) {
@@ -95,7 +114,11 @@ impl State {
 
     /// Returns the label for this value in messages: `place`, followed by `#` and the JSON pointer if there is one.
     pub(crate) fn label(&self, place: &str) -> String {
-        if self.pointer.is_empty() { place.to_owned() } else { format!("{place}#{}", self.pointer) }
+        if self.pointer.is_empty() {
+            place.to_owned()
+        } else {
+            format!("{place}#{}", self.pointer)
+        }
     }
 }
 
@@ -110,7 +133,11 @@ pub(crate) enum Reading {
 
 impl Reading {
     fn count(&self) -> i64 {
-        if let Self::Count(count) = self { *count } else { 0 }
+        if let Self::Count(count) = self {
+            *count
+        } else {
+            0
+        }
     }
 }
 
@@ -145,7 +172,11 @@ impl Change {
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { label, before, after } = self;
+        let Self {
+            label,
+            before,
+            after,
+        } = self;
         if before == after {
             write!(f, "{label} stayed at {after}")
         } else {

@@ -24,7 +24,9 @@ impl Target {
     /// Parses the URL. Requests create real records, so any host other than this machine must be listed in `allowed`.
     pub(crate) fn new(url: &str, allowed: &[String]) -> Result<Self, String> {
         // Errors do not quote the URL, because any part of a malformed URL may be a password.
-        let uri: Uri = url.parse().map_err(|error| format!("`url` can't be read: {error}"))?;
+        let uri: Uri = url
+            .parse()
+            .map_err(|error| format!("`url` can't be read: {error}"))?;
         let tls = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTP => false,
             Some(scheme) if *scheme == Scheme::HTTPS => true,
@@ -32,21 +34,25 @@ impl Target {
         };
         let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
         if authority.contains('@') {
-            return Err("`url` has a user or a password: put them into the header Authorization".to_owned());
+            return Err(
+                "`url` has a user or a password: put them into the header Authorization".to_owned(),
+            );
         }
         if uri.query().is_some() {
             return Err("`url` has a query: put it into the path of the request".to_owned());
         }
         let host = uri.host().unwrap_or_default();
         let port = match authority[host.len()..].strip_prefix(':') {
-            Some(port) => {
-                port.parse().map_err(|_| format!("`url` has the port `{port}`: write one from 1 to 65535"))?
-            }
+            Some(port) => port
+                .parse()
+                .map_err(|_| format!("`url` has the port `{port}`: write one from 1 to 65535"))?,
             None if tls => 443,
             None => 80,
         };
         let host = host.trim_matches(['[', ']']).to_owned();
-        let is_allowed = allowed.iter().any(|name| name.trim_matches(['[', ']']).eq_ignore_ascii_case(&host));
+        let is_allowed = allowed
+            .iter()
+            .any(|name| name.trim_matches(['[', ']']).eq_ignore_ascii_case(&host));
         if !is_allowed && !is_local_host(&host) {
             return Err(format!(
                 "`url` is on {host}, and each check would have real effects there: to allow them, add --allow-host {host}"
@@ -64,12 +70,20 @@ impl Target {
 
     /// Returns the base URL for use in reports and messages.
     pub(crate) fn url(&self) -> String {
-        format!("{}://{}{}", if self.tls { "https" } else { "http" }, self.authority, self.prefix)
+        format!(
+            "{}://{}{}",
+            if self.tls { "https" } else { "http" },
+            self.authority,
+            self.prefix
+        )
     }
 }
 
 fn is_local_host(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    host.eq_ignore_ascii_case("localhost")
+        || host
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]
@@ -78,7 +92,12 @@ mod tests {
 
     #[test]
     fn only_this_machine_needs_no_permission() {
-        for here in ["http://127.0.0.1:4000", "http://localhost/api/", "https://[::1]:1", "http://127.1.2.3"] {
+        for here in [
+            "http://127.0.0.1:4000",
+            "http://localhost/api/",
+            "https://[::1]:1",
+            "http://127.1.2.3",
+        ] {
             assert!(Target::new(here, &[]).unwrap().only_here, "{here}");
         }
         for elsewhere in [
@@ -92,7 +111,11 @@ mod tests {
             let refused = Target::new(elsewhere, &["other.example".to_owned()]).unwrap_err();
             assert!(refused.contains("--allow-host"), "{elsewhere}: {refused}");
         }
-        assert!(!Target::new("https://Shop.example/v1/", &["shop.example".to_owned()]).unwrap().only_here);
+        assert!(
+            !Target::new("https://Shop.example/v1/", &["shop.example".to_owned()])
+                .unwrap()
+                .only_here
+        );
     }
 
     #[test]
@@ -107,9 +130,15 @@ mod tests {
             ("http://127.0.0.1 /", "can't be read"),
         ] {
             let refused = Target::new(url, &[]).unwrap_err();
-            assert!(refused.contains(part) && !refused.contains("secret"), "{url}: {refused}");
+            assert!(
+                refused.contains(part) && !refused.contains("secret"),
+                "{url}: {refused}"
+            );
         }
         let target = Target::new("http://[::1]:4000/v1/", &[]).unwrap();
-        assert_eq!((target.host.as_str(), target.port, target.url()), ("::1", 4000, "http://[::1]:4000/v1".to_owned()));
+        assert_eq!(
+            (target.host.as_str(), target.port, target.url()),
+            ("::1", 4000, "http://[::1]:4000/v1".to_owned())
+        );
     }
 }

@@ -21,7 +21,10 @@ impl Template {
         let mut rest = text;
         while let Some(open) = rest.find('{') {
             let inner = &rest[open + 1..];
-            let name = inner.find(['{', '}']).filter(|end| inner[*end..].starts_with('}')).map(|end| &inner[..end]);
+            let name = inner
+                .find(['{', '}'])
+                .filter(|end| inner[*end..].starts_with('}'))
+                .map(|end| &inner[..end]);
             match name.filter(|name| known(name)) {
                 Some(name) => {
                     plain.push_str(&rest[..open]);
@@ -51,11 +54,15 @@ impl Template {
 
     /// Returns whether the template has a placeholder with this name.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|part| matches!(part, Part::Place(place) if place == name))
+        self.0
+            .iter()
+            .any(|part| matches!(part, Part::Place(place) if place == name))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.iter().all(|part| matches!(part, Part::Text(text) if text.is_empty()))
+        self.0
+            .iter()
+            .all(|part| matches!(part, Part::Text(text) if text.is_empty()))
     }
 
     /// Replaces each placeholder with `value(name)`.
@@ -80,9 +87,11 @@ mod tests {
 
     #[test]
     fn only_known_places_are_filled_and_no_value_is_read_again() {
-        let fill = |text: &str| Template::new(text, |name| name == "key").fill(|_| "{key}".to_owned());
+        let fill =
+            |text: &str| Template::new(text, |name| name == "key").fill(|_| "{key}".to_owned());
         assert_eq!(fill("a{key}b{key}"), "a{key}b{key}");
-        let template = |text: &str| Template::new(text, |name| name == "key").fill(|_| "K".to_owned());
+        let template =
+            |text: &str| Template::new(text, |name| name == "key").fill(|_| "K".to_owned());
         for (text, filled) in [
             ("", ""),
             ("{key}", "K"),

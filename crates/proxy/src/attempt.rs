@@ -10,7 +10,9 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use hookgate_base::fields;
-use hookgate_base::judge::{Asked, Extent, Heard, Meaning, Verdict, are_namesakes, is_of_a_login, judge};
+use hookgate_base::judge::{
+    Asked, Extent, Heard, Meaning, Verdict, are_namesakes, is_of_a_login, judge,
+};
 use hookgate_config::{Applied, RouteSettings};
 use hookgate_idempotency::contract::REPLAYED;
 use http::header::{ACCEPT_ENCODING, CONTENT_TYPE};
@@ -58,8 +60,13 @@ pub(super) enum Earlier {
 impl Attempt<'_> {
     /// Fails if the request lacks a field of `lookup` or `put`. Once it is uncertain, that would be too late.
     pub(super) fn check(&self) -> Result<(), String> {
-        let written = self.route.into_iter().flat_map(|route| route.lookup.iter().chain(&route.put));
-        written.into_iter().try_for_each(|written| self.place(written, &Uuid::nil().to_string(), &[]).map(drop))
+        let written = self
+            .route
+            .into_iter()
+            .flat_map(|route| route.lookup.iter().chain(&route.put));
+        written
+            .into_iter()
+            .try_for_each(|written| self.place(written, &Uuid::nil().to_string(), &[]).map(drop))
     }
 
     /// Whether the API gets hookgate's key in place of the tool's, so that other content has another key there.
@@ -75,7 +82,10 @@ impl Attempt<'_> {
 
     /// The URL of a `lookup` or a `put`, with more parameters.
     fn place(&self, written: &str, key: &str, parameters: &[&str]) -> Result<String, String> {
-        let named = self.named.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let named = self
+            .named
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         let own: Vec<(&str, &str)> = named.chain([("key", key)]).collect();
         let fields = fields::of(&self.parts.headers, self.parts.uri.query(), &self.body);
         let mut url = fields::url::fill(&self.proxy.settings.url_of(written)?, &fields, &own)
@@ -93,7 +103,9 @@ impl Attempt<'_> {
         if headers.contains_key(ACCEPT_ENCODING) {
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         }
-        let replaced = self.replaces_key(claimed).then_some(&self.proxy.settings.key_header.0);
+        let replaced = self
+            .replaces_key(claimed)
+            .then_some(&self.proxy.settings.key_header.0);
         if let Ok(key) = HeaderValue::from_str(&claimed.downstream.to_string()) {
             for name in self.applied.pass_key.into_iter().chain(replaced) {
                 headers.insert(name.clone(), key.clone());
@@ -104,14 +116,25 @@ impl Attempt<'_> {
 
     fn target(&self, claimed: &Claimed) -> Option<(Method, String)> {
         Some(match self.route.and_then(|route| route.put.as_ref()) {
-            Some(put) => (Method::PUT, self.place(put, &self.key(claimed), self.parts.uri.query().as_slice()).ok()?),
+            Some(put) => (
+                Method::PUT,
+                self.place(put, &self.key(claimed), self.parts.uri.query().as_slice())
+                    .ok()?,
+            ),
             None => (self.parts.method.clone(), self.proxy.url(&self.parts.uri)),
         })
     }
 
-    pub(super) async fn send(&self, claimed: Claimed, earlier: Earlier, reply: &mut Reply) -> Answer {
+    pub(super) async fn send(
+        &self,
+        claimed: Claimed,
+        earlier: Earlier,
+        reply: &mut Reply,
+    ) -> Answer {
         let headers = self.headers(&claimed);
-        let target = self.target(&claimed).filter(|(_, url)| url.parse::<http::Uri>().is_ok());
+        let target = self
+            .target(&claimed)
+            .filter(|(_, url)| url.parse::<http::Uri>().is_ok());
         let Some((method, url)) = target else {
             claimed.release().await;
             return outcome::too_long();
@@ -124,9 +147,14 @@ impl Attempt<'_> {
                 Err(_) => self.listen(&claimed, sending, reply).await,
             }
         };
-        let Some(sent) = sent else { return self.no_answer() };
+        let Some(sent) = sent else {
+            return self.no_answer();
+        };
         match sent {
-            Ok(response) => self.conclude(claimed, earlier, response, deadline, reply).await,
+            Ok(response) => {
+                self.conclude(claimed, earlier, response, deadline, reply)
+                    .await
+            }
             Err(Silence::Unreachable) => {
                 claimed.release().await;
                 match earlier {
@@ -139,7 +167,8 @@ impl Attempt<'_> {
                 outcome::not_now(RequestOutcome::Unavailable, Silence::Late.why())
             }
             Err(silence) => {
-                self.doubt(claimed, Failure::Unavailable, silence.why()).await;
+                self.doubt(claimed, Failure::Unavailable, silence.why())
+                    .await;
                 self.no_answer()
             }
         }
@@ -158,30 +187,51 @@ impl Attempt<'_> {
         for hop in 0.. {
             let mut headers = headers.clone();
             let sending = async {
-                let body = stream::fenced(self.body.clone(), &mut headers, claimed.fence).ok_or(Silence::Late)?;
-                let request = message::outgoing(method.clone(), &url, headers, body).ok_or(Silence::Unreachable)?;
+                let body = stream::fenced(self.body.clone(), &mut headers, claimed.fence)
+                    .ok_or(Silence::Late)?;
+                let request = message::outgoing(method.clone(), &url, headers, body)
+                    .ok_or(Silence::Unreachable)?;
                 self.proxy.exchange(request).await
             };
             let sent = sending.await;
-            let mut response = sent.map_err(|silence| if diverted.is_some() { Silence::Broken } else { silence })?;
-            match message::moved(&response, &url, &self.proxy.settings.to, &self.parts.headers) {
+            let mut response = sent.map_err(|silence| {
+                if diverted.is_some() {
+                    Silence::Broken
+                } else {
+                    silence
+                }
+            })?;
+            match message::moved(
+                &response,
+                &url,
+                &self.proxy.settings.to,
+                &self.parts.headers,
+            ) {
                 // The same path again is the list that shows the work, and would do it once more.
                 Some(Ok((next, _))) if next.split('?').next() == url.split('?').next() => {
                     if response.status() == StatusCode::TEMPORARY_REDIRECT || diverted.is_some() {
-                        response.extensions_mut().insert(message::Diverted { is_namesake: false });
+                        response
+                            .extensions_mut()
+                            .insert(message::Diverted { is_namesake: false });
                     }
                     return Ok(response);
                 }
-                Some(Ok((next, path))) if hop < MOST_REDIRECTS && self.may_follow(&method, &path) => {
+                Some(Ok((next, path)))
+                    if hop < MOST_REDIRECTS && self.may_follow(&method, &path) =>
+                {
                     let operation = message::operation(&method, &path);
                     if operation != message::operation(&method, self.parts.uri.path()) {
                         if response.status() == StatusCode::TEMPORARY_REDIRECT
                             && diverted.is_none_or(|it| it.is_namesake)
                         {
-                            diverted =
-                                Some(message::Diverted { is_namesake: are_namesakes(self.parts.uri.path(), &path) });
+                            diverted = Some(message::Diverted {
+                                is_namesake: are_namesakes(self.parts.uri.path(), &path),
+                            });
                         }
-                        claimed.note_move(&operation).await.map_err(|_| Silence::Broken)?;
+                        claimed
+                            .note_move(&operation)
+                            .await
+                            .map_err(|_| Silence::Broken)?;
                     }
                     url = next;
                 }
@@ -207,25 +257,60 @@ impl Attempt<'_> {
         }
         let there = self.proxy.route(self.proxy.matching(method, path).as_ref());
         there.is_none_or(|there| {
-            self.route.is_some_and(|here| here.name == there.name) || there.key.is_none() && there.hold_when.is_none()
+            self.route.is_some_and(|here| here.name == there.name)
+                || there.key.is_none() && there.hold_when.is_none()
         })
     }
 
-    fn judge(&self, asked: Asked<'_>, head: &http::response::Parts, body: &[u8], extent: Extent) -> Verdict {
+    fn judge(
+        &self,
+        asked: Asked<'_>,
+        head: &http::response::Parts,
+        body: &[u8],
+        extent: Extent,
+    ) -> Verdict {
         let may_be_a_proxys = self.proxy.upstream.may_be_a_proxys(head.status);
-        let heard = Heard { status: head.status.as_u16(), headers: &head.headers, body, extent, may_be_a_proxys };
+        let heard = Heard {
+            status: head.status.as_u16(),
+            headers: &head.headers,
+            body,
+            extent,
+            may_be_a_proxys,
+        };
         let verdict = judge(asked, &heard, self.applied.answers);
         if !verdict.is_by_rule && head.extensions.get::<message::Elsewhere>().is_some() {
             let why = Some("a redirect out of the API, which the caller may have followed");
-            return Verdict { meaning: Meaning::Unknown, why, ..verdict };
+            return Verdict {
+                meaning: Meaning::Unknown,
+                why,
+                ..verdict
+            };
         }
-        head.extensions.get::<message::Diverted>().map_or(verdict, |it| verdict.after_307(&heard, it.is_namesake))
+        head.extensions
+            .get::<message::Diverted>()
+            .map_or(verdict, |it| verdict.after_307(&heard, it.is_namesake))
     }
 
     fn judge_call(&self, head: &http::response::Parts, body: &[u8], extent: Extent) -> Verdict {
-        let kind = self.parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-        let path = &[self.proxy.settings.to.path().trim_end_matches('/'), self.parts.uri.path()].concat();
-        self.judge(Asked::Call { path, is_json: kind.is_some_and(|kind| kind.contains("json")) }, head, body, extent)
+        let kind = self
+            .parts
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|kind| kind.to_str().ok());
+        let path = &[
+            self.proxy.settings.to.path().trim_end_matches('/'),
+            self.parts.uri.path(),
+        ]
+        .concat();
+        self.judge(
+            Asked::Call {
+                path,
+                is_json: kind.is_some_and(|kind| kind.contains("json")),
+            },
+            head,
+            body,
+            extent,
+        )
     }
 
     /// Reads the response to its end, whatever the caller does, and ends the claim.
@@ -240,7 +325,10 @@ impl Attempt<'_> {
         let (head, body) = response.into_parts();
         let judged = Judged::default();
         let relayed = |body: Body| {
-            let mut response = message::relayed(Response::from_parts(head.clone(), body), &self.proxy.settings.to);
+            let mut response = message::relayed(
+                Response::from_parts(head.clone(), body),
+                &self.proxy.settings.to,
+            );
             response.extensions_mut().insert(judged.clone());
             response
         };
@@ -251,27 +339,51 @@ impl Attempt<'_> {
                 reply.send((RequestOutcome::Streamed, relayed(body)));
             }
         });
-        let listening::Read { start, extent, caller } = read.await;
+        let listening::Read {
+            start,
+            extent,
+            caller,
+        } = read.await;
         let verdict = self.judge_call(&head, &start, extent);
-        let said = format!("the API answered {}", verdict.with_status(head.status.as_u16()));
-        let mut response = relayed(if extent == Extent::Whole { Body::from(start) } else { stream::unknown_length() });
+        let said = format!(
+            "the API answered {}",
+            verdict.with_status(head.status.as_u16())
+        );
+        let mut response = relayed(if extent == Extent::Whole {
+            Body::from(start)
+        } else {
+            stream::unknown_length()
+        });
         if verdict.meaning != Meaning::Unknown {
             self.proxy.health.breaker.close();
         }
         let is_last_word = match (verdict.meaning, earlier) {
             (Meaning::Done, _) | (Meaning::Refused, Earlier::NoEffect) => true,
             // This is what an idempotent API has stored for the earlier attempt.
-            (Meaning::Refused, _) if head.headers.get(REPLAYED).is_some_and(|it| it == "true") => true,
+            (Meaning::Refused, _) if head.headers.get(REPLAYED).is_some_and(|it| it == "true") => {
+                true
+            }
             // A router that is not recognised answers the request as it has answered the lookup.
-            (Meaning::Refused, _) if head.status == StatusCode::NOT_FOUND && !verdict.is_by_rule => false,
+            (Meaning::Refused, _)
+                if head.status == StatusCode::NOT_FOUND && !verdict.is_by_rule =>
+            {
+                false
+            }
             // The API itself has just spoken, so what it does not find now was never made.
-            (Meaning::Refused, Earlier::NotFound) => claimed.renew().await && self.finds_nothing(&claimed).await,
+            (Meaning::Refused, Earlier::NotFound) => {
+                claimed.renew().await && self.finds_nothing(&claimed).await
+            }
             _ => false,
         };
         let answer = if is_last_word {
             judged.set(verdict.meaning);
             let is_done = verdict.meaning == Meaning::Done;
-            (RequestOutcome::Sent, claimed.finish(response, is_done, self.proxy.settings.max_response.0).await)
+            (
+                RequestOutcome::Sent,
+                claimed
+                    .finish(response, is_done, self.proxy.settings.max_response.0)
+                    .await,
+            )
         } else if verdict.meaning == Meaning::Unknown {
             self.doubt(claimed, Failure::of(head.status), &said).await;
             (RequestOutcome::Uncertain, response)
@@ -297,12 +409,19 @@ impl Attempt<'_> {
             }
         };
         caller.end(extent).await;
-        if extent == Extent::Cut { (answer.0, self.no_answer().1) } else { answer }
+        if extent == Extent::Cut {
+            (answer.0, self.no_answer().1)
+        } else {
+            answer
+        }
     }
 
     /// Whether a retry can resolve the request if it becomes uncertain.
     fn settles_itself(&self) -> bool {
-        self.applied.key_ttl.is_some() || self.route.is_some_and(|route| route.lookup.is_some() || route.put.is_some())
+        self.applied.key_ttl.is_some()
+            || self
+                .route
+                .is_some_and(|route| route.lookup.is_some() || route.put.is_some())
     }
 
     fn no_answer(&self) -> Answer {

@@ -26,7 +26,11 @@ pub(crate) enum Failure {
 impl Failure {
     pub(crate) fn of(status: StatusCode) -> Self {
         // Cloudflare reports an unavailable origin with 520 to 524.
-        if matches!(status.as_u16(), 502..=504 | 520..=524) { Self::Unavailable } else { Self::Ambiguous }
+        if matches!(status.as_u16(), 502..=504 | 520..=524) {
+            Self::Unavailable
+        } else {
+            Self::Ambiguous
+        }
     }
 }
 
@@ -57,13 +61,23 @@ impl Breaker {
 
     pub(crate) fn count(&self, failure: Failure, now: Instant) {
         let mut streak = locked(&self.0);
-        let failures = streak.as_ref().map_or(1, |streak| streak.failures.saturating_add(1));
-        *streak = Some(Streak { failures, last_failure: failure, failed_at: now, paused_until: now + PAUSE });
+        let failures = streak
+            .as_ref()
+            .map_or(1, |streak| streak.failures.saturating_add(1));
+        *streak = Some(Streak {
+            failures,
+            last_failure: failure,
+            failed_at: now,
+            paused_until: now + PAUSE,
+        });
     }
 
     pub(crate) fn admit(&self, now: Instant) -> Admission {
         let mut streak = locked(&self.0);
-        let Some(streak) = streak.as_mut().filter(|streak| streak.failures >= MAX_FAILURES) else {
+        let Some(streak) = streak
+            .as_mut()
+            .filter(|streak| streak.failures >= MAX_FAILURES)
+        else {
             return Admission::Send;
         };
         if now < streak.paused_until {

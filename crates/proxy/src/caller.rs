@@ -57,22 +57,41 @@ impl Caller {
 
     /// The caller as earlier releases saw it, if that differs.
     pub(super) fn formerly(proxy: &ApiProxySettings, parts: &Parts) -> Option<Self> {
-        parts.headers.contains_key(COOKIE).then(|| Self::or_guessed(proxy, proxy.credentials().formerly(), parts))
+        parts
+            .headers
+            .contains_key(COOKIE)
+            .then(|| Self::or_guessed(proxy, proxy.credentials().formerly(), parts))
     }
 
     /// For a person. Four digits of a hash tell two callers apart, and are too few to confirm a guessed password.
     pub(super) fn description(&self, parts: &Parts, proxy: &str) -> String {
         let mark = &hex::encode(Sha256::digest(format!("{proxy} {}", self.hash)))[..4];
-        let credentials = (!self.names.is_empty()).then(|| format!("credentials #{mark} in {}", self.names));
+        let credentials =
+            (!self.names.is_empty()).then(|| format!("credentials #{mark} in {}", self.names));
         let host = (!self.host.is_empty()).then(|| format!("host: {}", self.host));
         let address = description::address(parts).map(|address| format!("from {address}"));
-        self.account.iter().cloned().chain(host).chain(credentials).chain(address).collect::<Vec<_>>().join("; ")
+        self.account
+            .iter()
+            .cloned()
+            .chain(host)
+            .chain(credentials)
+            .chain(address)
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     fn or_guessed(proxy: &ApiProxySettings, credentials: Credentials<'_>, parts: &Parts) -> Self {
         let caller = Self::by(credentials, parts);
-        if caller.forms.is_empty() && proxy.credentials.as_ref().is_some_and(|listed| !listed.is_empty()) {
-            return Self { is_guessed: true, ..Self::by(credentials.by_default(), parts) };
+        if caller.forms.is_empty()
+            && proxy
+                .credentials
+                .as_ref()
+                .is_some_and(|listed| !listed.is_empty())
+        {
+            return Self {
+                is_guessed: true,
+                ..Self::by(credentials.by_default(), parts)
+            };
         }
         caller
     }
@@ -83,21 +102,40 @@ impl Caller {
         let mut accounts = Vec::new();
         let claims = description::lasting_claims(parts);
         let subject = claims.as_ref().map(|claims| &claims["sub"]);
-        let subject = subject.map(|subject| subject.as_str().map_or_else(|| subject.to_string(), str::to_owned));
+        let subject = subject.map(|subject| {
+            subject
+                .as_str()
+                .map_or_else(|| subject.to_string(), str::to_owned)
+        });
         let mut account = Vec::from_iter(subject.map(|subject| format!("subject: {subject}")));
-        for (name, value) in parts.headers.iter().filter(|(name, _)| credentials.has_header(name.as_str())) {
+        for (name, value) in parts
+            .headers
+            .iter()
+            .filter(|(name, _)| credentials.has_header(name.as_str()))
+        {
             if name != COOKIE {
                 found.push((b'h', name.as_str().as_bytes(), value.as_bytes()));
                 let is_account = only_names_a_caller(name.as_str());
                 // A phone's address changes between two tries.
                 let is_lasting = is_account && !name.as_str().ends_with("-ip");
-                account.extend(is_lasting.then(|| format!("{name}: {}", String::from_utf8_lossy(value.as_bytes()))));
-                let kind = if is_account { &mut accounts } else { &mut forms };
+                account.extend(
+                    is_lasting
+                        .then(|| format!("{name}: {}", String::from_utf8_lossy(value.as_bytes()))),
+                );
+                let kind = if is_account {
+                    &mut accounts
+                } else {
+                    &mut forms
+                };
                 kind.extend(credential_forms(value));
                 kind.extend(key_as_user(value.as_bytes()));
                 continue;
             }
-            for cookie in value.as_bytes().split(|byte| *byte == b';').map(<[u8]>::trim_ascii) {
+            for cookie in value
+                .as_bytes()
+                .split(|byte| *byte == b';')
+                .map(<[u8]>::trim_ascii)
+            {
                 let mut halves = cookie.splitn(2, |byte| *byte == b'=');
                 let name = halves.next().unwrap_or_default().trim_ascii();
                 let value = halves.next().unwrap_or_default();
@@ -107,17 +145,26 @@ impl Caller {
                 }
             }
         }
-        let parameters: Vec<&str> = pairs(parts).filter(|pair| is_credential(credentials, pair)).collect();
+        let parameters: Vec<&str> = pairs(parts)
+            .filter(|pair| is_credential(credentials, pair))
+            .collect();
         for (name, value) in parameters.iter().copied().map(halves) {
             found.push((b'q', name.as_bytes(), value.as_bytes()));
             let is_secret = credentials.is_secret(&percent_decode_str(name).decode_utf8_lossy());
             account.extend((!is_secret).then(|| format!("{name}={value}")));
             let kind = if is_secret { &mut forms } else { &mut accounts };
-            kind.extend([value.as_bytes().to_vec(), percent_decode_str(value).collect()]);
+            kind.extend([
+                value.as_bytes().to_vec(),
+                percent_decode_str(value).collect(),
+            ]);
         }
         // Repeated names keep their order, because servers take the first or the last.
         found.sort_by_key(|(place, name, _)| (*place, *name));
-        let secrets = forms.iter().filter(|form| !may_be_an_amount(form)).cloned().collect();
+        let secrets = forms
+            .iter()
+            .filter(|form| !may_be_an_amount(form))
+            .cloned()
+            .collect();
         accounts.retain(|account| !forms.contains(account));
         forms.extend_from_slice(&accounts);
         account.sort();
@@ -126,13 +173,25 @@ impl Caller {
         let names = found.iter().map(listed_as).collect::<Vec<_>>().join(", ");
         let anchor = anchor(&found, claims.as_ref());
         let holder = claims.map(|claims| {
-            let others = found.iter().copied().filter(|(_, name, _)| *name != AUTHORIZATION.as_str().as_bytes());
+            let others = found
+                .iter()
+                .copied()
+                .filter(|(_, name, _)| *name != AUTHORIZATION.as_str().as_bytes());
             format!("{} {claims}", hash(others))
         });
         let parameters = parameters.into_iter().map(str::to_owned).collect();
         Self {
             anchor,
-            cut: forms.iter().map(|form| if accounts.contains(form) { Vec::new() } else { form.clone() }).collect(),
+            cut: forms
+                .iter()
+                .map(|form| {
+                    if accounts.contains(form) {
+                        Vec::new()
+                    } else {
+                        form.clone()
+                    }
+                })
+                .collect(),
             hash: hash(found.iter().copied()),
             holder,
             has_token: !found.iter().all(is_api_key),
@@ -160,10 +219,16 @@ fn anchor(found: &[Part<'_>], claims: Option<&serde_json::Value>) -> Option<Stri
     };
     let lasts = |(place, name, _): &Part<'_>| {
         let is_renewed = claims.is_some() && *name == AUTHORIZATION.as_str().as_bytes();
-        *place != b'c' && !is_renewed && !has(name, &["session", "srf", "signature", "jwt", "sec-", "request"])
+        *place != b'c'
+            && !is_renewed
+            && !has(
+                name,
+                &["session", "srf", "signature", "jwt", "sec-", "request"],
+            )
     };
-    let is_login =
-        |(_, name, _): &Part<'_>| has(name, &["sess", "sid", "auth", "token", "jwt"]) && !has(name, &["srf"]);
+    let is_login = |(_, name, _): &Part<'_>| {
+        has(name, &["sess", "sid", "auth", "token", "jwt"]) && !has(name, &["srf"])
+    };
     let mut counted: Vec<_> = found.iter().copied().filter(lasts).collect();
     if let Some(claims) = claims {
         return Some(format!("{} {claims}", hash(counted.into_iter())));
@@ -193,27 +258,56 @@ fn listed_as((place, name, value): &Part<'_>) -> String {
         b'c' => "cookie",
         _ => "query",
     };
-    format!("{place}:{}", if value.is_empty() { "?".into() } else { String::from_utf8_lossy(name) })
+    format!(
+        "{place}:{}",
+        if value.is_empty() {
+            "?".into()
+        } else {
+            String::from_utf8_lossy(name)
+        }
+    )
 }
 
 /// What a request asks for, whoever sends it. So it stays the same when a token in its query is renewed.
 pub(super) fn fingerprint(proxy: &ApiProxySettings, parts: &Parts, body: &[u8]) -> [u8; 16] {
-    let query: Vec<&str> = pairs(parts).filter(|pair| !is_credential(proxy.credentials(), pair)).collect();
+    let query: Vec<&str> = pairs(parts)
+        .filter(|pair| !is_credential(proxy.credentials(), pair))
+        .collect();
     let (mut bare, ()) = http::Request::new(()).into_parts();
     bare.method = super::message::meant_method(parts);
     // Flask and FastAPI redirect to add or remove a last slash. The client follows under the same key, on each try.
-    let path = parts.uri.path().strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(parts.uri.path());
-    bare.uri = format!("{path}?{}", query.join("&")).parse().unwrap_or_else(|_| parts.uri.clone());
-    bare.headers.extend(parts.headers.get(CONTENT_TYPE).map(|kind| (CONTENT_TYPE, kind.clone())));
+    let path = parts
+        .uri
+        .path()
+        .strip_suffix('/')
+        .filter(|path| !path.is_empty())
+        .unwrap_or(parts.uri.path());
+    bare.uri = format!("{path}?{}", query.join("&"))
+        .parse()
+        .unwrap_or_else(|_| parts.uri.clone());
+    bare.headers.extend(
+        parts
+            .headers
+            .get(CONTENT_TYPE)
+            .map(|kind| (CONTENT_TYPE, kind.clone())),
+    );
     Covers::default().of(&bare, body)
 }
 
 fn may_be_an_amount(value: &[u8]) -> bool {
-    value.len() < 16 && value.iter().all(|byte| byte.is_ascii_digit() || b".,-".contains(byte))
+    value.len() < 16
+        && value
+            .iter()
+            .all(|byte| byte.is_ascii_digit() || b".,-".contains(byte))
 }
 
 fn pairs(parts: &Parts) -> impl Iterator<Item = &str> {
-    parts.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty())
+    parts
+        .uri
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .filter(|pair| !pair.is_empty())
 }
 
 fn halves(pair: &str) -> (&str, &str) {
@@ -227,6 +321,9 @@ fn is_credential(credentials: Credentials<'_>, pair: &str) -> bool {
 /// Stripe and others take the API key as the user's name in `Basic`: <https://docs.stripe.com/api/authentication>
 fn key_as_user(value: &[u8]) -> Option<Vec<u8>> {
     let (scheme, token) = value.split_at_checked(6)?;
-    let pair = BASE64_STANDARD.decode(token.trim_ascii()).ok().filter(|_| scheme.eq_ignore_ascii_case(b"basic "))?;
+    let pair = BASE64_STANDARD
+        .decode(token.trim_ascii())
+        .ok()
+        .filter(|_| scheme.eq_ignore_ascii_case(b"basic "))?;
     pair.split(|byte| *byte == b':').next().map(<[u8]>::to_vec)
 }

@@ -36,20 +36,30 @@ impl Health {
     /// Tells the database, in the background, if that is news.
     pub(crate) fn note(&self, pool: &PgPool, proxy: &str, is_reached: bool) {
         let now = chrono::Utc::now().timestamp();
-        if is_reached && now.abs_diff(self.cleared_at.load(Ordering::Relaxed)) < BETWEEN_NOTES.as_secs() {
+        if is_reached
+            && now.abs_diff(self.cleared_at.load(Ordering::Relaxed)) < BETWEEN_NOTES.as_secs()
+        {
             return;
         }
         let mut fault = locked(&self.fault);
-        if !is_reached && fault.noted_at.is_some_and(|at| at.elapsed() < BETWEEN_NOTES) {
+        if !is_reached
+            && fault
+                .noted_at
+                .is_some_and(|at| at.elapsed() < BETWEEN_NOTES)
+        {
             return;
         }
-        self.cleared_at.store(if is_reached { now } else { 0 }, Ordering::Relaxed);
+        self.cleared_at
+            .store(if is_reached { now } else { 0 }, Ordering::Relaxed);
         fault.noted_at = (!is_reached).then(Instant::now);
         let why = (!is_reached).then(|| fault.why.clone());
         let pool = pool.clone();
         let proxy = proxy.to_owned();
         tokio::spawn(async move {
-            let noted = query(&pool, async |conn| proxies::note_fault(conn, &proxy, why.as_deref()).await).await;
+            let noted = query(&pool, async |conn| {
+                proxies::note_fault(conn, &proxy, why.as_deref()).await
+            })
+            .await;
             hookgate_store::outage::noted("proxy_faults", &noted);
         });
     }

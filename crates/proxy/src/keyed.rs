@@ -55,28 +55,47 @@ pub(super) async fn answer(
         let preparing = || prepare(&proxy, &in_task, route, &values, &parts, body.clone());
         let (prepared, unpacked) = match Packed::of_map(&parts.headers, &body) {
             None => (preparing(), None),
-            Some(packed) => match in_task.limits.unpacking(packed, &proxy.unpacking, preparing).await {
+            Some(packed) => match in_task
+                .limits
+                .unpacking(packed, &proxy.unpacking, preparing)
+                .await
+            {
                 Ok((prepared, memory)) => (prepared, Some(memory)),
                 Err(_) => return reply.send(outcome::unread(BodyError::NoMemory, proxy.max_body)),
             },
         };
         let answer = match prepared {
             Ok((request, attempt)) => {
-                polled_aside(unpacked.is_some(), pin!(claim(&request, attempt, &mut reply))).await
+                polled_aside(
+                    unpacked.is_some(),
+                    pin!(claim(&request, attempt, &mut reply)),
+                )
+                .await
             }
             Err(refused) => *refused,
         };
         reply.send(answer);
     });
-    answer.await.unwrap_or_else(|_| (RequestOutcome::Uncertain, Problem::Uncertain.into_response()))
+    answer.await.unwrap_or_else(|_| {
+        (
+            RequestOutcome::Uncertain,
+            Problem::Uncertain.into_response(),
+        )
+    })
 }
 
 async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> Answer {
     let Attempt { proxy, shared, .. } = attempt;
-    let mut found = shared.keys.claim(request, proxy.agreed_guards(attempt.parts), &shared.stop).await;
+    let mut found = shared
+        .keys
+        .claim(request, proxy.agreed_guards(attempt.parts), &shared.stop)
+        .await;
     if let Found::Stale(in_force) = found {
         proxy.guards_seen.store(Some(in_force));
-        found = shared.keys.claim(request, proxy.agreed_guards(attempt.parts), &shared.stop).await;
+        found = shared
+            .keys
+            .claim(request, proxy.agreed_guards(attempt.parts), &shared.stop)
+            .await;
     }
     let (outcome, problem) = match found {
         Found::Stale(_) => return outcome::outdated(),
@@ -89,8 +108,12 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
             }
             claimed.release().await;
             let why = "the last requests to the API all failed";
-            proxy.health.explain(&format!("its circuit breaker is open, because {why}"));
-            shared.keys.note_health(&proxy.health, proxy.name.as_str(), false);
+            proxy
+                .health
+                .explain(&format!("its circuit breaker is open, because {why}"));
+            shared
+                .keys
+                .note_health(&proxy.health, proxy.name.as_str(), false);
             return outcome::not_now(RequestOutcome::Unavailable, why);
         }
         Found::Doubt(claimed, ago) => return attempt.look_up(claimed, ago, reply).await,
@@ -104,7 +127,13 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
                 300..=399 | 409 | 410 => Meaning::Unknown,
                 _ => Meaning::Refused,
             };
-            let meaning = is_done.map_or(by_status, |is_done| if is_done { Meaning::Done } else { Meaning::Refused });
+            let meaning = is_done.map_or(by_status, |is_done| {
+                if is_done {
+                    Meaning::Done
+                } else {
+                    Meaning::Refused
+                }
+            });
             response.extensions_mut().insert(Judged::as_(meaning));
             return (RequestOutcome::Replayed, response);
         }
@@ -130,7 +159,10 @@ async fn claim(request: &Request, attempt: Attempt<'_>, reply: &mut Reply) -> An
                      equal keys, and their credentials never change, set `credentials_rotate = false`"
                 );
                 let route = request.route.as_deref().unwrap_or("none");
-                shared.keys.notice(notices::OTHER_CALLER, &request.proxy, route).await;
+                shared
+                    .keys
+                    .notice(notices::OTHER_CALLER, &request.proxy, route)
+                    .await;
             }
             (RequestOutcome::OtherCaller, Problem::OtherCaller)
         }
@@ -150,17 +182,34 @@ fn prepare<'a>(
 ) -> Result<(Request, Attempt<'a>), Box<Answer>> {
     let settings = &proxy.settings;
     let applied = proxy.settings.applied(route);
-    let named: Vec<(String, String)> = (route.into_iter().flat_map(|route| route.path.names()).zip(values))
-        .map(|(name, value)| (format!("path:{name}"), value.clone()))
-        .collect();
+    let named: Vec<(String, String)> = (route
+        .into_iter()
+        .flat_map(|route| route.path.names())
+        .zip(values))
+    .map(|(name, value)| (format!("path:{name}"), value.clone()))
+    .collect();
     let is_read = |route: &&RouteSettings| route.key.is_some() || route.hold_when.is_some();
     let content = message::content(&parts.headers, &body);
     let (derived, is_held) = match route.filter(is_read) {
         Some(route) => {
             let fields = fields::of(&parts.headers, parts.uri.query(), &body);
-            let key = route.key.as_deref().map(|key| derived_key(route, key, &named, parts, &fields)).transpose();
-            let is_held = route.hold_when.as_ref().is_some_and(|when| when.applies(Some(route.name.as_str()), &fields));
-            (key.map_err(|why| Box::new(outcome::key_missing(&format!("the key can't be made: {why}"))))?, is_held)
+            let key = route
+                .key
+                .as_deref()
+                .map(|key| derived_key(route, key, &named, parts, &fields))
+                .transpose();
+            let is_held = route
+                .hold_when
+                .as_ref()
+                .is_some_and(|when| when.applies(Some(route.name.as_str()), &fields));
+            (
+                key.map_err(|why| {
+                    Box::new(outcome::key_missing(&format!(
+                        "the key can't be made: {why}"
+                    )))
+                })?,
+                is_held,
+            )
         }
         None => (None, false),
     };
@@ -176,14 +225,39 @@ fn prepare<'a>(
     let caller = Caller::of(settings, parts);
     let description = caller.description(parts, proxy.name.as_str());
     let has_token = caller.has_token;
-    let Caller { hash, forms, cut, anchor, secrets, parameters, names, is_guessed, account, host, holder, .. } = caller;
-    let former = Caller::formerly(settings, parts).map_or((hash.clone(), forms.clone()), |it| (it.hash, it.forms));
+    let Caller {
+        hash,
+        forms,
+        cut,
+        anchor,
+        secrets,
+        parameters,
+        names,
+        is_guessed,
+        account,
+        host,
+        holder,
+        ..
+    } = caller;
+    let former = Caller::formerly(settings, parts)
+        .map_or((hash.clone(), forms.clone()), |it| (it.hash, it.forms));
     let method = message::meant_method(parts);
     // A derived key has its operation in it.
-    let operation = if is_derived { String::new() } else { message::operation(&method, parts.uri.path()) };
-    let (has_lookup, has_put) = route.map_or((false, false), |route| (route.lookup.is_some(), route.put.is_some()));
+    let operation = if is_derived {
+        String::new()
+    } else {
+        message::operation(&method, parts.uri.path())
+    };
+    let (has_lookup, has_put) = route.map_or((false, false), |route| {
+        (route.lookup.is_some(), route.put.is_some())
+    });
     let preferred = preferred_wait(&parts.headers).min(applied.timeout);
-    let names_wait = |value: &http::HeaderValue| value.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"wait"));
+    let names_wait = |value: &http::HeaderValue| {
+        value
+            .as_bytes()
+            .windows(4)
+            .any(|it| it.eq_ignore_ascii_case(b"wait"))
+    };
     let request = Request {
         proxy: proxy.name.to_string(),
         route: route.map(|route| route.name.to_string()),
@@ -205,32 +279,67 @@ fn prepare<'a>(
         is_derived,
         fingerprint: caller::fingerprint(settings, parts, &content),
         method,
-        target: parts.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
+        target: parts
+            .uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str())
+            .to_owned(),
         credentials: forms,
         cut,
-        anchor: settings.credentials.is_none().then(|| anchor.unwrap_or_default()),
+        anchor: settings
+            .credentials
+            .is_none()
+            .then(|| anchor.unwrap_or_default()),
         secrets,
         credential_names: names,
         passes_key: is_of_tool
             || applied.pass_key.is_some()
-            || route.and_then(|it| it.put.as_ref()).is_some_and(|it| it.contains("{key}")),
+            || route
+                .and_then(|it| it.put.as_ref())
+                .is_some_and(|it| it.contains("{key}")),
         passed_as: applied
             .pass_key
             .map(|name| name.as_str())
             .into_iter()
             .chain(route.and_then(|it| it.put.as_deref()))
             .collect(),
-        lease: applied.timeout.saturating_mul(if has_lookup { 2 } else { 1 }).saturating_add(TO_STORE),
-        wait: if parts.headers.get_all("prefer").iter().any(names_wait) { preferred } else { applied.timeout },
+        lease: applied
+            .timeout
+            .saturating_mul(if has_lookup { 2 } else { 1 })
+            .saturating_add(TO_STORE),
+        wait: if parts.headers.get_all("prefer").iter().any(names_wait) {
+            preferred
+        } else {
+            applied.timeout
+        },
         wait_for_approval: preferred,
         is_held: is_held || asked.is_some(),
-        hold_for: asked.and_then(|asked| asked.hold_for).or(route.and_then(|route| route.hold_for)),
-        resend: if has_put { Resend::Always } else { applied.key_ttl.map_or(Resend::Never, Resend::Within) },
+        hold_for: asked
+            .and_then(|asked| asked.hold_for)
+            .or(route.and_then(|route| route.hold_for)),
+        resend: if has_put {
+            Resend::Always
+        } else {
+            applied.key_ttl.map_or(Resend::Never, Resend::Within)
+        },
         has_lookup,
     };
     let own_key = (applied.pass_key.is_none() && !has_put).then_some(key);
-    let attempt = Attempt { proxy, shared, route, applied, parts, body, named, parameters, own_key, is_of_tool };
-    attempt.check().map_err(|why| Box::new(outcome::invalid(&why)))?;
+    let attempt = Attempt {
+        proxy,
+        shared,
+        route,
+        applied,
+        parts,
+        body,
+        named,
+        parameters,
+        own_key,
+        is_of_tool,
+    };
+    attempt
+        .check()
+        .map_err(|why| Box::new(outcome::invalid(&why)))?;
     Ok((request, attempt))
 }
 
@@ -245,18 +354,30 @@ fn derived_key(
 ) -> Result<String, String> {
     let mut text = format!("{} {}", parts.method, route.path.shape());
     if route.path.is_open() {
-        text = format!("{} {}", parts.method, hookgate_config::plain_path(parts.uri.path()));
+        text = format!(
+            "{} {}",
+            parts.method,
+            hookgate_config::plain_path(parts.uri.path())
+        );
     }
     for field in key {
         let value = match field {
-            KeyField::Other(field) => fields::text(fields, field).map_err(|error| error.to_string())?,
+            KeyField::Other(field) => {
+                fields::text(fields, field).map_err(|error| error.to_string())?
+            }
             KeyField::Path(name) => {
-                let found = named.iter().find(|(known, _)| known.strip_prefix("path:") == Some(name.as_str()));
+                let found = named
+                    .iter()
+                    .find(|(known, _)| known.strip_prefix("path:") == Some(name.as_str()));
                 Cow::Borrowed(found.ok_or("the path lacks a part of it")?.1.as_str())
             }
         };
         text.push(' ');
         text.extend(utf8_percent_encode(&value, ESCAPED));
     }
-    Ok(if text.len() > LONGEST_KEY { hex::encode(Sha256::digest(text.as_bytes())) } else { text })
+    Ok(if text.len() > LONGEST_KEY {
+        hex::encode(Sha256::digest(text.as_bytes()))
+    } else {
+        text
+    })
 }

@@ -8,7 +8,11 @@
 //! - Nothing is sent after the claim's lease has ended, or against the guards that are in force.
 //! - A stored response goes only to the credentials that got it first.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;
@@ -102,14 +106,17 @@ impl Warning {
 
 impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Proxy").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Proxy")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 
 /// The proxies of a configuration. Opens no connection.
 pub fn configured(config: &Settings, dialer: &Dialer) -> Result<BTreeMap<Name, Arc<Proxy>>, Error> {
     let each = config.proxies.iter().map(|(name, settings)| {
-        let upstream = Upstream::new(settings, dialer).map_err(Error::in_setting(format!("`proxy.{name}`")))?;
+        let upstream = Upstream::new(settings, dialer)
+            .map_err(Error::in_setting(format!("`proxy.{name}`")))?;
         let proxy = Proxy {
             name: name.clone(),
             settings: settings.clone(),
@@ -196,10 +203,14 @@ impl Proxy {
         let (mut parts, body) = request.into_parts();
         let path = parts.uri.path();
         if !path.starts_with('/') || parts.method == http::Method::CONNECT {
-            return outcome::invalid("the request has no path: use the proxy's address as the API's base URL");
+            return outcome::invalid(
+                "the request has no path: use the proxy's address as the API's base URL",
+            );
         }
         if self.settings.to.path() != "/" && climbs(path) {
-            return outcome::invalid("the path has `..` in it, which could lead out of the API: remove that");
+            return outcome::invalid(
+                "the path has `..` in it, which could lead out of the API: remove that",
+            );
         }
         if message::prepare(&mut parts, self.settings.pass_host) >= hops::MOST {
             return outcome::circle();
@@ -212,13 +223,17 @@ impl Proxy {
                 return outcome::outdated();
             }
             match self.has_key(&parts, route) {
-                Ok(true) => return Box::pin(keyed::answer(self, shared, matched, parts, body)).await,
+                Ok(true) => {
+                    return Box::pin(keyed::answer(self, shared, matched, parts, body)).await;
+                }
                 Ok(false) => {}
                 Err(refused) => return *refused,
             }
         }
         let timeout = self.settings.applied(route).timeout;
-        let Some(request) = message::outgoing(parts.method, &self.url(&parts.uri), parts.headers, body) else {
+        let Some(request) =
+            message::outgoing(parts.method, &self.url(&parts.uri), parts.headers, body)
+        else {
             return outcome::too_long();
         };
         match self.send(request, timeout).await {
@@ -230,17 +245,26 @@ impl Proxy {
     }
 
     fn is_outdated(&self, shared: &Shared, parts: &Parts) -> bool {
-        shared.in_force.load().get(self.name.as_str()).is_some_and(|in_force| self.falls_short(in_force, parts))
+        shared
+            .in_force
+            .load()
+            .get(self.name.as_str())
+            .is_some_and(|in_force| self.falls_short(in_force, parts))
     }
 
     /// The version of the guards that a claim last found in force, if this gateway keeps them for this request.
     fn agreed_guards(&self, parts: &Parts) -> Option<Uuid> {
         let seen = self.guards_seen.load();
-        seen.as_deref().filter(|(_, in_force)| !self.falls_short(in_force, parts)).map(|(version, _)| *version)
+        seen.as_deref()
+            .filter(|(_, in_force)| !self.falls_short(in_force, parts))
+            .map(|(version, _)| *version)
     }
 
     fn falls_short(&self, in_force: &Guards, parts: &Parts) -> bool {
-        message::methods(parts).any(|it| self.guards.fall_short_of(in_force, it.as_str(), parts.uri.path()))
+        message::methods(parts).any(|it| {
+            self.guards
+                .fall_short_of(in_force, it.as_str(), parts.uri.path())
+        })
     }
 
     fn count(&self, outcome: RequestOutcome) {
@@ -256,13 +280,24 @@ impl Proxy {
 
     /// An API may follow a header that overrides the method, or ignore it. So of their routes, one that holds counts.
     fn matched(&self, parts: &Parts) -> Option<Matched> {
-        let holds = |matched: &Matched| self.route(Some(matched)).is_some_and(|route| route.hold_when.is_some());
-        message::methods(parts).filter_map(|method| self.matching(&method, parts.uri.path())).max_by_key(holds)
+        let holds = |matched: &Matched| {
+            self.route(Some(matched))
+                .is_some_and(|route| route.hold_when.is_some())
+        };
+        message::methods(parts)
+            .filter_map(|method| self.matching(&method, parts.uri.path()))
+            .max_by_key(holds)
     }
 
     fn matching(&self, method: &http::Method, path: &str) -> Option<Matched> {
-        let takes_it = |route: &RouteSettings| route.method.as_ref().is_none_or(|own| own.0 == method);
-        let mut routes = self.settings.route.iter().enumerate().filter(|(_, route)| takes_it(route));
+        let takes_it =
+            |route: &RouteSettings| route.method.as_ref().is_none_or(|own| own.0 == method);
+        let mut routes = self
+            .settings
+            .route
+            .iter()
+            .enumerate()
+            .filter(|(_, route)| takes_it(route));
         routes.find_map(|(place, route)| Some((place, route.path.matches(path)?)))
     }
 
@@ -273,9 +308,15 @@ impl Proxy {
     /// Whether a changing request brings a key, or gets one from its route. Refuses it if it needs one and has none.
     fn has_key(&self, parts: &Parts, route: Option<&RouteSettings>) -> Result<bool, Box<Answer>> {
         let header = &self.settings.key_header.0;
-        let has_key = route.is_some_and(|route| route.key.is_some()) || parts.headers.contains_key(header);
-        if !has_key && (self.settings.applied(route).require_key || parts.extensions.get::<AskApproval>().is_some()) {
-            return Err(Box::new(outcome::key_missing(&format!("the request needs a key in the header {header}"))));
+        let has_key =
+            route.is_some_and(|route| route.key.is_some()) || parts.headers.contains_key(header);
+        if !has_key
+            && (self.settings.applied(route).require_key
+                || parts.extensions.get::<AskApproval>().is_some())
+        {
+            return Err(Box::new(outcome::key_missing(&format!(
+                "the request needs a key in the header {header}"
+            ))));
         }
         Ok(has_key)
     }
@@ -286,7 +327,11 @@ impl Proxy {
     }
 
     /// Sends a request at most once, and waits for the head of its response, which it returns as the caller gets it.
-    async fn send(&self, request: Request, timeout: Duration) -> Result<http::Response<Incoming>, Silence> {
+    async fn send(
+        &self,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<http::Response<Incoming>, Silence> {
         match tokio::time::timeout(timeout, self.exchange(request)).await {
             Ok(sent) => Ok(message::relayed(sent?, &self.settings.to)),
             Err(_) => Err(self.note_silence(Silence::TimedOut, Silence::TimedOut.why())),
@@ -295,9 +340,19 @@ impl Proxy {
 
     /// Like [`Self::send`], without a time limit, and returns the response as the API gave it.
     async fn exchange(&self, request: Request) -> Result<http::Response<Incoming>, Silence> {
-        self.upstream.send(request).await.map_err(|NoAnswer { why, was_sent }| {
-            self.note_silence(if was_sent { Silence::Broken } else { Silence::Unreachable }, &why)
-        })
+        self.upstream
+            .send(request)
+            .await
+            .map_err(|NoAnswer { why, was_sent }| {
+                self.note_silence(
+                    if was_sent {
+                        Silence::Broken
+                    } else {
+                        Silence::Unreachable
+                    },
+                    &why,
+                )
+            })
     }
 
     fn note_silence(&self, silence: Silence, why: &str) -> Silence {
@@ -305,7 +360,11 @@ impl Proxy {
             self.health.explain(why);
         }
         if self.no_answer.take_turn() {
-            tracing::warn!(proxy = self.name.as_str(), why, "proxy.no_answer: this is logged at most once a minute");
+            tracing::warn!(
+                proxy = self.name.as_str(),
+                why,
+                "proxy.no_answer: this is logged at most once a minute"
+            );
         }
         silence
     }

@@ -7,7 +7,10 @@ use axum::response::{IntoResponse, Response};
 use hookgate_base::judge::Meaning;
 use hookgate_idempotency::contract::{Refusal, Retry};
 use hookgate_receive::body::BodyError;
-use http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, ORIGIN, RETRY_AFTER};
+use http::header::{
+    ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_TYPE, ORIGIN,
+    RETRY_AFTER,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::Answer;
@@ -47,11 +50,18 @@ pub(crate) enum RequestOutcome {
 impl RequestOutcome {
     /// Whether the response's status is the API's answer to this request.
     pub(crate) fn is_of_api(self) -> bool {
-        matches!(self, Self::Passed | Self::Sent | Self::Streamed | Self::Declined | Self::Replayed)
+        matches!(
+            self,
+            Self::Passed | Self::Sent | Self::Streamed | Self::Declined | Self::Replayed
+        )
     }
 
     pub(crate) fn hold(self) -> Option<i64> {
-        if let Self::Held(hold) = self { Some(hold) } else { None }
+        if let Self::Held(hold) = self {
+            Some(hold)
+        } else {
+            None
+        }
     }
 
     /// `None` if the API was not tried, or that is not known.
@@ -109,15 +119,25 @@ impl Judged {
 
 /// A response's extension: the API has answered a lookup with 401, and these values of `WWW-Authenticate`.
 #[derive(Debug, Clone)]
-#[cfg_attr(not(feature = "mcp"), expect(dead_code, reason = "only tools pass it on"))]
+#[cfg_attr(
+    not(feature = "mcp"),
+    expect(dead_code, reason = "only tools pass it on")
+)]
 pub(crate) struct Challenge(pub(crate) Vec<HeaderValue>);
 
 /// For a request that was not sent, because of this gateway.
 pub(super) fn not_now(outcome: RequestOutcome, why: &str) -> Answer {
     let why = format!("{why}, so nothing was sent: send the same request again");
-    let mut response =
-        refusal(StatusCode::SERVICE_UNAVAILABLE, "unavailable", "The request can't be sent now", &why, true);
-    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(1));
+    let mut response = refusal(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "unavailable",
+        "The request can't be sent now",
+        &why,
+        true,
+    );
+    response
+        .headers_mut()
+        .insert(RETRY_AFTER, HeaderValue::from(1));
     (outcome, response)
 }
 
@@ -129,7 +149,10 @@ pub(super) fn outdated() -> Answer {
 }
 
 pub(super) fn still_open() -> Answer {
-    unsettled("its connection is open, so the API may still be working on it", None)
+    unsettled(
+        "its connection is open, so the API may still be working on it",
+        None,
+    )
 }
 
 /// For a request that differs from the one which a person has approved under its key.
@@ -141,12 +164,27 @@ pub(super) fn approved_otherwise(hold: i64) -> Answer {
     let title = "Idempotency-Key was used before";
     (
         RequestOutcome::ApprovedOtherwise(hold),
-        refusal(StatusCode::UNPROCESSABLE_ENTITY, "key-reused", title, &why, false),
+        refusal(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            "key-reused",
+            title,
+            &why,
+            false,
+        ),
     )
 }
 
 pub(super) fn invalid(why: &str) -> Answer {
-    (RequestOutcome::Invalid, refusal(StatusCode::BAD_REQUEST, "request-invalid", "The request is invalid", why, false))
+    (
+        RequestOutcome::Invalid,
+        refusal(
+            StatusCode::BAD_REQUEST,
+            "request-invalid",
+            "The request is invalid",
+            why,
+            false,
+        ),
+    )
 }
 
 pub(super) fn too_long() -> Answer {
@@ -154,31 +192,78 @@ pub(super) fn too_long() -> Answer {
 }
 
 pub(super) fn key_missing(why: &str) -> Answer {
-    (RequestOutcome::Invalid, refusal(StatusCode::BAD_REQUEST, "key-missing", "The key is missing", why, false))
+    (
+        RequestOutcome::Invalid,
+        refusal(
+            StatusCode::BAD_REQUEST,
+            "key-missing",
+            "The key is missing",
+            why,
+            false,
+        ),
+    )
 }
 
 pub(super) fn unread(why: BodyError, limit: usize) -> Answer {
     let (outcome, status, why) = match why {
         BodyError::TooLarge => {
-            let why = format!("the body is longer than {limit} bytes: send a shorter one, or raise `server.max_body`");
+            let why = format!(
+                "the body is longer than {limit} bytes: send a shorter one, or raise `server.max_body`"
+            );
             let status = StatusCode::PAYLOAD_TOO_LARGE;
-            return (RequestOutcome::Invalid, refusal(status, "body-too-large", "The body is too large", &why, false));
+            return (
+                RequestOutcome::Invalid,
+                refusal(
+                    status,
+                    "body-too-large",
+                    "The body is too large",
+                    &why,
+                    false,
+                ),
+            );
         }
-        BodyError::TooSlow => (RequestOutcome::Invalid, StatusCode::REQUEST_TIMEOUT, "the body came too slowly"),
-        BodyError::Broken => (RequestOutcome::Invalid, StatusCode::BAD_REQUEST, "the body is incomplete"),
-        BodyError::NoMemory => (RequestOutcome::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "the proxy is busy"),
+        BodyError::TooSlow => (
+            RequestOutcome::Invalid,
+            StatusCode::REQUEST_TIMEOUT,
+            "the body came too slowly",
+        ),
+        BodyError::Broken => (
+            RequestOutcome::Invalid,
+            StatusCode::BAD_REQUEST,
+            "the body is incomplete",
+        ),
+        BodyError::NoMemory => (
+            RequestOutcome::Unavailable,
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the proxy is busy",
+        ),
     };
     let why = format!("{why}, and nothing was sent: send the same request again");
-    (outcome, refusal(status, "body-unread", "The body was not read", &why, true))
+    (
+        outcome,
+        refusal(status, "body-unread", "The body was not read", &why, true),
+    )
 }
 
 pub(super) fn circle() -> Answer {
     let why = "the request has passed too many gateways: check that the proxy's `to` does not lead back to it";
-    (RequestOutcome::Invalid, refusal(StatusCode::LOOP_DETECTED, "circle", "The request runs in a circle", why, false))
+    (
+        RequestOutcome::Invalid,
+        refusal(
+            StatusCode::LOOP_DETECTED,
+            "circle",
+            "The request runs in a circle",
+            why,
+            false,
+        ),
+    )
 }
 
 pub(super) fn unreachable() -> Answer {
-    (RequestOutcome::Unreachable, Refusal::unreachable().into_response())
+    (
+        RequestOutcome::Unreachable,
+        Refusal::unreachable().into_response(),
+    )
 }
 
 /// `can_settle` says whether a repeat is safe, and finds out what happened.
@@ -188,15 +273,33 @@ pub(super) fn no_answer(outcome: RequestOutcome, can_settle: bool) -> Answer {
 
 pub(super) fn read_unanswered() -> Answer {
     let detail = Some("the API did not answer: send the request again".to_owned());
-    (RequestOutcome::Unanswered, Refusal { detail, ..Refusal::no_answer(true) }.into_response())
+    (
+        RequestOutcome::Unanswered,
+        Refusal {
+            detail,
+            ..Refusal::no_answer(true)
+        }
+        .into_response(),
+    )
 }
 
 /// For a repeat that could not find out what happened, although a later one may.
 pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
-    let why = format!("an earlier attempt may have taken effect ({why}): send the same request again later");
-    let mut response = refusal(StatusCode::CONFLICT, "uncertain", "The outcome is uncertain", &why, true);
+    let why = format!(
+        "an earlier attempt may have taken effect ({why}): send the same request again later"
+    );
+    let mut response = refusal(
+        StatusCode::CONFLICT,
+        "uncertain",
+        "The outcome is uncertain",
+        &why,
+        true,
+    );
     if let Some(wait) = wait {
-        response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(wait.as_secs().saturating_add(1)));
+        response.headers_mut().insert(
+            RETRY_AFTER,
+            HeaderValue::from(wait.as_secs().saturating_add(1)),
+        );
     }
     (RequestOutcome::Uncertain, response)
 }
@@ -205,7 +308,9 @@ pub(super) fn unsettled(why: &str, wait: Option<Duration>) -> Answer {
 /// or JSON: <https://fetch.spec.whatwg.org/#cors-safelisted-request-header>
 pub(super) fn admitted_origin(headers: &HeaderMap, key_header: &HeaderName) -> Option<HeaderValue> {
     let origin = headers.get(ORIGIN)?;
-    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    let is_json = headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     (is_json || headers.contains_key(key_header)).then(|| origin.clone())
 }
 
@@ -214,10 +319,26 @@ pub(super) fn show_error_to(origin: HeaderValue, response: &mut Response) {
     if response.extensions().get::<Refusal>().is_some() {
         let headers = response.headers_mut();
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+        headers.insert(
+            ACCESS_CONTROL_ALLOW_CREDENTIALS,
+            HeaderValue::from_static("true"),
+        );
     }
 }
 
-fn refusal(status: StatusCode, name: &'static str, title: &'static str, why: &str, retry: bool) -> Response {
-    Refusal::new(status, name, title, why, if retry { Retry::Soon } else { Retry::No }).into_response()
+fn refusal(
+    status: StatusCode,
+    name: &'static str,
+    title: &'static str,
+    why: &str,
+    retry: bool,
+) -> Response {
+    Refusal::new(
+        status,
+        name,
+        title,
+        why,
+        if retry { Retry::Soon } else { Retry::No },
+    )
+    .into_response()
 }

@@ -23,7 +23,9 @@ use crate::keys::Fence;
 const CHECK: Duration = Duration::from_secs(1);
 
 pub(super) fn is_of_events(headers: &HeaderMap) -> bool {
-    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.as_bytes().split(|byte| *byte == b';').next());
+    let kind = headers
+        .get(CONTENT_TYPE)
+        .and_then(|kind| kind.as_bytes().split(|byte| *byte == b';').next());
     kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(b"text/event-stream"))
 }
 
@@ -35,7 +37,11 @@ fn cut() -> axum::Error {
 /// A body that has what is sent to it. It ends at a `None`, and breaks off if the sender is dropped before.
 pub(super) fn channel() -> (mpsc::Sender<Option<Bytes>>, Body) {
     let (sender, mut pieces) = mpsc::channel(1);
-    let next = move |cx: &mut Context<'_>| pieces.poll_recv(cx).map(|next| next.ok_or_else(cut).transpose());
+    let next = move |cx: &mut Context<'_>| {
+        pieces
+            .poll_recv(cx)
+            .map(|next| next.ok_or_else(cut).transpose())
+    };
     (sender, Body::from_stream(stream::poll_fn(next)))
 }
 
@@ -48,7 +54,13 @@ pub(super) fn unknown_length() -> Body {
 /// is written, and then fails. hyper does not read a body whose length is 0, so it is left to hyper to declare that.
 pub(super) fn fenced(bytes: Bytes, headers: &mut HeaderMap, fence: Fence) -> Option<Body> {
     let is_absent = bytes.is_empty() && headers.remove(CONTENT_LENGTH).is_none();
-    fence.holds().then(|| Body::new(Fenced { bytes: Some(bytes).filter(|_| !is_absent), is_sent: false, fence }))
+    fence.holds().then(|| {
+        Body::new(Fenced {
+            bytes: Some(bytes).filter(|_| !is_absent),
+            is_sent: false,
+            fence,
+        })
+    })
 }
 
 struct Fenced {
@@ -61,7 +73,10 @@ impl HttpBody for Fenced {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         if std::mem::replace(&mut self.is_sent, true) {
             return Poll::Ready(None);
         }
@@ -85,12 +100,23 @@ impl HttpBody for Fenced {
 }
 
 /// Ends a silent body when its caller has left, and a stream of events at `stop`. Neither would ever end.
-pub(super) fn watched(response: Response, line: Line, stop: Option<&CancellationToken>) -> Response {
+pub(super) fn watched(
+    response: Response,
+    line: Line,
+    stop: Option<&CancellationToken>,
+) -> Response {
     if response.body().is_end_stream() {
         return response;
     }
     let stop = stop.filter(|_| is_of_events(response.headers())).cloned();
-    response.map(|body| Body::new(Watched { body, line, stop, check: None }))
+    response.map(|body| {
+        Body::new(Watched {
+            body,
+            line,
+            stop,
+            check: None,
+        })
+    })
 }
 
 struct Watched {
@@ -104,17 +130,29 @@ impl HttpBody for Watched {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let cut = || Poll::Ready(Some(Err(cut())));
         loop {
-            if self.stop.as_ref().is_some_and(CancellationToken::is_cancelled) {
+            if self
+                .stop
+                .as_ref()
+                .is_some_and(CancellationToken::is_cancelled)
+            {
                 return cut();
             }
             if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
                 self.check = None;
                 return Poll::Ready(frame);
             }
-            ready!(self.check.get_or_insert_with(|| Box::pin(sleep(CHECK))).as_mut().poll(cx));
+            ready!(
+                self.check
+                    .get_or_insert_with(|| Box::pin(sleep(CHECK)))
+                    .as_mut()
+                    .poll(cx)
+            );
             self.check = None;
             if self.line.has_hung_up() {
                 return cut();

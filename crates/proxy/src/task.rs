@@ -24,18 +24,42 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn of(proxy: &Proxy, request: &Request) -> Option<Self> {
         let text = |name: &str| {
-            let value = request.headers().get(name).filter(|value| !value.is_empty())?;
+            let value = request
+                .headers()
+                .get(name)
+                .filter(|value| !value.is_empty())?;
             Some(storable(&String::from_utf8_lossy(value.as_bytes()), 255))
         };
         let name = text(TASK).filter(|_| request.extensions().get::<DerivedKey>().is_none())?;
-        let route = proxy.route(proxy.matching(request.method(), request.uri().path()).as_ref());
-        let operation = route.map_or_else(|| request.method().to_string(), |route| route.name.to_string());
-        let key = text(proxy.settings.key_header.0.as_str()).map(|key| hex::encode(&Sha256::digest(key)[..16]));
-        Some(Self { name, step: text(STEP), key, operation })
+        let route = proxy.route(
+            proxy
+                .matching(request.method(), request.uri().path())
+                .as_ref(),
+        );
+        let operation = route.map_or_else(
+            || request.method().to_string(),
+            |route| route.name.to_string(),
+        );
+        let key = text(proxy.settings.key_header.0.as_str())
+            .map(|key| hex::encode(&Sha256::digest(key)[..16]));
+        Some(Self {
+            name,
+            step: text(STEP),
+            key,
+            operation,
+        })
     }
 
-    pub(crate) async fn keep(self, proxy: &Proxy, shared: &Shared, outcome: RequestOutcome, status: StatusCode) {
-        let Some(ingest) = shared.ingest.upgrade() else { return };
+    pub(crate) async fn keep(
+        self,
+        proxy: &Proxy,
+        shared: &Shared,
+        outcome: RequestOutcome,
+        status: StatusCode,
+    ) {
+        let Some(ingest) = shared.ingest.upgrade() else {
+            return;
+        };
         let call = ProxiedCall {
             proxy: proxy.name.as_str(),
             route: &self.operation,

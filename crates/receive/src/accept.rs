@@ -27,8 +27,14 @@ impl Ingest {
             self.circles.raise(&source.name);
             return self.refuse(call, reply::loop_detected(), "circle", body.len());
         }
-        source.heard_ms.store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
-        if let Some(Err(wait)) = source.deliveries.as_ref().map(|pace| pace.take(Instant::now())) {
+        source
+            .heard_ms
+            .store(self.clock.now().timestamp_millis(), Ordering::Relaxed);
+        if let Some(Err(wait)) = source
+            .deliveries
+            .as_ref()
+            .map(|pace| pace.take(Instant::now()))
+        {
             // Released from the quarantine, a tool's call would run without the approval that the tool asks for.
             if command::ForTool::called(call.parts).is_none() {
                 self.quarantine_request(call, &body, "rate");
@@ -40,14 +46,22 @@ impl Ingest {
         }
 
         let is_modal = modal::is_submission(&verification);
-        let arrival = Box::new(self.build_arrival(call, body, verification).guarded(source.guard));
+        let arrival = Box::new(
+            self.build_arrival(call, body, verification)
+                .guarded(source.guard),
+        );
         let mut spans = Spans::begin(self.tracer.as_ref(), &arrival, Some(call.started));
         let recorded = self.intake.record_or_spool(arrival, memory).await;
         spans.recorded(&recorded);
 
-        let Ok(recorded) = recorded else { return (reply::retry_later(), "not_durable") };
+        let Ok(recorded) = recorded else {
+            return (reply::retry_later(), "not_durable");
+        };
         if is_modal && !source.has_custom_reply {
-            return (Box::pin(self.respond_to_modal(call, &recorded)).await, recorded.status.as_str());
+            return (
+                Box::pin(self.respond_to_modal(call, &recorded)).await,
+                recorded.status.as_str(),
+            );
         }
 
         let response = match respond::await_answer(&self.answers, call, &recorded).await {
@@ -63,8 +77,18 @@ impl Ingest {
         body: Bytes,
         verification: Verification<'_>,
     ) -> Arrival {
-        let wire = RawRequest::new(call.parts.method.as_str(), &call.kept_target, &call.headers, body);
-        let mut arrival = Arrival::new(self.clock.stamp(), Arc::clone(&call.source.name), wire, verification);
+        let wire = RawRequest::new(
+            call.parts.method.as_str(),
+            &call.kept_target,
+            &call.headers,
+            body,
+        );
+        let mut arrival = Arrival::new(
+            self.clock.stamp(),
+            Arc::clone(&call.source.name),
+            wire,
+            verification,
+        );
         arrival.tenant = call.source.tenant().map(Box::from);
         arrival
     }

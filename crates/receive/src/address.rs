@@ -52,15 +52,27 @@ impl<'p> Address<'p> {
     pub(crate) fn of(path: &'p str) -> Option<Self> {
         let below = path.strip_prefix("/in/")?;
         match below.split_once('/') {
-            Some((name, behind)) => Some(Self { name, behind: Some(behind) }),
-            None => Some(Self { name: below, behind: None }),
+            Some((name, behind)) => Some(Self {
+                name,
+                behind: Some(behind),
+            }),
+            None => Some(Self {
+                name: below,
+                behind: None,
+            }),
         }
     }
 }
 
 impl PathRules {
     pub(crate) fn new<'k>(keys: impl IntoIterator<Item = &'k str>, subpaths: bool) -> Self {
-        Self { keys: keys.into_iter().map(|key| UrlKey(Sha256::digest(key).into())).collect(), subpaths }
+        Self {
+            keys: keys
+                .into_iter()
+                .map(|key| UrlKey(Sha256::digest(key).into()))
+                .collect(),
+            subpaths,
+        }
     }
 
     /// Checks the address's URL key and subpath. Returns the request target to store, with a placeholder instead of the
@@ -81,13 +93,18 @@ impl PathRules {
         self.check_subpath(rest)?;
         let from = "/in/".len() + address.name.len() + 1;
         let kept = (target.get(..from), target.get(from + key.len()..));
-        let (Some(before), Some(after)) = kept else { return Err(PathError::NoSuchPath) };
+        let (Some(before), Some(after)) = kept else {
+            return Err(PathError::NoSuchPath);
+        };
         Ok(format!("{before}{KEY_REMOVED}{after}"))
     }
 
     /// Rebuilds the original request target by replacing the placeholder in the stored target with the key.
     pub(crate) fn restore(target: &str, key: Option<&str>) -> String {
-        key.map_or_else(|| target.to_owned(), |key| target.replacen(KEY_REMOVED, key, 1))
+        key.map_or_else(
+            || target.to_owned(),
+            |key| target.replacen(KEY_REMOVED, key, 1),
+        )
     }
 
     fn check_subpath(&self, rest: Option<&str>) -> Result<(), PathError> {
@@ -120,9 +137,15 @@ fn has_path_traversal(rest: &str) -> bool {
     // Each iteration removes one layer of escaping. A path with more than four layers is refused, because no legitimate
     // sender produces one.
     for _ in 0..4 {
-        plain = plain.replace("%2e", ".").replace("%2f", "/").replace("%5c", "/").replace('\\', "/");
+        plain = plain
+            .replace("%2e", ".")
+            .replace("%2f", "/")
+            .replace("%5c", "/")
+            .replace('\\', "/");
         if plain.contains("%00")
-            || plain.split('/').any(|segment| matches!(segment.split(';').next(), Some("." | "..")))
+            || plain
+                .split('/')
+                .any(|segment| matches!(segment.split(';').next(), Some("." | "..")))
         {
             return true;
         }
@@ -151,7 +174,11 @@ mod tests {
         assert_eq!(read("/in/a"), Some(("a", None)));
         assert_eq!(read("/in/a/"), Some(("a", Some(""))));
         assert_eq!(read("/in/a/b//c"), Some(("a", Some("b//c"))));
-        assert_eq!(read("/in/%61"), Some(("%61", None)), "no name of ours is written so");
+        assert_eq!(
+            read("/in/%61"),
+            Some(("%61", None)),
+            "no name of ours is written so"
+        );
         assert_eq!(read("/in//a"), Some(("", Some("a"))));
         for elsewhere in ["/in", "/", "", "/IN/a", "/inn/a", "//in/a", "in/a", "*"] {
             assert_eq!(read(elsewhere), None, "{elsewhere}");
@@ -161,7 +188,10 @@ mod tests {
     #[test]
     fn a_key_is_wanted_where_there_is_one_and_never_kept() {
         let rules = PathRules::new(Some(KEY), false);
-        assert_eq!(check(&rules, "/in/a/0123456789abcdef?b=1").unwrap(), "/in/a/{url_key}?b=1");
+        assert_eq!(
+            check(&rules, "/in/a/0123456789abcdef?b=1").unwrap(),
+            "/in/a/{url_key}?b=1"
+        );
         let wrong = [
             "/in/a",
             "/in/a/",
@@ -176,7 +206,11 @@ mod tests {
             assert_eq!(check(&rules, target), Err(PathError::WrongKey), "{target}");
         }
         for target in ["/in/a/0123456789abcdef/", "/in/a/0123456789abcdef/b"] {
-            assert_eq!(check(&rules, target), Err(PathError::NoSuchPath), "{target}");
+            assert_eq!(
+                check(&rules, target),
+                Err(PathError::NoSuchPath),
+                "{target}"
+            );
         }
         assert!(!format!("{rules:?}").contains("0123"));
     }
@@ -184,16 +218,32 @@ mod tests {
     #[test]
     fn what_follows_is_taken_where_subpaths_are() {
         let (closed, open) = (PathRules::new(None, false), PathRules::new(None, true));
-        for target in
-            ["/in/a/b", "/in/a/b/c?d=..", "/in/a/b%20c/", "/in/a/..b", "/in/a/b%2fc", "/in/a/...", "/in/a/b//c"]
-        {
-            assert_eq!(check(&closed, target), Err(PathError::NoSuchPath), "{target}");
+        for target in [
+            "/in/a/b",
+            "/in/a/b/c?d=..",
+            "/in/a/b%20c/",
+            "/in/a/..b",
+            "/in/a/b%2fc",
+            "/in/a/...",
+            "/in/a/b//c",
+        ] {
+            assert_eq!(
+                check(&closed, target),
+                Err(PathError::NoSuchPath),
+                "{target}"
+            );
             assert_eq!(check(&open, target).as_deref(), Ok(target));
         }
         assert_eq!(check(&open, "/in/a").as_deref(), Ok("/in/a"));
         let both = PathRules::new(Some(KEY), true);
-        assert_eq!(check(&both, "/in/a/0123456789abcdef/b?c").unwrap(), "/in/a/{url_key}/b?c");
-        assert_eq!(check(&both, "/in/a/b/0123456789abcdef"), Err(PathError::WrongKey));
+        assert_eq!(
+            check(&both, "/in/a/0123456789abcdef/b?c").unwrap(),
+            "/in/a/{url_key}/b?c"
+        );
+        assert_eq!(
+            check(&both, "/in/a/b/0123456789abcdef"),
+            Err(PathError::WrongKey)
+        );
     }
 
     #[test]

@@ -11,12 +11,22 @@ impl Ingest {
     pub(super) async fn admit(&self, call: &SourceRequest<'_>, body: Body) -> Answered {
         let SourceRequest { source, parts, .. } = call;
         // A tool's call was counted when its caller was admitted.
-        let peers = source.peers.as_ref().filter(|_| command::ForTool::called(parts).is_none());
-        if let Some(Err(wait)) = peers.map(|peers| peers.take(call.origin.client.into(), Instant::now())) {
+        let peers = source
+            .peers
+            .as_ref()
+            .filter(|_| command::ForTool::called(parts).is_none());
+        if let Some(Err(wait)) =
+            peers.map(|peers| peers.take(call.origin.client.into(), Instant::now()))
+        {
             return self.refuse(call, reply::too_many(wait), "peer_rate", 0);
         }
         if !source.methods.contains(&parts.method.as_str()) {
-            return self.refuse(call, reply::method_not_allowed(&source.allow), "method_not_allowed", 0);
+            return self.refuse(
+                call,
+                reply::method_not_allowed(&source.allow),
+                "method_not_allowed",
+                0,
+            );
         }
         if source.provider.takes_commands() && parts.method != http::Method::POST {
             return Box::pin(command::get(self, call)).await;

@@ -83,7 +83,10 @@ pub struct Arrival {
 /// Leaves out the headers and the body, which may hold secrets.
 impl std::fmt::Debug for Arrival {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Arrival").field("id", &self.id).field("source", &self.source).finish_non_exhaustive()
+        f.debug_struct("Arrival")
+            .field("id", &self.id)
+            .field("source", &self.source)
+            .finish_non_exhaustive()
     }
 }
 
@@ -115,11 +118,23 @@ impl RawRequest {
         let with_token = signature_headers(provider, &received);
         let target = Envelope::without_token(&self.target, provider);
         // Some proxies repeat the URL in a header.
-        let query = self.target.split_once('?').map(|(_, query)| query).filter(|_| target != self.target);
-        let repeats = |value: &[u8]| query.is_some_and(|query| memchr::memmem::find(value, query.as_bytes()).is_some());
-        let kept: Headers =
-            received.iter().filter(|(name, value)| !with_token.contains(name) && !repeats(value)).collect();
-        Self { headers: headers::encode(&kept), target, ..self }
+        let query = self
+            .target
+            .split_once('?')
+            .map(|(_, query)| query)
+            .filter(|_| target != self.target);
+        let repeats = |value: &[u8]| {
+            query.is_some_and(|query| memchr::memmem::find(value, query.as_bytes()).is_some())
+        };
+        let kept: Headers = received
+            .iter()
+            .filter(|(name, value)| !with_token.contains(name) && !repeats(value))
+            .collect();
+        Self {
+            headers: headers::encode(&kept),
+            target,
+            ..self
+        }
     }
 }
 
@@ -140,7 +155,11 @@ impl Arrival {
         stamp: (Uuid, DateTime<Utc>),
         source: Arc<str>,
         wire: RawRequest,
-        Verification { provider, verified, secret }: Verification<'_>,
+        Verification {
+            provider,
+            verified,
+            secret,
+        }: Verification<'_>,
     ) -> Self {
         Self::of_request(stamp, source, wire, provider, verified.events(), secret)
     }
@@ -153,22 +172,33 @@ impl Arrival {
         events: &[Event],
         secret: i16,
     ) -> Self {
-        let wire = if provider.is_plain_token() { wire.without_token(provider) } else { wire };
+        let wire = if provider.is_plain_token() {
+            wire.without_token(provider)
+        } else {
+            wire
+        };
         let sender = Envelope::sender(&wire.target, provider);
         // The content of an event by GET is in its query. Its body is empty, like that of every other such event.
-        let by_get = (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
+        let by_get =
+            (wire.method == "GET").then(|| Envelope::new("GET", &wire.target, provider, None));
         let content = by_get.and_then(|envelope| envelope.content(provider, &wire.body));
         // Users of a plain token put what they like into the path and the query.
-        let by_token = provider.is_plain_token().then(|| Envelope::new(&wire.method, &wire.target, provider, None));
-        let address = by_token.and_then(|envelope| match (envelope.path, envelope.query.unwrap_or_default()) {
-            (None, query) if query.is_empty() => None,
-            (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),
+        let by_token = provider
+            .is_plain_token()
+            .then(|| Envelope::new(&wire.method, &wire.target, provider, None));
+        let address = by_token.and_then(|envelope| {
+            match (envelope.path, envelope.query.unwrap_or_default()) {
+                (None, query) if query.is_empty() => None,
+                (path, query) => Some(format!("{}?{query}", path.unwrap_or_default())),
+            }
         });
         let arrived = |event: &Event| {
             let hashed = match (&content, &address) {
                 (None, None) => return ArrivedEvent::new(id, event, provider.id_names),
                 (Some(content), _) => Sha256::digest(content),
-                (None, Some(address)) => Sha256::new_with_prefix(event.fingerprint).chain_update(address).finalize(),
+                (None, Some(address)) => Sha256::new_with_prefix(event.fingerprint)
+                    .chain_update(address)
+                    .finalize(),
             };
             let mut event = event.clone();
             event.fingerprint = hashed.into();
@@ -177,8 +207,16 @@ impl Arrival {
         let events = events.iter().map(arrived).collect();
         let target = storable(&wire.target, usize::MAX);
         let content_type = wire.content_type.map(|text| storable(&text, READABLE));
-        let wire = RawRequest { target, content_type, ..wire };
-        Self { secret, sender, ..Self::of_events(stamp, source, wire, *provider, events) }
+        let wire = RawRequest {
+            target,
+            content_type,
+            ..wire
+        };
+        Self {
+            secret,
+            sender,
+            ..Self::of_events(stamp, source, wire, *provider, events)
+        }
     }
 
     /// What every kind of arrival starts from. `wire` must be in its stored form.
@@ -236,8 +274,15 @@ impl Arrival {
     /// Estimates this request's size in bytes, including its rows. The estimate is used to limit the size of a write
     /// batch.
     pub fn size(&self) -> usize {
-        let sealed = self.sealed.as_ref().map_or(0, |sealed| sealed.head.len() + sealed.body.len());
-        self.body.len() + self.target.len() + self.headers.len() + sealed + 256 * self.events.len().max(1)
+        let sealed = self
+            .sealed
+            .as_ref()
+            .map_or(0, |sealed| sealed.head.len() + sealed.body.len());
+        self.body.len()
+            + self.target.len()
+            + self.headers.len()
+            + sealed
+            + 256 * self.events.len().max(1)
     }
 
     /// The number of events in the request.
@@ -247,6 +292,9 @@ impl Arrival {
 
     /// The receipt keys of the events whose id may name an object.
     pub(super) fn own_ids(&self) -> impl Iterator<Item = [u8; 16]> {
-        self.events.iter().filter(|event| event.has_own_id).map(|event| event.key)
+        self.events
+            .iter()
+            .filter(|event| event.has_own_id)
+            .map(|event| event.key)
     }
 }

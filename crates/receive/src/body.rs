@@ -62,14 +62,24 @@ pub struct BodyLimits {
 impl BodyLimits {
     pub fn new(bytes_in_flight: usize, timeout: Duration, stall_timeout: Duration) -> Self {
         let memory = Arc::new(Semaphore::new(bytes_in_flight.div_ceil(PAGE)));
-        Self { timeout, stall_timeout, memory, unpacking: Arc::new(Turns::shared()) }
+        Self {
+            timeout,
+            stall_timeout,
+            memory,
+            unpacking: Arc::new(Turns::shared()),
+        }
     }
 
     /// Reads a body of at most `limit` bytes.
     ///
     /// If `Content-Length` exceeds the limit, the request is refused before any byte is read. Memory is reserved only
     /// as bytes arrive. Otherwise senders could exhaust the budget merely by announcing large bodies.
-    pub async fn read(&self, parts: &Parts, body: Body, limit: usize) -> Result<(Bytes, Memory), BodyError> {
+    pub async fn read(
+        &self,
+        parts: &Parts,
+        body: Body,
+        limit: usize,
+    ) -> Result<(Bytes, Memory), BodyError> {
         if stated_length(&parts.headers).is_some_and(|length| length > limit as u64) {
             return Err(BodyError::TooLarge);
         }
@@ -78,9 +88,16 @@ impl BodyLimits {
         let read = async {
             let mut body = Limited::new(body, limit);
             let mut bytes = BodyBuffer::Small(Vec::new());
-            while let Some(frame) = timeout(self.stall_timeout, body.frame()).await.map_err(|_| BodyError::TooSlow)? {
+            while let Some(frame) = timeout(self.stall_timeout, body.frame())
+                .await
+                .map_err(|_| BodyError::TooSlow)?
+            {
                 let frame = frame.map_err(|error| {
-                    if error.is::<http_body_util::LengthLimitError>() { BodyError::TooLarge } else { BodyError::Broken }
+                    if error.is::<http_body_util::LengthLimitError>() {
+                        BodyError::TooLarge
+                    } else {
+                        BodyError::Broken
+                    }
                 })?;
                 let Ok(data) = frame.into_data() else {
                     continue;
@@ -93,7 +110,9 @@ impl BodyLimits {
             }
             Ok(bytes.into())
         };
-        let bytes = timeout(self.timeout, read).await.map_err(|_| BodyError::TooSlow)??;
+        let bytes = timeout(self.timeout, read)
+            .await
+            .map_err(|_| BodyError::TooSlow)??;
         Ok((bytes, Arc::new(permit)))
     }
 
@@ -106,7 +125,9 @@ impl BodyLimits {
         work: impl FnOnce() -> T,
     ) -> Result<(T, Memory), BodyError> {
         let turns = [own, &*self.unpacking];
-        let (size, _turn) = timeout(UNPACKING_WAIT, packed.weigh(&turns)).await.map_err(|_| BodyError::TooSlow)?;
+        let (size, _turn) = timeout(UNPACKING_WAIT, packed.weigh(&turns))
+            .await
+            .map_err(|_| BodyError::TooSlow)?;
         let memory = Arc::new(self.reserve(size, 0)?);
         Ok((unpack::aside(true, work), memory))
     }
@@ -126,7 +147,9 @@ impl BodyLimits {
             return Err(BodyError::NoMemory);
         }
         let pages = u32::try_from(pages).map_err(|_| BodyError::TooLarge)?;
-        Arc::clone(&self.memory).try_acquire_many_owned(pages).map_err(|_| BodyError::NoMemory)
+        Arc::clone(&self.memory)
+            .try_acquire_many_owned(pages)
+            .map_err(|_| BodyError::NoMemory)
     }
 }
 
@@ -156,7 +179,10 @@ impl BodyBuffer {
             let map = MmapOptions::new().len(limit).no_reserve_swap().map_anon();
             let mut map = map.map_err(|_| BodyError::NoMemory)?;
             map[..bytes.len()].copy_from_slice(bytes);
-            *self = Self::Large { len: bytes.len(), map };
+            *self = Self::Large {
+                len: bytes.len(),
+                map,
+            };
         }
         match self {
             Self::Small(bytes) => bytes.extend_from_slice(data),
@@ -186,11 +212,20 @@ fn waiting_head(parts: &Parts) -> usize {
     if parts.version < Version::HTTP_2 {
         return 0;
     }
-    2 * parts.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>()
+    2 * parts
+        .headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum::<usize>()
 }
 
 fn stated_length(headers: &HeaderMap) -> Option<u64> {
-    headers.get(http::header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+    headers
+        .get(http::header::CONTENT_LENGTH)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]
@@ -204,11 +239,21 @@ mod tests {
     fn many_large_bodies_leave_room_for_a_small_one() {
         for strangers in [1, 10, 100] {
             let limits = BodyLimits::new(1 << 20, SECOND, SECOND);
-            let mut held: Vec<_> = (0..strangers).map(|_| limits.reserve(0, 0).unwrap()).collect();
+            let mut held: Vec<_> = (0..strangers)
+                .map(|_| limits.reserve(0, 0).unwrap())
+                .collect();
             let grows = |held: &mut OwnedSemaphorePermit| {
-                limits.reserve(4096, held.num_permits()).map(|more| held.merge(more)).is_ok()
+                limits
+                    .reserve(4096, held.num_permits())
+                    .map(|more| held.merge(more))
+                    .is_ok()
             };
-            while held.iter_mut().filter_map(|held| grows(held).then_some(())).count() > 0 {}
+            while held
+                .iter_mut()
+                .filter_map(|held| grows(held).then_some(()))
+                .count()
+                > 0
+            {}
             assert!(limits.reserve(4096, 0).is_ok(), "{strangers}");
         }
     }

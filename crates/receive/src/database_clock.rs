@@ -39,7 +39,12 @@ struct ClockReading {
 impl DatabaseClock {
     /// Starts from a time that the database just returned, or from this machine's as a guess.
     pub fn new(now: DateTime<Utc>) -> Self {
-        Self(Mutex::new(ClockReading { seen: now, at: Instant::now(), sequence: ContextV7::new(), latest: now }))
+        Self(Mutex::new(ClockReading {
+            seen: now,
+            at: Instant::now(),
+            sequence: ContextV7::new(),
+            latest: now,
+        }))
     }
 
     /// Stores a time that the database just returned.
@@ -54,14 +59,19 @@ impl DatabaseClock {
     /// that much, for example if its commit waited for a standby. It must not set the clock back further than it
     /// proves, because the order of the bucket log depends on gateways' clocks.
     pub(crate) fn correct(&self, read: DateTime<Utc>, took: Duration) {
-        self.sync(self.now().clamp(read, read + TimeDelta::from_std(took).unwrap_or_default()));
+        self.sync(
+            self.now()
+                .clamp(read, read + TimeDelta::from_std(took).unwrap_or_default()),
+        );
     }
 
     /// Corrects the estimate by asking the database.
     pub(super) async fn ask(&self, pool: &PgPool) -> sqlx::Result<()> {
         let mut conn = single(pool).await?;
         let asked = Instant::now();
-        partitions::now(&mut conn).await.map(|read| self.correct(read, asked.elapsed()))
+        partitions::now(&mut conn)
+            .await
+            .map(|read| self.correct(read, asked.elapsed()))
     }
 
     /// Stores the first time that the database returned. Ids go on rising, so that buffered requests stay before later
@@ -108,9 +118,14 @@ impl DatabaseClock {
 /// stay wrong.
 pub async fn sync_forever(clock: Arc<DatabaseClock>, pool: PgPool, lookout: Lookout) {
     loop {
-        outage::noted("clock", &database::with_timeout(TICK, clock.ask(&pool)).await);
+        outage::noted(
+            "clock",
+            &database::with_timeout(TICK, clock.ask(&pool)).await,
+        );
         for _ in 0..THROUGH_POOL {
-            let Some(seen) = lookout.look(&[], TICK).await else { break };
+            let Some(seen) = lookout.look(&[], TICK).await else {
+                break;
+            };
             clock.correct(seen.sight.now, seen.began.elapsed());
         }
     }
@@ -132,7 +147,9 @@ mod tests {
 
     #[test]
     fn reserved_times_rise_although_the_clock_is_set_back() {
-        let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z").unwrap().to_utc();
+        let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z")
+            .unwrap()
+            .to_utc();
         let clock = DatabaseClock::new(start);
         let (_, received_at) = clock.stamp();
         clock.sync(start - TimeDelta::hours(1));
@@ -153,7 +170,9 @@ mod tests {
 
     #[test]
     fn ids_rise_and_carry_database_time() {
-        let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z").unwrap().to_utc();
+        let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z")
+            .unwrap()
+            .to_utc();
         let clock = DatabaseClock::new(start);
         let ids: Vec<Uuid> = (0..1000).map(|_| clock.stamp().0).collect();
         assert!(ids.is_sorted(), "received order is id order");
@@ -163,7 +182,9 @@ mod tests {
 
     #[test]
     fn a_slow_answer_does_not_set_the_clock_back_and_a_quick_one_does() {
-        let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z").unwrap().to_utc();
+        let start = DateTime::parse_from_rfc3339("2031-05-06T07:08:09Z")
+            .unwrap()
+            .to_utc();
         let (clock, hour) = (DatabaseClock::new(start), TimeDelta::hours(1));
         clock.correct(start - hour, Duration::from_secs(7200));
         assert!(clock.now() >= start);

@@ -16,8 +16,14 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a database operation with a timeout. A timeout gives an I/O error, and the operation may or may not have taken
 /// effect.
-pub(super) async fn with_ingest_timeout<T>(exchange: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
-    database::with_timeout(Duration::from_secs(QUERY_SECONDS.load(Ordering::Relaxed)), exchange).await
+pub(super) async fn with_ingest_timeout<T>(
+    exchange: impl Future<Output = sqlx::Result<T>>,
+) -> sqlx::Result<T> {
+    database::with_timeout(
+        Duration::from_secs(QUERY_SECONDS.load(Ordering::Relaxed)),
+        exchange,
+    )
+    .await
 }
 
 /// Runs `exchange` on `conn` with the timeout, and gives the connection back.
@@ -54,7 +60,10 @@ pub(super) async fn confirmed_query<T>(
         let examined = replication.examine(&mut single).await?;
         let found = statements(&mut single).await?;
         single.done().await?;
-        replication.confirm(pool, conn, examined).await.map(|()| found)
+        replication
+            .confirm(pool, conn, examined)
+            .await
+            .map(|()| found)
     };
     on_connection(database::acquire(pool).await?, exchange).await
 }
@@ -67,7 +76,9 @@ pub(super) fn give_back<T>(conn: PoolConnection<Postgres>, outcome: &sqlx::Resul
 }
 
 /// Returns the connection if its server accepts writes. Otherwise closes the connection and returns `None`.
-pub(super) async fn keep_if_writable(mut conn: PoolConnection<Postgres>) -> Option<PoolConnection<Postgres>> {
+pub(super) async fn keep_if_writable(
+    mut conn: PoolConnection<Postgres>,
+) -> Option<PoolConnection<Postgres>> {
     if matches!(database::serves(&mut conn, CHECK_TIMEOUT).await, Ok(true)) {
         return Some(conn);
     }

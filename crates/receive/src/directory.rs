@@ -76,7 +76,13 @@ enum State {
 
 impl Directory {
     pub fn new(sources: Arc<Sources>, writer: Arc<Writer>, keys: SealingKeys) -> Self {
-        Self { sources, writer, keys, entries: Mutex::default(), follower: Follower::default() }
+        Self {
+            sources,
+            writer,
+            keys,
+            entries: Mutex::default(),
+            follower: Follower::default(),
+        }
     }
 
     /// Finds a source of the file, or an endpoint as it was last read. Does no I/O.
@@ -86,11 +92,18 @@ impl Directory {
         };
         self.follower.note_use();
         let now = self.writer.clock.now();
-        locked(&self.entries).get_mut(name).ok_or(Absent::Unknown)?.source(name, &template, &self.keys, now)
+        locked(&self.entries)
+            .get_mut(name)
+            .ok_or(Absent::Unknown)?
+            .source(name, &template, &self.keys, now)
     }
 
     /// Like [`Self::get`], but an endpoint is as it was at `since` or later.
-    pub(super) async fn get_as_of(&self, name: &str, since: Instant) -> Result<Arc<Source>, Absent> {
+    pub(super) async fn get_as_of(
+        &self,
+        name: &str,
+        since: Instant,
+    ) -> Result<Arc<Source>, Absent> {
         if self.template_of(name).is_some() && !self.catch_up(since).await {
             return Err(Absent::Unread);
         }
@@ -111,26 +124,38 @@ impl Directory {
             return None;
         }
         if self.is_unread() {
-            return Some("all get 503, because this process has not been able to read them from the database");
+            return Some(
+                "all get 503, because this process has not been able to read them from the database",
+            );
         }
         let entries = locked(&self.entries);
-        let is_locked = |entry: &CachedEndpoint| self.keys.age_of(&entry.stored.key_id) == KeyAge::Missing;
-        (!entries.is_empty() && entries.values().all(|entry| is_locked(entry)))
-            .then_some("all get 503, because this process lacks their key: correct `secrets.sealing_key`")
+        let is_locked =
+            |entry: &CachedEndpoint| self.keys.age_of(&entry.stored.key_id) == KeyAge::Missing;
+        (!entries.is_empty() && entries.values().all(|entry| is_locked(entry))).then_some(
+            "all get 503, because this process lacks their key: correct `secrets.sealing_key`",
+        )
     }
 
     /// The keys of an enabled endpoint's present and former URLs, newest first. Empty for any other name.
     pub(super) fn url_keys_ever(&self, name: &str) -> Vec<Hidden> {
         let entries = locked(&self.entries);
-        let Some(entry) = entries.get(name) else { return Vec::new() };
-        let credentials = Credentials::open(&self.keys, name, &entry.stored.key_id, &entry.stored.sealed);
-        credentials.map(Credentials::into_url_keys).unwrap_or_default()
+        let Some(entry) = entries.get(name) else {
+            return Vec::new();
+        };
+        let credentials =
+            Credentials::open(&self.keys, name, &entry.stored.key_id, &entry.stored.sealed);
+        credentials
+            .map(Credentials::into_url_keys)
+            .unwrap_or_default()
     }
 
     /// Up to `most` of a template's endpoints. Among very many, it looks only at the first.
     pub(super) fn some_of(&self, template: &str, most: usize) -> Vec<String> {
         let entries = locked(&self.entries);
-        let names = entries.keys().take(32 * most).filter(|name| template_of(name) == Some(template));
+        let names = entries
+            .keys()
+            .take(32 * most)
+            .filter(|name| template_of(name) == Some(template));
         names.take(most).map(ToString::to_string).collect()
     }
 
@@ -143,22 +168,39 @@ impl Directory {
     fn apply(&self, rows: Vec<EndpointRow>, paired: Vec<pairing::Row>, pass: u32) {
         let mut paired_by_name: HashMap<String, Vec<pairing::Row>> = HashMap::new();
         for secret in paired {
-            paired_by_name.entry(secret.source.clone()).or_default().push(secret);
+            paired_by_name
+                .entry(secret.source.clone())
+                .or_default()
+                .push(secret);
         }
         for row in rows {
             self.writer.endpoint_ids.learn(&row);
             let mut entries = locked(&self.entries);
-            let (EndpointState::Enabled, Some(key_id), Some(sealed)) = (row.state, row.key_id, row.sealed) else {
+            let (EndpointState::Enabled, Some(key_id), Some(sealed)) =
+                (row.state, row.key_id, row.sealed)
+            else {
                 entries.remove(row.name.as_str());
                 continue;
             };
             let paired = paired_by_name.remove(&row.name).unwrap_or_default().into();
-            let stored = Stored { tenant: row.tenant.into(), key_id: key_id.into(), sealed: sealed.into(), paired };
+            let stored = Stored {
+                tenant: row.tenant.into(),
+                key_id: key_id.into(),
+                sealed: sealed.into(),
+                paired,
+            };
             match entries.get_mut(row.name.as_str()) {
                 Some(entry) if entry.stored == stored => entry.pass = pass,
-                Some(entry) => (entry.stored, entry.pass, entry.state) = (stored, pass, State::Unopened),
+                Some(entry) => {
+                    (entry.stored, entry.pass, entry.state) = (stored, pass, State::Unopened)
+                }
                 None => {
-                    let entry = CachedEndpoint { stored, pass, source: None, state: State::Unopened };
+                    let entry = CachedEndpoint {
+                        stored,
+                        pass,
+                        source: None,
+                        state: State::Unopened,
+                    };
                     entries.insert(row.name.into(), Box::new(entry));
                 }
             }
@@ -183,13 +225,18 @@ impl CachedEndpoint {
     ) -> Result<Arc<Source>, Absent> {
         match (&self.source, self.state) {
             (_, State::Unreadable) => return Err(Absent::Sealed),
-            (Some(source), State::Open { until }) if source.is_of(template) && until.is_none_or(|end| now < end) => {
+            (Some(source), State::Open { until })
+                if source.is_of(template) && until.is_none_or(|end| now < end) =>
+            {
                 return Ok(Arc::clone(source));
             }
             _ => {}
         }
         self.open(name, template, keys, now).map_err(|why| {
-            tracing::error!(source = name, "endpoint.unreadable: its requests get 503, because {why}");
+            tracing::error!(
+                source = name,
+                "endpoint.unreadable: its requests get 503, because {why}"
+            );
             (self.source, self.state) = (None, State::Unreadable);
             Absent::Sealed
         })
@@ -203,23 +250,48 @@ impl CachedEndpoint {
         keys: &SealingKeys,
         now: DateTime<Utc>,
     ) -> Result<Arc<Source>, Unopened> {
-        let Credentials { url_key, mut former_url_keys, mut secrets, .. } =
-            Credentials::open(keys, name, &self.stored.key_id, &self.stored.sealed)?;
+        let Credentials {
+            url_key,
+            mut former_url_keys,
+            mut secrets,
+            ..
+        } = Credentials::open(keys, name, &self.stored.key_id, &self.stored.sealed)?;
         former_url_keys.retain(|key| key.expires_at.is_none_or(|end| now < end));
         secrets.retain(|secret| secret.expires_at.is_none_or(|end| now < end));
-        let ends = former_url_keys.iter().map(|key| key.expires_at).chain(secrets.iter().map(|it| it.expires_at));
+        let ends = former_url_keys
+            .iter()
+            .map(|key| key.expires_at)
+            .chain(secrets.iter().map(|it| it.expires_at));
         let until = ends.flatten().min();
 
-        let url_keys: Vec<Hidden> = [url_key].into_iter().chain(former_url_keys.into_iter().map(|it| it.key)).collect();
+        let url_keys: Vec<Hidden> = [url_key]
+            .into_iter()
+            .chain(former_url_keys.into_iter().map(|it| it.key))
+            .collect();
         let source = match self.source.take() {
             Some(source) if source.is_of(template) && source.url_keys == url_keys => source,
-            _ => Arc::new(Source::of_endpoint(name, Arc::clone(template), url_keys, &self.stored.tenant)),
+            _ => Arc::new(Source::of_endpoint(
+                name,
+                Arc::clone(template),
+                url_keys,
+                &self.stored.tenant,
+            )),
         };
-        let own = secrets.iter().filter_map(|secret| Some((secret.number, Secret::new(secret.value.expose()).ok()?)));
+        let own = secrets
+            .iter()
+            .filter_map(|secret| Some((secret.number, Secret::new(secret.value.expose()).ok()?)));
         let paired = self.stored.paired.iter().filter_map(|row| {
-            let opened = keys.open(&row.key_id, &row.sealed, &pairing::row_name(name, row.number));
+            let opened = keys.open(
+                &row.key_id,
+                &row.sealed,
+                &pairing::row_name(name, row.number),
+            );
             let log = |why: &Unopened| {
-                tracing::error!(source = name, number = row.number, "pairing.secret_unreadable: {why}");
+                tracing::error!(
+                    source = name,
+                    number = row.number,
+                    "pairing.secret_unreadable: {why}"
+                );
             };
             Some((row.number, opened.inspect_err(log).ok()?))
         });

@@ -54,7 +54,10 @@ struct LookupQueue {
 
 impl Default for Duplicates {
     fn default() -> Self {
-        Self { queue: Mutex::default(), places: Semaphore::new(AT_ONCE) }
+        Self {
+            queue: Mutex::default(),
+            places: Semaphore::new(AT_ONCE),
+        }
     }
 }
 

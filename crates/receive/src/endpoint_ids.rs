@@ -22,9 +22,20 @@ pub(crate) struct EndpointIds(RwLock<HashMap<Box<str>, Arc<OwnIds>>>);
 impl EndpointIds {
     /// Takes the ids from a row that was read anyway, which spares the endpoint's first event a query.
     pub(crate) fn learn(&self, row: &EndpointRow) {
-        let subscriptions = row.parents.iter().copied().zip(row.subscriptions.iter().copied()).collect();
-        let ids = OwnIds { source: row.source, subscriptions };
-        self.set(&row.name, (row.state != EndpointState::Deleted).then(|| Arc::new(ids)));
+        let subscriptions = row
+            .parents
+            .iter()
+            .copied()
+            .zip(row.subscriptions.iter().copied())
+            .collect();
+        let ids = OwnIds {
+            source: row.source,
+            subscriptions,
+        };
+        self.set(
+            &row.name,
+            (row.state != EndpointState::Deleted).then(|| Arc::new(ids)),
+        );
     }
 
     /// Forgets the ids of an arrival's endpoint, because they may be outdated.
@@ -42,7 +53,11 @@ impl EndpointIds {
     }
 
     pub(super) fn get(&self, name: &str) -> Option<Arc<OwnIds>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(name)
+            .cloned()
     }
 
     /// Gives each arrival at an endpoint the id of its source, and one for each active subscription of its template in
@@ -62,7 +77,9 @@ impl EndpointIds {
             if !arrival.is_at_endpoint() {
                 continue;
             }
-            let ids = self.get(&arrival.source).filter(|ids| lacking(ids, &arrival.source, table).is_empty());
+            let ids = self
+                .get(&arrival.source)
+                .filter(|ids| lacking(ids, &arrival.source, table).is_empty());
             if ids.is_none() {
                 unknown.push(arrival.source.to_string());
             }
@@ -97,7 +114,15 @@ impl EndpointIds {
 
 /// The active subscriptions of an endpoint's template for which it has none of its own.
 fn lacking(ids: &OwnIds, endpoint: &str, table: &RoutingTable) -> Vec<i32> {
-    let of_template = table.declared(endpoint).map(|template| table.on(template.id)).unwrap_or_default();
-    let is_lacking = |parent: &&Arc<Subscription>| parent.active && ids.subscription(parent.id).is_none();
-    of_template.iter().filter(is_lacking).map(|parent| parent.id).collect()
+    let of_template = table
+        .declared(endpoint)
+        .map(|template| table.on(template.id))
+        .unwrap_or_default();
+    let is_lacking =
+        |parent: &&Arc<Subscription>| parent.active && ids.subscription(parent.id).is_none();
+    of_template
+        .iter()
+        .filter(is_lacking)
+        .map(|parent| parent.id)
+        .collect()
 }

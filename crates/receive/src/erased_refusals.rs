@@ -20,11 +20,19 @@ pub async fn note(tx: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -> sqlx:
         };
         let Some(refusal) = refusal else { continue };
         // The providers that can be repaired are in the catalogue, and send one event in a request.
-        let Some(provider) = find(&refusal.provider) else { continue };
+        let Some(provider) = find(&refusal.provider) else {
+            continue;
+        };
         let source = refusal.source.clone();
-        let parsing = tokio::task::spawn_blocking(move || claimed_events(&refusal, provider).0.into_iter().next());
-        let event = parsing.await.map_err(|error| sqlx::Error::Decode(error.into()))?;
-        let key = event.and_then(|event| event.dedup_key).map(|key| receipt_key(&key));
+        let parsing = tokio::task::spawn_blocking(move || {
+            claimed_events(&refusal, provider).0.into_iter().next()
+        });
+        let event = parsing
+            .await
+            .map_err(|error| sqlx::Error::Decode(error.into()))?;
+        let key = event
+            .and_then(|event| event.dedup_key)
+            .map(|key| receipt_key(&key));
         missing::note_erased(&mut *tx, &source, key.as_slice()).await?;
     }
     Ok(())

@@ -29,7 +29,13 @@ use super::source::Source;
 use super::verify::{Authentic, NotAccepted};
 
 /// Headers that describe how the webhook's own bytes were sent.
-const OF_TRANSPORT: [&str; 5] = ["host", "connection", "content-length", "content-encoding", "transfer-encoding"];
+const OF_TRANSPORT: [&str; 5] = [
+    "host",
+    "connection",
+    "content-length",
+    "content-encoding",
+    "transfer-encoding",
+];
 
 /// An event as its webhook would have been, but for the signature. It has no `Debug`, because it holds a payload.
 pub struct Fetched<'a> {
@@ -59,9 +65,17 @@ pub type Admitted = Result<Admission, NotDurable>;
 impl Receiving {
     /// Records fetched events together and in this order, but none that the source has received before. They never go to
     /// the intake log, because their provider still has them. There is no outcome for those after one that must wait.
-    pub async fn record_fetched(&self, source: &str, events: Vec<Fetched<'_>>) -> Result<Vec<Admitted>, NotDurable> {
+    pub async fn record_fetched(
+        &self,
+        source: &str,
+        events: Vec<Fetched<'_>>,
+    ) -> Result<Vec<Admitted>, NotDurable> {
         let ingest = self.ingest.upgrade().ok_or(NotDurable::Failed)?;
-        let source = ingest.directory.find(source).await.map_err(|_| NotDurable::Failed)?;
+        let source = ingest
+            .directory
+            .find(source)
+            .await
+            .map_err(|_| NotDurable::Failed)?;
         let unknown = unknown(&ingest, &source, &events).await?;
         let (mut outcomes, mut batch, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         for fetched in events {
@@ -101,9 +115,9 @@ fn admission(recorded: Result<Recorded, NotDurable>) -> Admitted {
     match recorded {
         Ok(recorded) if recorded.status == Status::Duplicate => Ok(Admission::Known),
         Ok(recorded) => Ok(Admission::Recorded(recorded.delivery)),
-        Err(NotDurable::Unstorable) => {
-            Ok(Admission::Refused("the database refuses its data; the log has the error".to_owned()))
-        }
+        Err(NotDurable::Unstorable) => Ok(Admission::Refused(
+            "the database refuses its data; the log has the error".to_owned(),
+        )),
         Err(for_now) => Err(for_now),
     }
 }
@@ -116,33 +130,55 @@ async fn prepare(
 ) -> Result<Result<(Box<Arrival>, Memory), Admission>, NotDurable> {
     let size = fetched.body.len();
     if size > source.max_body {
-        return Ok(Err(Admission::Refused(format!("it has {size} bytes: raise the source's `max_body`"))));
+        return Ok(Err(Admission::Refused(format!(
+            "it has {size} bytes: raise the source's `max_body`"
+        ))));
     }
-    let memory = ingest.limits.hold(&fetched.body).map_err(|_| NotDurable::Busy)?;
+    let memory = ingest
+        .limits
+        .hold(&fetched.body)
+        .map_err(|_| NotDurable::Busy)?;
     let mut arrival = match arrival(ingest, source, fetched).await? {
         Ok(arrival) => Box::new(arrival),
         Err(otherwise) => return Ok(Err(otherwise)),
     };
-    arrival.prepare(&ingest.writer.routing_table(), &ingest.writer.data_keys).map_err(|_| NotDurable::Failed)?;
+    arrival
+        .prepare(&ingest.writer.routing_table(), &ingest.writer.data_keys)
+        .map_err(|_| NotDurable::Failed)?;
     Ok(Ok((arrival, memory)))
 }
 
 /// The keys of the events that are still missing. One may have been erased since repair found it missing.
-async fn unknown(ingest: &Ingest, source: &Source, events: &[Fetched<'_>]) -> Result<HashSet<[u8; 16]>, NotDurable> {
+async fn unknown(
+    ingest: &Ingest,
+    source: &Source,
+    events: &[Fetched<'_>],
+) -> Result<HashSet<[u8; 16]>, NotDurable> {
     let writer = &ingest.writer;
     // Only a write notices that a reload has added the source, and no webhook of any source may have come since.
     if writer.routing_table().declared(&source.name).is_none() {
-        writer.reload_routing_table().await.map_err(|_| NotDurable::Failed)?;
+        writer
+            .reload_routing_table()
+            .await
+            .map_err(|_| NotDurable::Failed)?;
     }
     if !writer.startup.is_complete() {
         return Err(NotDurable::Failed);
     }
-    let events: Vec<_> = events.iter().map(|event| (receipt_key(event.key), event.happened_at)).collect();
+    let events: Vec<_> = events
+        .iter()
+        .map(|event| (receipt_key(event.key), event.happened_at))
+        .collect();
     let asking = query(&writer.pool, async |conn| {
-        let id = writer.source_id(&mut *conn, &source.name).await?.ok_or(sqlx::Error::RowNotFound)?;
+        let id = writer
+            .source_id(&mut *conn, &source.name)
+            .await?
+            .ok_or(sqlx::Error::RowNotFound)?;
         missing::unknown(conn, id, &events).await
     });
-    with_ingest_timeout(asking).await.map_err(|_| NotDurable::Failed)
+    with_ingest_timeout(asking)
+        .await
+        .map_err(|_| NotDurable::Failed)
 }
 
 /// Signs and verifies the event. The inner error says why there is nothing to record.
@@ -152,45 +188,101 @@ async fn arrival(
     fetched: Fetched<'_>,
 ) -> Result<Result<Arrival, Admission>, NotDurable> {
     let url_key = source.url_key();
-    let target = format!("/in/{}{}", source.name, url_key.map(|_| format!("/{KEY_REMOVED}")).unwrap_or_default());
+    let target = format!(
+        "/in/{}{}",
+        source.name,
+        url_key
+            .map(|_| format!("/{KEY_REMOVED}"))
+            .unwrap_or_default()
+    );
     let base = source.public_url.as_ref().unwrap_or(&ingest.listens_at);
     let url = format!("{base}{}", PathRules::restore(&target, url_key));
     let now = ingest.clock.now();
     let body = &*fetched.body;
     let mut headers = unsigned_headers(source, fetched.headers);
-    let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body, id: "", now: now.timestamp() };
-    let signature = source.secrets.now().secrets().iter().find_map(|key| sign(&source.provider, &unsigned, key).ok());
-    headers.extend(signature.iter().flat_map(|added| added.iter()).collect::<Vec<_>>());
-    let request = Request { method: "POST", url: &url, headers: &headers, body };
+    let unsigned = Unsigned {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body,
+        id: "",
+        now: now.timestamp(),
+    };
+    let signature = source
+        .secrets
+        .now()
+        .secrets()
+        .iter()
+        .find_map(|key| sign(&source.provider, &unsigned, key).ok());
+    headers.extend(
+        signature
+            .iter()
+            .flat_map(|added| added.iter())
+            .collect::<Vec<_>>(),
+    );
+    let request = Request {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body,
+    };
     let (events, secret) = match signature {
         // Only the provider has the key, as with PayPal. The connection to its API vouches for the event instead.
         None => (source.provider.claimed_events(&request), 0),
-        Some(_) => match ingest.verify_with_secrets(source, &request, now, Instant::now()).await {
-            Ok(Authentic::Delivery { verified, secret, .. }) => (verified.into_events(), secret),
+        Some(_) => match ingest
+            .verify_with_secrets(source, &request, now, Instant::now())
+            .await
+        {
+            Ok(Authentic::Delivery {
+                verified, secret, ..
+            }) => (verified.into_events(), secret),
             Ok(Authentic::Handshake(_)) => return Ok(Err(Admission::Handshake)),
             Err(
-                NotAccepted::KeyUnavailable | NotAccepted::NotOpened | NotAccepted::NoMemory | NotAccepted::Starting,
+                NotAccepted::KeyUnavailable
+                | NotAccepted::NotOpened
+                | NotAccepted::NoMemory
+                | NotAccepted::Starting,
             ) => {
                 return Err(NotDurable::Busy);
             }
-            Err(why) => return Ok(Err(Admission::Refused(format!("the source refuses it as `{}`", why.as_str())))),
+            Err(why) => {
+                return Ok(Err(Admission::Refused(format!(
+                    "the source refuses it as `{}`",
+                    why.as_str()
+                ))));
+            }
         },
     };
     // Under another id, the event would stay missing, and its webhook would run as well.
     let event = match <[_; 1]>::try_from(events) {
         Ok([event]) if event.dedup_key.as_deref() == Some(fetched.key) => event,
-        _ => return Ok(Err(Admission::Refused("it lacks the id under which the provider lists it".to_owned()))),
+        _ => {
+            return Ok(Err(Admission::Refused(
+                "it lacks the id under which the provider lists it".to_owned(),
+            )));
+        }
     };
     let wire = RawRequest::new("POST", &target, &headers, fetched.body);
     let identified = (&source.provider, event, secret);
-    Ok(Ok(Arrival::fetched(ingest.clock.stamp(), source.name.clone(), wire, identified, fetched.happened_at)))
+    Ok(Ok(Arrival::fetched(
+        ingest.clock.stamp(),
+        source.name.clone(),
+        wire,
+        identified,
+        fetched.happened_at,
+    )))
 }
 
 /// Leaves out the headers that are true only of the webhook's own bytes. That includes signatures which hookgate does
 /// not check, such as GitHub's older one.
 fn unsigned_headers(source: &Source, listed: &[(String, String)]) -> Headers {
-    let listed: Headers = listed.iter().map(|(name, value)| (name, value.as_str())).collect();
+    let listed: Headers = listed
+        .iter()
+        .map(|(name, value)| (name, value.as_str()))
+        .collect();
     let signatures = signature_headers(&source.provider, &listed);
-    let is_void = |name: &str| signatures.contains(&name) || name.contains("signature") || OF_TRANSPORT.contains(&name);
+    let is_void = |name: &str| {
+        signatures.contains(&name) || name.contains("signature") || OF_TRANSPORT.contains(&name)
+    };
     listed.iter().filter(|(name, _)| !is_void(name)).collect()
 }

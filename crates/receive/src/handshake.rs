@@ -66,7 +66,13 @@ pub(super) async fn answer(
 ) -> (Response, HandshakeOutcome) {
     let name = &*source.name;
     let outcome = match source.handshakes.take(Instant::now()) {
-        Err(wait) => return counted(&source.label, reply::too_many(wait), HandshakeOutcome::Limited),
+        Err(wait) => {
+            return counted(
+                &source.label,
+                reply::too_many(wait),
+                HandshakeOutcome::Limited,
+            );
+        }
         Ok(()) => match pair(source, pairing, reply.offers.as_ref()).await {
             HandshakeOutcome::Answered => confirm(name, keys, reply.visit.as_deref()).await,
             refused => refused,
@@ -74,9 +80,9 @@ pub(super) async fn answer(
     };
     let response = match outcome {
         HandshakeOutcome::Answered => reply::handshake(reply),
-        HandshakeOutcome::Limited | HandshakeOutcome::NotDurable | HandshakeOutcome::Unconfirmed => {
-            reply::retry_later()
-        }
+        HandshakeOutcome::Limited
+        | HandshakeOutcome::NotDurable
+        | HandshakeOutcome::Unconfirmed => reply::retry_later(),
         HandshakeOutcome::PairingClosed
         | HandshakeOutcome::PairingUsed
         | HandshakeOutcome::PairingNoKey
@@ -85,28 +91,42 @@ pub(super) async fn answer(
     counted(&source.label, response, outcome)
 }
 
-fn counted(source: &str, response: Response, outcome: HandshakeOutcome) -> (Response, HandshakeOutcome) {
+fn counted(
+    source: &str,
+    response: Response,
+    outcome: HandshakeOutcome,
+) -> (Response, HandshakeOutcome) {
     metrics::counter!(telemetry::HANDSHAKES, "source" => source.to_owned(), "outcome" => outcome.as_str()).increment(1);
     (response, outcome)
 }
 
 /// Stores the secret that the sender offers, if there is one and an operator has opened pairing.
 async fn pair(source: &Source, pairing: &Pairing, offered: Option<&Secret>) -> HandshakeOutcome {
-    let Some(offered) = offered else { return HandshakeOutcome::Answered };
+    let Some(offered) = offered else {
+        return HandshakeOutcome::Answered;
+    };
     let outcome = pairing.offer(source, offered).await;
-    outcome.inspect_err(|error| outage::failed("pairing", error)).unwrap_or(HandshakeOutcome::NotDurable)
+    outcome
+        .inspect_err(|error| outage::failed("pairing", error))
+        .unwrap_or(HandshakeOutcome::NotDurable)
 }
 
 /// Fetches the URL that confirms the subscription to the provider, if the handshake names one.
 async fn confirm(source: &str, keys: &KeyStore, visit: Option<&str>) -> HandshakeOutcome {
-    let Some(url) = visit else { return HandshakeOutcome::Answered };
+    let Some(url) = visit else {
+        return HandshakeOutcome::Answered;
+    };
     match keys.visit(url).await {
         Ok(()) => {
             tracing::info!(source, "handshake.confirmed");
             HandshakeOutcome::Answered
         }
         Err(failure) => {
-            tracing::warn!(source, error = &failure as &dyn std::error::Error, "handshake.confirm_failed");
+            tracing::warn!(
+                source,
+                error = &failure as &dyn std::error::Error,
+                "handshake.confirm_failed"
+            );
             HandshakeOutcome::Unconfirmed
         }
     }

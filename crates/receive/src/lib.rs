@@ -7,7 +7,11 @@
 //! Each step calls the next: `lookup` finds the source → `admit` → `verify` → `accept` → `intake` → `recorder` →
 //! `write` → `outcome` → `duplicates`.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;
@@ -124,7 +128,9 @@ pub struct Ingest {
 
 /// The only route, `/in/{source}`.
 pub fn router(ingest: Arc<Ingest>) -> axum::Router {
-    axum::Router::new().route("/in/{*address}", any(receive)).with_state(ingest)
+    axum::Router::new()
+        .route("/in/{*address}", any(receive))
+        .with_state(ingest)
 }
 
 /// The fallback handler of hookgate's own listener. It responds with 404 to any path that matches no route.
@@ -147,7 +153,9 @@ async fn receive(
     if parts.method == http::Method::HEAD {
         *response.body_mut() = Body::empty();
     }
-    let metrics = declared.as_ref().map_or(&*request_metrics::UNKNOWN, |declared| &declared.metrics);
+    let metrics = declared
+        .as_ref()
+        .map_or(&*request_metrics::UNKNOWN, |declared| &declared.metrics);
     metrics.note(outcome, started.elapsed());
     response
 }
@@ -174,10 +182,19 @@ struct SourceRequest<'r> {
 impl Ingest {
     fn headers_and_origin(&self, peer: SocketAddr, parts: &Parts) -> (Headers, Origin) {
         // hyper has already lower-cased the names, and grouped the values of a repeated header.
-        let headers: Headers = parts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+        let headers: Headers = parts
+            .headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+            .collect();
         let host = parts.uri.authority().map(|authority| authority.as_str());
-        let host =
-            host.or_else(|| headers.single("host").ok().flatten().and_then(|host| std::str::from_utf8(host).ok()));
+        let host = host.or_else(|| {
+            headers
+                .single("host")
+                .ok()
+                .flatten()
+                .and_then(|host| std::str::from_utf8(host).ok())
+        });
         let mut origin = origin::origin(peer, &headers, host, &self.trusted_proxies);
         if let Some(name) = &self.sender_header {
             origin.take_sender(name, peer, &headers, &self.trusted_proxies);
@@ -194,7 +211,10 @@ impl Ingest {
         body: Body,
     ) -> (Option<Arc<Declared>>, Answered) {
         let (headers, origin) = self.headers_and_origin(peer, parts);
-        let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
+        let target = parts
+            .uri
+            .path_and_query()
+            .map_or("/", |target| target.as_str());
 
         // Check the path first, so that no source's limits are spent on a request to an unknown path.
         let Some(address) = Address::of(parts.uri.path()) else {
@@ -223,19 +243,28 @@ impl Ingest {
         let answered = match kept_target {
             Ok(kept_target) if is_open => {
                 let request = tracing::error_span!("request", source = %source.name);
-                self.admit(&call(kept_target), body).instrument(request).await
+                self.admit(&call(kept_target), body)
+                    .instrument(request)
+                    .await
             }
             // The sender gets the same 404 as for an unknown source. The operator sees the reason.
             hidden => {
                 // An endpoint's former URL was ended on purpose.
-                Box::pin(self.look_at_stray(peer, parts, body, is_open && !source.is_endpoint())).await;
-                let why = hidden.err().filter(|_| is_open).map_or("address_not_allowed", address::PathError::as_str);
+                Box::pin(self.look_at_stray(peer, parts, body, is_open && !source.is_endpoint()))
+                    .await;
+                let why = hidden
+                    .err()
+                    .filter(|_| is_open)
+                    .map_or("address_not_allowed", address::PathError::as_str);
                 self.refuse(&call(String::new()), reply::unknown_source(), why, 0)
             }
         };
         let (response, outcome) = answered;
-        let response =
-            if source.provider.takes_commands() { command::refusals::as_problem(response) } else { response };
+        let response = if source.provider.takes_commands() {
+            command::refusals::as_problem(response)
+        } else {
+            response
+        };
         (Some(Arc::clone(&source.declared)), (response, outcome))
     }
 }
@@ -246,7 +275,9 @@ mod tests {
 
     #[test]
     fn the_future_of_a_request_is_small() {
-        fn size<'a, F: Future>(_: impl FnOnce(&'a Ingest, SocketAddr, Instant, &'a Parts, Body) -> F) -> usize {
+        fn size<'a, F: Future>(
+            _: impl FnOnce(&'a Ingest, SocketAddr, Instant, &'a Parts, Body) -> F,
+        ) -> usize {
             size_of::<F>()
         }
         let size = size(Ingest::find_source);

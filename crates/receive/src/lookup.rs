@@ -30,23 +30,35 @@ impl Ingest {
         };
         match self.directory.get(address.name).map(checked) {
             Ok((_, Err(PathError::WrongKey))) | Err(_)
-                if self.directory.template_of(address.name).is_some_and(|template| template.is_open_to(origin)) =>
+                if self
+                    .directory
+                    .template_of(address.name)
+                    .is_some_and(|template| template.is_open_to(origin)) =>
             {
-                Box::pin(self.directory.get_as_of(address.name, started)).await.map(checked)
+                Box::pin(self.directory.get_as_of(address.name, started))
+                    .await
+                    .map(checked)
             }
             found => found,
         }
     }
 
     /// Answers a request for which no source was found. Also returns the template that its path names, if any.
-    pub(super) fn refuse_absent(&self, name: &str, why: Absent, origin: &Origin) -> (Option<Arc<Declared>>, Answered) {
+    pub(super) fn refuse_absent(
+        &self,
+        name: &str,
+        why: Absent,
+        origin: &Origin,
+    ) -> (Option<Arc<Declared>>, Answered) {
         let template = self.sources.template(declared_name(name));
         let now = self.clock.now();
         // Only the name of an endpoint that exists is noted. Any other is the sender's own text.
         let mut source = template.as_ref().map(|template| &*template.label);
         let answered = match (&template, why) {
             (None, _) => (reply::unknown_source(), "unknown_source"),
-            (Some(template), _) if !template.is_open_to(origin) => (reply::unknown_source(), "address_not_allowed"),
+            (Some(template), _) if !template.is_open_to(origin) => {
+                (reply::unknown_source(), "address_not_allowed")
+            }
             (_, Absent::Unknown) => (reply::unknown_source(), "unknown_endpoint"),
             (_, Absent::Unread) => (reply::retry_later(), "endpoints_unread"),
             (_, Absent::Sealed) => {
@@ -55,7 +67,8 @@ impl Ingest {
                 (reply::retry_later(), "endpoint_unreadable")
             }
         };
-        self.refusals.note(source, answered.1, Some(origin.client), now, 0, []);
+        self.refusals
+            .note(source, answered.1, Some(origin.client), now, 0, []);
         (template, answered)
     }
 }

@@ -27,34 +27,76 @@ pub fn filtered(
     types: &[Option<&str>],
     subscriptions: &[Arc<Subscription>],
 ) -> Vec<Vec<i32>> {
-    let conditional: Vec<_> =
-        subscriptions.iter().filter_map(|subscription| Some((subscription, subscription.filter.as_ref()?))).collect();
+    let conditional: Vec<_> = subscriptions
+        .iter()
+        .filter_map(|subscription| Some((subscription, subscription.filter.as_ref()?)))
+        .collect();
     if conditional.is_empty() {
         return Vec::new();
     }
     let filters = conditional.iter().map(|(_, filter)| *filter);
-    judge(provider, read, array, filters, types.iter().copied().enumerate(), |index, subject| {
-        let kept = conditional.iter().filter(|(subscription, _)| subscription.wants(types[index]));
-        kept.filter(|(_, filter)| filter.excludes(subject)).map(|(subscription, _)| subscription.id).collect()
-    })
+    judge(
+        provider,
+        read,
+        array,
+        filters,
+        types.iter().copied().enumerate(),
+        |index, subject| {
+            let kept = conditional
+                .iter()
+                .filter(|(subscription, _)| subscription.wants(types[index]));
+            kept.filter(|(_, filter)| filter.excludes(subject))
+                .map(|(subscription, _)| subscription.id)
+                .collect()
+        },
+    )
 }
 
 /// For each pair of an event's index and a condition, the tests that the event fails now, or `None` if the condition
 /// lets it through. The reasons have values of the payload, so they are found when somebody asks, and never stored.
-pub fn misses(provider: &Provider, stored: &Stored, asked: &[(i32, &Filter)]) -> Vec<Option<Vec<Miss>>> {
-    let Stored { method, target, headers, body, batch, .. } = stored;
-    let read = RequestParts { method, target, headers, body };
-    let array = request_events::nth(batch.as_ref(), 0).and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
-    let events = asked.iter().map(|(event, _)| (usize::try_from(*event).unwrap_or_default(), type_of(stored, *event)));
+pub fn misses(
+    provider: &Provider,
+    stored: &Stored,
+    asked: &[(i32, &Filter)],
+) -> Vec<Option<Vec<Miss>>> {
+    let Stored {
+        method,
+        target,
+        headers,
+        body,
+        batch,
+        ..
+    } = stored;
+    let read = RequestParts {
+        method,
+        target,
+        headers,
+        body,
+    };
+    let array = request_events::nth(batch.as_ref(), 0)
+        .and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
+    let events = asked.iter().map(|(event, _)| {
+        (
+            usize::try_from(*event).unwrap_or_default(),
+            type_of(stored, *event),
+        )
+    });
     let mut filters = asked.iter().map(|(_, filter)| *filter);
-    judge(provider, read, array.map(|(array, _)| array), filters.clone(), events, |_, subject| {
-        filters.next()?.misses(subject, provider)
-    })
+    judge(
+        provider,
+        read,
+        array.map(|(array, _)| array),
+        filters.clone(),
+        events,
+        |_, subject| filters.next()?.misses(subject, provider),
+    )
 }
 
 /// The type of a stored request's event.
 pub fn type_of(stored: &Stored, event: i32) -> Option<&str> {
-    request_events::nth(stored.batch.as_ref(), event).map_or(&stored.event_type, |event| &event.event_type).as_deref()
+    request_events::nth(stored.batch.as_ref(), event)
+        .map_or(&stored.event_type, |event| &event.event_type)
+        .as_deref()
 }
 
 /// Calls `decide` with each of `events`, an index and a type, once it has read what `filters` test in it.
@@ -71,18 +113,33 @@ fn judge<'f, T>(
     pointers.dedup();
 
     let headers = headers::decode(read.headers);
-    let fields = Fields::of(&Request { method: read.method, url: read.target, headers: &headers, body: read.body });
+    let fields = Fields::of(&Request {
+        method: read.method,
+        url: read.target,
+        headers: &headers,
+        body: read.body,
+    });
     if pointers.is_empty() {
-        return events.map(|(index, event_type)| decide(index, Subject::literal(event_type, &fields, &[]))).collect();
+        return events
+            .map(|(index, event_type)| decide(index, Subject::literal(event_type, &fields, &[])))
+            .collect();
     }
     let document = fields.document(provider);
     let texts: Vec<&[u8]> = match array {
         None => vec![&document],
-        Some(array) => elements(&document, array).unwrap_or_default().into_iter().map(str::as_bytes).collect(),
+        Some(array) => elements(&document, array)
+            .unwrap_or_default()
+            .into_iter()
+            .map(str::as_bytes)
+            .collect(),
     };
     let one = |(index, event_type): (usize, Option<&str>)| {
         let own = fields.with_json(texts.get(index).copied().unwrap_or_default());
-        let json: Vec<_> = pointers.iter().copied().zip(own.last_values(&pointers)).collect();
+        let json: Vec<_> = pointers
+            .iter()
+            .copied()
+            .zip(own.last_values(&pointers))
+            .collect();
         decide(index, Subject::literal(event_type, &fields, &json))
     };
     events.map(one).collect()

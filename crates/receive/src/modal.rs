@@ -32,14 +32,25 @@ enum Submission {
 }
 
 pub(super) fn is_submission(verification: &Verification<'_>) -> bool {
-    let event_type = verification.verified.events().first().and_then(|event| event.event_type.as_deref());
-    verification.provider.name == "slack" && matches!(event_type, Some("view_submission" | "dialog_submission"))
+    let event_type = verification
+        .verified
+        .events()
+        .first()
+        .and_then(|event| event.event_type.as_deref());
+    verification.provider.name == "slack"
+        && matches!(event_type, Some("view_submission" | "dialog_submission"))
 }
 
 impl Ingest {
-    pub(super) async fn respond_to_modal(&self, call: &SourceRequest<'_>, recorded: &Recorded) -> Response {
+    pub(super) async fn respond_to_modal(
+        &self,
+        call: &SourceRequest<'_>,
+        recorded: &Recorded,
+    ) -> Response {
         let acknowledge = || reply::recorded(recorded, &call.source.acknowledgement);
-        let Some(key) = respond::answer_key(recorded) else { return acknowledge() };
+        let Some(key) = respond::answer_key(recorded) else {
+            return acknowledge();
+        };
 
         match respond::wait(&self.answers, call, key).await {
             Waited::Answered(answer) => return reply::handler_response(recorded, &answer),
@@ -67,26 +78,40 @@ impl Ingest {
     }
 }
 
-async fn cancel_if_unfinished(conn: &mut PgConnection, keys: &DataKeys, key: AnswerKey) -> sqlx::Result<Submission> {
-    let job = JobKey { delivery: key.delivery, event: key.event, subscription: key.subscription, run: 0 };
+async fn cancel_if_unfinished(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    key: AnswerKey,
+) -> sqlx::Result<Submission> {
+    let job = JobKey {
+        delivery: key.delivery,
+        event: key.event,
+        subscription: key.subscription,
+        run: 0,
+    };
 
     let query = "select attempt from hookgate.jobs
                   where (delivery, event, subscription, run) = ($1, $2, $3, $4) and state = 'held'";
     let held: Option<i32> = sql!(query, job).optional_value(&mut *conn).await?;
     if let Some(attempts) = held {
-        return Ok(if attempts == 0 { Submission::Accepted(None) } else { Submission::Rejected });
+        return Ok(if attempts == 0 {
+            Submission::Accepted(None)
+        } else {
+            Submission::Rejected
+        });
     }
 
     // A running job is cancelled too, because it may only be waiting for a connection. A responder's jobs have no lanes.
     cancel::cancel(&mut *conn, &[job], &[], true, CANCELLED).await?;
 
-    let query =
-        "select exists (select from hookgate.dead where (delivery, event, subscription, run) = ($1, $2, $3, $4))";
+    let query = "select exists (select from hookgate.dead where (delivery, event, subscription, run) = ($1, $2, $3, $4))";
     let is_dead: bool = sql!(query, job).value(&mut *conn).await?;
     if is_dead {
         return Ok(Submission::Rejected);
     }
 
     let mut stored = answers::decided(conn, keys, &[(key, Duration::ZERO)]).await?;
-    Ok(Submission::Accepted(stored.pop().and_then(|(_, answer)| answer)))
+    Ok(Submission::Accepted(
+        stored.pop().and_then(|(_, answer)| answer),
+    ))
 }

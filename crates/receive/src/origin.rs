@@ -22,11 +22,22 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Takes the sender's address from the header `name` alone, if `peer` is a trusted proxy.
-    pub(crate) fn take_sender(&mut self, name: &str, peer: SocketAddr, headers: &Headers, trusted: &[Network]) {
+    pub(crate) fn take_sender(
+        &mut self,
+        name: &str,
+        peer: SocketAddr,
+        headers: &Headers,
+        trusted: &[Network],
+    ) {
         if trusted.iter().any(|network| network.contains(peer.ip())) {
-            let reported = headers.single(name).ok().flatten().and_then(|value| std::str::from_utf8(value).ok());
+            let reported = headers
+                .single(name)
+                .ok()
+                .flatten()
+                .and_then(|value| std::str::from_utf8(value).ok());
             let sender = reported.and_then(|text| address(text.trim()));
-            (self.client, self.is_sender) = (sender.unwrap_or(peer.ip().to_canonical()), sender.is_some());
+            (self.client, self.is_sender) =
+                (sender.unwrap_or(peer.ip().to_canonical()), sender.is_some());
         }
     }
 }
@@ -51,14 +62,27 @@ struct Hop<'h> {
 
 /// Determines the origin of a request that arrived from `peer`. `host` is the request's own authority. It is used if a
 /// proxy reports only the scheme and leaves the host unchanged.
-pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, trusted: &[Network]) -> Origin {
+pub(crate) fn origin(
+    peer: SocketAddr,
+    headers: &Headers,
+    host: Option<&str>,
+    trusted: &[Network],
+) -> Origin {
     let is_trusted = |address: IpAddr| trusted.iter().any(|network| network.contains(address));
     let peer = peer.ip().to_canonical();
     if !is_trusted(peer) {
-        return Origin { client: peer, is_sender: true, base: None };
+        return Origin {
+            client: peer,
+            is_sender: true,
+            base: None,
+        };
     }
-    let standard = list(headers, "forwarded", |line| unquoted(line, b','))
-        .map(|hops| outermost_caller(&hops.iter().map(|h| forwarded(h)).collect::<Vec<_>>(), &is_trusted));
+    let standard = list(headers, "forwarded", |line| unquoted(line, b',')).map(|hops| {
+        outermost_caller(
+            &hops.iter().map(|h| forwarded(h)).collect::<Vec<_>>(),
+            &is_trusted,
+        )
+    });
     let by_custom = x_forwarded(headers, &is_trusted);
     let has_proxy_headers = standard.is_some() || by_custom.is_some();
     let reported = match (standard, by_custom) {
@@ -68,13 +92,20 @@ pub(crate) fn origin(peer: SocketAddr, headers: &Headers, host: Option<&str>, tr
         (Some(one), Some(other)) if one != other => {
             let client = one.client.filter(|_| one.client == other.client);
             let sender_unknown = one.sender_unknown || other.sender_unknown;
-            ReportedOrigin { client, sender_unknown, ..ReportedOrigin::default() }
+            ReportedOrigin {
+                client,
+                sender_unknown,
+                ..ReportedOrigin::default()
+            }
         }
         (Some(reported), _) | (None, Some(reported)) => reported,
         (None, None) => ReportedOrigin::default(),
     };
     let scheme = reported.scheme.unwrap_or_else(|| "http".to_owned());
-    let host = reported.host.or_else(|| host.map(str::to_owned)).filter(|host| is_authority(host));
+    let host = reported
+        .host
+        .or_else(|| host.map(str::to_owned))
+        .filter(|host| is_authority(host));
     Origin {
         client: reported.client.unwrap_or(peer),
         is_sender: (reported.client.is_some() && !reported.sender_unknown) || !has_proxy_headers,
@@ -103,21 +134,36 @@ fn outermost_caller(hops: &[Hop<'_>], is_trusted: &impl Fn(IpAddr) -> bool) -> R
     caller.map_or_else(ReportedOrigin::default, |hop| ReportedOrigin {
         client: hop.address,
         sender_unknown,
-        scheme: hop.scheme.map(str::to_ascii_lowercase).filter(|scheme| matches!(&**scheme, "http" | "https")),
+        scheme: hop
+            .scheme
+            .map(str::to_ascii_lowercase)
+            .filter(|scheme| matches!(&**scheme, "http" | "https")),
         host: hop.host.map(str::to_owned),
     })
 }
 
 fn x_forwarded(headers: &Headers, is_trusted: &impl Fn(IpAddr) -> bool) -> Option<ReportedOrigin> {
-    let listed = |name| list(headers, name, |line| line.split(|byte| *byte == b',').collect());
-    let [addresses, schemes, hosts] = ["x-forwarded-for", "x-forwarded-proto", "x-forwarded-host"].map(listed);
+    let listed = |name| {
+        list(headers, name, |line| {
+            line.split(|byte| *byte == b',').collect()
+        })
+    };
+    let [addresses, schemes, hosts] =
+        ["x-forwarded-for", "x-forwarded-proto", "x-forwarded-host"].map(listed);
     if addresses.is_none() && schemes.is_none() && hosts.is_none() {
         return None;
     }
     let addresses = addresses.unwrap_or_else(|| vec![""]);
-    let (schemes, hosts) = (one_each(schemes, addresses.len()), one_each(hosts, addresses.len()));
+    let (schemes, hosts) = (
+        one_each(schemes, addresses.len()),
+        one_each(hosts, addresses.len()),
+    );
     let hops: Vec<_> = (addresses.iter().zip(schemes).zip(hosts))
-        .map(|((text, scheme), host)| Hop { address: address(text), scheme, host })
+        .map(|((text, scheme), host)| Hop {
+            address: address(text),
+            scheme,
+            host,
+        })
         .collect();
     Some(outermost_caller(&hops, is_trusted))
 }
@@ -136,9 +182,18 @@ fn one_each(values: Option<Vec<&str>>, hops: usize) -> Vec<Option<&str>> {
 /// Collects the entries from all lines of a list header; `None` if there are none. An entry with invalid UTF-8 is
 /// treated as empty. The rest of its line is still used. Otherwise a sender could add an invalid byte to hide the entry
 /// that our proxy appends to the same line.
-fn list<'h>(headers: &'h Headers, name: &str, entries: impl Fn(&'h [u8]) -> Vec<&'h [u8]>) -> Option<Vec<&'h str>> {
-    let lines = headers.iter().filter(|(known, _)| *known == name).map(|(_, value)| value);
-    let entries = lines.flat_map(entries).map(|entry| std::str::from_utf8(entry).unwrap_or_default().trim());
+fn list<'h>(
+    headers: &'h Headers,
+    name: &str,
+    entries: impl Fn(&'h [u8]) -> Vec<&'h [u8]>,
+) -> Option<Vec<&'h str>> {
+    let lines = headers
+        .iter()
+        .filter(|(known, _)| *known == name)
+        .map(|(_, value)| value);
+    let entries = lines
+        .flat_map(entries)
+        .map(|entry| std::str::from_utf8(entry).unwrap_or_default().trim());
     let entries: Vec<&str> = entries.collect();
     (!entries.is_empty()).then_some(entries)
 }
@@ -150,13 +205,25 @@ fn forwarded(element: &str) -> Hop<'_> {
         .filter_map(|pair| std::str::from_utf8(pair).ok()?.trim().split_once('='))
         .collect();
     let value = |wanted: &str| {
-        let mut values = pairs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| *value);
+        let mut values = pairs
+            .iter()
+            .filter(|(name, _)| name.eq_ignore_ascii_case(wanted))
+            .map(|(_, value)| *value);
         // Ignore a parameter that occurs twice. Some proxies copy the sender's `Host` into this header without quoting
         // it, so a sender can inject a second parameter with a host such as `x;for=6.6.6.6`.
         let value = values.next().filter(|_| values.next().is_none())?;
-        Some(value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value))
+        Some(
+            value
+                .strip_prefix('"')
+                .and_then(|value| value.strip_suffix('"'))
+                .unwrap_or(value),
+        )
     };
-    Hop { address: value("for").and_then(address), scheme: value("proto"), host: value("host") }
+    Hop {
+        address: value("for").and_then(address),
+        scheme: value("proto"),
+        host: value("host"),
+    }
 }
 
 /// Splits `text` at each separator outside quoted strings. Proxies quote the host that the sender claims, and that host
@@ -167,7 +234,13 @@ fn unquoted(text: &[u8], separator: u8) -> Vec<&[u8]> {
     let mut end = text.len();
     let mut is_quoted = false;
     for (at, &byte) in text.iter().enumerate().rev() {
-        let escapes = || text[..at].iter().rev().take_while(|byte| **byte == b'\\').count();
+        let escapes = || {
+            text[..at]
+                .iter()
+                .rev()
+                .take_while(|byte| **byte == b'\\')
+                .count()
+        };
         if byte == b'"' && escapes() % 2 == 0 {
             is_quoted = !is_quoted;
         } else if byte == separator && !is_quoted {
@@ -182,8 +255,14 @@ fn unquoted(text: &[u8], separator: u8) -> Vec<&[u8]> {
 
 /// Parses an IP address. A port is allowed and ignored.
 fn address(text: &str) -> Option<IpAddr> {
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    let address = bare.parse::<IpAddr>().ok().or_else(|| text.parse::<SocketAddr>().ok().map(|socket| socket.ip()));
+    let bare = text
+        .strip_prefix('[')
+        .and_then(|text| text.strip_suffix(']'))
+        .unwrap_or(text);
+    let address = bare
+        .parse::<IpAddr>()
+        .ok()
+        .or_else(|| text.parse::<SocketAddr>().ok().map(|socket| socket.ip()));
     address.map(|address| address.to_canonical())
 }
 
@@ -198,9 +277,16 @@ mod tests {
     use super::*;
 
     fn read(peer: &str, headers: &[(&str, &str)]) -> Origin {
-        let trusted: Vec<Network> = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap()).into();
+        let trusted: Vec<Network> = ["10.0.0.0/8", "fd00::/8"]
+            .map(|text| text.parse().unwrap())
+            .into();
         let peer = SocketAddr::new(peer.parse().unwrap(), 4711);
-        origin(peer, &headers.iter().copied().collect(), Some("own.test"), &trusted)
+        origin(
+            peer,
+            &headers.iter().copied().collect(),
+            Some("own.test"),
+            &trusted,
+        )
     }
 
     fn of(peer: &str, headers: &[(&str, &str)]) -> (String, Option<String>) {
@@ -240,17 +326,34 @@ mod tests {
             ("", "10.0.0.1"),
         ];
         for (written, client) in table {
-            assert_eq!(of("10.0.0.1", &[("x-forwarded-for", written)]).0, client, "{written}");
+            assert_eq!(
+                of("10.0.0.1", &[("x-forwarded-for", written)]).0,
+                client,
+                "{written}"
+            );
         }
-        let lines = [("x-forwarded-for", "6.6.6.6"), ("x-forwarded-for", "1.1.1.1"), ("x-forwarded-for", "10.0.0.2")];
-        assert_eq!(of("10.0.0.1", &lines).0, "1.1.1.1", "several lines are one list");
+        let lines = [
+            ("x-forwarded-for", "6.6.6.6"),
+            ("x-forwarded-for", "1.1.1.1"),
+            ("x-forwarded-for", "10.0.0.2"),
+        ];
+        assert_eq!(
+            of("10.0.0.1", &lines).0,
+            "1.1.1.1",
+            "several lines are one list"
+        );
     }
 
     #[test]
     fn a_proxy_is_not_the_sender_that_it_does_not_name() {
         let table = [
             ("x-forwarded-for", "1.1.1.1, 10.0.0.2", "1.1.1.1", true),
-            ("x-forwarded-for", "unknown, 1.1.1.1, 10.0.0.2", "1.1.1.1", true),
+            (
+                "x-forwarded-for",
+                "unknown, 1.1.1.1, 10.0.0.2",
+                "1.1.1.1",
+                true,
+            ),
             ("x-forwarded-for", "10.0.0.3, 10.0.0.2", "10.0.0.3", true),
             ("x-forwarded-for", "unknown, 10.0.0.2", "10.0.0.2", false),
             ("x-forwarded-for", "unknown", "10.0.0.1", false),
@@ -266,8 +369,14 @@ mod tests {
                 "{name}: {written}"
             );
         }
-        let both = [("x-forwarded-for", "10.0.0.2"), ("forwarded", "for=_hidden, for=10.0.0.2")];
-        assert!(!read("10.0.0.1", &both).is_sender, "one of them knows of somebody behind it");
+        let both = [
+            ("x-forwarded-for", "10.0.0.2"),
+            ("forwarded", "for=_hidden, for=10.0.0.2"),
+        ];
+        assert!(
+            !read("10.0.0.1", &both).is_sender,
+            "one of them knows of somebody behind it"
+        );
         assert!(read("10.0.0.1", &[]).is_sender);
     }
 
@@ -276,7 +385,10 @@ mod tests {
         let proto = ("x-forwarded-proto", "https");
         let host = ("x-forwarded-host", "hooks.test");
         assert_eq!(of("10.0.0.1", &[]), seen_as("10.0.0.1", "http://own.test"));
-        assert_eq!(of("10.0.0.1", &[proto]), seen_as("10.0.0.1", "https://own.test"));
+        assert_eq!(
+            of("10.0.0.1", &[proto]),
+            seen_as("10.0.0.1", "https://own.test")
+        );
         assert_eq!(
             of("10.0.0.1", &[proto, host, ("x-forwarded-for", "1.1.1.1")]),
             seen_as("1.1.1.1", "https://hooks.test")
@@ -288,31 +400,54 @@ mod tests {
             ("x-forwarded-proto", "http, https, http"),
             ("x-forwarded-host", "evil.test, hooks.test, inner.test"),
         ];
-        assert_eq!(of("10.0.0.1", &lists), seen_as("1.1.1.1", "https://hooks.test"));
-        let prepended = [("x-forwarded-for", "1.1.1.1"), ("x-forwarded-host", "evil.test, hooks.test")];
+        assert_eq!(
+            of("10.0.0.1", &lists),
+            seen_as("1.1.1.1", "https://hooks.test")
+        );
+        let prepended = [
+            ("x-forwarded-for", "1.1.1.1"),
+            ("x-forwarded-host", "evil.test, hooks.test"),
+        ];
         assert_eq!(
             of("10.0.0.1", &prepended),
             seen_as("1.1.1.1", "http://own.test"),
             "there is no telling which is whose"
         );
         for odd in ["evil.test/x", "a@b", "", "ho st"] {
-            assert_eq!(of("10.0.0.1", &[("x-forwarded-host", odd)]).1, None, "{odd}");
+            assert_eq!(
+                of("10.0.0.1", &[("x-forwarded-host", odd)]).1,
+                None,
+                "{odd}"
+            );
         }
-        assert_eq!(of("10.0.0.1", &[("x-forwarded-proto", "gopher")]), seen_as("10.0.0.1", "http://own.test"));
+        assert_eq!(
+            of("10.0.0.1", &[("x-forwarded-proto", "gopher")]),
+            seen_as("10.0.0.1", "http://own.test")
+        );
     }
 
     #[test]
     fn the_standard_header_says_the_same() {
         let one = "for=\"[2001:db8::1]:4711\";Proto=https;host=\"hooks.test:8443\";by=_secret";
-        assert_eq!(of("10.0.0.1", &[("forwarded", one)]), seen_as("2001:db8::1", "https://hooks.test:8443"));
-        let chain = "for=6.6.6.6;host=evil.test, for=1.1.1.1;host=hooks.test;proto=https, for=10.0.0.2";
-        assert_eq!(of("10.0.0.1", &[("forwarded", chain)]), seen_as("1.1.1.1", "https://hooks.test"));
+        assert_eq!(
+            of("10.0.0.1", &[("forwarded", one)]),
+            seen_as("2001:db8::1", "https://hooks.test:8443")
+        );
+        let chain =
+            "for=6.6.6.6;host=evil.test, for=1.1.1.1;host=hooks.test;proto=https, for=10.0.0.2";
+        assert_eq!(
+            of("10.0.0.1", &[("forwarded", chain)]),
+            seen_as("1.1.1.1", "https://hooks.test")
+        );
     }
 
     #[test]
     fn a_host_that_reads_like_another_hop_is_none() {
         let table = [
-            (r#"for=1.1.1.1;host="x,for=6.6.6.6;host=evil.test;b=""#, "1.1.1.1"),
+            (
+                r#"for=1.1.1.1;host="x,for=6.6.6.6;host=evil.test;b=""#,
+                "1.1.1.1",
+            ),
             (r#"for=1.1.1.1;host="x;for=6.6.6.6""#, "1.1.1.1"),
             (r#"for=1.1.1.1;host="\",for=6.6.6.6;b=\"""#, "1.1.1.1"),
             (r#"for="6.6.6.6, for=1.1.1.1"#, "1.1.1.1"),
@@ -328,14 +463,27 @@ mod tests {
 
     #[test]
     fn two_families_that_disagree_count_for_nothing() {
-        let custom =
-            [("x-forwarded-for", "1.1.1.1"), ("x-forwarded-proto", "https"), ("x-forwarded-host", "hooks.test")];
+        let custom = [
+            ("x-forwarded-for", "1.1.1.1"),
+            ("x-forwarded-proto", "https"),
+            ("x-forwarded-host", "hooks.test"),
+        ];
         let with = |forwarded| [&custom[..], &[("forwarded", forwarded)]].concat();
         let same = with("for=1.1.1.1;proto=https;host=hooks.test");
-        assert_eq!(of("10.0.0.1", &same), seen_as("1.1.1.1", "https://hooks.test"));
+        assert_eq!(
+            of("10.0.0.1", &same),
+            seen_as("1.1.1.1", "https://hooks.test")
+        );
         let other = with("for=1.1.1.1;proto=https;host=evil.test");
-        assert_eq!(of("10.0.0.1", &other), seen_as("1.1.1.1", "http://own.test"), "who called is not in doubt");
+        assert_eq!(
+            of("10.0.0.1", &other),
+            seen_as("1.1.1.1", "http://own.test"),
+            "who called is not in doubt"
+        );
         let other = with("for=2.2.2.2;proto=https;host=hooks.test");
-        assert_eq!(of("10.0.0.1", &other), seen_as("10.0.0.1", "http://own.test"));
+        assert_eq!(
+            of("10.0.0.1", &other),
+            seen_as("10.0.0.1", "http://own.test")
+        );
     }
 }

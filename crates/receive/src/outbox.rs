@@ -47,13 +47,22 @@ const BYTES_A_TURN: i64 = 4 << 20;
 
 /// Turns outbox messages into deliveries, until the future is dropped.
 pub async fn run(pool: PgPool, data_keys: Arc<DataKeys>, wake: Arc<Wake>, tracer: Option<Tracer>) {
-    let relay = Relay { pool, data_keys, wake, tracer };
+    let relay = Relay {
+        pool,
+        data_keys,
+        wake,
+        tracer,
+    };
     let mut table = None;
     let mut most = A_TURN;
     loop {
         let turn = with_timeout(TIME_LIMIT, relay.turn(&mut table, most)).await;
         // On a slow machine, a full batch can exceed the database's time limits at every try.
-        most = if turn.is_ok() { A_TURN.min(most * 2) } else { 1 };
+        most = if turn.is_ok() {
+            A_TURN.min(most * 2)
+        } else {
+            1
+        };
         outage::noted("outbox", &turn);
         let pause = match turn {
             Ok(Turn::More) => continue,
@@ -74,7 +83,11 @@ async fn until_messages(lookout: &Lookout, mut pause: Duration) {
     while let Some(seen) = lookout.look(&[Sign::Messages, Sign::Takers], pause).await
         && !seen.sight.shows(Sign::Messages)
     {
-        pause = if seen.sight.shows(Sign::Takers) { QUICK_POLL } else { POLL };
+        pause = if seen.sight.shows(Sign::Takers) {
+            QUICK_POLL
+        } else {
+            POLL
+        };
     }
 }
 
@@ -99,7 +112,11 @@ impl Relay {
     async fn turn(&self, table: &mut Option<RoutingTable>, most: i64) -> sqlx::Result<Turn> {
         let look = polled(async { store::look(&mut *single(&self.pool).await?).await }).await?;
         if !look.has_messages {
-            return Ok(if look.has_takers { Turn::Soon } else { Turn::Nothing });
+            return Ok(if look.has_takers {
+                Turn::Soon
+            } else {
+                Turn::Nothing
+            });
         }
         let current = match table.take() {
             Some(current) => current,
@@ -127,17 +144,26 @@ impl Relay {
     /// Transaction: inserts the deliveries and their jobs, and deletes the messages from the outbox. Returns `None` if
     /// the registry has changed.
     async fn record(&self, table: &RoutingTable, most: i64) -> sqlx::Result<Option<Turn>> {
-        let Some(source) = table.source(OUTBOX) else { return Ok(None) };
+        let Some(source) = table.source(OUTBOX) else {
+            return Ok(None);
+        };
         let mut tx = begin(&self.pool).await?;
         session::plan_by_index(&mut tx).await?;
-        let Some(now) = store::lead(&mut tx).await? else { return Ok(Some(Turn::Soon)) };
+        let Some(now) = store::lead(&mut tx).await? else {
+            return Ok(Some(Turn::Soon));
+        };
         let messages = store::oldest(&mut tx, &self.data_keys, most, BYTES_A_TURN).await?;
         let clock = DatabaseClock::new(now);
-        let ids = messages.iter().map(|message| message.id).collect::<Vec<_>>();
+        let ids = messages
+            .iter()
+            .map(|message| message.id)
+            .collect::<Vec<_>>();
         let mut arrivals = Vec::with_capacity(messages.len());
         for message in messages {
             let mut arrival = Arrival::published(clock.stamp(), OUTBOX.into(), message);
-            arrival.prepare(table, &self.data_keys).map_err(|why| sqlx::Error::Encode(why.into()))?;
+            arrival
+                .prepare(table, &self.data_keys)
+                .map_err(|why| sqlx::Error::Encode(why.into()))?;
             arrivals.push(arrival);
         }
         let mut batch = record::NewRows::default();
@@ -153,7 +179,12 @@ impl Relay {
         tx.commit().await?;
         self.wake.notify();
         for arrival in &arrivals {
-            let recorded = Recorded { delivery: arrival.id, event: 0, status: Status::Accepted, responder: None };
+            let recorded = Recorded {
+                delivery: arrival.id,
+                event: 0,
+                status: Status::Accepted,
+                responder: None,
+            };
             Spans::begin(self.tracer.as_ref(), arrival, None).recorded(&Ok(recorded));
         }
         Ok(Some(Turn::More))
@@ -166,7 +197,9 @@ pub async fn children(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec
     if messages.is_empty() {
         return Ok(Vec::new());
     }
-    let (of, keys): (Vec<Uuid>, Vec<_>) =
-        messages.into_iter().map(|(of, message)| (of, receipt_key(&message.to_string()).to_vec())).unzip();
+    let (of, keys): (Vec<Uuid>, Vec<_>) = messages
+        .into_iter()
+        .map(|(of, message)| (of, receipt_key(&message.to_string()).to_vec()))
+        .unzip();
     erase::recorded(conn, OUTBOX, &of, &keys).await
 }

@@ -25,7 +25,13 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
     let stored: HashSet<Uuid> = written.stored.iter().copied().collect();
     let new_events = count(written.new.iter().map(|(delivery, _)| *delivery));
     // A parked event is stored, but given to no handler.
-    let parked_events = count(written.repeats.iter().filter(|repeat| repeat.parked).map(|repeat| repeat.delivery));
+    let parked_events = count(
+        written
+            .repeats
+            .iter()
+            .filter(|repeat| repeat.parked)
+            .map(|repeat| repeat.delivery),
+    );
     note_repeats(&batch, &written.repeats);
     let mut known = Vec::new();
     for mut pending in batch {
@@ -38,18 +44,36 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
         };
         if stored.contains(&arrival.id) {
             let is_parked = parked_events.get(&arrival.id) == Some(&arrival.events());
-            let status = if is_parked { Status::Conflict } else { arrival.status(source, &table) };
+            let status = if is_parked {
+                Status::Conflict
+            } else {
+                arrival.status(source, &table)
+            };
             count_filtered(arrival, source, &table, written);
             let delivery = arrival.id;
             if new_events.get(&delivery).copied().unwrap_or(0) == arrival.receipts(source).count() {
-                let responder = if is_parked { None } else { arrival.responder(source, &table) };
-                pending.answer(Ok(Recorded { delivery, event: 0, status, responder }));
+                let responder = if is_parked {
+                    None
+                } else {
+                    arrival.responder(source, &table)
+                };
+                pending.answer(Ok(Recorded {
+                    delivery,
+                    event: 0,
+                    status,
+                    responder,
+                }));
                 continue;
             }
         }
         if arrival.is_fetched() {
             // Nobody sent it again, so it is no reason to revive a job, and its bytes are not compared.
-            let recorded = Recorded { delivery: arrival.id, event: 0, status: Status::Duplicate, responder: None };
+            let recorded = Recorded {
+                delivery: arrival.id,
+                event: 0,
+                status: Status::Duplicate,
+                responder: None,
+            };
             pending.answer(Ok(recorded));
             continue;
         }
@@ -64,14 +88,29 @@ pub(super) fn report(writer: &Arc<Writer>, batch: Vec<Pending>, written: &Record
 }
 
 /// Counts the new events that handlers' conditions filtered out.
-fn count_filtered(arrival: &Arrival, source: &RoutedSource, table: &RoutingTable, written: &RecordedRows) {
+fn count_filtered(
+    arrival: &Arrival,
+    source: &RoutedSource,
+    table: &RoutingTable,
+    written: &RecordedRows,
+) {
     if arrival.kept_from(|_| true).next().is_none() {
         return;
     }
-    let new: HashSet<i32> = written.new.iter().filter(|(id, _)| *id == arrival.id).map(|(_, event)| *event).collect();
+    let new: HashSet<i32> = written
+        .new
+        .iter()
+        .filter(|(id, _)| *id == arrival.id)
+        .map(|(_, event)| *event)
+        .collect();
     for kept_from in arrival.kept_from(|event| new.contains(&event)) {
-        if let Some(subscription) = table.on(source.id).iter().find(|subscription| subscription.id == kept_from) {
-            metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone()).increment(1);
+        if let Some(subscription) = table
+            .on(source.id)
+            .iter()
+            .find(|subscription| subscription.id == kept_from)
+        {
+            metrics::counter!(telemetry::FILTERED, "handler" => subscription.handler.clone())
+                .increment(1);
         }
     }
 }
@@ -82,12 +121,22 @@ fn note_repeats(batch: &[Pending], repeats: &[Repeat]) {
     if repeats.is_empty() {
         return;
     }
-    let sources: HashMap<Uuid, &str> =
-        batch.iter().map(|Pending { arrival, .. }| (arrival.id, &*arrival.source)).collect();
-    for Repeat { delivery, first, parked, mistyped, .. } in repeats {
+    let sources: HashMap<Uuid, &str> = batch
+        .iter()
+        .map(|Pending { arrival, .. }| (arrival.id, &*arrival.source))
+        .collect();
+    for Repeat {
+        delivery,
+        first,
+        parked,
+        mistyped,
+        ..
+    } in repeats
+    {
         let source = sources.get(delivery).copied().unwrap_or_default();
         if *mistyped {
-            metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned()).increment(1);
+            metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned())
+                .increment(1);
             tracing::warn!(
                 %source, %delivery,
                 "delivery.type_contradicted: the event type in the header does not match the signed body, so no \

@@ -49,22 +49,42 @@ pub struct Pairing {
 }
 
 impl Pairing {
-    pub fn new(pool: PgPool, replication: Replication, keys: SealingKeys, sources: Arc<Sources>) -> Self {
-        Self { pool, replication, keys, sources, read_at: tokio::sync::Mutex::default(), told: Mutex::default() }
+    pub fn new(
+        pool: PgPool,
+        replication: Replication,
+        keys: SealingKeys,
+        sources: Arc<Sources>,
+    ) -> Self {
+        Self {
+            pool,
+            replication,
+            keys,
+            sources,
+            read_at: tokio::sync::Mutex::default(),
+            told: Mutex::default(),
+        }
     }
 
     /// Accepts or refuses a secret that a provider offers in a handshake. If this returns an error, the secret may or
     /// may not have been stored, and the provider repeats the handshake.
-    pub(super) async fn offer(&self, source: &Source, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
+    pub(super) async fn offer(
+        &self,
+        source: &Source,
+        offered: &Secret,
+    ) -> sqlx::Result<HandshakeOutcome> {
         let offer = database::with_timeout(TIME_LIMIT, self.take_for_good(source, offered)).await?;
         match offer {
             // The secret is committed, so the handshake succeeds even if this reload fails. The next reload picks up
             // the secret.
-            HandshakeOutcome::Answered if !source.is_endpoint() => {
-                outage::noted("pairing", &database::with_timeout(POLL_AGAIN, self.refresh()).await)
-            }
+            HandshakeOutcome::Answered if !source.is_endpoint() => outage::noted(
+                "pairing",
+                &database::with_timeout(POLL_AGAIN, self.refresh()).await,
+            ),
             HandshakeOutcome::PairingNoKey => {
-                tracing::error!(source = &*source.name, "pairing.no_key: set `secrets.sealing_key` on this gateway too")
+                tracing::error!(
+                    source = &*source.name,
+                    "pairing.no_key: set `secrets.sealing_key` on this gateway too"
+                )
             }
             _ => {}
         }
@@ -73,7 +93,11 @@ impl Pairing {
 
     /// Runs [`Self::take`] in a transaction, and has a standby confirm it if one must. That includes a repeated
     /// handshake, which may find a secret that only the primary has.
-    async fn take_for_good(&self, source: &Source, offered: &Secret) -> sqlx::Result<HandshakeOutcome> {
+    async fn take_for_good(
+        &self,
+        source: &Source,
+        offered: &Secret,
+    ) -> sqlx::Result<HandshakeOutcome> {
         let mut conn = acquire(&self.pool).await?;
         let mut tx = begin_on(&self.pool, &mut conn).await?;
         let examined = self.replication.examine(&mut tx).await?;
@@ -83,7 +107,9 @@ impl Pairing {
             if let Some(number) = number {
                 tracing::info!(source = &*source.name, number, "pairing.taken");
             }
-            self.replication.confirm(&self.pool, &mut conn, examined).await?;
+            self.replication
+                .confirm(&self.pool, &mut conn, examined)
+                .await?;
         } else {
             tx.rollback().await?;
         }
@@ -112,8 +138,18 @@ impl Pairing {
         };
         if let Some(taken) = window.secret {
             // The provider may be repeating the handshake.
-            let again = self.stored(tx, source, taken).await?.is_some_and(|stored| stored == *offered);
-            return Ok((if again { HandshakeOutcome::Answered } else { HandshakeOutcome::PairingUsed }, None));
+            let again = self
+                .stored(tx, source, taken)
+                .await?
+                .is_some_and(|stored| stored == *offered);
+            return Ok((
+                if again {
+                    HandshakeOutcome::Answered
+                } else {
+                    HandshakeOutcome::PairingUsed
+                },
+                None,
+            ));
         }
         if !to.secrets.now().has_room() {
             return Ok((HandshakeOutcome::PairingFull, None));
@@ -131,10 +167,19 @@ impl Pairing {
         Ok((HandshakeOutcome::Answered, Some(number)))
     }
 
-    async fn stored(&self, conn: &mut PgConnection, source: &str, number: i16) -> sqlx::Result<Option<Secret>> {
+    async fn stored(
+        &self,
+        conn: &mut PgConnection,
+        source: &str,
+        number: i16,
+    ) -> sqlx::Result<Option<Secret>> {
         let rows = pairing::all(conn, Some(&[source.to_owned()])).await?;
         let row = rows.into_iter().find(|row| row.number == number);
-        Ok(row.and_then(|row| self.keys.open(&row.key_id, &row.sealed, &row_name(source, number)).ok()))
+        Ok(row.and_then(|row| {
+            self.keys
+                .open(&row.key_id, &row.sealed, &row_name(source, number))
+                .ok()
+        }))
     }
 
     /// Reads the paired secrets of all sources. Returns whether any changed.
@@ -178,19 +223,32 @@ impl Pairing {
 
     async fn read(&self) -> sqlx::Result<bool> {
         let sources = self.sources.all_offering();
-        let names: Vec<String> = sources.iter().map(|source| source.name.to_string()).collect();
-        let rows =
-            with_ingest_timeout(async { pairing::all(&mut *single(&self.pool).await?, Some(&names)).await }).await?;
+        let names: Vec<String> = sources
+            .iter()
+            .map(|source| source.name.to_string())
+            .collect();
+        let rows = with_ingest_timeout(async {
+            pairing::all(&mut *single(&self.pool).await?, Some(&names)).await
+        })
+        .await?;
         let mut paired: HashMap<&str, Vec<(i16, Secret)>> = HashMap::new();
         for row in &rows {
-            match self.keys.open(&row.key_id, &row.sealed, &row_name(&row.source, row.number)) {
-                Ok(secret) => paired.entry(&row.source).or_default().push((row.number, secret)),
+            match self
+                .keys
+                .open(&row.key_id, &row.sealed, &row_name(&row.source, row.number))
+            {
+                Ok(secret) => paired
+                    .entry(&row.source)
+                    .or_default()
+                    .push((row.number, secret)),
                 Err(why) => self.log_unreadable_once(row, why),
             }
         }
         let mut changed = false;
         for source in &sources {
-            changed |= source.secrets.pair(paired.remove(&*source.name).unwrap_or_default());
+            changed |= source
+                .secrets
+                .pair(paired.remove(&*source.name).unwrap_or_default());
         }
         Ok(changed)
     }
@@ -199,7 +257,11 @@ impl Pairing {
     fn log_unreadable_once(&self, row: &pairing::Row, why: hookgate_base::sealing::Unopened) {
         let mut told = locked(&self.told);
         if told.insert((row.source.clone(), row.number)) {
-            tracing::error!(source = row.source, number = row.number, "pairing.secret_unreadable: {why}");
+            tracing::error!(
+                source = row.source,
+                number = row.number,
+                "pairing.secret_unreadable: {why}"
+            );
         }
     }
 }

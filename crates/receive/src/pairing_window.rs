@@ -16,10 +16,19 @@ use crate::sql::pairing;
 
 /// Opens a window in which a source accepts one secret, replacing any current window. Returns the new window's closing
 /// time, or `None` if there is no such source.
-pub async fn open(pool: &PgPool, source: &str, length: Duration, actor: &str) -> sqlx::Result<Option<DateTime<Utc>>> {
+pub async fn open(
+    pool: &PgPool,
+    source: &str,
+    length: Duration,
+    actor: &str,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
     let mut tx = begin(pool).await?;
-    let was_open = pairing::window(&mut tx, source).await?.is_some_and(|window| window.open);
-    let Some(closes_at) = pairing::open(&mut tx, source, length, actor).await? else { return Ok(None) };
+    let was_open = pairing::window(&mut tx, source)
+        .await?
+        .is_some_and(|window| window.open);
+    let Some(closes_at) = pairing::open(&mut tx, source, length, actor).await? else {
+        return Ok(None);
+    };
     let before = if was_open { "open" } else { "closed" };
     let detail = json!({ "for": show_duration(length), "before": before, "after": "open" });
     audit(&mut tx, actor, "source.pair", source, &detail).await?;

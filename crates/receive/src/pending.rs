@@ -55,7 +55,15 @@ impl Pending {
         held: Option<(OwnedSemaphorePermit, Memory)>,
     ) -> (Self, oneshot::Receiver<Result<Recorded, NotDurable>>) {
         let (answer, answered) = oneshot::channel();
-        (Self { arrival, answer, timed_out: Arc::default(), _held: held }, answered)
+        (
+            Self {
+                arrival,
+                answer,
+                timed_out: Arc::default(),
+                _held: held,
+            },
+            answered,
+        )
     }
 
     /// Whether the recorder has already returned `TooSlow` for this arrival. If so, the arrival must not be written. A

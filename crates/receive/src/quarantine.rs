@@ -83,7 +83,18 @@ impl Quarantine {
     /// and exits.
     pub fn new(pool: PgPool, keys: Arc<DataKeys>, limits: config::Quarantine) -> (Self, Writer) {
         let (sender, queue) = batcher::queue(QUEUE, BATCH);
-        (Self { queue: sender, room: Arc::new(Semaphore::new(QUEUE_BYTES)) }, Writer { queue, pool, keys, limits })
+        (
+            Self {
+                queue: sender,
+                room: Arc::new(Semaphore::new(QUEUE_BYTES)),
+            },
+            Writer {
+                queue,
+                pool,
+                keys,
+                limits,
+            },
+        )
     }
 
     /// Queues a refused request, if its source uses the quarantine and the size, rate and queue limits allow it.
@@ -94,8 +105,14 @@ impl Quarantine {
         body: usize,
         refused: impl FnOnce() -> RefusedRequest,
     ) {
-        let Some(pace) = &source.quarantine else { return };
-        let size = body + headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        let Some(pace) = &source.quarantine else {
+            return;
+        };
+        let size = body
+            + headers
+                .iter()
+                .map(|(name, value)| name.len() + value.len())
+                .sum::<usize>();
         if size > LARGEST {
             return count(&source.name, "too_large", 1);
         }
@@ -121,7 +138,10 @@ impl Writer {
         while let Some(batch) = self.queue.next().await {
             let mut sources: BTreeMap<Arc<str>, Vec<QueuedRefusal>> = BTreeMap::new();
             for waiting in batch {
-                sources.entry(Arc::clone(&waiting.source)).or_default().push(waiting);
+                sources
+                    .entry(Arc::clone(&waiting.source))
+                    .or_default()
+                    .push(waiting);
             }
             for (source, waiting) in sources {
                 let all = waiting.len() as u64;
@@ -134,7 +154,10 @@ impl Writer {
                         count(&source, "kept", kept);
                         count(&source, "rate", all.saturating_sub(kept));
                         // If this fails, the next erasure or legal hold reads the keys.
-                        let reading = stored_keys::read_refusals(&self.pool, &self.keys, Some(&ids), |_| provider);
+                        let reading =
+                            stored_keys::read_refusals(&self.pool, &self.keys, Some(&ids), |_| {
+                                provider
+                            });
                         outage::noted("quarantine_keys", &with_timeout(TIME_LIMIT, reading).await);
                     }
                     Err(_) => count(&source, "failed", all),
@@ -147,11 +170,20 @@ impl Writer {
     /// transaction deletes the source's oldest requests if they exceed the count or size limit.
     async fn write(&self, source: &str, waiting: Vec<QueuedRefusal>) -> sqlx::Result<u64> {
         let rate = self.limits.rate;
-        let Some(now) = waiting.last().map(|last| last.refused.stamp.1) else { return Ok(0) };
-        let since = now.checked_sub_signed(TimeDelta::from_std(rate.per).unwrap_or_default()).unwrap_or(now);
-        let (rooms, rows): (Vec<_>, Vec<_>) =
-            waiting.into_iter().map(|QueuedRefusal { refused, _room, .. }| (_room, row(refused, &self.keys))).unzip();
-        let rows = rows.into_iter().collect::<Result<Vec<_>, _>>().map_err(|why| sqlx::Error::Encode(why.into()))?;
+        let Some(now) = waiting.last().map(|last| last.refused.stamp.1) else {
+            return Ok(0);
+        };
+        let since = now
+            .checked_sub_signed(TimeDelta::from_std(rate.per).unwrap_or_default())
+            .unwrap_or(now);
+        let (rooms, rows): (Vec<_>, Vec<_>) = waiting
+            .into_iter()
+            .map(|QueuedRefusal { refused, _room, .. }| (_room, row(refused, &self.keys)))
+            .unzip();
+        let rows = rows
+            .into_iter()
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|why| sqlx::Error::Encode(why.into()))?;
         let mut tx = begin(&self.pool).await?;
         ordering_keys::without_jit(&mut tx).await?;
         store::lock(&mut tx).await?;
@@ -166,10 +198,23 @@ impl Writer {
 }
 
 fn row(
-    RefusedRequest { stamp: (id, received_at), reason, sender, peer, base, wire }: RefusedRequest,
+    RefusedRequest {
+        stamp: (id, received_at),
+        reason,
+        sender,
+        peer,
+        base,
+        wire,
+    }: RefusedRequest,
     keys: &DataKeys,
 ) -> Result<NewRefusal, TooLarge> {
-    let RawRequest { method, target, headers, body, .. } = wire;
+    let RawRequest {
+        method,
+        target,
+        headers,
+        body,
+        ..
+    } = wire;
     let mut target = storable(&target, usize::MAX);
     let (headers, body, data_key) = match keys.seal_request(id, &target, &headers, &body)? {
         None => (headers, body, None),
@@ -213,7 +258,9 @@ mod tests {
         let toml = "[quarantine]\nrate = \"100000/s\"\n[source.github]\nprovider = \"github\"\nsecrets = [\"s3cret-of-github\"]";
         let config = Settings::from_toml(toml, &BTreeMap::new(), Mode::Dev).unwrap();
         let source = Source::new(config.sources.values().next().unwrap(), &config);
-        let pool = PgPoolOptions::new().connect_lazy("postgres://nobody@127.0.0.1:1/nothing").unwrap();
+        let pool = PgPoolOptions::new()
+            .connect_lazy("postgres://nobody@127.0.0.1:1/nothing")
+            .unwrap();
         let (quarantine, writer) = Quarantine::new(pool, Arc::default(), *config.quarantine);
         let keep = |size| {
             quarantine.keep(&source, &Headers::new(), size, || RefusedRequest {

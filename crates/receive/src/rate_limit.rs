@@ -60,7 +60,10 @@ pub(crate) struct Paced {
 
 impl Paced {
     pub(super) fn new(pace: Pace) -> Self {
-        Self { pace, due: Mutex::default() }
+        Self {
+            pace,
+            due: Mutex::default(),
+        }
     }
 
     pub(super) fn take(&self, now: Instant) -> Result<(), Duration> {
@@ -86,7 +89,11 @@ struct Generations {
 
 impl PacedPeers {
     pub(super) fn new(pace: Pace, most: usize) -> Self {
-        Self { pace, most, generations: Mutex::default() }
+        Self {
+            pace,
+            most,
+            generations: Mutex::default(),
+        }
     }
 
     pub(super) fn take(&self, peer: Peer, now: Instant) -> Result<(), Duration> {
@@ -101,7 +108,9 @@ impl Generations {
             self.old = std::mem::take(&mut self.young);
         }
         let Self { young, old } = self;
-        young.entry(peer).or_insert_with(|| old.remove(&peer).flatten())
+        young
+            .entry(peer)
+            .or_insert_with(|| old.remove(&peer).flatten())
     }
 }
 
@@ -124,10 +133,18 @@ mod tests {
         assert_eq!((0..70).filter(|_| paced.take(start).is_ok()).count(), 60);
         assert_eq!(paced.take(start), Err(SECOND));
         assert_eq!(paced.take(start + SECOND / 2), Err(SECOND / 2));
-        assert_eq!(paced.take(start + SECOND), Ok(()), "what was refused cost nothing");
+        assert_eq!(
+            paced.take(start + SECOND),
+            Ok(()),
+            "what was refused cost nothing"
+        );
         assert!(paced.take(start + SECOND).is_err());
         let later = start + 3600 * SECOND;
-        assert_eq!((0..70).filter(|_| paced.take(later).is_ok()).count(), 60, "silence saves up one burst");
+        assert_eq!(
+            (0..70).filter(|_| paced.take(later).is_ok()).count(),
+            60,
+            "silence saves up one burst"
+        );
     }
 
     #[test]
@@ -138,8 +155,15 @@ mod tests {
             assert_eq!(paced.take(peer(number), now), Ok(()));
         }
         assert!(paced.take(peer(7), now).is_err());
-        assert_eq!(paced.take(peer(u32::MAX), now), Ok(()), "there is always room for one more");
-        assert!(paced.take(peer(7), now).is_err(), "who comes again is remembered");
+        assert_eq!(
+            paced.take(peer(u32::MAX), now),
+            Ok(()),
+            "there is always room for one more"
+        );
+        assert!(
+            paced.take(peer(7), now).is_err(),
+            "who comes again is remembered"
+        );
         for number in 0..3 * PEERS as u32 {
             let _ = paced.take(peer(number + 1_000_000), now);
         }

@@ -26,7 +26,10 @@ pub struct Recording {
 
 impl Recording {
     pub fn new(replication: Replication) -> Self {
-        Self { replication, ..Self::default() }
+        Self {
+            replication,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn worked(&self) {

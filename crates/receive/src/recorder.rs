@@ -49,13 +49,29 @@ impl Recorder {
             let (pending, batches) = batcher::queue(settings.queue, settings.batch);
             let batches = Arc::new(Mutex::new(batches));
             for _ in 0..writers {
-                tasks.spawn(run(Arc::clone(&batches), Arc::clone(&writer), settings.batch_bytes));
+                tasks.spawn(run(
+                    Arc::clone(&batches),
+                    Arc::clone(&writer),
+                    settings.batch_bytes,
+                ));
             }
-            ArrivalQueue { pending, bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))) }
+            ArrivalQueue {
+                pending,
+                bytes: Arc::new(Semaphore::new(settings.queue_bytes.div_ceil(PAGE))),
+            }
         };
         let small = served_by(settings.writers);
         let large = served_by(1);
-        (Self { small, large, large_from: settings.batch_bytes, timeout: settings.timeout, writer }, tasks)
+        (
+            Self {
+                small,
+                large,
+                large_from: settings.batch_bytes,
+                timeout: settings.timeout,
+                writer,
+            },
+            tasks,
+        )
     }
 
     /// Whether this request goes to the separate queue for large requests. That queue has only one writer, so a timeout
@@ -65,16 +81,24 @@ impl Recorder {
     }
 
     /// Queues an arrival and waits until it is durable or the timeout has passed.
-    pub async fn record(&self, arrival: impl Into<Box<Arrival>>, memory: Memory) -> Result<Recorded, NotDurable> {
+    pub async fn record(
+        &self,
+        arrival: impl Into<Box<Arrival>>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
         if !self.writer.startup.is_complete() {
             return Err(NotDurable::Failed);
         }
         let mut arrival = arrival.into();
-        arrival.prepare(&self.writer.routing_table(), &self.writer.data_keys).map_err(|_| NotDurable::Failed)?;
+        arrival
+            .prepare(&self.writer.routing_table(), &self.writer.data_keys)
+            .map_err(|_| NotDurable::Failed)?;
         let is_large = self.is_large(&arrival);
         let queue = if is_large { &self.large } else { &self.small };
         let pages = u32::try_from(arrival.size().div_ceil(PAGE)).map_err(|_| NotDurable::Busy)?;
-        let bytes = Arc::clone(&queue.bytes).try_acquire_many_owned(pages).map_err(|_| NotDurable::Busy)?;
+        let bytes = Arc::clone(&queue.bytes)
+            .try_acquire_many_owned(pages)
+            .map_err(|_| NotDurable::Busy)?;
         let (pending, answered) = Pending::new(arrival, Some((bytes, memory)));
         let timed_out = Arc::clone(&pending.timed_out);
         let counted = || {
@@ -101,7 +125,9 @@ async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_b
         // Only the writer that holds the lock waits for new requests. The other writers are writing a batch or waiting
         // for the lock.
         let mut queue = batches.lock().await;
-        let Some(mut taken) = queue.next().await else { return };
+        let Some(mut taken) = queue.next().await else {
+            return;
+        };
         queue.top_up(&mut taken).await;
         drop(queue);
         metrics::gauge!(telemetry::RECORDER_QUEUE).decrement(taken.len() as f64);
@@ -111,7 +137,10 @@ async fn run(batches: Arc<Mutex<Batches<Pending>>>, writer: Arc<Writer>, batch_b
             if taken.is_empty() {
                 break;
             }
-            let rest = taken.split_off(fitting(taken.iter().map(|pending| pending.arrival.size()), batch_bytes));
+            let rest = taken.split_off(fitting(
+                taken.iter().map(|pending| pending.arrival.size()),
+                batch_bytes,
+            ));
             metrics::histogram!(telemetry::RECORD_BATCH_SIZE).record(taken.len() as f64);
             writer.write(std::mem::replace(&mut taken, rest)).await;
         }

@@ -135,7 +135,16 @@ impl Refusals {
         let key = (declared.map(str::to_owned), reason);
         let at = Stamp(at);
         let kept = Some(is_kept);
-        let refusal = Refusal { at, source, reason: reason.into(), peer, size, headers, released: false, kept };
+        let refusal = Refusal {
+            at,
+            source,
+            reason: reason.into(),
+            peer,
+            size,
+            headers,
+            released: false,
+            kept,
+        };
 
         let mut inner = locked(&self.inner);
         *inner.counts.entry(key).or_default() += 1;
@@ -154,7 +163,9 @@ impl Refusals {
         if inner.not_kept.len() == KEPT {
             inner.not_kept.pop_front();
         }
-        inner.not_kept.push_back((declared_name(source).to_owned(), reason, at));
+        inner
+            .not_kept
+            .push_back((declared_name(source).to_owned(), reason, at));
     }
 
     /// The source and reason of each refusal since `since` that the database does not know of, each source's
@@ -162,7 +173,9 @@ impl Refusals {
     pub(super) fn not_kept_since(&self, since: DateTime<Utc>) -> Vec<(String, &'static str)> {
         let inner = locked(&self.inner);
         let recent = inner.not_kept.iter().rev().filter(|(.., at)| *at >= since);
-        let mut found: Vec<_> = recent.map(|(source, reason, _)| (source.clone(), *reason)).collect();
+        let mut found: Vec<_> = recent
+            .map(|(source, reason, _)| (source.clone(), *reason))
+            .collect();
         for (name, refusals) in &inner.at_endpoints {
             let recent = refusals.iter().rev().filter(|(_, at)| *at >= since);
             found.extend(recent.map(|(reason, _)| (name.clone(), *reason)));
@@ -175,7 +188,8 @@ impl Refusals {
     pub(crate) fn released(&self, source: &str, at: DateTime<Utc>) {
         let mut inner = locked(&self.inner);
         let is_it = |refusal: &&mut Refusal| {
-            refusal.source.as_deref() == Some(source) && refusal.at.0.timestamp_micros() == at.timestamp_micros()
+            refusal.source.as_deref() == Some(source)
+                && refusal.at.0.timestamp_micros() == at.timestamp_micros()
         };
         if let Some(refusal) = inner.recent.iter_mut().find(is_it) {
             refusal.released = true;
@@ -184,19 +198,34 @@ impl Refusals {
 
     /// The newest `limit` refusals, newest first.
     pub fn recent(&self, limit: usize) -> Vec<Refusal> {
-        locked(&self.inner).recent.iter().rev().take(limit).cloned().collect()
+        locked(&self.inner)
+            .recent
+            .iter()
+            .rev()
+            .take(limit)
+            .cloned()
+            .collect()
     }
 
     /// Every count since the process started, by source and reason.
     pub fn counts(&self) -> Vec<Count> {
         let inner = locked(&self.inner);
         let counts = inner.counts.iter();
-        counts.map(|((source, why), n)| Count { source: source.clone(), reason: (*why).into(), refusals: *n }).collect()
+        counts
+            .map(|((source, why), n)| Count {
+                source: source.clone(),
+                reason: (*why).into(),
+                refusals: *n,
+            })
+            .collect()
     }
 }
 
 fn cut(name: &str) -> String {
-    name.chars().take(NAME_BYTES).filter(|c| c.is_ascii_graphic()).collect()
+    name.chars()
+        .take(NAME_BYTES)
+        .filter(|c| c.is_ascii_graphic())
+        .collect()
 }
 
 #[cfg(test)]
@@ -207,12 +236,21 @@ mod tests {
     fn a_flood_at_endpoints_hides_no_other_refusal_and_takes_bounded_memory() {
         let refusals = Refusals::default();
         let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
-        let of = |name: &str| refusals.not_kept_since(at).iter().filter(|(source, _)| source == name).count();
+        let of = |name: &str| {
+            refusals
+                .not_kept_since(at)
+                .iter()
+                .filter(|(source, _)| source == name)
+                .count()
+        };
         refusals.not_kept("stripe", "too_large", at);
         refusals.not_kept("shop.sealed", "endpoint_unreadable", at);
         refusals.not_kept("shop.quiet", "too_large", at);
         (0..=KEPT).for_each(|_| refusals.not_kept("shop.loud", "wrong_url_key", at));
-        assert_eq!(["stripe", "shop", "shop.quiet", "shop.loud"].map(of), [1, 1, 1, OF_AN_ENDPOINT]);
+        assert_eq!(
+            ["stripe", "shop", "shop.quiet", "shop.loud"].map(of),
+            [1, 1, 1, OF_AN_ENDPOINT]
+        );
         (0..ENDPOINTS).for_each(|n| refusals.not_kept(&format!("shop.{n}"), "too_large", at));
         assert_eq!(refusals.not_kept_since(at).len(), ENDPOINTS + 2);
     }
@@ -223,15 +261,29 @@ mod tests {
         let at = DateTime::from_timestamp(1_700_000_000, 0).unwrap();
         let long = "x".repeat(10_000);
         for n in 0..600 {
-            refusals.note(Some("stripe"), "bad_signature", None, at, n, vec![long.as_str(); 100]);
+            refusals.note(
+                Some("stripe"),
+                "bad_signature",
+                None,
+                at,
+                n,
+                vec![long.as_str(); 100],
+            );
         }
         refusals.note(None, "unknown_source", None, at, 0, []);
         let recent = refusals.recent(10_000);
         assert_eq!(recent.len(), KEPT);
         assert_eq!(recent[0].reason, "unknown_source", "newest first");
         assert_eq!(recent[1].size, 599);
-        assert_eq!((recent[1].headers.len(), recent[1].headers[0].len()), (NAMES, NAME_BYTES));
-        let counts: Vec<_> = refusals.counts().into_iter().map(|c| (c.source, c.refusals)).collect();
+        assert_eq!(
+            (recent[1].headers.len(), recent[1].headers[0].len()),
+            (NAMES, NAME_BYTES)
+        );
+        let counts: Vec<_> = refusals
+            .counts()
+            .into_iter()
+            .map(|c| (c.source, c.refusals))
+            .collect();
         assert_eq!(counts, [(None, 1), (Some("stripe".to_owned()), 600)]);
     }
 
@@ -243,7 +295,11 @@ mod tests {
             refusals.note(Some(source), "bad_signature", None, at(nanos), 0, []);
         }
         refusals.released("stripe", at(1_000));
-        let marked: Vec<_> = refusals.recent(3).into_iter().map(|refusal| refusal.released).collect();
+        let marked: Vec<_> = refusals
+            .recent(3)
+            .into_iter()
+            .map(|refusal| refusal.released)
+            .collect();
         assert_eq!(marked, [false, false, true]);
     }
 }

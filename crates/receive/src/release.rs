@@ -67,7 +67,10 @@ pub enum Released {
 
 impl Receiving {
     pub fn of(ingest: &Arc<Ingest>) -> Self {
-        Self { ingest: Arc::downgrade(ingest), ..Self::default() }
+        Self {
+            ingest: Arc::downgrade(ingest),
+            ..Self::default()
+        }
     }
 
     /// Why this process must refuse the requests of all endpoints, if it must.
@@ -96,7 +99,12 @@ impl Receiving {
             let headers = headers::decode(&refusal.headers);
             explain::answer(&CapturedRequest {
                 provider: &source.provider,
-                request: Request { method: &refusal.method, url: &url, headers: &headers, body: &refusal.body },
+                request: Request {
+                    method: &refusal.method,
+                    url: &url,
+                    headers: &headers,
+                    body: &refusal.body,
+                },
                 secrets: live.secrets(),
                 retired: &[],
                 max_body: source.max_body,
@@ -122,34 +130,72 @@ impl Receiving {
 
     /// Verifies the request and records it if it is accepted now.
     async fn record(ingest: &Ingest, refusal: StoredRefusal) -> Result<Released, NotDurable> {
-        let source = match verifier(ingest, &refusal).await.map_err(|_| NotDurable::Failed)? {
+        let source = match verifier(ingest, &refusal)
+            .await
+            .map_err(|_| NotDurable::Failed)?
+        {
             Ok(source) => source,
             Err(why) => return Ok(Released::Refused(why)),
         };
         let received = headers::decode(&refusal.headers);
         let url = url(ingest, &source, &refusal).await;
-        let request = Request { method: &refusal.method, url: &url, headers: &received, body: &refusal.body };
-        let (verified, secret, unpacked) =
-            match ingest.verify_with_secrets(&source, &request, refusal.received_at, Instant::now()).await {
-                Ok(Authentic::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
-                    return Ok(Released::Refused("circle"));
-                }
-                Ok(Authentic::Delivery { verified, secret, unpacked, .. }) => (verified, secret, unpacked),
-                Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
-                Err(why) => return Ok(Released::Refused(why.as_str())),
-            };
-        let memory = ingest.limits.hold(&refusal.body).map_err(|_| NotDurable::Busy)?;
-        let wire = RawRequest::new(&refusal.method, &refusal.target, &received, refusal.body.into());
-        let verification = Verification { provider: &source.provider, verified: &verified, secret };
+        let request = Request {
+            method: &refusal.method,
+            url: &url,
+            headers: &received,
+            body: &refusal.body,
+        };
+        let (verified, secret, unpacked) = match ingest
+            .verify_with_secrets(&source, &request, refusal.received_at, Instant::now())
+            .await
+        {
+            Ok(Authentic::Delivery { .. }) if hops::so_far(received.iter()) >= hops::MOST => {
+                return Ok(Released::Refused("circle"));
+            }
+            Ok(Authentic::Delivery {
+                verified,
+                secret,
+                unpacked,
+                ..
+            }) => (verified, secret, unpacked),
+            Ok(Authentic::Handshake(_)) => return Ok(Released::Handshake),
+            Err(why) => return Ok(Released::Refused(why.as_str())),
+        };
+        let memory = ingest
+            .limits
+            .hold(&refusal.body)
+            .map_err(|_| NotDurable::Busy)?;
+        let wire = RawRequest::new(
+            &refusal.method,
+            &refusal.target,
+            &received,
+            refusal.body.into(),
+        );
+        let verification = Verification {
+            provider: &source.provider,
+            verified: &verified,
+            secret,
+        };
         let stamp = (refusal.id, refusal.received_at);
         let mut arrival = Arrival::new(stamp, refusal.source.as_str().into(), wire, verification);
         arrival.mark_released();
         let is_command = arrival.is_command();
         let arrival = if is_command {
             let map = headers::decode_map(&refusal.headers);
-            let target =
-                refusal.target.replacen(&format!("/in/{}", refusal.source), &format!("/in/{}", source.name), 1);
-            let parse = || command::parse(&source, source.caller(secret), &target, (&received, &map), &arrival.body);
+            let target = refusal.target.replacen(
+                &format!("/in/{}", refusal.source),
+                &format!("/in/{}", source.name),
+                1,
+            );
+            let parse = || {
+                command::parse(
+                    &source,
+                    source.caller(secret),
+                    &target,
+                    (&received, &map),
+                    &arrival.body,
+                )
+            };
             match hookgate_base::unpack::aside(unpacked.is_some(), parse) {
                 Ok(command) => arrival.commanded(&command),
                 Err(problem) => return Ok(Released::Refused(command::word(&problem))),
@@ -160,7 +206,10 @@ impl Receiving {
         let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, None);
         // Not through the intake log: the quarantine keeps the request meanwhile, and the log does not store that a
         // request was released.
-        let recorded = ingest.intake.record_or_refuse(Box::new(arrival), memory).await;
+        let recorded = ingest
+            .intake
+            .record_or_refuse(Box::new(arrival), memory)
+            .await;
         spans.recorded(&recorded);
         let recorded = recorded?;
         // A command is a request to a source with `provider = "api"`. If it reuses an idempotency key with a different
@@ -185,7 +234,10 @@ pub async fn release(
     ids: &[Uuid],
     (actor, order): (&str, &Value),
 ) -> sqlx::Result<Vec<(Uuid, Released)>> {
-    query(pool, async |conn| audit(conn, actor, "refusals.release", "refusals", order).await).await?;
+    query(pool, async |conn| {
+        audit(conn, actor, "refusals.release", "refusals", order).await
+    })
+    .await?;
     let begun = Instant::now();
     let mut results = Vec::with_capacity(ids.len());
     let mut ensured = None;
@@ -224,7 +276,10 @@ pub async fn release(
 
 /// Finds the source whose secrets verify a refused request: the one that it was sent to, under its new name if it was
 /// renamed. If several sources could be that one, none is chosen, because one sender's secret must not vouch for another.
-async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Result<Arc<Source>, &'static str>> {
+async fn verifier(
+    ingest: &Ingest,
+    refusal: &StoredRefusal,
+) -> sqlx::Result<Result<Arc<Source>, &'static str>> {
     match ingest.directory.find(&refusal.source).await {
         Ok(source) => return Ok(Ok(source)),
         Err(Absent::Unread) => return Err(sqlx::Error::PoolTimedOut),
@@ -236,27 +291,48 @@ async fn verifier(ingest: &Ingest, refusal: &StoredRefusal) -> sqlx::Result<Resu
     let names = registry::new_names(&ingest.writer.pool, &refusal.source).await?;
     let mut sources = ingest.sources.all();
     sources.retain(|source| {
-        source.provider.name == refusal.provider && names.iter().any(|name| name.matches(&source.name))
+        source.provider.name == refusal.provider
+            && names.iter().any(|name| name.matches(&source.name))
     });
-    Ok(sources.pop().filter(|_| sources.is_empty()).ok_or(NO_SOURCE))
+    Ok(sources
+        .pop()
+        .filter(|_| sources.is_empty())
+        .ok_or(NO_SOURCE))
 }
 
 /// Reconstructs the URL that the sender requested, as closely as possible. An endpoint may have got another URL
 /// since. Some providers sign the URL, so the signature tells which one it was.
 async fn url(ingest: &Ingest, source: &Source, refusal: &StoredRefusal) -> String {
-    let base = source.public_url.as_ref().or(refusal.base.as_ref()).unwrap_or(&ingest.listens_at);
+    let base = source
+        .public_url
+        .as_ref()
+        .or(refusal.base.as_ref())
+        .unwrap_or(&ingest.listens_at);
     let keys = ingest.directory.url_keys_ever(&refusal.source);
     if keys.len() > 1 {
         let headers = headers::decode(&refusal.headers);
         let started = Instant::now();
         for key in &keys {
-            let url = format!("{base}{}", PathRules::restore(&refusal.target, Some(key.expose())));
-            let request = Request { method: &refusal.method, url: &url, headers: &headers, body: &refusal.body };
-            let verdict = ingest.verify_with_secrets(source, &request, refusal.received_at, started).await;
+            let url = format!(
+                "{base}{}",
+                PathRules::restore(&refusal.target, Some(key.expose()))
+            );
+            let request = Request {
+                method: &refusal.method,
+                url: &url,
+                headers: &headers,
+                body: &refusal.body,
+            };
+            let verdict = ingest
+                .verify_with_secrets(source, &request, refusal.received_at, started)
+                .await;
             if !verdict.is_err_and(|why| why.is_of_secret()) {
                 return url;
             }
         }
     }
-    format!("{base}{}", PathRules::restore(&refusal.target, source.url_key()))
+    format!(
+        "{base}{}",
+        PathRules::restore(&refusal.target, source.url_key())
+    )
 }

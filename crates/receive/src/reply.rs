@@ -54,9 +54,12 @@ impl Acknowledgement {
     /// The response that the provider requires.
     pub(crate) fn of_provider(demanded: &hookgate_providers::Acknowledgement) -> Self {
         Self {
-            status: StatusCode::from_u16(demanded.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+            status: StatusCode::from_u16(demanded.status)
+                .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
             body: demanded.body.map(|(content_type, body)| {
-                let content_type = HeaderValue::from_str(content_type).ok().filter(|_| !body.is_empty());
+                let content_type = HeaderValue::from_str(content_type)
+                    .ok()
+                    .filter(|_| !body.is_empty());
                 (content_type, Bytes::from_static(body.as_bytes()))
             }),
         }
@@ -64,10 +67,16 @@ impl Acknowledgement {
 
     /// The response that the operator configured.
     pub(crate) fn configured(own: &config::Reply) -> Self {
-        let content_type = own.content_type.as_deref().and_then(|text| HeaderValue::from_str(text).ok());
+        let content_type = own
+            .content_type
+            .as_deref()
+            .and_then(|text| HeaderValue::from_str(text).ok());
         Self {
             status: StatusCode::from_u16(own.status).unwrap_or(StatusCode::OK),
-            body: own.body.as_ref().map(|body| (content_type, Bytes::copy_from_slice(body.as_bytes()))),
+            body: own
+                .body
+                .as_ref()
+                .map(|body| (content_type, Bytes::copy_from_slice(body.as_bytes()))),
         }
     }
 }
@@ -76,16 +85,24 @@ impl Acknowledgement {
 pub(crate) fn recorded(recorded: &Recorded, acknowledgement: &Acknowledgement) -> Response {
     let id = recorded.delivery.to_string();
     let (content_type, body) = acknowledgement.body.clone().unwrap_or_else(|| {
-        if matches!(acknowledgement.status, StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT) {
+        if matches!(
+            acknowledgement.status,
+            StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT
+        ) {
             return (None, Bytes::new());
         }
         // Formatting the JSON by hand is safe, because ids and statuses contain no characters that need escaping.
         let body = format!(r#"{{"id":"{id}","status":"{}"}}"#, recorded.status.as_str());
-        (Some(HeaderValue::from_static("application/json")), body.into())
+        (
+            Some(HeaderValue::from_static("application/json")),
+            body.into(),
+        )
     });
     let mut response = bare(acknowledgement.status, body);
     if let Some(content_type) = content_type {
-        response.headers_mut().insert(header::CONTENT_TYPE, content_type);
+        response
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, content_type);
     }
     if let Ok(id) = HeaderValue::from_str(&id) {
         response.headers_mut().insert("hookgate-delivery-id", id);
@@ -105,7 +122,10 @@ pub(crate) fn handler_response(recorded: &Recorded, answer: &Answer) -> Response
 
 /// Builds the 503 response for a recorded delivery whose handler has not responded.
 pub(crate) fn handler_unavailable(recorded: &Recorded) -> Response {
-    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "the application did not respond");
+    let mut response = plain(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "the application did not respond",
+    );
     if let Ok(id) = HeaderValue::from_str(&recorded.delivery.to_string()) {
         response.headers_mut().insert("hookgate-delivery-id", id);
     }
@@ -114,7 +134,10 @@ pub(crate) fn handler_unavailable(recorded: &Recorded) -> Response {
 
 /// The reply to a handshake, as the provider's rules define it.
 pub(crate) fn handshake(reply: Reply) -> Response {
-    let mut response = bare(StatusCode::from_u16(reply.status).unwrap_or(StatusCode::OK), reply.body.into());
+    let mut response = bare(
+        StatusCode::from_u16(reply.status).unwrap_or(StatusCode::OK),
+        reply.body.into(),
+    );
     for (name, value) in reply.headers {
         if let Ok(value) = HeaderValue::from_str(&value) {
             response.headers_mut().insert(name, value);
@@ -125,7 +148,11 @@ pub(crate) fn handshake(reply: Reply) -> Response {
 
 /// A response without default headers: some senders reject a content type that they don't expect.
 fn bare(status: StatusCode, body: Bytes) -> Response {
-    let mut response = Response::new(if body.is_empty() { Body::empty() } else { Body::from(body) });
+    let mut response = Response::new(if body.is_empty() {
+        Body::empty()
+    } else {
+        Body::from(body)
+    });
     *response.status_mut() = status;
     response
 }
@@ -155,8 +182,14 @@ pub(crate) fn method_not_allowed(allow: &HeaderValue) -> Response {
 /// Builds the 415 response for an unsupported `Content-Encoding`. It lists the supported encodings (RFC 7694), and is
 /// sent before the body is read.
 pub(crate) fn unknown_coding() -> Response {
-    let mut response = plain(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported content encoding");
-    response.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static(Coding::ACCEPTED));
+    let mut response = plain(
+        StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        "unsupported content encoding",
+    );
+    response.headers_mut().insert(
+        header::ACCEPT_ENCODING,
+        HeaderValue::from_static(Coding::ACCEPTED),
+    );
     response
 }
 
@@ -164,7 +197,9 @@ pub(crate) fn unknown_coding() -> Response {
 pub(crate) fn too_many(wait: Duration) -> Response {
     let mut response = plain(StatusCode::TOO_MANY_REQUESTS, "too many requests");
     let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-    response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds.max(1)));
+    response
+        .headers_mut()
+        .insert(header::RETRY_AFTER, HeaderValue::from(seconds.max(1)));
     response
 }
 
@@ -180,14 +215,19 @@ pub fn body_error(why: BodyError) -> Response {
 
 /// Builds the 413 response for an authentic batch with more events than can be recorded in time.
 pub(crate) fn too_many_events() -> Response {
-    plain(StatusCode::PAYLOAD_TOO_LARGE, format!("too many events: a request may have {MAX_EVENTS}"))
+    plain(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        format!("too many events: a request may have {MAX_EVENTS}"),
+    )
 }
 
 /// The response to an event that has passed through too many gateways. It includes the hop count header, so that the
 /// sending gateway can see that another hookgate detected the loop.
 pub(crate) fn loop_detected() -> Response {
     let mut response = plain(StatusCode::LOOP_DETECTED, "loop detected");
-    response.headers_mut().insert(hops::HEADER, HeaderValue::from(hops::MOST));
+    response
+        .headers_mut()
+        .insert(hops::HEADER, HeaderValue::from(hops::MOST));
     response
 }
 
@@ -195,10 +235,17 @@ pub(crate) fn loop_detected() -> Response {
 /// store a request.
 pub(crate) fn retry_later() -> Response {
     let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "try again later");
-    response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("5"));
+    response
+        .headers_mut()
+        .insert(header::RETRY_AFTER, HeaderValue::from_static("5"));
     response
 }
 
 fn plain(status: StatusCode, text: impl IntoResponse) -> Response {
-    (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
+    (
+        status,
+        [(header::CONTENT_TYPE, "text/plain; charset=utf-8")],
+        text,
+    )
+        .into_response()
 }

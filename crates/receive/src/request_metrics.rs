@@ -8,11 +8,13 @@ use metrics::{Key, Label, Level, Metadata};
 
 use super::reply::Status;
 
-static METADATA: Metadata<'static> = Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
+static METADATA: Metadata<'static> =
+    Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
 
 /// For requests that name no configured source. Only configured names are labels, so that senders can't create
 /// unlimited label values.
-pub(super) static UNKNOWN: LazyLock<RequestMetrics> = LazyLock::new(|| RequestMetrics::new("unknown"));
+pub(super) static UNKNOWN: LazyLock<RequestMetrics> =
+    LazyLock::new(|| RequestMetrics::new("unknown"));
 
 /// The keys of a source's metrics, built and hashed once. Handles are not kept, because a program may install its
 /// recorder after the first request.
@@ -36,12 +38,19 @@ impl RequestMetrics {
     pub(super) fn note(&self, outcome: &'static str, took: Duration) {
         let other = (outcome != Status::Accepted.as_str()).then(|| requests(&self.source, outcome));
         metrics::with_recorder(|recorder| {
-            recorder.register_counter(other.as_ref().unwrap_or(&self.accepted), &METADATA).increment(1);
-            recorder.register_histogram(&self.ack_seconds, &METADATA).record(took);
+            recorder
+                .register_counter(other.as_ref().unwrap_or(&self.accepted), &METADATA)
+                .increment(1);
+            recorder
+                .register_histogram(&self.ack_seconds, &METADATA)
+                .record(took);
         });
     }
 }
 
 fn requests(source: &Label, outcome: &'static str) -> Key {
-    Key::from_parts(telemetry::REQUESTS, vec![source.clone(), Label::from_static_parts("outcome", outcome)])
+    Key::from_parts(
+        telemetry::REQUESTS,
+        vec![source.clone(), Label::from_static_parts("outcome", outcome)],
+    )
 }

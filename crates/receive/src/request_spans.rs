@@ -36,8 +36,14 @@ const NOT_DURABLE: &str = "not_durable";
 
 impl Spans {
     /// Starts the spans for an arrival. `request` is the time at which the request's headers arrived.
-    pub(crate) fn begin(tracer: Option<&Tracer>, arrival: &Arrival, request: Option<Instant>) -> Self {
-        Self(tracer.and_then(|tracer| Open::new(tracer, arrival, request.map(|head| head.elapsed())).map(Box::new)))
+    pub(crate) fn begin(
+        tracer: Option<&Tracer>,
+        arrival: &Arrival,
+        request: Option<Instant>,
+    ) -> Self {
+        Self(tracer.and_then(|tracer| {
+            Open::new(tracer, arrival, request.map(|head| head.elapsed())).map(Box::new)
+        }))
     }
 
     /// Ends the span that covers storing the delivery, and sets the span's outcome.
@@ -57,7 +63,11 @@ impl Spans {
 impl Open {
     fn new(tracer: &Tracer, arrival: &Arrival, since_head: Option<Duration>) -> Option<Self> {
         let received = headers::decode(&arrival.headers);
-        let sender = received.single(TRACEPARENT).ok().flatten().and_then(SpanContext::parse);
+        let sender = received
+            .single(TRACEPARENT)
+            .ok()
+            .flatten()
+            .and_then(SpanContext::parse);
         let recorded = tracer.recorded(arrival.id, sender);
         let verified = SystemTime::now();
         recorded.is_sampled().then(|| Self {
@@ -75,7 +85,14 @@ impl Open {
     fn end_recording(&mut self, outcome: &'static str) {
         self.outcome = Some(outcome);
         let parent = self.request.map(|(_, request)| request).or(self.sender);
-        self.end("record", SpanKind::Producer, self.recorded, parent, self.verified, outcome);
+        self.end(
+            "record",
+            SpanKind::Producer,
+            self.recorded,
+            parent,
+            self.verified,
+            outcome,
+        );
     }
 
     fn end(
@@ -112,7 +129,14 @@ impl Drop for Open {
             self.end_recording(outcome);
         }
         if let Some((head, request)) = self.request {
-            self.end("receive", SpanKind::Server, request, self.sender, head, outcome);
+            self.end(
+                "receive",
+                SpanKind::Server,
+                request,
+                self.sender,
+                head,
+                outcome,
+            );
         }
     }
 }

@@ -49,14 +49,21 @@ pub(super) async fn await_answer(
 
 /// Identifies the response to a request. `None` if no handler responds to it.
 pub(super) fn answer_key(recorded: &Recorded) -> Option<AnswerKey> {
-    Some(AnswerKey { delivery: recorded.delivery, event: recorded.event, subscription: recorded.responder? })
+    Some(AnswerKey {
+        delivery: recorded.delivery,
+        event: recorded.event,
+        subscription: recorded.responder?,
+    })
 }
 
 /// Like [`await_answer`], but also says why there is no response.
 pub(super) async fn wait(answers: &Answers, call: &SourceRequest<'_>, key: AnswerKey) -> Waited {
-    let waited = answers.wait(key, call.started + call.source.respond_within).await;
+    let waited = answers
+        .wait(key, call.started + call.source.respond_within)
+        .await;
     let source = call.source.label.to_string();
-    metrics::counter!(telemetry::RESPONSES, "source" => source, "outcome" => waited.as_str()).increment(1);
+    metrics::counter!(telemetry::RESPONSES, "source" => source, "outcome" => waited.as_str())
+        .increment(1);
     waited
 }
 
@@ -68,7 +75,12 @@ pub(super) fn wait_limit(deadline: Duration) -> Duration {
 
 /// Polls the database for responses from handlers that ran in other processes. Polls only while a request in this
 /// process is waiting.
-pub async fn poll_answers(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: PgPool, replication: Replication) {
+pub async fn poll_answers(
+    answers: Arc<Answers>,
+    keys: Arc<DataKeys>,
+    pool: PgPool,
+    replication: Replication,
+) {
     loop {
         answers.one_more().await;
         loop {
@@ -77,10 +89,18 @@ pub async fn poll_answers(answers: Arc<Answers>, keys: Arc<DataKeys>, pool: PgPo
                 break;
             }
             let now = Instant::now();
-            let wanted: Vec<_> =
-                wanted.iter().map(|(key, until)| (*key, until.saturating_duration_since(now))).collect();
-            match confirmed_query(&pool, &replication, async |conn| store::decided(conn, &keys, &wanted).await).await {
-                Ok(found) => found.into_iter().for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
+            let wanted: Vec<_> = wanted
+                .iter()
+                .map(|(key, until)| (*key, until.saturating_duration_since(now)))
+                .collect();
+            match confirmed_query(&pool, &replication, async |conn| {
+                store::decided(conn, &keys, &wanted).await
+            })
+            .await
+            {
+                Ok(found) => found
+                    .into_iter()
+                    .for_each(|(key, told)| answers.tell(key, told.map(Arc::new))),
                 // A failed poll is only logged. At worst, the waiting requests time out and get the source's default
                 // response.
                 Err(error) => tracing::debug!(%error, "answers.look_failed"),
@@ -101,7 +121,10 @@ mod tests {
     fn an_answer_has_to_be_there_a_while_before_the_provider_gives_up() {
         let table = [(3_000, 2_500), (15_000, 12_500), (1_000, 500), (300, 0)];
         for (deadline, expected) in table {
-            assert_eq!(wait_limit(Duration::from_millis(deadline)), Duration::from_millis(expected));
+            assert_eq!(
+                wait_limit(Duration::from_millis(deadline)),
+                Duration::from_millis(expected)
+            );
         }
     }
 }

@@ -69,9 +69,14 @@ impl Uses {
         });
         let uses: Vec<Use> = uses.collect();
         for page in uses.chunks(PAGE) {
-            let stored = with_ingest_timeout(query(pool, async |conn| secret_uses::note(conn, page).await)).await;
+            let stored = with_ingest_timeout(query(pool, async |conn| {
+                secret_uses::note(conn, page).await
+            }))
+            .await;
             if stored.is_err() {
-                taken.into_iter().for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
+                taken
+                    .into_iter()
+                    .for_each(|((source, usage_id), at)| self.note(&source, usage_id, at));
                 return stored;
             }
         }

@@ -62,9 +62,18 @@ impl Live {
     fn of(numbered: impl Iterator<Item = (i16, Secret)>) -> Self {
         let (numbers, secrets): (Vec<i16>, Vec<Secret>) = numbered.take(MAX_SECRETS).unzip();
         let each = numbers.iter().zip(&secrets);
-        let usage_ids =
-            each.map(|(number, secret)| if *number < pairing::FIRST { usage_id_of(secret) } else { (*number).into() });
-        Self { usage_ids: usage_ids.collect(), secrets, numbers }
+        let usage_ids = each.map(|(number, secret)| {
+            if *number < pairing::FIRST {
+                usage_id_of(secret)
+            } else {
+                (*number).into()
+            }
+        });
+        Self {
+            usage_ids: usage_ids.collect(),
+            secrets,
+            numbers,
+        }
     }
 
     pub(crate) fn secrets(&self) -> &[Secret] {
@@ -90,8 +99,13 @@ impl Live {
 
     /// The secrets that were paired in a handshake, newest first, with their numbers.
     pub(super) fn paired(&self) -> Vec<(i16, Secret)> {
-        let all = self.numbers.iter().copied().zip(self.secrets.iter().cloned());
-        all.filter(|(number, _)| *number >= pairing::FIRST).collect()
+        let all = self
+            .numbers
+            .iter()
+            .copied()
+            .zip(self.secrets.iter().cloned());
+        all.filter(|(number, _)| *number >= pairing::FIRST)
+            .collect()
     }
 
     /// Whether another secret can be added.
@@ -114,11 +128,24 @@ mod tests {
         let before = live.now();
         assert!(live.pair(vec![(101, secret(101)), (100, secret(100))]));
         let now = live.now();
-        assert!(!live.pair(vec![(101, secret(101)), (100, secret(100))]), "nothing new");
+        assert!(
+            !live.pair(vec![(101, secret(101)), (100, secret(100))]),
+            "nothing new"
+        );
         assert!(Arc::ptr_eq(&live.now(), &now));
-        assert_eq!(now.secrets(), [secret(0), secret(1), secret(101), secret(100)]);
-        assert_eq!((0..4).map(|place| now.number(place)).collect::<Vec<_>>(), [0, 1, 101, 100]);
-        assert_eq!(before.secrets().len(), 2, "a verification keeps the snapshot that it began with");
+        assert_eq!(
+            now.secrets(),
+            [secret(0), secret(1), secret(101), secret(100)]
+        );
+        assert_eq!(
+            (0..4).map(|place| now.number(place)).collect::<Vec<_>>(),
+            [0, 1, 101, 100]
+        );
+        assert_eq!(
+            before.secrets().len(),
+            2,
+            "a verification keeps the snapshot that it began with"
+        );
         assert!(live.pair(Vec::new()));
         assert_eq!(live.now(), before);
     }
@@ -128,6 +155,9 @@ mod tests {
         let live = LiveSecrets::new(vec![secret(0)]);
         live.pair((100..130).rev().map(|n| (n, secret(n))).collect());
         let now = live.now();
-        assert_eq!((now.secrets().len(), now.number(1), now.has_room()), (MAX_SECRETS, 129, false));
+        assert_eq!(
+            (now.secrets().len(), now.number(1), now.has_room()),
+            (MAX_SECRETS, 129, false)
+        );
     }
 }

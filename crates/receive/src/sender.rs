@@ -24,10 +24,17 @@ pub(super) enum Sender {
 
 impl Sender {
     /// `body` is `None` if the request was rejected before it was read, or is a handshake.
-    pub(super) fn of(provider: &Provider, method: &str, headers: &Headers, body: Option<&[u8]>, reason: &str) -> Self {
+    pub(super) fn of(
+        provider: &Provider,
+        method: &str,
+        headers: &Headers,
+        body: Option<&[u8]>,
+        reason: &str,
+    ) -> Self {
         let signature_headers = Marks::of(provider);
         let signs_in_headers = !signature_headers.may_fit(|_| false);
-        let is_signed = signs_in_headers && signature_headers.may_fit(|name| has_header(headers, name));
+        let is_signed =
+            signs_in_headers && signature_headers.may_fit(|name| has_header(headers, name));
         if is_signed || has_webhook_headers(provider, headers) || had_credentials(reason) {
             return Self::Provider;
         }
@@ -40,9 +47,23 @@ impl Sender {
             // If the whole body is a signed token, as at Wix, any other body is rejected for this reason.
             Some(_) if reason == "signature_malformed" && !signs_in_headers => Self::Unknown,
             _ if reason == "signature_malformed" => Self::Provider,
-            Some(body) if contains_event(provider, &Request { method, url: "", headers, body }) => Self::Unknown,
+            Some(body)
+                if contains_event(
+                    provider,
+                    &Request {
+                        method,
+                        url: "",
+                        headers,
+                        body,
+                    },
+                ) =>
+            {
+                Self::Unknown
+            }
             // The signature may be in the body or the URL.
-            None if !signs_in_headers && reason != Reject::SignatureMissing.as_str() => Self::Provider,
+            None if !signs_in_headers && reason != Reject::SignatureMissing.as_str() => {
+                Self::Provider
+            }
             _ => Self::Visitor,
         }
     }
@@ -87,18 +108,24 @@ fn has_webhook_headers(provider: &Provider, headers: &Headers) -> bool {
     let has_event_header = event_fields
         .any(|field| matches!(field, Locate::Header(name) if *name != "x-request-id" && has_header(headers, name)));
 
-    has_event_header || headers.iter().any(|(name, _)| WEBHOOK_HEADER_PARTS.iter().any(|part| name.contains(part)))
+    has_event_header
+        || headers
+            .iter()
+            .any(|(name, _)| WEBHOOK_HEADER_PARTS.iter().any(|part| name.contains(part)))
 }
 
 fn contains_event(provider: &Provider, request: &Request<'_>) -> bool {
     let has_known_fields = !provider.delivery_id.is_empty() || !provider.event_type.is_empty();
-    let is_cheap_to_parse =
-        request.body.len() <= MAX_PARSED_BODY && Coding::of(request.headers) == Some(Coding::Identity);
+    let is_cheap_to_parse = request.body.len() <= MAX_PARSED_BODY
+        && Coding::of(request.headers) == Some(Coding::Identity);
     if !has_known_fields || !is_cheap_to_parse {
         return true;
     }
 
-    provider.claimed_events(request).iter().any(|event| event.delivery_id.is_some() || event.event_type.is_some())
+    provider
+        .claimed_events(request)
+        .iter()
+        .any(|event| event.delivery_id.is_some() || event.event_type.is_some())
 }
 
 #[cfg(test)]
@@ -107,24 +134,55 @@ mod tests {
 
     use super::*;
 
-    fn sender(provider: &str, method: &str, header: &str, body: Option<&str>, reason: &str) -> Sender {
+    fn sender(
+        provider: &str,
+        method: &str,
+        header: &str,
+        body: Option<&str>,
+        reason: &str,
+    ) -> Sender {
         let headers: Headers = [(header, "value")].into_iter().collect();
-        Sender::of(find(provider).unwrap(), method, &headers, body.map(str::as_bytes), reason)
+        Sender::of(
+            find(provider).unwrap(),
+            method,
+            &headers,
+            body.map(str::as_bytes),
+            reason,
+        )
     }
 
     #[test]
     fn an_empty_request_is_no_webhook_of_any_provider() {
-        let headers: Headers = [("user-agent", "curl/8.5.0"), ("x-request-id", "1")].into_iter().collect();
+        let headers: Headers = [("user-agent", "curl/8.5.0"), ("x-request-id", "1")]
+            .into_iter()
+            .collect();
         let secrets = [Secret::new("00112233445566778899aabbccddeeff").unwrap()];
         let mut mistaken = Vec::new();
 
         for provider in ALL {
             for (method, body) in [("GET", ""), ("POST", ""), ("POST", "{}")] {
-                let request =
-                    Request { method, url: "https://example.com/in/a", headers: &headers, body: body.as_bytes() };
-                let Err(reason) = verify(provider, &request, &secrets, 0) else { continue };
-                if Sender::of(provider, method, &headers, Some(request.body), reason.as_str()) != Sender::Visitor {
-                    mistaken.push(format!("{} {method} {body}: {}", provider.name, reason.as_str()));
+                let request = Request {
+                    method,
+                    url: "https://example.com/in/a",
+                    headers: &headers,
+                    body: body.as_bytes(),
+                };
+                let Err(reason) = verify(provider, &request, &secrets, 0) else {
+                    continue;
+                };
+                if Sender::of(
+                    provider,
+                    method,
+                    &headers,
+                    Some(request.body),
+                    reason.as_str(),
+                ) != Sender::Visitor
+                {
+                    mistaken.push(format!(
+                        "{} {method} {body}: {}",
+                        provider.name,
+                        reason.as_str()
+                    ));
                 }
             }
         }
@@ -133,30 +191,94 @@ mod tests {
 
     #[test]
     fn browsers_and_scanners_are_visitors() {
-        assert_eq!(sender("stripe", "GET", "accept", None, "method_not_allowed"), Sender::Visitor);
-        assert_eq!(sender("stripe", "POST", "accept", None, "wrong_url_key"), Sender::Visitor);
-        assert_eq!(sender("stripe", "POST", "accept", Some("user=admin"), "signature_missing"), Sender::Visitor);
+        assert_eq!(
+            sender("stripe", "GET", "accept", None, "method_not_allowed"),
+            Sender::Visitor
+        );
+        assert_eq!(
+            sender("stripe", "POST", "accept", None, "wrong_url_key"),
+            Sender::Visitor
+        );
+        assert_eq!(
+            sender(
+                "stripe",
+                "POST",
+                "accept",
+                Some("user=admin"),
+                "signature_missing"
+            ),
+            Sender::Visitor
+        );
     }
 
     #[test]
     fn misconfigured_webhooks_are_the_providers() {
         let cases = [
-            ("a wrong secret", "stripe", "POST", "stripe-signature", "signature_mismatch"),
-            ("no secret at the provider", "github", "POST", "x-github-delivery", "signature_missing"),
-            ("a wrong provider", "stripe", "POST", "x-hub-signature-256", "signature_missing"),
-            ("a redirect that changed the method", "stripe", "GET", "stripe-signature", "method_not_allowed"),
-            ("a wrong secret in the body", "mailgun", "POST", "accept", "signature_mismatch"),
+            (
+                "a wrong secret",
+                "stripe",
+                "POST",
+                "stripe-signature",
+                "signature_mismatch",
+            ),
+            (
+                "no secret at the provider",
+                "github",
+                "POST",
+                "x-github-delivery",
+                "signature_missing",
+            ),
+            (
+                "a wrong provider",
+                "stripe",
+                "POST",
+                "x-hub-signature-256",
+                "signature_missing",
+            ),
+            (
+                "a redirect that changed the method",
+                "stripe",
+                "GET",
+                "stripe-signature",
+                "method_not_allowed",
+            ),
+            (
+                "a wrong secret in the body",
+                "mailgun",
+                "POST",
+                "accept",
+                "signature_mismatch",
+            ),
         ];
         for (case, provider, method, header, reason) in cases {
-            assert_eq!(sender(provider, method, header, Some("{}"), reason), Sender::Provider, "{case}");
+            assert_eq!(
+                sender(provider, method, header, Some("{}"), reason),
+                Sender::Provider,
+                "{case}"
+            );
         }
-        assert_eq!(sender("mailgun", "POST", "accept", None, "too_large"), Sender::Provider);
+        assert_eq!(
+            sender("mailgun", "POST", "accept", None, "too_large"),
+            Sender::Provider
+        );
     }
 
     #[test]
     fn an_event_without_headers_has_an_unknown_sender() {
         let event = r#"{"id": "evt_1", "type": "invoice.paid"}"#;
-        assert_eq!(sender("stripe", "POST", "accept", Some(event), "signature_missing"), Sender::Unknown);
-        assert_eq!(sender("dialpad", "POST", "accept", Some(event), "signature_malformed"), Sender::Unknown);
+        assert_eq!(
+            sender("stripe", "POST", "accept", Some(event), "signature_missing"),
+            Sender::Unknown
+        );
+        assert_eq!(
+            sender(
+                "dialpad",
+                "POST",
+                "accept",
+                Some(event),
+                "signature_malformed"
+            ),
+            Sender::Unknown
+        );
     }
 }

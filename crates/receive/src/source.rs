@@ -90,18 +90,42 @@ impl Deref for Source {
 
 impl Source {
     pub(crate) fn new(source: &config::SourceSettings, config: &config::Settings) -> Self {
-        let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string).unwrap_or_default());
-        let url_keys = source.url_key.iter().map(|key| key.expose().to_owned().into()).collect();
+        let names = source
+            .secrets
+            .iter()
+            .map(|secret| secret.name().map(ToString::to_string).unwrap_or_default());
+        let url_keys = source
+            .url_key
+            .iter()
+            .map(|key| key.expose().to_owned().into())
+            .collect();
         let declared = Arc::new(Declared::new(source, config));
         Self {
             secrets: LiveSecrets::new(source.keys.clone()),
-            ..Self::without_secrets(source.name.as_str(), declared, url_keys, Callers::Named(names.collect()), PEERS)
+            ..Self::without_secrets(
+                source.name.as_str(),
+                declared,
+                url_keys,
+                Callers::Named(names.collect()),
+                PEERS,
+            )
         }
     }
 
     /// An endpoint, whose secrets are still to be set.
-    pub(super) fn of_endpoint(name: &str, template: Arc<Declared>, url_keys: Vec<Hidden>, tenant: &str) -> Self {
-        Self::without_secrets(name, template, url_keys, Callers::Tenant(tenant.into()), PEERS_OF_ENDPOINT)
+    pub(super) fn of_endpoint(
+        name: &str,
+        template: Arc<Declared>,
+        url_keys: Vec<Hidden>,
+        tenant: &str,
+    ) -> Self {
+        Self::without_secrets(
+            name,
+            template,
+            url_keys,
+            Callers::Tenant(tenant.into()),
+            PEERS_OF_ENDPOINT,
+        )
     }
 
     fn without_secrets(
@@ -117,7 +141,9 @@ impl Source {
             path_rules: PathRules::new(url_keys.iter().map(Hidden::expose), declared.subpaths),
             handshakes: Paced::new(handshake::PACE),
             deliveries: declared.rate.map(|rate| Paced::new(rate.into())),
-            peers: declared.peer_rate.map(|rate| PacedPeers::new(rate.into(), peers)),
+            peers: declared
+                .peer_rate
+                .map(|rate| PacedPeers::new(rate.into(), peers)),
             quarantine: declared.quarantine_rate.map(|rate| Paced::new(rate.into())),
             url_keys,
             unpacking: hookgate_base::unpack::Turns::single(),
@@ -151,9 +177,10 @@ impl Source {
     /// Returns the name of the caller that authenticated with the secret whose number is `secret`.
     pub(crate) fn caller(&self, secret: i16) -> &str {
         match &self.callers {
-            Callers::Named(names) => {
-                usize::try_from(secret).ok().and_then(|at| names.get(at)).map_or("", String::as_str)
-            }
+            Callers::Named(names) => usize::try_from(secret)
+                .ok()
+                .and_then(|at| names.get(at))
+                .map_or("", String::as_str),
             Callers::Tenant(tenant) => tenant,
         }
     }
@@ -181,9 +208,12 @@ impl Declared {
             provider,
             max_body: source.max_body.unwrap_or(server.max_body),
             public_url: public_url.map(|url| url.trim_end_matches('/').to_owned()),
-            allow: HeaderValue::from_str(&methods.join(", ")).unwrap_or(HeaderValue::from_static("POST")),
+            allow: HeaderValue::from_str(&methods.join(", "))
+                .unwrap_or(HeaderValue::from_static("POST")),
             methods,
-            respond_within: source.respond_within.unwrap_or(wait_limit(source.provider.ack_deadline)),
+            respond_within: source
+                .respond_within
+                .unwrap_or(wait_limit(source.provider.ack_deadline)),
             acknowledgement,
             has_custom_reply: source.reply.is_some(),
             refusal: Acknowledgement::of_provider(&source.provider.refusal),
@@ -199,13 +229,28 @@ impl Declared {
 
     /// The path prefix in `public_url`. A proxy strips this prefix before the request reaches hookgate.
     pub(crate) fn prefix(&self) -> &str {
-        let behind_scheme = self.public_url.as_deref().and_then(|url| url.split_once("://"));
-        behind_scheme.and_then(|(_, rest)| rest.find('/').map(|at| &rest[at..])).unwrap_or_default()
+        let behind_scheme = self
+            .public_url
+            .as_deref()
+            .and_then(|url| url.split_once("://"));
+        behind_scheme
+            .and_then(|(_, rest)| rest.find('/').map(|at| &rest[at..]))
+            .unwrap_or_default()
     }
 
     /// Whether `allow_from` permits this sender's address. Other senders get the same 404 as for an unknown source.
-    pub(crate) fn is_open_to(&self, Origin { client, is_sender, .. }: &Origin) -> bool {
-        self.allow_from.is_empty() || (*is_sender && self.allow_from.iter().any(|network| network.contains(*client)))
+    pub(crate) fn is_open_to(
+        &self,
+        Origin {
+            client, is_sender, ..
+        }: &Origin,
+    ) -> bool {
+        self.allow_from.is_empty()
+            || (*is_sender
+                && self
+                    .allow_from
+                    .iter()
+                    .any(|network| network.contains(*client)))
     }
 }
 

@@ -27,12 +27,17 @@ struct SourceTable {
 
 impl Sources {
     pub fn new(config: &Settings) -> Self {
-        Self(ArcSwap::from_pointee(SourceTable::default().followed_by(config, |_| true)))
+        Self(ArcSwap::from_pointee(
+            SourceTable::default().followed_by(config, |_| true),
+        ))
     }
 
     /// Replaces the sources. Sources not listed in `changed` are reused, so their rate limiters keep their state.
     pub fn replace(&self, config: &Settings, changed: &BTreeSet<String>) {
-        let next = self.0.load().followed_by(config, |name| changed.contains(name));
+        let next = self
+            .0
+            .load()
+            .followed_by(config, |name| changed.contains(name));
         self.0.store(Arc::new(next));
     }
 
@@ -62,7 +67,13 @@ impl Sources {
 
     /// Returns every source whose provider sends the signing secret in a handshake.
     pub(super) fn all_offering(&self) -> Vec<Arc<Source>> {
-        self.0.load().sources.values().filter(|source| source.provider.offers_secrets()).cloned().collect()
+        self.0
+            .load()
+            .sources
+            .values()
+            .filter(|source| source.provider.offers_secrets())
+            .cloned()
+            .collect()
     }
 
     /// The provider's rules for a source that is or was configured here, or for an endpoint of such a template.
@@ -74,12 +85,24 @@ impl Sources {
 impl SourceTable {
     fn followed_by(&self, config: &Settings, is_changed: impl Fn(&str) -> bool) -> Self {
         let mut providers = self.providers.clone();
-        providers.extend(config.sources.values().map(|source| (source.name.to_string(), source.provider)));
+        providers.extend(
+            config
+                .sources
+                .values()
+                .map(|source| (source.name.to_string(), source.provider)),
+        );
         let enabled = || config.sources.values().filter(|source| source.enabled);
         let templates = enabled().filter(|source| source.template).map(|template| {
             let name = template.name.to_string();
-            let kept = self.templates.get(&name).filter(|_| !is_changed(&name)).cloned();
-            (name, kept.unwrap_or_else(|| Arc::new(Declared::new(template, config))))
+            let kept = self
+                .templates
+                .get(&name)
+                .filter(|_| !is_changed(&name))
+                .cloned();
+            (
+                name,
+                kept.unwrap_or_else(|| Arc::new(Declared::new(template, config))),
+            )
         });
         let sources = enabled().filter(|source| !source.template).map(|source| {
             let name = source.name.to_string();
@@ -88,12 +111,18 @@ impl SourceTable {
                 Some(before) if !is_changed(&name) => Arc::clone(before),
                 _ => Arc::new(Source::new(source, config)),
             };
-            if let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &next) && next.provider.offers_secrets())
+            if let Some(before) = before
+                .filter(|before| !Arc::ptr_eq(before, &next) && next.provider.offers_secrets())
             {
                 next.secrets.pair(before.secrets.now().paired());
             }
             (name, next)
         });
-        Self { sources: sources.collect(), templates: templates.collect(), providers, index: Index::new(config).into() }
+        Self {
+            sources: sources.collect(),
+            templates: templates.collect(),
+            providers,
+            index: Index::new(config).into(),
+        }
     }
 }

@@ -69,12 +69,20 @@ pub async fn read_range(
 
 /// The parts of a range in which keys may be missing, oldest first.
 async fn unchecked(conn: &mut PgConnection, range: Range) -> sqlx::Result<Vec<Range>> {
-    if store::are_defined(conn).await? { hours::with_unread_keys(conn, range).await } else { Ok(Vec::new()) }
+    if store::are_defined(conn).await? {
+        hours::with_unread_keys(conn, range).await
+    } else {
+        Ok(Vec::new())
+    }
 }
 
 /// How far one step of a search by key may go, so that [`read_range`] has little to examine for it. `None` is the whole
 /// range.
-pub async fn reach(conn: &mut PgConnection, range: Range, order: Order) -> sqlx::Result<Option<Uuid>> {
+pub async fn reach(
+    conn: &mut PgConnection,
+    range: Range,
+    order: Order,
+) -> sqlx::Result<Option<Uuid>> {
     let mut parts = unchecked(conn, range).await?;
     if order == Order::NewestFirst {
         parts.reverse();
@@ -104,7 +112,11 @@ pub async fn read(pool: &PgPool, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<
 
 /// Reads the missing keys of deliveries that the caller's transaction has locked. Call it before queuing jobs for them,
 /// so that the key of each job's lane stays known, and they get their tenant.
-pub async fn read_locked(tx: &mut PgConnection, keys: &DataKeys, locked: &mut [Locked]) -> sqlx::Result<()> {
+pub async fn read_locked(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    locked: &mut [Locked],
+) -> sqlx::Result<()> {
     if !store::are_defined(&mut *tx).await? {
         return Ok(());
     }
@@ -115,7 +127,9 @@ pub async fn read_locked(tx: &mut PgConnection, keys: &DataKeys, locked: &mut [L
         store::add(tx, &ids, &found).await?;
     }
     let tenants: HashMap<_, _> = tenants::keys(tx, &all).await?.into_iter().collect();
-    locked.iter_mut().for_each(|one| one.tenant_key = tenants.get(&one.id).copied());
+    locked
+        .iter_mut()
+        .for_each(|one| one.tenant_key = tenants.get(&one.id).copied());
     Ok(())
 }
 
@@ -134,14 +148,35 @@ async fn load_keys(
     unread: &[Unread],
 ) -> sqlx::Result<(Vec<Uuid>, Vec<Value>)> {
     let (mut ids, mut found) = (Vec::new(), Vec::new());
-    for Unread { id, retention, places } in unread {
-        let Some(stored) = deliveries::load(&mut *conn, keys, *id, Some(retention)).await? else { continue };
+    for Unread {
+        id,
+        retention,
+        places,
+    } in unread
+    {
+        let Some(stored) = deliveries::load(&mut *conn, keys, *id, Some(retention)).await? else {
+            continue;
+        };
         let pointers = match &stored.batch {
-            Some(events) => events.iter().map(|event| event.pointer.as_deref()).collect(),
+            Some(events) => events
+                .iter()
+                .map(|event| event.pointer.as_deref())
+                .collect(),
             None => vec![None],
         };
-        let Stored { method, target, headers, body, .. } = &stored;
-        let received = RequestParts { method, target, headers, body };
+        let Stored {
+            method,
+            target,
+            headers,
+            body,
+            ..
+        } = &stored;
+        let received = RequestParts {
+            method,
+            target,
+            headers,
+            body,
+        };
         ids.push(*id);
         found.push(of_request(received, &stored.provider, &pointers, places));
     }
@@ -155,7 +190,13 @@ pub fn of_request(
     pointers: &[Option<&str>],
     places: &[Vec<String>],
 ) -> Value {
-    handler_keys(received, find(provider).unwrap_or(&Provider::DEFAULT), pointers, places, storable_key)
+    handler_keys(
+        received,
+        find(provider).unwrap_or(&Provider::DEFAULT),
+        pointers,
+        places,
+        storable_key,
+    )
 }
 
 /// Finds the keys of the events at `pointers`, for each list of locations. `stored` gives a key's stored form.
@@ -169,27 +210,53 @@ fn handler_keys(
     let placements: Vec<_> = places.iter().map(|at| Placement::of(at, &[])).collect();
     let placed = received.place(provider, pointers, &placements.iter().collect::<Vec<_>>());
     let members = |(at, placed): (&Vec<String>, &Vec<Placed>)| match at.first() {
-        Some(first) if first == tenant::MEMBER => tenant_members(at, &Tenants::of(placed), stored).to_vec(),
+        Some(first) if first == tenant::MEMBER => {
+            tenant_members(at, &Tenants::of(placed), stored).to_vec()
+        }
         _ => vec![member(at, placed, stored)],
     };
-    Value::Object(places.iter().zip(&placed).flat_map(members).collect::<Map<_, _>>())
+    Value::Object(
+        places
+            .iter()
+            .zip(&placed)
+            .flat_map(members)
+            .collect::<Map<_, _>>(),
+    )
 }
 
 /// Like [`member`], for the tenants at these locations.
-pub(super) fn tenant_members(place: &[String], tenants: &Tenants, stored: fn(&str) -> String) -> [(String, Value); 2] {
+pub(super) fn tenant_members(
+    place: &[String],
+    tenants: &Tenants,
+    stored: fn(&str) -> String,
+) -> [(String, Value); 2] {
     let names: Value = tenants.marked().map(|name| stored(&name)).collect();
-    [(member_name(place), names.clone()), (tenant::MEMBER.to_owned(), names)]
+    [
+        (member_name(place), names.clone()),
+        (tenant::MEMBER.to_owned(), names),
+    ]
 }
 
 /// Builds the member of the column `handler_keys` for the keys that were found at these locations.
-pub(super) fn member(locations: &[String], placed: &[Placed], stored: fn(&str) -> String) -> (String, Value) {
-    let keys: BTreeSet<String> = placed.iter().filter_map(|one| one.ordering_key.as_deref()).map(stored).collect();
+pub(super) fn member(
+    locations: &[String],
+    placed: &[Placed],
+    stored: fn(&str) -> String,
+) -> (String, Value) {
+    let keys: BTreeSet<String> = placed
+        .iter()
+        .filter_map(|one| one.ordering_key.as_deref())
+        .map(stored)
+        .collect();
     (member_name(locations), json!(keys))
 }
 
 /// Writes a list of locations as Postgres writes it in a subscription's `routing`.
 fn member_name(locations: &[String]) -> String {
-    let quoted: Vec<String> = locations.iter().map(|location| json!(location).to_string()).collect();
+    let quoted: Vec<String> = locations
+        .iter()
+        .map(|location| json!(location).to_string())
+        .collect();
     format!("[{}]", quoted.join(", "))
 }
 
@@ -210,10 +277,14 @@ pub async fn read_refusals(
         for reading in page {
             after = reading.id;
             let configured = provider_of(&reading.source);
-            let provider = configured.or_else(|| find(&reading.provider).copied()).unwrap_or(Provider::DEFAULT);
+            let provider = configured
+                .or_else(|| find(&reading.provider).copied())
+                .unwrap_or(Provider::DEFAULT);
             let read_as = settings_hash(&provider);
             // Without the source's settings, an earlier reading is better than a new one.
-            let is_current = reading.read_as.is_some_and(|was| configured.is_none() || was == read_as);
+            let is_current = reading
+                .read_as
+                .is_some_and(|was| configured.is_none() || was == read_as);
             if is_current && !reading.is_unread {
                 continue;
             }
@@ -221,9 +292,14 @@ pub async fn read_refusals(
             let Some(refusal) = refusal else { continue };
             let places = reading.places.0;
             let parsing = tokio::task::spawn_blocking(move || claims(&refusal, &provider, &places));
-            let (claims, handler_keys) = parsing.await.map_err(|error| sqlx::Error::Decode(error.into()))?;
+            let (claims, handler_keys) = parsing
+                .await
+                .map_err(|error| sqlx::Error::Decode(error.into()))?;
             let claims = (!is_current).then_some((&claims, read_as.as_slice()));
-            query(pool, async |conn| store::describe_refusal(conn, reading.id, claims, &handler_keys).await).await?;
+            query(pool, async |conn| {
+                store::describe_refusal(conn, reading.id, claims, &handler_keys).await
+            })
+            .await?;
         }
         if is_last {
             return Ok(());
@@ -233,16 +309,30 @@ pub async fn read_refusals(
 
 /// A hash of the settings that decide which types and keys a request has.
 fn settings_hash(provider: &Provider) -> Vec<u8> {
-    let settings = (provider.name, provider.events, provider.event_type, provider.ordering_key);
+    let settings = (
+        provider.name,
+        provider.events,
+        provider.event_type,
+        provider.ordering_key,
+    );
     Sha256::digest(format!("{settings:?}"))[..8].to_vec()
 }
 
 /// Returns the events that a refused request claims to have, and its body if that is safe to read.
-pub(super) fn claimed_events<'r>(refusal: &'r StoredRefusal, provider: &Provider) -> (Vec<Event>, &'r [u8]) {
+pub(super) fn claimed_events<'r>(
+    refusal: &'r StoredRefusal,
+    provider: &Provider,
+) -> (Vec<Event>, &'r [u8]) {
     let headers = headers::decode(&refusal.headers);
-    let is_readable = Coding::of(&headers).is_none_or(|coding| coding.decode(&refusal.body, DECODED).is_some());
+    let is_readable =
+        Coding::of(&headers).is_none_or(|coding| coding.decode(&refusal.body, DECODED).is_some());
     let body = if is_readable { &refusal.body[..] } else { &[] };
-    let request = Request { method: &refusal.method, url: &refusal.target, headers: &headers, body };
+    let request = Request {
+        method: &refusal.method,
+        url: &refusal.target,
+        headers: &headers,
+        body,
+    };
     (provider.claimed_events(&request), body)
 }
 
@@ -250,11 +340,35 @@ pub(super) fn claimed_events<'r>(refusal: &'r StoredRefusal, provider: &Provider
 fn claims(refusal: &StoredRefusal, provider: &Provider, places: &[Vec<String>]) -> (Value, Value) {
     let (events, body) = claimed_events(refusal, provider);
     let hashed: fn(&str) -> String = |key| store::hash(&storable_key(key));
-    let types = events.iter().map(|event| storable_key(event.event_type.as_deref().unwrap_or_default()));
-    let types: BTreeSet<String> = types.collect::<BTreeSet<_>>().into_iter().take(TYPES).collect();
-    let keys: BTreeSet<String> = events.iter().filter_map(|event| event.ordering_key.as_deref()).map(hashed).collect();
-    let claims = types.iter().map(|name| json!({"type": name})).chain(keys.iter().map(|key| json!({"key": key})));
-    let pointers: Vec<_> = events.iter().map(|event| event.pointer.as_deref()).collect();
-    let received = RequestParts { method: &refusal.method, target: &refusal.target, headers: &refusal.headers, body };
-    (claims.collect(), handler_keys(received, provider, &pointers, places, hashed))
+    let types = events
+        .iter()
+        .map(|event| storable_key(event.event_type.as_deref().unwrap_or_default()));
+    let types: BTreeSet<String> = types
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .take(TYPES)
+        .collect();
+    let keys: BTreeSet<String> = events
+        .iter()
+        .filter_map(|event| event.ordering_key.as_deref())
+        .map(hashed)
+        .collect();
+    let claims = types
+        .iter()
+        .map(|name| json!({"type": name}))
+        .chain(keys.iter().map(|key| json!({"key": key})));
+    let pointers: Vec<_> = events
+        .iter()
+        .map(|event| event.pointer.as_deref())
+        .collect();
+    let received = RequestParts {
+        method: &refusal.method,
+        target: &refusal.target,
+        headers: &refusal.headers,
+        body,
+    };
+    (
+        claims.collect(),
+        handler_keys(received, provider, &pointers, places, hashed),
+    )
 }

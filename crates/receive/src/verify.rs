@@ -73,18 +73,27 @@ impl NotAccepted {
 
     /// Whether the refused request is a handshake. Handshakes may contain secrets, so they are not quarantined.
     pub(crate) fn is_of_handshake(self) -> bool {
-        matches!(self, Self::Refused(Reject::HandshakeRefused | Reject::HandshakeIncomplete))
+        matches!(
+            self,
+            Self::Refused(Reject::HandshakeRefused | Reject::HandshakeIncomplete)
+        )
     }
 
     /// Whether the request might be accepted with a secret that this gateway does not have yet.
     pub(crate) fn is_of_secret(self) -> bool {
-        matches!(self, Self::Refused(Reject::NoSecret | Reject::SignatureMismatch))
+        matches!(
+            self,
+            Self::Refused(Reject::NoSecret | Reject::SignatureMismatch)
+        )
     }
 
     /// Whether the request might be accepted by another clock.
     fn is_of_time(self) -> bool {
         use Reject::{KeyExpired, KeyNotFetched, TimestampInFuture, TimestampTooOld};
-        matches!(self, Self::Refused(TimestampTooOld | TimestampInFuture | KeyNotFetched | KeyExpired))
+        matches!(
+            self,
+            Self::Refused(TimestampTooOld | TimestampInFuture | KeyNotFetched | KeyExpired)
+        )
     }
 }
 
@@ -96,29 +105,72 @@ impl From<Unavailable> for NotAccepted {
 
 impl Ingest {
     /// Verifies a request, and passes it on if it is an authentic event. Answers a handshake, and refuses the rest.
-    pub(super) async fn verify(&self, call: &SourceRequest<'_>, body: Bytes, memory: Memory) -> Answered {
+    pub(super) async fn verify(
+        &self,
+        call: &SourceRequest<'_>,
+        body: Bytes,
+        memory: Memory,
+    ) -> Answered {
         let source = call.source;
-        let base = source.public_url.as_ref().or(call.origin.base.as_ref()).unwrap_or(&self.listens_at);
+        let base = source
+            .public_url
+            .as_ref()
+            .or(call.origin.base.as_ref())
+            .unwrap_or(&self.listens_at);
         let url = format!("{base}{}", call.target);
-        let request = Request { method: call.parts.method.as_str(), url: &url, headers: &call.headers, body: &body };
-        match self.verify_with_secrets(source, &request, self.clock.now(), call.started).await {
-            Ok(Authentic::Delivery { ref verified, secret, usage_id, ref unpacked }) => {
+        let request = Request {
+            method: call.parts.method.as_str(),
+            url: &url,
+            headers: &call.headers,
+            body: &body,
+        };
+        match self
+            .verify_with_secrets(source, &request, self.clock.now(), call.started)
+            .await
+        {
+            Ok(Authentic::Delivery {
+                ref verified,
+                secret,
+                usage_id,
+                ref unpacked,
+            }) => {
                 if let Some(usage_id) = usage_id {
                     self.uses.note(&source.name, usage_id, self.clock.now());
                 }
-                let verification = Verification { provider: &source.provider, verified, secret };
-                unpack::polled_aside(unpacked.is_some(), pin!(self.accept(call, body, memory, verification))).await
+                let verification = Verification {
+                    provider: &source.provider,
+                    verified,
+                    secret,
+                };
+                unpack::polled_aside(
+                    unpacked.is_some(),
+                    pin!(self.accept(call, body, memory, verification)),
+                )
+                .await
             }
-            Ok(Authentic::Handshake(reply)) => Box::pin(self.answer_handshake(call, &body, reply)).await,
+            Ok(Authentic::Handshake(reply)) => {
+                Box::pin(self.answer_handshake(call, &body, reply)).await
+            }
             Err(why) => self.refuse_unverified(call, &body, why),
         }
     }
 
-    async fn answer_handshake(&self, call: &SourceRequest<'_>, body: &Bytes, reply: Reply) -> Answered {
+    async fn answer_handshake(
+        &self,
+        call: &SourceRequest<'_>,
+        body: &Bytes,
+        reply: Reply,
+    ) -> Answered {
         if reply.offers.is_some() && !self.writer.startup.is_complete() {
-            return self.refuse(call, reply::retry_later(), NotAccepted::Starting.as_str(), body.len());
+            return self.refuse(
+                call,
+                reply::retry_later(),
+                NotAccepted::Starting.as_str(),
+                body.len(),
+            );
         }
-        let (response, outcome) = handshake::answer(call.source, &self.keys, &self.pairing, reply).await;
+        let (response, outcome) =
+            handshake::answer(call.source, &self.keys, &self.pairing, reply).await;
         if !matches!(outcome, HandshakeOutcome::Answered) {
             return self.refuse(call, response, outcome.as_str(), body.len());
         }
@@ -128,15 +180,21 @@ impl Ingest {
         (response, outcome.as_str())
     }
 
-    fn refuse_unverified(&self, call: &SourceRequest<'_>, body: &Bytes, why: NotAccepted) -> Answered {
+    fn refuse_unverified(
+        &self,
+        call: &SourceRequest<'_>,
+        body: &Bytes,
+        why: NotAccepted,
+    ) -> Answered {
         if !why.is_of_handshake() {
             self.quarantine_request(call, body, why.as_str());
         }
         let refuse = |response| self.refuse(call, response, why.as_str(), body.len());
         match why {
-            NotAccepted::KeyUnavailable | NotAccepted::NotOpened | NotAccepted::NoMemory | NotAccepted::Starting => {
-                refuse(reply::retry_later())
-            }
+            NotAccepted::KeyUnavailable
+            | NotAccepted::NotOpened
+            | NotAccepted::NoMemory
+            | NotAccepted::Starting => refuse(reply::retry_later()),
             NotAccepted::Refused(Reject::TooManyEvents) => refuse(reply::too_many_events()),
             NotAccepted::Refused(_) | NotAccepted::NoEvent => {
                 (refuse(reply::refused(&call.source.refusal)).0, "refused")
@@ -155,22 +213,39 @@ impl Ingest {
     ) -> Result<Authentic, NotAccepted> {
         let is_starting = !self.writer.startup.is_complete();
         let live = source.secrets.now();
-        let verdict = source.verify_signature(request, at, &self.keys, &self.limits).await;
+        let verdict = source
+            .verify_signature(request, at, &self.keys, &self.limits)
+            .await;
         if is_starting {
-            let is_open = |why: NotAccepted| why.is_of_time() || why.is_of_secret() && source.provider.offers_secrets();
-            return verdict.map_err(|why| if is_open(why) { NotAccepted::Starting } else { why });
+            let is_open = |why: NotAccepted| {
+                why.is_of_time() || why.is_of_secret() && source.provider.offers_secrets()
+            };
+            return verdict.map_err(|why| {
+                if is_open(why) {
+                    NotAccepted::Starting
+                } else {
+                    why
+                }
+            });
         }
         if verdict.as_ref().is_err_and(|why| why.is_of_secret())
             && Box::pin(self.secrets_changed(source, &live, started)).await
         {
-            return source.verify_signature(request, at, &self.keys, &self.limits).await;
+            return source
+                .verify_signature(request, at, &self.keys, &self.limits)
+                .await;
         }
         verdict
     }
 
     /// A request that no secret verifies may be signed with one that another gateway has just stored. Asks the database,
     /// and returns whether the source's secrets now differ from `verified_with`.
-    pub(super) async fn secrets_changed(&self, source: &Source, verified_with: &Arc<Live>, since: Instant) -> bool {
+    pub(super) async fn secrets_changed(
+        &self,
+        source: &Source,
+        verified_with: &Arc<Live>,
+        since: Instant,
+    ) -> bool {
         if source.is_endpoint() {
             // The lookup puts the endpoint's new secrets into `source`.
             let _ = self.directory.get_as_of(&source.name, since).await;
@@ -196,24 +271,42 @@ impl Source {
         let packed = Packed::of(request.headers, request.body);
         loop {
             let verify = || {
-                hookgate_providers::verify_with_keys(&self.provider, request, live.secrets(), &keys, now.timestamp())
+                hookgate_providers::verify_with_keys(
+                    &self.provider,
+                    request,
+                    live.secrets(),
+                    &keys,
+                    now.timestamp(),
+                )
             };
             // A forgery that is never unpacked must not take the turn of an authentic body.
-            let decompresses = || self.provider.decompresses(request, live.secrets(), &keys, now.timestamp());
+            let decompresses = || {
+                self.provider
+                    .decompresses(request, live.secrets(), &keys, now.timestamp())
+            };
             let (verdict, unpacked) = match packed.filter(|_| unpack::aside(true, decompresses)) {
                 None => (unpack::aside(packed.is_some(), verify), None),
-                Some(packed) => match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
-                    Ok((verdict, memory)) => (verdict, Some(memory)),
-                    Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
-                    Err(_) => return Err(NotAccepted::NoMemory),
-                },
+                Some(packed) => {
+                    match Box::pin(limits.unpacking(packed, &self.unpacking, verify)).await {
+                        Ok((verdict, memory)) => (verdict, Some(memory)),
+                        Err(BodyError::TooSlow) => return Err(NotAccepted::NotOpened),
+                        Err(_) => return Err(NotAccepted::NoMemory),
+                    }
+                }
             };
             match verdict {
                 Ok(Verdict::Handshake(reply)) => return Ok(Authentic::Handshake(reply)),
-                Ok(Verdict::Delivery(verified)) if self.provider.sends_events_by(request.method) => {
+                Ok(Verdict::Delivery(verified))
+                    if self.provider.sends_events_by(request.method) =>
+                {
                     let place = verified.secret_index();
                     let secret = live.number(place);
-                    return Ok(Authentic::Delivery { verified, secret, usage_id: live.usage_id(place), unpacked });
+                    return Ok(Authentic::Delivery {
+                        verified,
+                        secret,
+                        usage_id: live.usage_id(place),
+                        unpacked,
+                    });
                 }
                 Ok(Verdict::Delivery(_)) => return Err(NotAccepted::NoEvent),
                 Ok(Verdict::NeedKey(wanted)) if asked.len() < ROUNDS => {
@@ -223,7 +316,8 @@ impl Source {
                 }
                 Ok(Verdict::NeedKey(_)) => return Err(NotAccepted::KeyUnavailable),
                 Err(reject)
-                    if may_be_outdated(reject) && Box::pin(renew(store, &mut asked, &mut keys, since)).await? => {}
+                    if may_be_outdated(reject)
+                        && Box::pin(renew(store, &mut asked, &mut keys, since)).await? => {}
                 Err(reject) => return Err(NotAccepted::Refused(reject)),
             }
         }
@@ -232,7 +326,10 @@ impl Source {
 
 /// Whether the refusal may be due to a cached key that the provider has replaced since.
 fn may_be_outdated(reject: Reject) -> bool {
-    matches!(reject, Reject::KeyUnknown | Reject::KeyUnusable | Reject::KeyExpired)
+    matches!(
+        reject,
+        Reject::KeyUnknown | Reject::KeyUnusable | Reject::KeyExpired
+    )
 }
 
 /// Refetches the public keys that failed to verify a request. Returns whether newer keys were obtained, or an error if

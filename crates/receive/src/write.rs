@@ -11,7 +11,9 @@ use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::Retention;
-use hookgate_store::database::{Continuity, Replication, acquire, partition_creation, single_on, vouch, without_rows};
+use hookgate_store::database::{
+    Continuity, Replication, acquire, partition_creation, single_on, vouch, without_rows,
+};
 use hookgate_store::offer::STALE;
 use hookgate_store::outage;
 use hookgate_store::registry::{self, RoutingTable};
@@ -87,13 +89,21 @@ impl Writer {
 
     /// Lets a request count as recorded only once `replication` has confirmed it.
     pub fn confirmed_by(self, replication: Replication) -> Self {
-        Self { recording: Arc::new(Recording::new(replication.clone())), replication, ..self }
+        Self {
+            recording: Arc::new(Recording::new(replication.clone())),
+            replication,
+            ..self
+        }
     }
 
     /// Makes the writer part of a start, which calls [`Writer::catch_up`] before it is complete. `continuity`
     /// takes the process back to that start if the database is replaced.
     pub fn during(self, startup: Startup, continuity: Arc<Continuity>) -> Self {
-        Self { startup, continuity, ..self }
+        Self {
+            startup,
+            continuity,
+            ..self
+        }
     }
 
     /// Replaces the guessed routing table and time with those of the database.
@@ -115,7 +125,11 @@ impl Writer {
     }
 
     /// The id of a source. An endpoint's is read, because the one in memory may be another endpoint's by now.
-    pub(super) async fn source_id(&self, conn: &mut PgConnection, source: &str) -> sqlx::Result<Option<i32>> {
+    pub(super) async fn source_id(
+        &self,
+        conn: &mut PgConnection,
+        source: &str,
+    ) -> sqlx::Result<Option<i32>> {
         let in_file = self.routing_table().source(source).map(|source| source.id);
         match in_file {
             Some(id) => Ok(Some(id)),
@@ -137,7 +151,10 @@ impl Writer {
         // Run the writes concurrently. If they ran one after another, they would get the same connection from the pool
         // every time.
         let connections = 0..self.pool.options().get_max_connections();
-        join_all(connections.map(async |_| self.try_write(&mut Vec::new(), Tries::default()).await)).await;
+        join_all(
+            connections.map(async |_| self.try_write(&mut Vec::new(), Tries::default()).await),
+        )
+        .await;
     }
 
     /// Writes a batch and answers every request in it.
@@ -149,7 +166,9 @@ impl Writer {
     ///   try did commit, the stored receipts contain these delivery ids, and nothing is recorded twice.
     pub async fn write(self: &Arc<Self>, batch: Vec<Pending>) {
         if !self.startup.is_complete() {
-            return batch.into_iter().for_each(|pending| pending.answer(Err(NotDurable::Failed)));
+            return batch
+                .into_iter()
+                .for_each(|pending| pending.answer(Err(NotDurable::Failed)));
         }
         // A stack of batches still to be written, since halves may be halved again.
         let mut todo = vec![(batch, Tries::default())];
@@ -162,8 +181,17 @@ impl Writer {
                 }
                 Err(error) => match ErrorClass::of(&error) {
                     Some(ErrorClass::NoPartition) if !tries.partitions => {
-                        outage::noted("partitions", &with_ingest_timeout(partition_creation::ensure(&self.pool)).await);
-                        todo.push((batch, Tries { partitions: true, ..tries }));
+                        outage::noted(
+                            "partitions",
+                            &with_ingest_timeout(partition_creation::ensure(&self.pool)).await,
+                        );
+                        todo.push((
+                            batch,
+                            Tries {
+                                partitions: true,
+                                ..tries
+                            },
+                        ));
                     }
                     Some(class) if class.is_of_the_value() && batch.len() > 1 => {
                         let mut first = batch;
@@ -174,7 +202,13 @@ impl Writer {
                     Some(class) if class.is_of_the_value() => self.refuse(batch, &error),
                     // An unknown error counts as a server failure, so the batch is not split to search for a bad row.
                     class if class != Some(ErrorClass::NoPartition) && !tries.again => {
-                        todo.push((batch, Tries { again: true, ..tries }));
+                        todo.push((
+                            batch,
+                            Tries {
+                                again: true,
+                                ..tries
+                            },
+                        ));
                     }
                     _ => {
                         // Also fail the batches that are still in `todo`. They hold later requests, which must not be
@@ -194,7 +228,9 @@ impl Writer {
             error = without_rows(error),
             "record.refused: the database can't store the content of a request"
         );
-        culprit.into_iter().for_each(|pending| pending.answer(Err(NotDurable::Unstorable)));
+        culprit
+            .into_iter()
+            .for_each(|pending| pending.answer(Err(NotDurable::Unstorable)));
     }
 
     /// Fails all these requests after a database failure, and marks the gateway as not ready.
@@ -207,9 +243,17 @@ impl Writer {
 
     /// Writes one batch of requests. If the cached registry turns out to be outdated, reloads it and writes the batch
     /// again.
-    async fn try_write(&self, pending: &mut Vec<Pending>, tries: Tries) -> sqlx::Result<RecordedRows> {
+    async fn try_write(
+        &self,
+        pending: &mut Vec<Pending>,
+        tries: Tries,
+    ) -> sqlx::Result<RecordedRows> {
         loop {
-            let mut conn = if tries.again { self.writable_connection().await? } else { acquire(&self.pool).await? };
+            let mut conn = if tries.again {
+                self.writable_connection().await?
+            } else {
+                acquire(&self.pool).await?
+            };
             // Acquiring a connection may have taken seconds. Skip requests that timed out meanwhile. Their senders got
             // an error and may already have sent newer events, so a late write could put an older event behind a newer
             // one.
@@ -224,10 +268,17 @@ impl Writer {
             for pending in &*pending {
                 if let Some(source) = pending.arrival.routed_by(&table) {
                     pending.arrival.push_into(&mut batch, source, &table);
-                    former.extend(pending.arrival.object_receipts(pending.arrival.source_id(source)));
+                    former.extend(
+                        pending
+                            .arrival
+                            .object_receipts(pending.arrival.source_id(source)),
+                    );
                 }
             }
-            let taker = self.wake.taker().filter(|_| !self.is_slow.load(Ordering::Relaxed));
+            let taker = self
+                .wake
+                .taker()
+                .filter(|_| !self.is_slow.load(Ordering::Relaxed));
             let reservation = taker.and_then(|worker| worker.reserve(&batch, &table));
             let offer = reservation.as_ref().map(|reservation| reservation.offer());
             let started = Instant::now();
@@ -238,11 +289,14 @@ impl Writer {
                 of_objects::carry_over(&mut single, &former, self.oldest_receipt()).await?;
                 let written = store::record(&mut single, table.generation, &batch, offer).await?;
                 single.done().await?;
-                self.replication.confirm(&self.pool, &mut conn, examined).await?;
+                self.replication
+                    .confirm(&self.pool, &mut conn, examined)
+                    .await?;
                 Ok(written)
             })
             .await;
-            self.is_slow.store(started.elapsed() > STALE, Ordering::Relaxed);
+            self.is_slow
+                .store(started.elapsed() > STALE, Ordering::Relaxed);
             match &outcome {
                 // The generation also stands for the server's run and the database's files.
                 Ok(written) if written.generation == table.generation => vouch(conn),
@@ -257,21 +311,37 @@ impl Writer {
             metrics::histogram!(telemetry::RECORD_SECONDS).record(started.elapsed());
             self.clock.correct(written.at, started.elapsed());
             if written.generation == table.generation {
-                written.stored.last().into_iter().for_each(|delivery| self.continuity.note_recorded(*delivery));
+                written
+                    .stored
+                    .last()
+                    .into_iter()
+                    .for_each(|delivery| self.continuity.note_recorded(*delivery));
                 self.wake.hint(batch.jobs.iter().map(store::NewJob::queue));
                 return Ok(written);
             }
             if written.generation == store::OTHER_IDS {
-                pending.iter_mut().for_each(|pending| self.endpoint_ids.forget(&mut pending.arrival));
+                pending
+                    .iter_mut()
+                    .for_each(|pending| self.endpoint_ids.forget(&mut pending.arrival));
             }
             self.reload_routing_table().await?;
         }
     }
 
     /// Looks up the ids of endpoints, and what decides the places of late requests. Usually nothing needs a query.
-    async fn look_up(&self, conn: &mut PgConnection, batch: &mut [Pending], table: &RoutingTable) -> sqlx::Result<()> {
-        let mut arrivals: Vec<_> = batch.iter_mut().map(|pending| &mut *pending.arrival).collect();
-        self.endpoint_ids.identify(&self.pool, conn, &mut arrivals, table).await?;
+    async fn look_up(
+        &self,
+        conn: &mut PgConnection,
+        batch: &mut [Pending],
+        table: &RoutingTable,
+    ) -> sqlx::Result<()> {
+        let mut arrivals: Vec<_> = batch
+            .iter_mut()
+            .map(|pending| &mut *pending.arrival)
+            .collect();
+        self.endpoint_ids
+            .identify(&self.pool, conn, &mut arrivals, table)
+            .await?;
         find_missed(&self.pool, conn, &mut arrivals, table).await?;
         doubt_old_places(&self.pool, conn, arrivals.into_iter(), self.clock.now()).await
     }
@@ -279,7 +349,10 @@ impl Writer {
     /// The time before which receipts have expired, if any have.
     pub(super) fn oldest_receipt(&self) -> Option<chrono::DateTime<chrono::Utc>> {
         let horizon = chrono::TimeDelta::from_std(self.retention.load().receipts).ok()?;
-        self.clock.now().checked_sub_signed(horizon).filter(|oldest| oldest.timestamp() > 0)
+        self.clock
+            .now()
+            .checked_sub_signed(horizon)
+            .filter(|oldest| oldest.timestamp() > 0)
     }
 
     /// Acquires a connection to a server that accepts writes. After one connection is lost, others in the pool may be
@@ -295,7 +368,9 @@ impl Writer {
 }
 
 fn count_failure(error: &sqlx::Error) {
-    let class = error.as_database_error().and_then(|e| e.code()?.get(..2).map(str::to_owned));
+    let class = error
+        .as_database_error()
+        .and_then(|e| e.code()?.get(..2).map(str::to_owned));
     let class = class.unwrap_or_else(|| "connection".to_owned());
     metrics::counter!(telemetry::RECORD_FAILURES, "class" => class).increment(1);
 }

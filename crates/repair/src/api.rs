@@ -91,16 +91,24 @@ pub trait ProviderApi: Send + Sync {
 
     /// Asks the provider to send the webhook again.
     async fn resend(&self, _: &Endpoint, _: &Listed) -> Answer<Asked<()>> {
-        Ok(Asked::Never("the provider can't send an event again".into()))
+        Ok(Asked::Never(
+            "the provider can't send an event again".into(),
+        ))
     }
 
     /// Gets an event whose `webhook` was not listed, or not kept.
     async fn fetch(&self, _: &Endpoint, _: &Listed) -> Answer<Asked<Webhook>> {
-        Ok(Asked::Never("the provider's API does not give the event as it was sent".into()))
+        Ok(Asked::Never(
+            "the provider's API does not give the event as it was sent".into(),
+        ))
     }
 
     /// Creates an endpoint, or brings `existing` in line. `None` if hookgate can't do that at this provider.
-    async fn register(&self, _: &Wanted, _existing: Option<&Endpoint>) -> Option<Answer<Registered>> {
+    async fn register(
+        &self,
+        _: &Wanted,
+        _existing: Option<&Endpoint>,
+    ) -> Option<Answer<Registered>> {
         None
     }
 
@@ -211,15 +219,36 @@ pub(crate) enum Outcome {
 impl Trace {
     /// The trace of an event that was for this endpoint.
     pub(crate) fn of(is_delivered: Option<bool>) -> Self {
-        let outcome = is_delivered.map(|is_delivered| if is_delivered { Outcome::NoFailure } else { Outcome::Failed });
-        Self { outcome: outcome.unwrap_or_default(), ..Self::default() }
+        let outcome = is_delivered.map(|is_delivered| {
+            if is_delivered {
+                Outcome::NoFailure
+            } else {
+                Outcome::Failed
+            }
+        });
+        Self {
+            outcome: outcome.unwrap_or_default(),
+            ..Self::default()
+        }
     }
 }
 
 impl Listed {
     /// An event that is listed whole, and that the provider finds by its id.
-    pub(crate) fn whole(id: String, event_type: Option<String>, at: DateTime<Utc>, webhook: Webhook) -> Self {
-        Self { key: id.clone(), event_type, at, handle: id, webhook: Some(webhook), trace: Trace::default() }
+    pub(crate) fn whole(
+        id: String,
+        event_type: Option<String>,
+        at: DateTime<Utc>,
+        webhook: Webhook,
+    ) -> Self {
+        Self {
+            key: id.clone(),
+            event_type,
+            at,
+            handle: id,
+            webhook: Some(webhook),
+            trace: Trace::default(),
+        }
     }
 }
 
@@ -232,7 +261,10 @@ pub struct Webhook {
 
 impl Webhook {
     pub(crate) fn json(body: impl Into<Bytes>) -> Self {
-        Self { headers: vec![("content-type".to_owned(), "application/json".to_owned())], body: body.into() }
+        Self {
+            headers: vec![("content-type".to_owned(), "application/json".to_owned())],
+            body: body.into(),
+        }
     }
 }
 

@@ -45,7 +45,8 @@ impl Turn<'_> {
     /// The situation of an event that has been sent again so many times, if its endpoint can be reached.
     pub(super) fn situation(&self, resends: i32) -> Result<Situation, Trouble> {
         let api = self.api()?;
-        let are_resends_poor = resends > 0 || api.resend_wait() > LONGEST_PAUSE || self.recovery.has_resend_failed;
+        let are_resends_poor =
+            resends > 0 || api.resend_wait() > LONGEST_PAUSE || self.recovery.has_resend_failed;
         Ok(Situation {
             method: self.target.repair.method,
             abilities: api.abilities,
@@ -55,7 +56,11 @@ impl Turn<'_> {
     }
 
     /// `refusal` says why the event could not be recorded when it was fetched.
-    pub(super) async fn try_event(&mut self, due: &Due, refusal: Option<&str>) -> Result<Tried, Trouble> {
+    pub(super) async fn try_event(
+        &mut self,
+        due: &Due,
+        refusal: Option<&str>,
+    ) -> Result<Tried, Trouble> {
         let api = self.api()?;
         let pause = Some(api.resend_wait()).filter(|wait| *wait > LONGEST_PAUSE);
         self.recovery.has_resend_failed |= due.resends > 0 && !self.recovery.has_resend_arrived;
@@ -68,20 +73,29 @@ impl Turn<'_> {
         let is_reachable = |it: &Endpoint| it.disabled.is_none() && url.matches(&it.url);
         let resends = (situation.ways().first() == Some(&Way::Resend)
             || due.tries > 0 && api.abilities.resends.is_some())
-            && survey.endpoint(&due.event.endpoint).is_some_and(is_reachable);
+            && survey
+                .endpoint(&due.event.endpoint)
+                .is_some_and(is_reachable);
         // The webhook may have been edited between the look and the event.
         let is_unseen = survey.history.looked_at < Some(end_of(due.event.listed_at));
         if is_unseen || resends {
             survey = self
-                .surveyed(if Some(survey.made_at) < self.recovery.batch_at && is_unseen {
-                    Duration::ZERO
-                } else {
-                    FRESH
-                })
+                .surveyed(
+                    if Some(survey.made_at) < self.recovery.batch_at && is_unseen {
+                        Duration::ZERO
+                    } else {
+                        FRESH
+                    },
+                )
                 .await?;
         }
         // If its own is gone, one that reads the same list will do.
-        let other = || survey.endpoints.iter().find(|it| is_reachable(it) && !api.provider.has_own_lists());
+        let other = || {
+            survey
+                .endpoints
+                .iter()
+                .find(|it| is_reachable(it) && !api.provider.has_own_lists())
+        };
         let own = survey.endpoint(&due.event.endpoint);
         let Some(endpoint) = own.filter(|it| !it.url.is_empty()).or_else(other).or(own) else {
             return Ok(Tried::Never("their endpoint was deleted".to_owned()));
@@ -95,9 +109,9 @@ impl Turn<'_> {
         let mut outage = None;
         for way in situation.ways() {
             let tried = match way {
-                Way::Resend if pause.is_some() => {
-                    Ok(Tried::Later("the provider allows no more resends for now".into()))
-                }
+                Way::Resend if pause.is_some() => Ok(Tried::Later(
+                    "the provider allows no more resends for now".into(),
+                )),
                 Way::Resend => self.resend(endpoint, &due.event, situation.fetches()).await,
                 Way::Fetch => match refusal {
                     Some(why) => Ok(Tried::Never(why.to_owned())),
@@ -110,7 +124,9 @@ impl Turn<'_> {
                 Ok(Tried::Resent(_)) => return Ok(Tried::Resent(never)),
                 // One part of an API can be down while the other way works.
                 Err(Trouble::Api(error))
-                    if due.tries > 0 && error.kind() == ErrorKind::Unavailable && error.retry_after().is_none() =>
+                    if due.tries > 0
+                        && error.kind() == ErrorKind::Unavailable
+                        && error.retry_after().is_none() =>
                 {
                     self.recovery.has_resend_failed |= *way == Way::Resend;
                     outage = Some(error);
@@ -124,7 +140,12 @@ impl Turn<'_> {
         }
     }
 
-    async fn resend(&mut self, endpoint: &Endpoint, event: &Found, may_fetch: bool) -> Result<Tried, Trouble> {
+    async fn resend(
+        &mut self,
+        endpoint: &Endpoint,
+        event: &Found,
+        may_fetch: bool,
+    ) -> Result<Tried, Trouble> {
         let error = match self.api()?.resend(endpoint, &listed(event)).await {
             Ok(Asked::Done(())) => return Ok(Tried::Resent(None)),
             Ok(Asked::Later(why)) => return Ok(Tried::Later(why)),
@@ -132,7 +153,9 @@ impl Turn<'_> {
             Err(error) => error,
         };
         match error.kind() {
-            ErrorKind::Limited | ErrorKind::Credentials | ErrorKind::Unavailable => Err(error.into()),
+            ErrorKind::Limited | ErrorKind::Credentials | ErrorKind::Unavailable => {
+                Err(error.into())
+            }
             ErrorKind::NotFound => Ok(Tried::Later(error.to_string())),
             // For example, the credentials may only read.
             _ if may_fetch => {
@@ -153,7 +176,12 @@ impl Turn<'_> {
             Ok(Asked::Done(webhook)) => Ok(Tried::Fetched(webhook)),
             Ok(Asked::Later(why)) => Ok(Tried::Later(why)),
             Ok(Asked::Never(why)) => Ok(Tried::Never(why)),
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable
+                ) =>
+            {
                 Ok(Tried::Later(error.to_string()))
             }
             Err(error) => Err(error.into()),
@@ -164,9 +192,13 @@ impl Turn<'_> {
 /// What speaks against an event, if the webhook has changed since it was found missing.
 fn second_thought(survey: &Survey, due: &Due) -> Option<Doubt> {
     let hook = survey.history.hook(&due.event.endpoint);
-    let is_away =
-        |span: &Span| !span.state.owner.is_own() && span.until.max(span.since) > survey.skew.earliest(due.found_at);
-    if due.resends > 0 && hook.is_some_and(|hook| !hook.is_deleted() && hook.spans.iter().any(is_away)) {
+    let is_away = |span: &Span| {
+        !span.state.owner.is_own()
+            && span.until.max(span.since) > survey.skew.earliest(due.found_at)
+    };
+    if due.resends > 0
+        && hook.is_some_and(|hook| !hook.is_deleted() && hook.spans.iter().any(is_away))
+    {
         let why = format!(
             "the endpoint {} moved while they were sent again, so its other URL may have them",
             due.event.endpoint
@@ -177,16 +209,32 @@ fn second_thought(survey: &Survey, due: &Due) -> Option<Doubt> {
         return None;
     }
     // It has failed, but a retry may have succeeded since.
-    let event =
-        Listed { trace: Trace::of(survey.circumstances.retries.is_zero().then_some(false)), ..listed(&due.event) };
+    let event = Listed {
+        trace: Trace::of(survey.circumstances.retries.is_zero().then_some(false)),
+        ..listed(&due.event)
+    };
     match survey.case(&due.event.endpoint, &event).map(Case::judge) {
         Some(Meant::Surely) => None,
         Some(Meant::Perhaps(doubt)) => Some(doubt),
-        _ => Some(Doubt { why: format!("the endpoint {} was edited around then", due.event.endpoint), lasts: false }),
+        _ => Some(Doubt {
+            why: format!("the endpoint {} was edited around then", due.event.endpoint),
+            lasts: false,
+        }),
     }
 }
 
 fn listed(event: &Found) -> Listed {
-    let (key, event_type, handle) = (event.event_id.clone(), event.event_type.clone(), event.handle.clone());
-    Listed { key, event_type, at: event.listed_at, handle, webhook: None, trace: Trace::default() }
+    let (key, event_type, handle) = (
+        event.event_id.clone(),
+        event.event_type.clone(),
+        event.handle.clone(),
+    );
+    Listed {
+        key,
+        event_type,
+        at: event.listed_at,
+        handle,
+        webhook: None,
+        trace: Trace::default(),
+    }
 }

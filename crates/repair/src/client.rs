@@ -38,7 +38,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// GitHub's payloads reach 25 MB, and its API adds the headers and the response.
 const LONGEST_BODY: usize = 64_000_000;
 /// The pauses before a failed request is sent again. Longer trouble is the caller's to wait for.
-const RETRIES: [Duration; 3] = [Duration::from_millis(200), Duration::from_millis(600), Duration::from_millis(1500)];
+const RETRIES: [Duration; 3] = [
+    Duration::from_millis(200),
+    Duration::from_millis(600),
+    Duration::from_millis(1500),
+];
 /// The longest wait that a provider asks for which is sat out here.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// The longest wait for a turn within the rate which is sat out here.
@@ -69,10 +73,21 @@ struct Shared {
 }
 
 impl Client {
-    pub(super) fn new(base: Url, connection: Connection, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub(super) fn new(
+        base: Url,
+        connection: Connection,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
         let service = Service::new(base.clone(), connection, &WORDING, dialer)?;
         let (reads, resends, budget, dated) = Default::default();
-        Ok(Self(Arc::new(Shared { base, service, reads, resends, budget, dated })))
+        Ok(Self(Arc::new(Shared {
+            base,
+            service,
+            reads,
+            resends,
+            budget,
+            dated,
+        })))
     }
 
     /// Every request counts towards `reads`.
@@ -84,14 +99,31 @@ impl Client {
 
     /// The latest requests, for whichever client has the source's next turn. `now` is the database's time.
     pub(super) fn paces(&self, now: DateTime<Utc>) -> Paces {
-        let Shared { reads, resends, budget, .. } = &*self.0;
-        Paces { at: now, used: [reads, resends, budget].map(|pace| locked(pace).used(Instant::now())) }
+        let Shared {
+            reads,
+            resends,
+            budget,
+            ..
+        } = &*self.0;
+        Paces {
+            at: now,
+            used: [reads, resends, budget].map(|pace| locked(pace).used(Instant::now())),
+        }
     }
 
     pub(super) fn resume(&self, paces: &Paces, now: DateTime<Utc>) {
-        let Shared { reads, resends, budget, .. } = &*self.0;
+        let Shared {
+            reads,
+            resends,
+            budget,
+            ..
+        } = &*self.0;
         for (pace, used) in [reads, resends, budget].into_iter().zip(&paces.used) {
-            locked(pace).resume(used, (now - paces.at).to_std().unwrap_or_default(), Instant::now());
+            locked(pace).resume(
+                used,
+                (now - paces.at).to_std().unwrap_or_default(),
+                Instant::now(),
+            );
         }
     }
 
@@ -102,14 +134,19 @@ impl Client {
     }
 
     pub(super) fn resend_wait(&self) -> Duration {
-        locked(&self.0.resends).wait(Instant::now()).max(locked(&self.0.budget).wait(Instant::now()))
+        locked(&self.0.resends)
+            .wait(Instant::now())
+            .max(locked(&self.0.budget).wait(Instant::now()))
     }
 
     /// What the provider's clock may show now. A `Date` has whole seconds, and servers renew it only once a second.
     pub(super) fn clock(&self) -> Option<Range<DateTime<Utc>>> {
         let (date, under_way) = locked(&self.0.dated).clone()?;
         let after = |span| date.checked_add_signed(chrono::TimeDelta::from_std(span).ok()?);
-        Some(after(under_way.end.elapsed())?..after(under_way.start.elapsed() + Duration::from_secs(2))?)
+        Some(
+            after(under_way.end.elapsed())?
+                ..after(under_way.start.elapsed() + Duration::from_secs(2))?,
+        )
     }
 
     pub fn get(&self, target: impl AsRef<str>) -> Request<'_> {
@@ -125,8 +162,14 @@ impl Client {
     pub fn request(&self, method: Method, target: impl AsRef<str>) -> Request<'_> {
         let base = &self.0.base;
         let target = target.as_ref();
-        let whole = Url::parse(target)
-            .or_else(|_| format!("{}/{}", base.as_str().trim_end_matches('/'), target.trim_start_matches('/')).parse());
+        let whole = Url::parse(target).or_else(|_| {
+            format!(
+                "{}/{}",
+                base.as_str().trim_end_matches('/'),
+                target.trim_start_matches('/')
+            )
+            .parse()
+        });
         let url = whole.ok().filter(|url| self.is_own(url));
         let fault = url.is_none().then(|| {
             ApiError::refused("the API gave a link to another host, which is not followed: check `repair.api_url`")
@@ -139,7 +182,10 @@ impl Client {
             url: url.unwrap_or_else(|| base.clone()),
             headers: HeaderMap::from_iter([
                 (header::ACCEPT, HeaderValue::from_static("application/json")),
-                (header::USER_AGENT, HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")))),
+                (
+                    header::USER_AGENT,
+                    HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION"))),
+                ),
             ]),
             body: Bytes::new(),
             echoes: Echoes::default(),
@@ -148,7 +194,9 @@ impl Client {
     }
 
     fn is_own(&self, url: &Url) -> bool {
-        url.origin() == self.0.base.origin() && url.username().is_empty() && url.password().is_none()
+        url.origin() == self.0.base.origin()
+            && url.username().is_empty()
+            && url.password().is_none()
     }
 
     /// Sends nothing for this long.
@@ -164,7 +212,9 @@ impl Client {
                 return Ok(());
             }
             if left > LONGEST_PAUSE {
-                return Err(ApiError::refused("the provider has asked for a pause").limited_for(left));
+                return Err(
+                    ApiError::refused("the provider has asked for a pause").limited_for(left)
+                );
             }
             sleep(left).await;
         }
@@ -173,7 +223,9 @@ impl Client {
 
 async fn turn(pace: &Mutex<Pace>) -> Result<(), ApiError> {
     let wait = locked(pace).take(Instant::now(), LONGEST_TURN);
-    let wait = wait.map_err(|wait| ApiError::refused("the provider's rate limit is used up").limited_for(wait))?;
+    let wait = wait.map_err(|wait| {
+        ApiError::refused("the provider's rate limit is used up").limited_for(wait)
+    })?;
     if !wait.is_zero() {
         sleep(wait).await;
     }
@@ -182,13 +234,21 @@ async fn turn(pace: &Mutex<Pace>) -> Result<(), ApiError> {
 
 /// Encodes a text as one segment of a path, or as a name or value in a query.
 pub(crate) fn encoded(text: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// The query of a paging link. Asking with it on the API's own path works wherever the link points.
 pub(crate) fn query_of(link: &str) -> Option<&str> {
-    link.split('#').next()?.split_once('?').map(|(_, query)| query).filter(|query| !query.is_empty())
+    link.split('#')
+        .next()?
+        .split_once('?')
+        .map(|(_, query)| query)
+        .filter(|query| !query.is_empty())
 }
 
 #[derive(Clone)]
@@ -208,13 +268,18 @@ pub struct Request<'a> {
 
 impl Request<'_> {
     pub fn header(mut self, name: &str, value: impl AsRef<str>) -> Self {
-        match (HeaderName::try_from(name), HeaderValue::from_str(value.as_ref().trim())) {
+        match (
+            HeaderName::try_from(name),
+            HeaderValue::from_str(value.as_ref().trim()),
+        ) {
             (Ok(name), Ok(mut value)) => {
                 value.set_sensitive(hookgate_base::headers::is_sensitive(name.as_str()));
                 self.headers.insert(name, value);
             }
             _ => {
-                let why = format!("the header `{name}` can't be sent: does an option of `repair` hold a line break?");
+                let why = format!(
+                    "the header `{name}` can't be sent: does an option of `repair` hold a line break?"
+                );
                 self.fault = Some(ApiError::refused(why));
             }
         }
@@ -227,8 +292,13 @@ impl Request<'_> {
 
     pub(crate) fn basic(self, user: impl AsRef<str>, password: impl AsRef<str>) -> Self {
         let (user, password) = (user.as_ref().trim(), password.as_ref().trim());
-        self.hiding(user)
-            .header("authorization", format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
+        self.hiding(user).header(
+            "authorization",
+            format!(
+                "Basic {}",
+                BASE64_STANDARD.encode(format!("{user}:{password}"))
+            ),
+        )
     }
 
     /// Keeps a secret that is not in a header out of errors.
@@ -239,13 +309,19 @@ impl Request<'_> {
 
     /// Appends one parameter.
     pub fn query(mut self, name: &str, value: impl std::fmt::Display) -> Self {
-        self.url.query_pairs_mut().append_pair(name, &value.to_string());
+        self.url
+            .query_pairs_mut()
+            .append_pair(name, &value.to_string());
         self
     }
 
     /// Appends the cursor of a page, unless it is the first.
     pub(crate) fn cursor(self, name: &str, cursor: Option<&str>) -> Self {
-        if let Some(cursor) = cursor { self.query(name, cursor) } else { self }
+        if let Some(cursor) = cursor {
+            self.query(name, cursor)
+        } else {
+            self
+        }
     }
 
     pub fn json(mut self, body: &impl Serialize) -> Self {
@@ -257,19 +333,27 @@ impl Request<'_> {
     }
 
     pub fn form(mut self, pairs: &[(impl AsRef<str>, impl AsRef<str>)]) -> Self {
-        let pairs = pairs.iter().map(|(name, value)| format!("{}={}", encoded(name.as_ref()), encoded(value.as_ref())));
+        let pairs = pairs
+            .iter()
+            .map(|(name, value)| format!("{}={}", encoded(name.as_ref()), encoded(value.as_ref())));
         self.body = pairs.collect::<Vec<_>>().join("&").into();
         self.header("content-type", "application/x-www-form-urlencoded")
     }
 
     /// Allows a POST or PATCH to be sent again although the provider may have handled it.
     pub(crate) fn repeatable(self) -> Self {
-        Self { is_repeatable: true, ..self }
+        Self {
+            is_repeatable: true,
+            ..self
+        }
     }
 
     /// Allows it to be sent again soon after a rate limit that names no wait.
     pub(crate) fn retried_at_limit(self) -> Self {
-        Self { is_retried_at_limit: true, ..self }
+        Self {
+            is_retried_at_limit: true,
+            ..self
+        }
     }
 
     /// Returns a 2xx response. Every other status is an error.
@@ -280,7 +364,8 @@ impl Request<'_> {
         self.echoes.add_sensitive(&self.headers);
         if !self.method.is_safe() {
             // Some servers answer 411 to a POST without a length.
-            self.headers.insert(header::CONTENT_LENGTH, self.body.len().into());
+            self.headers
+                .insert(header::CONTENT_LENGTH, self.body.len().into());
         }
         let mut retries = RETRIES.into_iter();
         let mut redirects = 0;
@@ -301,19 +386,25 @@ impl Request<'_> {
                     let error = ApiError::of(response, &self.echoes);
                     let may_retry = match error.kind() {
                         // Without a wait, only the provider's file knows how soon is too soon.
-                        ErrorKind::Limited => error.retry_after().is_some() || self.is_retried_at_limit,
+                        ErrorKind::Limited => {
+                            error.retry_after().is_some() || self.is_retried_at_limit
+                        }
                         ErrorKind::Unavailable => self.is_repeatable,
                         _ => false,
                     };
                     (error, may_retry)
                 }
-                Err(NoAnswer { why, was_sent }) => {
-                    (ApiError::new(ErrorKind::Unavailable, why), self.is_repeatable || !was_sent)
-                }
+                Err(NoAnswer { why, was_sent }) => (
+                    ApiError::new(ErrorKind::Unavailable, why),
+                    self.is_repeatable || !was_sent,
+                ),
             };
             let asked = error.retry_after().unwrap_or_default();
             self.client.pause(asked);
-            match retries.next().filter(|_| may_retry && asked <= LONGEST_PAUSE) {
+            match retries
+                .next()
+                .filter(|_| may_retry && asked <= LONGEST_PAUSE)
+            {
                 Some(pause) => sleep(pause).await,
                 None => return Err(error),
             }
@@ -321,22 +412,42 @@ impl Request<'_> {
     }
 
     async fn exchange(&self) -> Result<Response, NoAnswer> {
-        let asked = format!("{} {}{}", self.method, self.url.authority(), self.url.path());
+        let asked = format!(
+            "{} {}{}",
+            self.method,
+            self.url.authority(),
+            self.url.path()
+        );
         let asked = self.echoes.quote(asked.as_bytes());
         let line = (self.method.clone(), &self.url);
         let headers = self.headers.clone();
         let body = self.body.clone();
-        let exchange = self.client.0.service.exchange(line, headers, body, &self.echoes, LONGEST_BODY);
+        let exchange =
+            self.client
+                .0
+                .service
+                .exchange(line, headers, body, &self.echoes, LONGEST_BODY);
         let sent = Instant::now();
         let Ok(answer) = timeout(TIMEOUT, exchange).await else {
-            let why = format!("{asked} was not answered within {} s: is the provider up?", TIMEOUT.as_secs());
-            return Err(NoAnswer { why, was_sent: true });
+            let why = format!(
+                "{asked} was not answered within {} s: is the provider up?",
+                TIMEOUT.as_secs()
+            );
+            return Err(NoAnswer {
+                why,
+                was_sent: true,
+            });
         };
         let (head, body) = answer?.into_parts();
         if let Some(date) = error::date(&head.headers) {
             *locked(&self.client.0.dated) = Some((date, sent..Instant::now()));
         }
-        Ok(Response { status: head.status, headers: head.headers, body, asked })
+        Ok(Response {
+            status: head.status,
+            headers: head.headers,
+            body,
+            asked,
+        })
     }
 
     /// Where a redirect within the API leads, such as that of a renamed repository.
@@ -346,7 +457,10 @@ impl Request<'_> {
             status => matches!(status, 307 | 308),
         };
         let location = response.header("location").filter(|_| keeps_method)?;
-        self.url.join(location).ok().filter(|url| self.client.is_own(url))
+        self.url
+            .join(location)
+            .ok()
+            .filter(|url| self.client.is_own(url))
     }
 }
 
@@ -372,12 +486,24 @@ impl Response {
 
     /// The link to the next page in the header `Link`: <https://www.rfc-editor.org/rfc/rfc8288#section-3>.
     pub(crate) fn next_link(&self) -> Option<&str> {
-        let values = self.headers.get_all(header::LINK).into_iter().filter_map(|value| value.to_str().ok());
-        let is_next = |relations: &str| relations.split([' ', '"', ',']).any(|it| it.eq_ignore_ascii_case("next"));
+        let values = self
+            .headers
+            .get_all(header::LINK)
+            .into_iter()
+            .filter_map(|value| value.to_str().ok());
+        let is_next = |relations: &str| {
+            relations
+                .split([' ', '"', ','])
+                .any(|it| it.eq_ignore_ascii_case("next"))
+        };
         values.flat_map(|value| value.split('<')).find_map(|link| {
             let (target, parameters) = link.split_once('>')?;
-            let mut parameters = parameters.split(';').filter_map(|parameter| parameter.split_once('='));
-            parameters.any(|(name, value)| name.trim().eq_ignore_ascii_case("rel") && is_next(value)).then_some(target)
+            let mut parameters = parameters
+                .split(';')
+                .filter_map(|parameter| parameter.split_once('='));
+            parameters
+                .any(|(name, value)| name.trim().eq_ignore_ascii_case("rel") && is_next(value))
+                .then_some(target)
         })
     }
 
@@ -385,11 +511,18 @@ impl Response {
     pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ApiError> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let what = if error.is_data() {
-                let traced =
-                    serde_path_to_error::deserialize::<_, T>(&mut serde_json::Deserializer::from_slice(&self.body));
-                let path = traced.err().map(|error| error.path().to_string()).unwrap_or_default();
+                let traced = serde_path_to_error::deserialize::<_, T>(
+                    &mut serde_json::Deserializer::from_slice(&self.body),
+                );
+                let path = traced
+                    .err()
+                    .map(|error| error.path().to_string())
+                    .unwrap_or_default();
                 let text = error.to_string();
-                match text.strip_prefix("missing field ").and_then(|rest| rest.split(' ').next()) {
+                match text
+                    .strip_prefix("missing field ")
+                    .and_then(|rest| rest.split(' ').next())
+                {
                     Some(field) => format!("lacks {field}"),
                     None if path == "." => "has an unexpected form".to_owned(),
                     None => format!("has an unexpected value at `{}`", path.escape_debug()),

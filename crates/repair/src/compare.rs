@@ -46,13 +46,22 @@ pub(super) struct Reading<'a> {
 impl<'a> Reading<'a> {
     pub(super) fn listing(self, list: &'a List) -> Listing<'a> {
         let Window { since, until, .. } = list.window;
-        Listing { endpoint: self.endpoint, list: &list.list, since, until, page: list.page.as_deref() }
+        Listing {
+            endpoint: self.endpoint,
+            list: &list.list,
+            since,
+            until,
+            page: list.page.as_deref(),
+        }
     }
 }
 
 /// Whether the provider's other lists may still be readable.
 fn concerns_one_list(error: &ApiError) -> bool {
-    matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable)
+    matches!(
+        error.kind(),
+        ErrorKind::Forbidden | ErrorKind::NotFound | ErrorKind::Refused | ErrorKind::Unreadable
+    )
 }
 
 impl Turn<'_> {
@@ -61,10 +70,21 @@ impl Turn<'_> {
     /// After a failure, the next turn goes on at the same page. If that keeps failing, the comparison is given up, so that
     /// one bad page holds up neither the other lists nor the events that were found.
     pub(super) async fn compare(&mut self) -> Result<bool, Trouble> {
-        let Some(pass) = self.next_pass().await? else { return Ok(false) };
+        let Some(pass) = self.next_pass().await? else {
+            return Ok(false);
+        };
         self.has_turned_page = false;
-        let Err(trouble) = self.read(pass).await else { return Ok(true) };
-        if trouble.is_final(if self.has_turned_page { 0 } else { self.failures }, pass.is_command) {
+        let Err(trouble) = self.read(pass).await else {
+            return Ok(true);
+        };
+        if trouble.is_final(
+            if self.has_turned_page {
+                0
+            } else {
+                self.failures
+            },
+            pass.is_command,
+        ) {
             let (mut tx, _) = self.begin().await?;
             if pass.is_command {
                 passes::enter(&mut tx, pass.id, PassState::Failed, Some(&trouble.text())).await?;
@@ -99,8 +119,11 @@ impl Turn<'_> {
         self.survey = None;
         let survey = self.survey().await?;
         let absence = survey.absence.clone().map(Trouble::SetUp);
-        let is_fresh =
-            survey.history.noticed_at > survey.history.looked_at.map(|at| before(at, self.target.repair.overlap));
+        let is_fresh = survey.history.noticed_at
+            > survey
+                .history
+                .looked_at
+                .map(|at| before(at, self.target.repair.overlap));
         let is_edited = is_fresh && survey.history.hooks.iter().any(|hook| hook.spans.len() > 1);
         if survey.endpoints.is_empty() && !is_edited {
             return absence.map_or(Ok(()), Err);
@@ -113,14 +136,29 @@ impl Turn<'_> {
         tx.commit().await?;
         let mut failed = None;
         for list in lists {
-            let Some(endpoint) = survey.endpoint(&list.endpoint) else { continue };
-            match self.read_list(Reading { pass, survey: &survey, endpoint }, list).await {
+            let Some(endpoint) = survey.endpoint(&list.endpoint) else {
+                continue;
+            };
+            match self
+                .read_list(
+                    Reading {
+                        pass,
+                        survey: &survey,
+                        endpoint,
+                    },
+                    list,
+                )
+                .await
+            {
                 Ok(Shown::Cancelled) => return Ok(()),
                 Ok(_) => {}
                 // The credentials need not reach a stranger's list. `status` has told of its edit.
                 Err(Trouble::Api(error))
-                    if concerns_one_list(&error) && survey.endpoints.iter().all(|it| it.id != endpoint.id) => {}
-                Err(Trouble::Api(error)) if concerns_one_list(&error) => failed = failed.or(Some(error)),
+                    if concerns_one_list(&error)
+                        && survey.endpoints.iter().all(|it| it.id != endpoint.id) => {}
+                Err(Trouble::Api(error)) if concerns_one_list(&error) => {
+                    failed = failed.or(Some(error))
+                }
                 Err(trouble) => return Err(trouble),
             }
         }
@@ -145,11 +183,25 @@ impl Turn<'_> {
                 sources::got_on(&mut tx, source, true).await?;
             }
             (None, false, false) => {
-                let Summary { since, until, cut, listed, missing } = passes::delete(&mut tx, pass.id).await?;
+                let Summary {
+                    since,
+                    until,
+                    cut,
+                    listed,
+                    missing,
+                } = passes::delete(&mut tx, pass.id).await?;
                 if !pass.is_regular || missing > 0 {
                     let source = &self.claim.name;
                     let [since, until] = [since, until].map(|time| time.map(display));
-                    tracing::info!(source, since, until, listed, missing, not_earlier_because = cut, "repair.compared");
+                    tracing::info!(
+                        source,
+                        since,
+                        until,
+                        listed,
+                        missing,
+                        not_earlier_because = cut,
+                        "repair.compared"
+                    );
                 }
                 sources::compared(&mut tx, source, began.elapsed()).await?;
             }
@@ -162,25 +214,44 @@ impl Turn<'_> {
     async fn bounds(
         &self,
         tx: &mut PgConnection,
-        Reading { pass, survey, endpoint }: Reading<'_>,
+        Reading {
+            pass,
+            survey,
+            endpoint,
+        }: Reading<'_>,
         now: DateTime<Utc>,
     ) -> Result<(Bound, Bound), Trouble> {
         let created_at = survey.circumstances.created_at;
-        let inherited = survey.history.inherited.map(|time| survey.skew.earliest(time).min(created_at));
+        let inherited = survey
+            .history
+            .inherited
+            .map(|time| survey.skew.earliest(time).min(created_at));
         let creation = match pass.before_source {
             true => Bound::of_creation(DateTime::UNIX_EPOCH, None),
             false => Bound::of_creation(inherited.unwrap_or(created_at), endpoint.created_at),
         };
-        Ok((creation, Bound::of_memory(now, self.api()?.abilities.keeps, sources::receipts_from(tx).await?)))
+        Ok((
+            creation,
+            Bound::of_memory(
+                now,
+                self.api()?.abilities.keeps,
+                sources::receipts_from(tx).await?,
+            ),
+        ))
     }
 
     /// The lists to read, as pairs of endpoint and list. A former webhook is read until another has long taken its place.
     async fn lists(&self, pass: Pass, survey: &Survey) -> Result<Vec<(String, String)>, Trouble> {
-        let regular = survey.compared_to.map(|time| before(survey.skew.earliest(time), self.target.repair.overlap));
+        let regular = survey
+            .compared_to
+            .map(|time| before(survey.skew.earliest(time), self.target.repair.overlap));
         let since = regular.min(pass.asked_since.or(regular));
         let mut names = Vec::new();
         for endpoint in &survey.endpoints {
-            let replaced_at = survey.history.hook(&endpoint.id).and_then(|hook| survey.history.replaced_at(hook));
+            let replaced_at = survey
+                .history
+                .hook(&endpoint.id)
+                .and_then(|hook| survey.history.replaced_at(hook));
             if replaced_at.is_none_or(|time| Some(time) >= since) {
                 let lists = self.api()?.provider.lists(endpoint).await?;
                 names.extend(lists.into_iter().map(|list| (endpoint.id.clone(), list)));
@@ -196,11 +267,14 @@ impl Turn<'_> {
         let names = self.lists(pass, survey).await?;
         let (mut tx, standing) = self.begin().await?;
         for (id, account, compared_to) in passes::of_accounts(&mut tx, source).await? {
-            if survey.history.hook(&id).is_some_and(Hook::is_own) && names.iter().all(|(_, list)| *list != account) {
+            if survey.history.hook(&id).is_some_and(Hook::is_own)
+                && names.iter().all(|(_, list)| *list != account)
+            {
                 let why = format!(
                     "the account {account} has disconnected or is no longer named, so its events can't be listed"
                 );
-                self.report_gap(&mut tx, (compared_to, standing.now), &why).await?;
+                self.report_gap(&mut tx, (compared_to, standing.now), &why)
+                    .await?;
             }
         }
         // After an outage, a start compares up to now. If a gateway was already receiving, the newest webhooks are in
@@ -218,29 +292,66 @@ impl Turn<'_> {
         };
         let latest = survey.skew.latest(end);
         // Without a webhook, only the time up to the last edit of a former one is read, and no cursor moves.
-        let last_edit = |hook: &Hook| hook.left_at().map(|at| hook.edits().fold(at, |at, (_, until)| at.max(until)));
-        let left_at = survey.history.hooks.iter().filter_map(last_edit).max().filter(|_| survey.absence.is_some());
-        let until = pass.asked_until.into_iter().chain(left_at).fold(latest, DateTime::min);
+        let last_edit = |hook: &Hook| {
+            hook.left_at()
+                .map(|at| hook.edits().fold(at, |at, (_, until)| at.max(until)))
+        };
+        let left_at = survey
+            .history
+            .hooks
+            .iter()
+            .filter_map(last_edit)
+            .max()
+            .filter(|_| survey.absence.is_some());
+        let until = pass
+            .asked_until
+            .into_iter()
+            .chain(left_at)
+            .fold(latest, DateTime::min);
         let cursors = passes::cursors(&mut tx, source, &names).await?;
         let mut first = first_look(standing.enrolled_at);
         if cursors.contains(&None) {
             // The database may be an old backup, or may have been out of use.
-            first = expired::last_received(&mut tx, first).await?.unwrap_or(first);
+            first = expired::last_received(&mut tx, first)
+                .await?
+                .unwrap_or(first);
             first = first.min(survey.history.inherited.unwrap_or(first));
         }
-        let asked = Asked { since: pass.asked_since, until, overlap: repair.overlap, skew: survey.skew, first };
+        let asked = Asked {
+            since: pass.asked_since,
+            until,
+            overlap: repair.overlap,
+            skew: survey.skew,
+            first,
+        };
         let mut lists = Vec::new();
         let mut cut = None;
         for endpoint in &survey.endpoints {
-            let (creation, memory) = self.bounds(&mut tx, Reading { pass, survey, endpoint }, standing.now).await?;
+            let (creation, memory) = self
+                .bounds(
+                    &mut tx,
+                    Reading {
+                        pass,
+                        survey,
+                        endpoint,
+                    },
+                    standing.now,
+                )
+                .await?;
             let floor = creation.max(memory);
-            for ((_, list), cursor) in names.iter().zip(&cursors).filter(|((id, _), _)| *id == endpoint.id) {
+            for ((_, list), cursor) in names
+                .iter()
+                .zip(&cursors)
+                .filter(|((id, _), _)| *id == endpoint.id)
+            {
                 let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
                 let endpoint = endpoint.id.clone();
                 let mut window = Window::of(asked, cursor, floor);
                 window.moves_cursor &= survey.absence.is_none();
                 // A command says where it begins, and why only if that is later than was asked.
-                let is_told = !pass.is_command || asked.since.is_some() || cursor.lost(creation, memory).is_some();
+                let is_told = !pass.is_command
+                    || asked.since.is_some()
+                    || cursor.lost(creation, memory).is_some();
                 if is_told && window.since == floor.at {
                     cut = Some(cut.map_or(floor, |cut: Bound| cut.min(floor)));
                 }
@@ -249,11 +360,26 @@ impl Turn<'_> {
                         .early_start(&endpoint)
                         .map_or(window.since, |start| start.max(memory.at).min(window.since));
                 }
-                lists.push(List { endpoint, list: list.clone(), window, page: None, ties: Json(Ties::default()) });
+                lists.push(List {
+                    endpoint,
+                    list: list.clone(),
+                    window,
+                    page: None,
+                    ties: Json(Ties::default()),
+                });
             }
         }
         let until = pass.asked_until.map_or(latest, |asked| asked.min(latest));
-        lists.extend(self.visits(&mut tx, (pass, survey), &names, Asked { until, ..asked }, &standing).await?);
+        lists.extend(
+            self.visits(
+                &mut tx,
+                (pass, survey),
+                &names,
+                Asked { until, ..asked },
+                &standing,
+            )
+            .await?,
+        );
         lists.retain(|list| !list.window.is_empty());
         passes::set_lists(&mut tx, pass.id, &lists, cut.map(|cut| cut.why)).await?;
         if !pass.is_command {
@@ -275,18 +401,41 @@ impl Turn<'_> {
         asked: Asked,
         standing: &Standing,
     ) -> Result<Vec<List>, Trouble> {
-        let cursor = survey.compared_to.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
+        let cursor = survey
+            .compared_to
+            .map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
         let is_unread = |hook: &&Hook| {
-            let shows_more = hook.is_traceable() || survey.absence.is_some() && !hook.has_own_list && hook.scope == 0;
+            let shows_more = hook.is_traceable()
+                || survey.absence.is_some() && !hook.has_own_list && hook.scope == 0;
             shows_more && !pass.before_source && read.iter().all(|(id, _)| *id != hook.id)
         };
         let mut lists = Vec::new();
         for hook in survey.history.hooks.iter().filter(is_unread) {
-            let Some(endpoint) = survey.endpoint(&hook.id) else { continue };
-            let (creation, memory) = self.bounds(tx, Reading { pass, survey, endpoint }, standing.now).await?;
-            if let Some(window) = Window::of(asked, cursor, creation.max(memory)).around(hook.edits()) {
+            let Some(endpoint) = survey.endpoint(&hook.id) else {
+                continue;
+            };
+            let (creation, memory) = self
+                .bounds(
+                    tx,
+                    Reading {
+                        pass,
+                        survey,
+                        endpoint,
+                    },
+                    standing.now,
+                )
+                .await?;
+            if let Some(window) =
+                Window::of(asked, cursor, creation.max(memory)).around(hook.edits())
+            {
                 let ties = Json(Ties::default());
-                lists.push(List { endpoint: hook.id.clone(), list: String::new(), window, page: None, ties });
+                lists.push(List {
+                    endpoint: hook.id.clone(),
+                    list: String::new(),
+                    window,
+                    page: None,
+                    ties,
+                });
             }
         }
         Ok(lists)
@@ -302,22 +451,37 @@ impl Turn<'_> {
         let mut tokens: HashSet<String> = list.page.iter().cloned().collect();
         loop {
             let answer = api.provider.page(reading.listing(&list)).await;
-            let is_refused = |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
+            let is_refused =
+                |error: &ApiError| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Refused);
             // Tokens expire.
             if may_restart && list.page.is_some() && answer.as_ref().is_err_and(is_refused) {
-                (list.page, list.ties, is_resumed, may_restart) = (None, Json(Ties::default()), false, false);
+                (list.page, list.ties, is_resumed, may_restart) =
+                    (None, Json(Ties::default()), false, false);
                 tokens.clear();
                 self.has_turned_page = false;
                 continue;
             }
             let page = answer?;
-            if page.next.as_ref().is_some_and(|next| !tokens.insert(next.clone())) {
-                return Err(Trouble::SetUp("the provider's pages go round in a circle: check `repair.api_url`".into()));
+            if page
+                .next
+                .as_ref()
+                .is_some_and(|next| !tokens.insert(next.clone()))
+            {
+                return Err(Trouble::SetUp(
+                    "the provider's pages go round in a circle: check `repair.api_url`".into(),
+                ));
             }
             let is_last = page.next.is_none();
             is_empty &= page.events.is_empty();
             list.page = page.next;
-            let shown = self.store_page(reading, &mut list, page.events, std::mem::take(&mut is_resumed)).await?;
+            let shown = self
+                .store_page(
+                    reading,
+                    &mut list,
+                    page.events,
+                    std::mem::take(&mut is_resumed),
+                )
+                .await?;
             self.has_turned_page |= may_restart && !is_last;
             may_have_paused |= shown == Shown::SomeMissing;
             if shown == Shown::Cancelled {
@@ -325,14 +489,26 @@ impl Turn<'_> {
             }
             if is_last {
                 let asks = may_have_paused && !reading.pass.is_plan;
-                let pauses = if asks { api.provider.pauses(reading.listing(&list)).await? } else { Vec::new() };
-                return self.end_list(reading, &list, &pauses, is_empty).await.map(|()| shown);
+                let pauses = if asks {
+                    api.provider.pauses(reading.listing(&list)).await?
+                } else {
+                    Vec::new()
+                };
+                return self
+                    .end_list(reading, &list, &pauses, is_empty)
+                    .await
+                    .map(|()| shown);
             }
         }
     }
 
     /// Reports the time of an empty list that may have been turned off: if repair did not watch it, or if webhooks came.
-    async fn doubt_silence(&self, tx: &mut PgConnection, window: Window, cursor: Cursor) -> sqlx::Result<()> {
+    async fn doubt_silence(
+        &self,
+        tx: &mut PgConnection,
+        window: Window,
+        cursor: Cursor,
+    ) -> sqlx::Result<()> {
         let (since, watched) = match cursor {
             Cursor::At(time) => (time, 2 * self.target.repair.every + MOMENT),
             Cursor::Enrolled(_) => (window.since, MOMENT),
@@ -340,7 +516,8 @@ impl Turn<'_> {
         if since < before(window.until, watched)
             || sources::has_received(tx, self.claim.source, since, window.until).await?
         {
-            let why = "the provider lists no events, and does not say whether its list was turned on";
+            let why =
+                "the provider lists no events, and does not say whether its list was turned on";
             self.report_gap(tx, (since, window.until), why).await?;
         }
         Ok(())
@@ -362,14 +539,20 @@ impl Turn<'_> {
             let (creation, memory) = self.bounds(&mut tx, reading, standing.now).await?;
             let cursor = cursor.map_or(Cursor::Enrolled(standing.enrolled_at), Cursor::At);
             if let Some(lost) = cursor.lost(creation, memory) {
-                self.report_gap(&mut tx, lost, &format!("it was not compared in time, and {}", memory.why)).await?;
+                self.report_gap(
+                    &mut tx,
+                    lost,
+                    &format!("it was not compared in time, and {}", memory.why),
+                )
+                .await?;
             }
             if is_empty && self.api()?.provider.may_list_nothing() {
                 self.doubt_silence(&mut tx, list.window, cursor).await?;
             }
         }
         for pause in pauses {
-            self.report_gap(&mut tx, (pause.since, pause.until), &pause.why).await?;
+            self.report_gap(&mut tx, (pause.since, pause.until), &pause.why)
+                .await?;
         }
         Ok(tx.commit().await?)
     }

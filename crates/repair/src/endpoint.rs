@@ -22,33 +22,55 @@ impl SourceUrl {
     pub fn of(source: &Source, server: &Server) -> Self {
         let base = source.public_url.as_ref().or(server.public_url.as_ref());
         let base = base.map(|base| base.trim_end_matches('/').to_owned());
-        Self { base, path: source.ingest_path(), former_paths: Vec::new(), has_subpaths: source.subpaths }
+        Self {
+            base,
+            path: source.ingest_path(),
+            former_paths: Vec::new(),
+            has_subpaths: source.subpaths,
+        }
     }
 
     /// Lets these keys of the source `name` match too.
-    pub(super) fn with_former_keys<'a>(self, name: &str, keys: impl Iterator<Item = &'a str>) -> Self {
-        Self { former_paths: keys.map(|key| format!("/in/{name}/{key}")).collect(), ..self }
+    pub(super) fn with_former_keys<'a>(
+        self,
+        name: &str,
+        keys: impl Iterator<Item = &'a str>,
+    ) -> Self {
+        Self {
+            former_paths: keys.map(|key| format!("/in/{name}/{key}")).collect(),
+            ..self
+        }
     }
 
     /// The URL with its `url_key`, if a `public_url` is set.
     pub fn whole(&self) -> Option<String> {
-        self.base.as_ref().map(|base| format!("{base}{}", self.path))
+        self.base
+            .as_ref()
+            .map(|base| format!("{base}{}", self.path))
     }
 
     /// A URL that [`Self::matches`], for an endpoint whose own can't be read.
     pub(super) fn assumed(&self) -> String {
-        self.whole().unwrap_or_else(|| format!("https://unknown.invalid{}", self.path))
+        self.whole()
+            .unwrap_or_else(|| format!("https://unknown.invalid{}", self.path))
     }
 
     /// Whether a webhook to `url` reaches the source. Credentials and a query make no difference. Without a
     /// `public_url`, only the path can be judged.
     pub fn matches(&self, url: &str) -> bool {
-        [&self.path].into_iter().chain(&self.former_paths).any(|path| self.matches_at(path, url))
+        [&self.path]
+            .into_iter()
+            .chain(&self.former_paths)
+            .any(|path| self.matches_at(path, url))
     }
 
     /// Whether `url` names the source, whatever its key.
     pub(super) fn lacks_only_key(&self, url: &str) -> bool {
-        name_in(url) == name_in(&self.assumed()) && self.base.as_ref().is_none_or(|base| origin(base) == origin(url))
+        name_in(url) == name_in(&self.assumed())
+            && self
+                .base
+                .as_ref()
+                .is_none_or(|base| origin(base) == origin(url))
     }
 
     fn matches_at(&self, path: &str, url: &str) -> bool {
@@ -56,11 +78,21 @@ impl SourceUrl {
         if let Some(masked) = masked(url) {
             return whole.is_none_or(|own| masked.matches(&own));
         }
-        let Ok(url) = Url::parse(url.trim()) else { return false };
-        let is_end = |rest: &str| rest.is_empty() || rest == "/" || (self.has_subpaths && rest.starts_with('/'));
+        let Ok(url) = Url::parse(url.trim()) else {
+            return false;
+        };
+        let is_end = |rest: &str| {
+            rest.is_empty() || rest == "/" || (self.has_subpaths && rest.starts_with('/'))
+        };
         match whole.and_then(|own| Url::parse(&own).ok()) {
-            Some(own) => own.origin() == url.origin() && url.path().strip_prefix(own.path()).is_some_and(is_end),
-            None => url.path().split_once(path).is_some_and(|(_, rest)| is_end(rest)),
+            Some(own) => {
+                own.origin() == url.origin()
+                    && url.path().strip_prefix(own.path()).is_some_and(is_end)
+            }
+            None => url
+                .path()
+                .split_once(path)
+                .is_some_and(|(_, rest)| is_end(rest)),
         }
     }
 
@@ -76,24 +108,42 @@ impl SourceUrl {
 
 /// The name of the source that a URL would lead to at a gateway.
 pub(super) fn name_in(url: &str) -> Option<String> {
-    Url::parse(url.trim()).ok()?.path().split_once("/in/")?.1.split('/').next().map(str::to_owned)
+    Url::parse(url.trim())
+        .ok()?
+        .path()
+        .split_once("/in/")?
+        .1
+        .split('/')
+        .next()
+        .map(str::to_owned)
 }
 
 pub(super) fn origin(url: &str) -> Option<String> {
-    Url::parse(url).ok().map(|url| url.origin().ascii_serialization())
+    Url::parse(url)
+        .ok()
+        .map(|url| url.origin().ascii_serialization())
 }
 
 /// The pattern of a source's URL that has parts like `{key}`, which is how GitLab hides secrets:
 /// <https://docs.gitlab.com/user/project/integrations/webhooks/#mask-sensitive-portions-of-webhook-urls>.
 fn masked(url: &str) -> Option<Pattern> {
-    let url = url.split('?').next().filter(|url| url.contains('{') && url.contains("/in/"))?;
-    let plain: Vec<&str> = url.split('{').map(|part| part.split_once('}').map_or(part, |(_, rest)| rest)).collect();
+    let url = url
+        .split('?')
+        .next()
+        .filter(|url| url.contains('{') && url.contains("/in/"))?;
+    let plain: Vec<&str> = url
+        .split('{')
+        .map(|part| part.split_once('}').map_or(part, |(_, rest)| rest))
+        .collect();
     plain.join("*").parse().ok()
 }
 
 /// Parses patterns as a handler's are read, so that `issues` also stands for `issues.opened`.
 pub(super) fn patterns(texts: &[String], source: &Source) -> Vec<Pattern> {
-    widened(texts, &[&source.provider]).iter().filter_map(|text| text.parse().ok()).collect()
+    widened(texts, &[&source.provider])
+        .iter()
+        .filter_map(|text| text.parse().ok())
+        .collect()
 }
 
 /// Those of the handlers' patterns that match none of the types which the endpoints take. A handler of several sources
@@ -102,66 +152,156 @@ pub fn lacking(handled: &[String], taken: &[String], source: &Source) -> Vec<Str
     let taken = patterns(taken, source);
     let is_lacking = |text: &&String| {
         let own = patterns(std::slice::from_ref(*text), source);
-        doubt(source, text).is_none() && !own.iter().any(|own| taken.iter().any(|taken| own.overlaps(taken)))
+        doubt(source, text).is_none()
+            && !own
+                .iter()
+                .any(|own| taken.iter().any(|taken| own.overlaps(taken)))
     };
     let lacking: Vec<String> = handled.iter().filter(is_lacking).cloned().collect();
-    let is_implied = |text: &&String| text.strip_suffix(".*").is_some_and(|head| lacking.iter().any(|it| it == head));
-    lacking.iter().filter(|text| !is_implied(text)).cloned().collect()
+    let is_implied = |text: &&String| {
+        text.strip_suffix(".*")
+            .is_some_and(|head| lacking.iter().any(|it| it == head))
+    };
+    lacking
+        .iter()
+        .filter(|text| !is_implied(text))
+        .cloned()
+        .collect()
 }
 
 /// Says why no webhook is the source's.
-pub(super) fn absence(named: Option<&str>, url: &SourceUrl, history: &History, source: &Source) -> EndpointProblem {
-    let left = || history.hooks.iter().filter(|hook| hook.left_at().is_some()).max_by_key(|hook| hook.left_at());
+pub(super) fn absence(
+    named: Option<&str>,
+    url: &SourceUrl,
+    history: &History,
+    source: &Source,
+) -> EndpointProblem {
+    let left = || {
+        history
+            .hooks
+            .iter()
+            .filter(|hook| hook.left_at().is_some())
+            .max_by_key(|hook| hook.left_at())
+    };
     let known = named.map_or_else(left, |id| history.hook(id));
     let heir = known.and_then(|hook| match &hook.state()?.owner {
         Owner::Source(name) => Some(format!("the source {name}")),
         Owner::Renamed => Some("another name of the source".to_owned()),
-        Owner::Stranger => Some(format!("{}, and not to this source", url.other(&hook.state()?.origin))),
+        Owner::Stranger => Some(format!(
+            "{}, and not to this source",
+            url.other(&hook.state()?.origin)
+        )),
         _ => None,
     });
     if let Some((hook, heir)) = known.zip(heir) {
-        let advice = "correct its URL at the provider or `public_url`, or remove this source's `repair`".to_owned();
+        let advice =
+            "correct its URL at the provider or `public_url`, or remove this source's `repair`"
+                .to_owned();
         let text = format!("the endpoint {} points to {heir}", hook.id);
-        return EndpointProblem { kind: ProblemKind::Elsewhere, text, advice };
+        return EndpointProblem {
+            kind: ProblemKind::Elsewhere,
+            text,
+            advice,
+        };
     }
     let create = "create it there, or check which account the credentials of `repair` belong to";
     let (text, advice) = match (named, known, &url.base) {
-        (Some(id), ..) => (format!("the provider has no endpoint {id}"), "correct `repair.endpoint`"),
-        (None, Some(known), _) => (format!("the provider no longer has the endpoint {}", known.id), create),
+        (Some(id), ..) => (
+            format!("the provider has no endpoint {id}"),
+            "correct `repair.endpoint`",
+        ),
+        (None, Some(known), _) => (
+            format!("the provider no longer has the endpoint {}", known.id),
+            create,
+        ),
         (None, None, Some(base)) => {
             let key = if source.url_key.is_some() { "/***" } else { "" };
             let advice = "create it there or give this URL to an existing one, or correct `public_url` or the \
                           credentials of `repair`; to compare an endpoint with another URL, set `repair.endpoint` to its id";
-            (format!("the provider has no endpoint with the URL {base}/in/{}{key}", source.name), advice)
+            (
+                format!(
+                    "the provider has no endpoint with the URL {base}/in/{}{key}",
+                    source.name
+                ),
+                advice,
+            )
         }
         (None, None, None) => (
             "the source's URL is not known, and no single endpoint has its path".to_owned(),
             "set `server.public_url`, or `repair.endpoint`",
         ),
     };
-    EndpointProblem { kind: ProblemKind::Gone, text, advice: advice.to_owned() }
+    EndpointProblem {
+        kind: ProblemKind::Gone,
+        text,
+        advice: advice.to_owned(),
+    }
 }
 
 /// What is wrong with a source's endpoints. `handled` are the patterns of its handlers.
-pub(super) fn problems(own: &[Endpoint], url: &SourceUrl, handled: &[String], source: &Source) -> Vec<EndpointProblem> {
+pub(super) fn problems(
+    own: &[Endpoint],
+    url: &SourceUrl,
+    handled: &[String],
+    source: &Source,
+) -> Vec<EndpointProblem> {
     let mut found = Vec::new();
-    let mut add = |kind, text, advice: &str| found.push(EndpointProblem { kind, text, advice: advice.to_owned() });
-    let or_delete = if own.len() > 1 { ", or delete it if it is not needed" } else { "" };
-    for Endpoint { id, url: theirs, disabled, .. } in own {
+    let mut add = |kind, text, advice: &str| {
+        found.push(EndpointProblem {
+            kind,
+            text,
+            advice: advice.to_owned(),
+        })
+    };
+    let or_delete = if own.len() > 1 {
+        ", or delete it if it is not needed"
+    } else {
+        ""
+    };
+    for Endpoint {
+        id,
+        url: theirs,
+        disabled,
+        ..
+    } in own
+    {
         if let Some(why) = disabled {
-            let text = format!("the provider sends nothing to the endpoint {id}, which is disabled ({why})");
-            add(ProblemKind::Disabled, text, &format!("enable it at the provider{or_delete}"));
+            let text = format!(
+                "the provider sends nothing to the endpoint {id}, which is disabled ({why})"
+            );
+            add(
+                ProblemKind::Disabled,
+                text,
+                &format!("enable it at the provider{or_delete}"),
+            );
         }
         if !url.matches(theirs) {
-            let text = format!("the endpoint {id} points to {}, and not to this source", url.other(theirs));
-            add(ProblemKind::Elsewhere, text, &format!("correct `public_url`, or its URL at the provider{or_delete}"));
+            let text = format!(
+                "the endpoint {id} points to {}, and not to this source",
+                url.other(theirs)
+            );
+            add(
+                ProblemKind::Elsewhere,
+                text,
+                &format!("correct `public_url`, or its URL at the provider{or_delete}"),
+            );
         }
     }
-    let taken: Option<Vec<Vec<String>>> = own.iter().map(|endpoint| endpoint.events.clone()).collect();
-    let lacks = taken.map(|taken| lacking(handled, &taken.concat(), source)).unwrap_or_default();
+    let taken: Option<Vec<Vec<String>>> =
+        own.iter().map(|endpoint| endpoint.events.clone()).collect();
+    let lacks = taken
+        .map(|taken| lacking(handled, &taken.concat(), source))
+        .unwrap_or_default();
     if !lacks.is_empty() {
-        let text = format!("handlers wait for events that the endpoint does not subscribe to: {}", lacks.join(", "));
-        add(ProblemKind::LacksEvents, text, "add them to the endpoint at the provider");
+        let text = format!(
+            "handlers wait for events that the endpoint does not subscribe to: {}",
+            lacks.join(", ")
+        );
+        add(
+            ProblemKind::LacksEvents,
+            text,
+            "add them to the endpoint at the provider",
+        );
     }
     found
 }
@@ -172,9 +312,14 @@ mod tests {
     use hookgate_config::{Mode, Settings};
 
     fn source(provider: &str, options: &str) -> (Source, SourceUrl) {
-        let text = format!("[source.s]\nprovider = '{provider}'\nsecrets = ['whsec_0123456789abcdef']\n{options}");
+        let text = format!(
+            "[source.s]\nprovider = '{provider}'\nsecrets = ['whsec_0123456789abcdef']\n{options}"
+        );
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
-        (Source::clone(&settings.sources["s"]), SourceUrl::of(&settings.sources["s"], &settings.server))
+        (
+            Source::clone(&settings.sources["s"]),
+            SourceUrl::of(&settings.sources["s"], &settings.server),
+        )
     }
 
     fn texts(texts: &[&str]) -> Vec<String> {
@@ -187,12 +332,19 @@ mod tests {
     #[test]
     fn a_url_is_the_sources_however_it_is_spelt() {
         let (_, url) = source("stripe", PUBLIC);
-        for own in [HERE, "https://{host}/x/in/s", "https://u:p@A.test:443/x/in/s/?a=b"] {
+        for own in [
+            HERE,
+            "https://{host}/x/in/s",
+            "https://u:p@A.test:443/x/in/s/?a=b",
+        ] {
             assert!(url.matches(own), "{own}");
         }
-        for other in
-            ["http://a.test/x/in/s", "https://a.test/x/in/s2", "https://a.test/x/in/s/t", "https://a.test/in/s"]
-        {
+        for other in [
+            "http://a.test/x/in/s",
+            "https://a.test/x/in/s2",
+            "https://a.test/x/in/s/t",
+            "https://a.test/in/s",
+        ] {
             assert!(!url.matches(other), "{other}");
         }
     }
@@ -200,8 +352,18 @@ mod tests {
     #[test]
     fn only_the_providers_own_types_can_be_lacking() {
         let (source, _) = source("github", PUBLIC);
-        let handled = texts(&["*", "issues.opened", "pull_request", "pull_request.*", "push", "invoice.paid"]);
-        assert_eq!(lacking(&handled, &texts(&["issues", "push"]), &source), ["pull_request"]);
+        let handled = texts(&[
+            "*",
+            "issues.opened",
+            "pull_request",
+            "pull_request.*",
+            "push",
+            "invoice.paid",
+        ]);
+        assert_eq!(
+            lacking(&handled, &texts(&["issues", "push"]), &source),
+            ["pull_request"]
+        );
         assert_eq!(lacking(&handled, &texts(&["*"]), &source), [""; 0]);
     }
 }

@@ -125,19 +125,43 @@ impl History {
     }
 
     /// Adds all the webhooks that a look has shown. Returns whether anything is new.
-    pub(super) fn note(&mut self, seen: &[(&Endpoint, State)], look: Look, credentials: &str) -> bool {
+    pub(super) fn note(
+        &mut self,
+        seen: &[(&Endpoint, State)],
+        look: Look,
+        credentials: &str,
+    ) -> bool {
         // Other credentials may be another account's, whose list has nothing of the webhooks that are gone.
-        let are_others = self.credentials.replace(credentials.to_owned()).is_some_and(|before| before != credentials);
+        let are_others = self
+            .credentials
+            .replace(credentials.to_owned())
+            .is_some_and(|before| before != credentials);
         let mut is_new = false;
-        for hook in self.hooks.iter_mut().filter(|hook| seen.iter().all(|(endpoint, _)| endpoint.id != hook.id)) {
+        for hook in self
+            .hooks
+            .iter_mut()
+            .filter(|hook| seen.iter().all(|(endpoint, _)| endpoint.id != hook.id))
+        {
             if let Some(last) = hook.state().cloned() {
                 hook.has_own_list |= are_others && !hook.is_deleted();
-                is_new |= hook.note(State { owner: Owner::Nobody, ..last }, hook.changed_at, look);
+                is_new |= hook.note(
+                    State {
+                        owner: Owner::Nobody,
+                        ..last
+                    },
+                    hook.changed_at,
+                    look,
+                );
             }
         }
         for (endpoint, state) in seen {
             let Some(hook) = self.hooks.iter_mut().find(|hook| hook.id == endpoint.id) else {
-                self.hooks.push(Hook::new(endpoint, state.clone(), look, self.looked_at.filter(|_| !are_others)));
+                self.hooks.push(Hook::new(
+                    endpoint,
+                    state.clone(),
+                    look,
+                    self.looked_at.filter(|_| !are_others),
+                ));
                 is_new = true;
                 continue;
             };
@@ -149,40 +173,73 @@ impl History {
             hook.created_at = endpoint.created_at.or(hook.created_at);
         }
         for hook in &mut self.hooks {
-            hook.spans.retain(|span| look.asked_at - span.until < REMEMBERED);
-            hook.spans.drain(..hook.spans.len().saturating_sub(MOST_SPANS));
+            hook.spans
+                .retain(|span| look.asked_at - span.until < REMEMBERED);
+            hook.spans
+                .drain(..hook.spans.len().saturating_sub(MOST_SPANS));
         }
-        self.hooks.retain(|hook| hook.spans.iter().any(|span| span.state.owner != Owner::Nobody));
+        self.hooks.retain(|hook| {
+            hook.spans
+                .iter()
+                .any(|span| span.state.owner != Owner::Nobody)
+        });
         self.looked_at = Some(look.asked_at);
         is_new
     }
 
     /// Whether the source has webhooks, and all of them are disabled.
     pub(super) fn is_asleep(&self) -> bool {
-        let own = || self.hooks.iter().filter_map(Hook::state).filter(|state| state.owner.is_own());
+        let own = || {
+            self.hooks
+                .iter()
+                .filter_map(Hook::state)
+                .filter(|state| state.owner.is_own())
+        };
         own().next().is_some() && own().all(|state| !state.is_enabled)
     }
 
     /// The history of the source's former name, which was complete up to `inherited`.
     pub(super) fn renamed(mut self, inherited: Option<DateTime<Utc>>) -> Self {
-        for span in self.hooks.iter_mut().flat_map(|hook| &mut hook.spans).filter(|span| span.state.owner.is_own()) {
+        for span in self
+            .hooks
+            .iter_mut()
+            .flat_map(|hook| &mut hook.spans)
+            .filter(|span| span.state.owner.is_own())
+        {
             span.state.owner = Owner::Renamed;
         }
-        Self { inherited, adopted: Vec::new(), ..self }
+        Self {
+            inherited,
+            adopted: Vec::new(),
+            ..self
+        }
     }
 
     /// When another webhook of the source took all that this one had, if this one has left.
     pub(super) fn replaced_at(&self, hook: &Hook) -> Option<DateTime<Utc>> {
         let (time, had) = (hook.left_at()?, &hook.own_spans().next_back()?.state.types);
-        let spans = self.hooks.iter().filter(|other| other.scope == hook.scope).flat_map(|other| &other.spans);
-        let lasts = |span: &&Span| time <= span.until.max(span.since) || Some(span.until) == self.looked_at;
-        let takes_all =
-            |span: &&Span| span.state.owner.is_own() && had.iter().all(|it| span.state.takes(&it.to_string()));
-        spans.filter(takes_all).filter(lasts).map(|span| span.since.max(time)).min()
+        let spans = self
+            .hooks
+            .iter()
+            .filter(|other| other.scope == hook.scope)
+            .flat_map(|other| &other.spans);
+        let lasts =
+            |span: &&Span| time <= span.until.max(span.since) || Some(span.until) == self.looked_at;
+        let takes_all = |span: &&Span| {
+            span.state.owner.is_own() && had.iter().all(|it| span.state.takes(&it.to_string()))
+        };
+        spans
+            .filter(takes_all)
+            .filter(lasts)
+            .map(|span| span.since.max(time))
+            .min()
     }
 
     /// The times in which a webhook's own list has nothing, because nothing was sent or the list is gone, and why.
-    pub(super) fn unlisted(&self, compared_to: DateTime<Utc>) -> Vec<(DateTime<Utc>, DateTime<Utc>, String)> {
+    pub(super) fn unlisted(
+        &self,
+        compared_to: DateTime<Utc>,
+    ) -> Vec<(DateTime<Utc>, DateTime<Utc>, String)> {
         let mut times = Vec::new();
         for hook in self.hooks.iter().filter(|hook| hook.has_own_list) {
             for (at, span) in hook.spans.iter().enumerate() {
@@ -193,9 +250,14 @@ impl History {
                     times.push((
                         since,
                         until,
-                        format!("{}, so the provider kept no events for it", hook.told(at, DISABLED)),
+                        format!(
+                            "{}, so the provider kept no events for it",
+                            hook.told(at, DISABLED)
+                        ),
                     ));
-                } else if span.state.owner == Owner::Nobody && hook.left_at() >= Some(compared_to.min(span.since)) {
+                } else if span.state.owner == Owner::Nobody
+                    && hook.left_at() >= Some(compared_to.min(span.since))
+                {
                     let until = self.replaced_at(hook).unwrap_or(span.until.max(span.since));
                     times.push((since.min(compared_to), until, hook.out_of_sight()));
                 }
@@ -208,23 +270,36 @@ impl History {
 
 impl Hook {
     /// `absent_at` is the time of the look before, which did not show it.
-    fn new(endpoint: &Endpoint, state: State, look: Look, absent_at: Option<DateTime<Utc>>) -> Self {
+    fn new(
+        endpoint: &Endpoint,
+        state: State,
+        look: Look,
+        absent_at: Option<DateTime<Utc>>,
+    ) -> Self {
         let since = match (endpoint.changed_at, endpoint.created_at) {
             // The options are taken at their word.
             _ if endpoint.is_described => DateTime::UNIX_EPOCH,
             (Some(changed), Some(created)) if changed <= created => created,
-            (changed, _) => changed.map_or(look.answered_at, end_of).min(look.answered_at),
+            (changed, _) => changed
+                .map_or(look.answered_at, end_of)
+                .min(look.answered_at),
         };
         Self {
             id: endpoint.id.clone(),
             scope: endpoint.scope,
             has_own_list: look.has_own_lists,
             // An own list has nothing from before, and the earlier look may have had other credentials.
-            created_at: endpoint.created_at.or(absent_at.filter(|_| !endpoint.is_described && !look.has_own_lists)),
+            created_at: endpoint
+                .created_at
+                .or(absent_at.filter(|_| !endpoint.is_described && !look.has_own_lists)),
             changed_at: endpoint.changed_at,
             first_seen_at: look.answered_at,
             details: endpoint.details.clone(),
-            spans: vec![Span { since, until: look.asked_at, state }],
+            spans: vec![Span {
+                since,
+                until: look.asked_at,
+                state,
+            }],
         }
     }
 
@@ -232,8 +307,10 @@ impl Hook {
     fn note(&mut self, state: State, changed_at: Option<DateTime<Utc>>, look: Look) -> bool {
         let before = std::mem::replace(&mut self.changed_at, changed_at);
         // The options were corrected, and the URL is the same.
-        for Span { state: earlier, .. } in
-            self.spans.iter_mut().filter(|_| state.owner.is_own() && !state.path.is_empty())
+        for Span { state: earlier, .. } in self
+            .spans
+            .iter_mut()
+            .filter(|_| state.owner.is_own() && !state.path.is_empty())
         {
             if matches!(earlier.owner, Owner::Stranger | Owner::Unclear)
                 && (&earlier.origin, &earlier.path) == (&state.origin, &state.path)
@@ -241,7 +318,9 @@ impl Hook {
                 earlier.owner = state.owner.clone();
             }
         }
-        let Some(last) = self.spans.last_mut() else { return false };
+        let Some(last) = self.spans.last_mut() else {
+            return false;
+        };
         if last.state.path.is_empty() {
             (last.state.origin, last.state.path) = (state.origin.clone(), state.path.clone());
         }
@@ -250,9 +329,16 @@ impl Hook {
             last.until = look.asked_at;
             return false;
         }
-        let since = dated.map_or(look.answered_at, end_of).min(look.answered_at).max(last.since);
+        let since = dated
+            .map_or(look.answered_at, end_of)
+            .min(look.answered_at)
+            .max(last.since);
         last.until = last.until.min(since);
-        self.spans.push(Span { since, until: look.asked_at, state });
+        self.spans.push(Span {
+            since,
+            until: look.asked_at,
+            state,
+        });
         true
     }
 
@@ -265,27 +351,41 @@ impl Hook {
     }
 
     pub(super) fn is_deleted(&self) -> bool {
-        self.state().is_some_and(|state| state.owner == Owner::Nobody)
+        self.state()
+            .is_some_and(|state| state.owner == Owner::Nobody)
     }
 
     /// The spans in which it was the source's, under any name.
     pub(super) fn own_spans(&self) -> impl DoubleEndedIterator<Item = &Span> {
-        self.spans.iter().filter(|span| span.state.owner.is_own_by_any_name())
+        self.spans
+            .iter()
+            .filter(|span| span.state.owner.is_own_by_any_name())
     }
 
     /// By when it had stopped being the source's, if it was and is no more.
     pub(super) fn left_at(&self) -> Option<DateTime<Utc>> {
-        let last = self.spans.iter().rposition(|span| span.state.owner.is_own_by_any_name())?;
+        let last = self
+            .spans
+            .iter()
+            .rposition(|span| span.state.owner.is_own_by_any_name())?;
         let renamed = self.first_seen_at.max(self.spans[last].since);
         (!self.is_own()).then(|| self.spans.get(last + 1).map_or(renamed, |next| next.since))
     }
 
     /// The times in which it was edited, and so may have had any URL. Oldest first.
     pub(super) fn edits(&self) -> impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)> {
-        let first =
-            self.created_at.filter(|_| self.changed_at.is_some()).zip(self.spans.first().map(|span| span.since));
-        let later = self.spans.windows(2).map(|pair| (pair[0].until, pair[1].since));
-        first.filter(|(created, since)| created < since).into_iter().chain(later)
+        let first = self
+            .created_at
+            .filter(|_| self.changed_at.is_some())
+            .zip(self.spans.first().map(|span| span.since));
+        let later = self
+            .spans
+            .windows(2)
+            .map(|pair| (pair[0].until, pair[1].since));
+        first
+            .filter(|(created, since)| created < since)
+            .into_iter()
+            .chain(later)
     }
 
     /// Whether the provider dates its edits, and tells each delivery's URL.
@@ -298,20 +398,36 @@ impl Hook {
     }
 
     pub(super) fn out_of_sight(&self) -> String {
-        format!("the endpoint {} was deleted or is out of the credentials' sight, and so are its events", self.id)
+        format!(
+            "the endpoint {} was deleted or is out of the credentials' sight, and so are its events",
+            self.id
+        )
     }
 
     /// Says `what` the webhook did in the span `at`. The text stays the same until the next edit.
     pub(super) fn told(&self, at: usize, what: &str) -> String {
-        format!("the endpoint {} {what} by {}", self.id, self.spans[at].since.format("%Y-%m-%d %H:%M:%S UTC"))
+        format!(
+            "the endpoint {} {what} by {}",
+            self.id,
+            self.spans[at].since.format("%Y-%m-%d %H:%M:%S UTC")
+        )
     }
 
     /// The endpoint whose lists have all that the webhook may have taken. `present` is what the provider shows now.
     /// Unless it is the source's only one, they have every type, because one list must order the events of all webhooks.
     pub(super) fn for_listing(&self, present: Option<&Endpoint>, history: &History) -> Endpoint {
         let is_alone = history.hooks.iter().filter(|hook| hook.is_own()).count() <= 1;
-        let edited = history.hooks.iter().flat_map(Self::edits).map(|(_, until)| until).max();
-        let deleted = || Endpoint { id: self.id.clone(), details: self.details.clone(), ..Endpoint::default() };
+        let edited = history
+            .hooks
+            .iter()
+            .flat_map(Self::edits)
+            .map(|(_, until)| until)
+            .max();
+        let deleted = || Endpoint {
+            id: self.id.clone(),
+            details: self.details.clone(),
+            ..Endpoint::default()
+        };
         let mut endpoint = present.cloned().unwrap_or_else(deleted);
         let settled = self.spans.last().map(|span| span.since);
         endpoint.other_types_until = if is_alone {
@@ -320,7 +436,11 @@ impl Hook {
             Some(DateTime::<Utc>::MAX_UTC)
         };
         let types = endpoint.events.get_or_insert_default();
-        for name in self.own_spans().flat_map(|span| &span.state.types).map(ToString::to_string) {
+        for name in self
+            .own_spans()
+            .flat_map(|span| &span.state.types)
+            .map(ToString::to_string)
+        {
             if !name.contains('*') && !types.contains(&name) {
                 types.push(name);
             }

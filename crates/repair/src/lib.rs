@@ -7,7 +7,10 @@
 //! Each step calls the next: `scheduler` → `turn` → `compare` → `sift`, and `recover` → `attempt`. They learn the
 //! webhooks from `survey`, which keeps their `history`. Their decisions are in `meant`, `owners`, `window`, `ties` and `ways`.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;

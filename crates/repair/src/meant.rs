@@ -76,13 +76,17 @@ impl Case<'_> {
         if self.outcome == Outcome::NoFailure && self.is_restored() {
             self.outcome = Outcome::Unknown;
         }
-        let is_early = !is_from(self.at, self.source.created_at) && self.history.inherited.is_none();
+        let is_early =
+            !is_from(self.at, self.source.created_at) && self.history.inherited.is_none();
         if is_early && !matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere) {
             return Meant::Not;
         }
         let visit = self.visit();
         if self.outcome == Outcome::FailedSomewhere
-            && !self.others().flat_map(|hook| &hook.spans).any(|span| span.state.takes(self.event_type))
+            && !self
+                .others()
+                .flat_map(|hook| &hook.spans)
+                .any(|span| span.state.takes(self.event_type))
         {
             self.outcome = Outcome::Failed;
         }
@@ -91,17 +95,23 @@ impl Case<'_> {
         match (known.or(visit).unwrap_or(Meant::Not), self.sent_to) {
             (Meant::Not, _) | (_, Some(Owner::Source(_))) => Meant::Not,
             (_, Some(Owner::Stranger)) if self.outcome == Outcome::NoFailure => Meant::Not,
-            (_, Some(Owner::Stranger)) => perhaps(format!("the endpoint {id} had another URL when they were sent")),
-            (Meant::Surely, _) | (_, Some(Owner::Here)) => self.objection().map_or(Meant::Surely, perhaps),
+            (_, Some(Owner::Stranger)) => perhaps(format!(
+                "the endpoint {id} had another URL when they were sent"
+            )),
+            (Meant::Surely, _) | (_, Some(Owner::Here)) => {
+                self.objection().map_or(Meant::Surely, perhaps)
+            }
             (doubt, _) => doubt,
         }
     }
 
     /// What [`Meant::Surely`] rests on, if the provider can't confirm it.
     pub(super) fn assumption(&self) -> Option<&'static str> {
-        let has_failed = self.is_pending || matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere);
+        let has_failed =
+            self.is_pending || matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere);
         let is_dated = self.hook.changed_at.is_some() || self.sent_to.is_some();
-        let is_older = self.hook.created_at < Some(self.source.created_at) && !self.source.is_endpoint;
+        let is_older =
+            self.hook.created_at < Some(self.source.created_at) && !self.source.is_endpoint;
         if !has_failed && !self.was_reached() && is_older {
             Some("the source's URL already led to this gateway, though no webhook had arrived yet")
         } else if !is_dated && (!has_failed || self.at < self.hook.first_seen_at) {
@@ -112,18 +122,35 @@ impl Case<'_> {
     }
 
     fn is_restored(&self) -> bool {
-        self.history.restored.is_some_and(|(since, until)| is_from(self.at, since) && self.at < until)
+        self.history
+            .restored
+            .is_some_and(|(since, until)| is_from(self.at, since) && self.at < until)
     }
 
     /// The doubt about an event that failed while a webhook was edited, which may have come here and left between two looks.
     fn visit(&self) -> Option<Meant> {
         let may_have_failed_here = |hook: &&Hook| match self.outcome {
-            Outcome::Failed => hook.id == self.hook.id && hook.is_traceable() && self.sent_to.is_none_or(Owner::is_own),
-            Outcome::FailedSomewhere => hook.scope == self.hook.scope && self.is_handled && !self.is_covered(),
+            Outcome::Failed => {
+                hook.id == self.hook.id
+                    && hook.is_traceable()
+                    && self.sent_to.is_none_or(Owner::is_own)
+            }
+            Outcome::FailedSomewhere => {
+                hook.scope == self.hook.scope && self.is_handled && !self.is_covered()
+            }
             Outcome::Unknown | Outcome::NoFailure => false,
         };
-        let is_edited = |hook: &&Hook| hook.edits().any(|(since, until)| is_from(self.at, since) && self.at <= until);
-        let id = &self.history.hooks.iter().filter(is_edited).find(may_have_failed_here)?.id;
+        let is_edited = |hook: &&Hook| {
+            hook.edits()
+                .any(|(since, until)| is_from(self.at, since) && self.at <= until)
+        };
+        let id = &self
+            .history
+            .hooks
+            .iter()
+            .filter(is_edited)
+            .find(may_have_failed_here)?
+            .id;
         Some(perhaps(format!(
             "they failed while the endpoint {id} was edited, which may have pointed here for a while"
         )))
@@ -135,14 +162,30 @@ impl Case<'_> {
         let differs = |outcome| Self { outcome, ..self }.judge() != verdict;
         self.hook.has_own_list && matches!(verdict, Meant::Perhaps(_))
             || self.outcome == Outcome::Unknown
-                && !(verdict == Meant::Surely && self.is_unedited_since() && (self.is_pending || self.was_reached()))
-                && [Outcome::Failed, Outcome::FailedSomewhere, Outcome::NoFailure].into_iter().any(differs)
+                && !(verdict == Meant::Surely
+                    && self.is_unedited_since()
+                    && (self.is_pending || self.was_reached()))
+                && [
+                    Outcome::Failed,
+                    Outcome::FailedSomewhere,
+                    Outcome::NoFailure,
+                ]
+                .into_iter()
+                .any(differs)
     }
 
     /// Whether it is from before the source had a webhook, and of a type that this one then took.
     pub(super) fn is_before_source(self) -> bool {
-        let spans = self.history.hooks.iter().filter(|hook| !hook.has_lost_its_list()).flat_map(|hook| &hook.spans);
-        let first = spans.filter(|span| span.state.owner == Owner::Here).map(|span| span.since).min();
+        let spans = self
+            .history
+            .hooks
+            .iter()
+            .filter(|hook| !hook.has_lost_its_list())
+            .flat_map(|hook| &hook.spans);
+        let first = spans
+            .filter(|span| span.state.owner == Owner::Here)
+            .map(|span| span.since)
+            .min();
         let first = first.map(|first| first.max(self.source.created_at));
         let then = self.hook.spans.iter().rfind(|span| span.since <= self.at);
         first.is_none_or(|first| self.at < first)
@@ -153,34 +196,55 @@ impl Case<'_> {
     /// Whether the provider says that the webhook has been the source's, and unchanged, since the event.
     fn is_unedited_since(&self) -> bool {
         let holds = |span: &Span| {
-            let is_settled = Some(span.since) == self.hook.created_at || span.since + SETTLED <= self.at;
-            span.state.owner == Owner::Here && is_settled && (span.since <= self.at || self.is_of_first_second())
+            let is_settled =
+                Some(span.since) == self.hook.created_at || span.since + SETTLED <= self.at;
+            span.state.owner == Owner::Here
+                && is_settled
+                && (span.since <= self.at || self.is_of_first_second())
         };
-        self.hook.changed_at.is_some_and(|changed| is_from(self.at, changed))
+        self.hook
+            .changed_at
+            .is_some_and(|changed| is_from(self.at, changed))
             && self.hook.spans.last().is_some_and(holds)
     }
 
     fn others(&self) -> impl Iterator<Item = &Hook> {
-        self.history.hooks.iter().filter(|hook| hook.id != self.hook.id)
+        self.history
+            .hooks
+            .iter()
+            .filter(|hook| hook.id != self.hook.id)
     }
 
     /// Whether another of the source's webhooks may have taken the event, so that the verdict is that one's.
     fn is_covered(&self) -> bool {
         let covers = |hook: &Hook| {
             let around = |at: &usize| {
-                hook.spans[..*at].last().is_none_or(|before| before.until < end_of(self.at))
-                    && hook.spans.get(at + 1).is_none_or(|next| self.at < next.since)
+                hook.spans[..*at]
+                    .last()
+                    .is_none_or(|before| before.until < end_of(self.at))
+                    && hook
+                        .spans
+                        .get(at + 1)
+                        .is_none_or(|next| self.at < next.since)
             };
-            let takes = |state: &State| state.owner.is_own() && state.is_enabled && state.takes(self.event_type);
+            let takes = |state: &State| {
+                state.owner.is_own() && state.is_enabled && state.takes(self.event_type)
+            };
             hook.created_at <= Some(self.at)
-                && (0..hook.spans.len()).filter(around).all(|at| takes(&hook.spans[at].state))
+                && (0..hook.spans.len())
+                    .filter(around)
+                    .all(|at| takes(&hook.spans[at].state))
         };
-        self.others().filter(|hook| hook.scope == self.hook.scope).any(covers)
+        self.others()
+            .filter(|hook| hook.scope == self.hook.scope)
+            .any(covers)
     }
 
     /// Whether a webhook had reached the source by then. Before, another receiver may have had its URL.
     fn was_reached(&self) -> bool {
-        self.history.reached_at.is_some_and(|first| first <= end_of(self.at))
+        self.history
+            .reached_at
+            .is_some_and(|first| first <= end_of(self.at))
     }
 
     fn is_taken(&self, state: &State) -> bool {
@@ -189,14 +253,27 @@ impl Case<'_> {
 
     fn by_history(&self) -> Meant {
         let spans = &self.hook.spans;
-        if self.hook.created_at.is_some_and(|created| !is_from(self.at, created)) {
+        if self
+            .hook
+            .created_at
+            .is_some_and(|created| !is_from(self.at, created))
+        {
             return Meant::Not;
         }
         let ended = spans.iter().position(|span| end_of(self.at) <= span.until);
         let last = ended.unwrap_or(spans.len().saturating_sub(1));
-        let is_untraced = self.outcome == Outcome::Unknown && end_of(self.at) == self.at && spans.len() > 1;
-        let earliest = if is_untraced { self.at - UNDER_WAY } else { self.at };
-        match spans.iter().rposition(|span| span.since <= earliest).or(self.is_of_first_second().then_some(0)) {
+        let is_untraced =
+            self.outcome == Outcome::Unknown && end_of(self.at) == self.at && spans.len() > 1;
+        let earliest = if is_untraced {
+            self.at - UNDER_WAY
+        } else {
+            self.at
+        };
+        match spans
+            .iter()
+            .rposition(|span| span.since <= earliest)
+            .or(self.is_of_first_second().then_some(0))
+        {
             Some(first) if first >= last => self.within(first),
             Some(first) => self.across_edit(first, last),
             None => self.before_history(last),
@@ -206,32 +283,59 @@ impl Case<'_> {
     /// Whether it is from the second in which the webhook's history begins, and no other webhook can have got it instead.
     fn is_of_first_second(&self) -> bool {
         let is_unedited = self.hook.changed_at <= self.hook.created_at;
-        let is_new = self.hook.created_at.is_some_and(|created| self.at < created);
-        let mut spans =
-            self.history.hooks.iter().filter(|hook| is_new || hook.id == self.hook.id).flat_map(|hook| &hook.spans);
-        let is_beside = |span: &Span| span.state.owner == Owner::Here && is_from(self.at, span.since);
+        let is_new = self
+            .hook
+            .created_at
+            .is_some_and(|created| self.at < created);
+        let mut spans = self
+            .history
+            .hooks
+            .iter()
+            .filter(|hook| is_new || hook.id == self.hook.id)
+            .flat_map(|hook| &hook.spans);
+        let is_beside =
+            |span: &Span| span.state.owner == Owner::Here && is_from(self.at, span.since);
         is_unedited && spans.all(is_beside)
     }
 
     /// The verdict if the event happened in this span.
     fn within(&self, at: usize) -> Meant {
-        let Some(Span { state, .. }) = self.hook.spans.get(at) else { return Meant::Not };
+        let Some(Span { state, .. }) = self.hook.spans.get(at) else {
+            return Meant::Not;
+        };
         let id = &self.hook.id;
-        let was_own = self.hook.spans[..at].iter().rev().map(|span| &span.state.owner);
-        let was_own = was_own.take_while(|owner| !matches!(owner, Owner::Source(_))).any(Owner::is_own_by_any_name);
-        let is_retried_in = |span: &Span| (self.at..self.at + self.source.retries.max(BY_HAND)).contains(&span.since);
-        let has_own_path = self.hook.own_spans().any(|span| span.state.path == state.path);
-        let is_added = |span: &Span| state.path.is_empty() && state.owner.is_own() && self.is_taken(&span.state);
+        let was_own = self.hook.spans[..at]
+            .iter()
+            .rev()
+            .map(|span| &span.state.owner);
+        let was_own = was_own
+            .take_while(|owner| !matches!(owner, Owner::Source(_)))
+            .any(Owner::is_own_by_any_name);
+        let is_retried_in = |span: &Span| {
+            (self.at..self.at + self.source.retries.max(BY_HAND)).contains(&span.since)
+        };
+        let has_own_path = self
+            .hook
+            .own_spans()
+            .any(|span| span.state.path == state.path);
+        let is_added = |span: &Span| {
+            state.path.is_empty() && state.owner.is_own() && self.is_taken(&span.state)
+        };
         let was_sent = self.hook.has_own_list || self.outcome == Outcome::Failed;
         let lasting = |what: &str, so: &str| {
-            Meant::Perhaps(Doubt { why: format!("{}, {so}", self.hook.told(at, what)), lasts: true })
+            Meant::Perhaps(Doubt {
+                why: format!("{}, {so}", self.hook.told(at, what)),
+                lasts: true,
+            })
         };
         match state.owner {
             _ if !self.is_taken(state)
                 && self.outcome != Outcome::NoFailure
                 && self.hook.spans[at..].iter().any(is_added) =>
             {
-                perhaps(format!("the endpoint {id} may have taken their type before `repair.events` did"))
+                perhaps(format!(
+                    "the endpoint {id} may have taken their type before `repair.events` did"
+                ))
             }
             _ if !self.is_taken(state) => Meant::Not,
             Owner::Here | Owner::Unclear | Owner::Renamed if !state.is_enabled && !was_sent => {
@@ -242,22 +346,34 @@ impl Case<'_> {
                 }
             }
             Owner::Here => Meant::Surely,
-            Owner::Unclear if self.outcome == Outcome::Failed && self.source.retries.is_zero() => Meant::Surely,
+            Owner::Unclear if self.outcome == Outcome::Failed && self.source.retries.is_zero() => {
+                Meant::Surely
+            }
             Owner::Unclear => perhaps(format!(
                 "the endpoint {id} pointed to {}, which may have handled them (if that is this gateway, set `public_url`)",
                 state.origin
             )),
             Owner::Renamed if self.hook.is_own() => Meant::Surely,
             _ if self.at >= self.source.created_at && self.is_covered() => Meant::Not,
-            Owner::Renamed => perhaps(format!("the endpoint {id} pointed to another name of the source")),
-            Owner::Stranger if was_own && self.outcome != Outcome::NoFailure => {
-                lasting(&format!("pointed to {}", state.origin), "which may have handled them")
-            }
-            Owner::Stranger if self.outcome == Outcome::Failed && self.hook.own_spans().any(is_retried_in) => perhaps(
-                format!("they failed at the former URL of the endpoint {id}, and no retry has arrived here yet"),
+            Owner::Renamed => perhaps(format!(
+                "the endpoint {id} pointed to another name of the source"
+            )),
+            Owner::Stranger if was_own && self.outcome != Outcome::NoFailure => lasting(
+                &format!("pointed to {}", state.origin),
+                "which may have handled them",
             ),
+            Owner::Stranger
+                if self.outcome == Outcome::Failed && self.hook.own_spans().any(is_retried_in) =>
+            {
+                perhaps(format!(
+                    "they failed at the former URL of the endpoint {id}, and no retry has arrived here yet"
+                ))
+            }
             Owner::Stranger if has_own_path && self.outcome != Outcome::NoFailure => {
-                perhaps(format!("the endpoint {id} had the source's path, but at {}", state.origin))
+                perhaps(format!(
+                    "the endpoint {id} had the source's path, but at {}",
+                    state.origin
+                ))
             }
             Owner::Nobody if was_own => lasting("was deleted", "and another may have got them"),
             _ => Meant::Not,
@@ -270,11 +386,18 @@ impl Case<'_> {
         // The edit was undone, or was of something that repair does not see, such as the secret.
         let is_hidden = spans.windows(2).any(|pair| pair[0].state == pair[1].state);
         if verdicts.iter().all(|verdict| *verdict == Meant::Surely) {
-            return if is_hidden || self.hook.is_traceable() { self.edited() } else { Meant::Surely };
+            return if is_hidden || self.hook.is_traceable() {
+                self.edited()
+            } else {
+                Meant::Surely
+            };
         }
         if verdicts.iter().all(|verdict| *verdict == Meant::Not) {
             // The URL and the types may have changed one after the other.
-            return self.unless_unrelated(spans, is_hidden || spans.iter().any(|span| self.is_taken(&span.state)));
+            return self.unless_unrelated(
+                spans,
+                is_hidden || spans.iter().any(|span| self.is_taken(&span.state)),
+            );
         }
         if self.went_elsewhere(spans) {
             return Meant::Not;
@@ -283,7 +406,9 @@ impl Case<'_> {
             return self.within(last);
         }
         // A dismissal does not cover what may have come after its cause had ended.
-        Some(self.within(last)).filter(|verdict| matches!(verdict, Meant::Perhaps(_))).unwrap_or_else(|| self.edited())
+        Some(self.within(last))
+            .filter(|verdict| matches!(verdict, Meant::Perhaps(_)))
+            .unwrap_or_else(|| self.edited())
     }
 
     /// Whether it is from the second in which the webhook was first seen here, and has failed.
@@ -291,7 +416,9 @@ impl Case<'_> {
     fn is_of_arrival(&self, spans: &[Span]) -> bool {
         let [former, own] = spans else { return false };
         (&former.state.owner, &own.state.owner) == (&Owner::Stranger, &Owner::Here)
-            && spans.iter().all(|span| span.state.is_enabled && self.is_taken(&span.state))
+            && spans
+                .iter()
+                .all(|span| span.state.is_enabled && self.is_taken(&span.state))
             && self.hook.spans.len() == 2
             && own.since < end_of(self.at)
             && self.outcome == Outcome::Failed
@@ -302,12 +429,17 @@ impl Case<'_> {
         let spans = self.hook.spans.get(..=last).unwrap_or_default();
         let is_dated = self.hook.changed_at.is_some();
         // It may have been another customer's.
-        let is_newcomer = self.others().any(|hook| hook.first_seen_at < self.hook.first_seen_at);
-        let is_unknown =
-            self.source.is_endpoint && (is_newcomer || self.hook.created_at.is_none() && !self.was_reached());
+        let is_newcomer = self
+            .others()
+            .any(|hook| hook.first_seen_at < self.hook.first_seen_at);
+        let is_unknown = self.source.is_endpoint
+            && (is_newcomer || self.hook.created_at.is_none() && !self.was_reached());
         let id = &self.hook.id;
         if (0..=last).all(|at| self.within(at) == Meant::Not) {
-            self.unless_unrelated(spans, is_dated && self.hook.changed_at > self.hook.created_at)
+            self.unless_unrelated(
+                spans,
+                is_dated && self.hook.changed_at > self.hook.created_at,
+            )
         } else if is_dated && !self.was_reached() && self.went_elsewhere(spans) {
             Meant::Not
         } else if !is_dated && !self.is_shared && !is_unknown && self.outcome == Outcome::Failed {
@@ -326,7 +458,11 @@ impl Case<'_> {
             Outcome::Unknown => may_differ && self.is_handled,
             Outcome::NoFailure => false,
         };
-        if is_suspect && spans.iter().any(|span| span.state.owner.is_own()) { self.edited() } else { Meant::Not }
+        if is_suspect && spans.iter().any(|span| span.state.owner.is_own()) {
+            self.edited()
+        } else {
+            Meant::Not
+        }
     }
 
     /// What has neither failed nor arrived was not sent here. But disabling or deleting a webhook may drop its failures.
@@ -344,9 +480,13 @@ impl Case<'_> {
 
     /// Why an event that was sent to the source's URL must not run by itself.
     fn objection(&self) -> Option<String> {
-        let Self { hook, source, at, .. } = *self;
+        let Self {
+            hook, source, at, ..
+        } = *self;
         let id = &hook.id;
-        let was_closed = |times: &[DateTime<Utc>]| is_from(at, times[0]) && times.get(1).is_none_or(|end| at < *end);
+        let was_closed = |times: &[DateTime<Utc>]| {
+            is_from(at, times[0]) && times.get(1).is_none_or(|end| at < *end)
+        };
         let may_have_left = |pair: &[Span]| {
             let is_hidden = pair[0].state == pair[1].state && self.outcome == Outcome::Unknown;
             (is_hidden || !pair[1].state.owner.is_own_by_any_name())
@@ -363,11 +503,17 @@ impl Case<'_> {
         } else if source.closed.chunks(2).any(was_closed) {
             Some("the source was disabled in hookgate at the time".to_owned())
         } else if hook.is_deleted() {
-            Some(format!("the endpoint {id} was deleted, and another may have got them"))
+            Some(format!(
+                "the endpoint {id} was deleted, and another may have got them"
+            ))
         } else if !source.retries.is_zero() && hook.spans.windows(2).any(may_have_left) {
-            Some(format!("the endpoint {id} was edited or moved since, so the provider may retry them at another URL"))
+            Some(format!(
+                "the endpoint {id} was edited or moved since, so the provider may retry them at another URL"
+            ))
         } else if !self.was_reached() && hook.spans.iter().all(|span| span.state.path.is_empty()) {
-            Some(format!("no webhook had arrived yet, and the credentials may not see where the endpoint {id} points"))
+            Some(format!(
+                "no webhook had arrived yet, and the credentials may not see where the endpoint {id} points"
+            ))
         } else if self.outcome == Outcome::NoFailure && !is_vouched {
             Some(format!(
                 "the provider shows no failure to deliver them, so another receiver may have got them from the endpoint {id}"

@@ -28,37 +28,66 @@ pub enum OpenError {
 impl Kind {
     /// The kind of the provider with this name in the catalogue.
     pub fn of(provider: &str) -> Option<&'static Self> {
-        KINDS.iter().copied().find(|kind| kind.rules.provider == provider)
+        KINDS
+            .iter()
+            .copied()
+            .find(|kind| kind.rules.provider == provider)
     }
 }
 
 /// Refuses what [`open`] refuses. Of a template only the connection is checked, because its endpoints bring the rest.
-pub fn check(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<(), OpenError> {
+pub fn check(
+    source: &SourceSettings,
+    settings: &Settings,
+    resolver: Resolver,
+) -> Result<(), OpenError> {
     let Some(repair) = source.repair.as_ref().filter(|_| source.template) else {
         return open(source, settings, resolver).map(drop);
     };
-    let url = repair.api_url.as_ref().map_or("https://unknown.invalid", |url| url.as_str());
+    let url = repair
+        .api_url
+        .as_ref()
+        .map_or("https://unknown.invalid", |url| url.as_str());
     let url = Url::parse(url).map_err(BoxError::from)?;
-    Client::new(url, repair.connection(), &Dialer::of(&settings.outbound, resolver))?;
+    Client::new(
+        url,
+        repair.connection(),
+        &Dialer::of(&settings.outbound, resolver),
+    )?;
     Ok(())
 }
 
 /// Makes no request, and needs no database. The result keeps to the provider's rates, or to `repair.rate`, and holds
 /// the provider's pauses and temporary tokens: keep it for as long as the settings stay the same.
-pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) -> Result<PacedApi, OpenError> {
+pub fn open(
+    source: &SourceSettings,
+    settings: &Settings,
+    resolver: Resolver,
+) -> Result<PacedApi, OpenError> {
     let repair = source.repair.as_ref().ok_or(OpenError::NotSet)?;
     let provider = &source.provider.name;
     let kind = Kind::of(provider).ok_or_else(|| OpenError::Provider(provider.to_string()))?;
     let usual = (kind.rules.check)(repair).map_err(BoxError::from)?;
     let url = match &repair.api_url {
         Some(url) => Url::clone(url),
-        None => usual.parse().map_err(|_| BoxError::from(format!("{usual} is not a URL: set `repair.api_url`")))?,
+        None => usual
+            .parse()
+            .map_err(|_| BoxError::from(format!("{usual} is not a URL: set `repair.api_url`")))?,
     };
     // Names are judged when they are resolved.
-    if let Ok(address) = url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse() {
+    if let Ok(address) = url
+        .host_str()
+        .unwrap_or_default()
+        .trim_matches(['[', ']'])
+        .parse()
+    {
         judge(Controller::Operator, address, &settings.outbound.allow)?;
     }
-    let client = Client::new(url, repair.connection(), &Dialer::of(&settings.outbound, resolver))?;
+    let client = Client::new(
+        url,
+        repair.connection(),
+        &Dialer::of(&settings.outbound, resolver),
+    )?;
     let api = (kind.open)(repair, client.clone());
     let mut abilities = api.abilities();
     if let Some(rate) = repair.rate {
@@ -66,7 +95,11 @@ pub fn open(source: &SourceSettings, settings: &Settings, resolver: Resolver) ->
         abilities.resends = abilities.resends.map(|_| rate);
     }
     client.keep_to(abilities.reads, abilities.resends, api.resend_budget());
-    Ok(PacedApi { provider: api, abilities, client })
+    Ok(PacedApi {
+        provider: api,
+        abilities,
+        client,
+    })
 }
 
 /// A provider's API, with the client that it uses.

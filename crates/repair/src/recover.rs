@@ -57,7 +57,9 @@ impl Recovery {
     }
 
     pub(super) fn take(&mut self, key: &[u8; 16]) -> Option<Webhook> {
-        self.kept.remove(key).inspect(|webhook| self.kept_bytes -= webhook.body.len())
+        self.kept
+            .remove(key)
+            .inspect(|webhook| self.kept_bytes -= webhook.body.len())
     }
 }
 
@@ -78,7 +80,8 @@ impl Progress {
         let wait = backoff(PATIENCE, due.tries, LONGEST_WAIT);
         let tried = tried.inspect_err(|trouble| match trouble {
             // A limit or wrong credentials are no fault of this event.
-            Trouble::Api(error) if matches!(error.kind(), ErrorKind::Limited | ErrorKind::Credentials) => {}
+            Trouble::Api(error)
+                if matches!(error.kind(), ErrorKind::Limited | ErrorKind::Credentials) => {}
             Trouble::Api(_) | Trouble::Unreached(_) if due.tries >= TRIES_IN_PLACE => {
                 self.postpone(due, wait, false, Some(&trouble.text()));
             }
@@ -86,10 +89,17 @@ impl Progress {
         })?;
         match tried {
             Tried::Resent(unfetched) => {
-                let also = unfetched.map(|why| format!("it can't be fetched ({why}), and ")).unwrap_or_default();
+                let also = unfetched
+                    .map(|why| format!("it can't be fetched ({why}), and "))
+                    .unwrap_or_default();
                 let problem = (due.resends > 0).then(|| also + NOT_ARRIVED);
                 self.has_got_on = true;
-                self.postpone(due, backoff(PATIENCE, due.resends, LONGEST_WAIT), true, problem.as_deref());
+                self.postpone(
+                    due,
+                    backoff(PATIENCE, due.resends, LONGEST_WAIT),
+                    true,
+                    problem.as_deref(),
+                );
             }
             Tried::Fetched(_) => {}
             Tried::Doubted(doubt) => self.doubted.entry(doubt).or_default().push(due.event.key),
@@ -102,7 +112,12 @@ impl Progress {
 
     fn postpone(&mut self, due: &Due, wait: Duration, was_resent: bool, problem: Option<&str>) {
         let problem = problem.map(|problem| storable(problem, TEXT));
-        self.postponed.push(Postponed { key: due.event.key, wait, was_resent, problem });
+        self.postponed.push(Postponed {
+            key: due.event.key,
+            wait,
+            was_resent,
+            problem,
+        });
     }
 }
 
@@ -113,10 +128,20 @@ impl Turn<'_> {
         let (mut tx, standing) = self.begin().await?;
         self.settle(&mut tx, true, &[]).await?;
         if let Ok(api) = self.api() {
-            api.client.resume(&sources::paces(&mut tx, source).await?, standing.now);
-            let memory = Bound::of_memory(standing.now, api.abilities.keeps, sources::receipts_from(&mut tx).await?);
+            api.client
+                .resume(&sources::paces(&mut tx, source).await?, standing.now);
+            let memory = Bound::of_memory(
+                standing.now,
+                api.abilities.keeps,
+                sources::receipts_from(&mut tx).await?,
+            );
             let old = missing::older(&mut tx, source, memory.at).await?;
-            self.give_up(&mut tx, &old, &format!("they were not recovered in time, and {}", memory.why)).await?;
+            self.give_up(
+                &mut tx,
+                &old,
+                &format!("they were not recovered in time, and {}", memory.why),
+            )
+            .await?;
         }
         Ok(tx.commit().await?)
     }
@@ -137,8 +162,12 @@ impl Turn<'_> {
         tx.commit().await?;
         let absent = self.absent(&batch).await?;
         let mut progress = Progress::default();
-        let (batch, known): (Vec<Due>, Vec<Due>) = batch.into_iter().partition(|due| absent.contains(&due.event.key));
-        progress.needless.extend(known.iter().map(|due| (due.event.key, due.resends > 0)));
+        let (batch, known): (Vec<Due>, Vec<Due>) = batch
+            .into_iter()
+            .partition(|due| absent.contains(&due.event.key));
+        progress
+            .needless
+            .extend(known.iter().map(|due| (due.event.key, due.resends > 0)));
         let tried = self.try_batch(&batch, &mut progress).await;
         self.store(progress).await?;
         tried.map(Some)
@@ -149,9 +178,15 @@ impl Turn<'_> {
         let survey = self.surveyed(Duration::MAX).await?;
         let (mut tx, _) = self.begin().await?;
         let mut absent = HashSet::new();
-        for endpoint in batch.iter().map(|due| &due.event.endpoint).collect::<HashSet<_>>() {
+        for endpoint in batch
+            .iter()
+            .map(|due| &due.event.endpoint)
+            .collect::<HashSet<_>>()
+        {
             let own = batch.iter().filter(|due| due.event.endpoint == *endpoint);
-            let events = own.map(|due| (due.event.key, due.event.happened_at)).collect();
+            let events = own
+                .map(|due| (due.event.key, due.event.happened_at))
+                .collect();
             let sources = [vec![self.claim.source], survey.receivers(endpoint)].concat();
             absent.extend(unknown_to(&mut tx, &sources, events).await?);
         }
@@ -160,7 +195,11 @@ impl Turn<'_> {
     }
 
     /// Returns how long the next batch must wait.
-    async fn try_batch(&mut self, batch: &[Due], progress: &mut Progress) -> Result<Duration, Trouble> {
+    async fn try_batch(
+        &mut self,
+        batch: &[Due],
+        progress: &mut Progress,
+    ) -> Result<Duration, Trouble> {
         let began = *self.recovery.batch_at.insert(Instant::now());
         let mut fetched = Vec::new();
         let mut bytes = 0;
@@ -177,7 +216,10 @@ impl Turn<'_> {
             if !fetched.is_empty() && self.situation(0)?.ways().first() == Some(&Way::Resend) {
                 self.record(&std::mem::take(&mut fetched), progress).await?;
             }
-            if !matches!(outcome, Ok(Duration::ZERO)) || bytes >= RECORDED_BYTES || began.elapsed() >= BATCH.1 {
+            if !matches!(outcome, Ok(Duration::ZERO))
+                || bytes >= RECORDED_BYTES
+                || began.elapsed() >= BATCH.1
+            {
                 break;
             }
         }
@@ -187,15 +229,32 @@ impl Turn<'_> {
         outcome
     }
 
-    async fn record(&mut self, fetched: &[(&Due, Webhook)], progress: &mut Progress) -> Result<(), Trouble> {
+    async fn record(
+        &mut self,
+        fetched: &[(&Due, Webhook)],
+        progress: &mut Progress,
+    ) -> Result<(), Trouble> {
         // The source may have been disabled or deleted while the provider answered.
         self.begin().await?.0.commit().await?;
         let mut events = Vec::new();
         for (Due { event, .. }, Webhook { headers, body }) in fetched {
-            events.push(Fetched { key: &event.event_id, happened_at: event.happened_at, headers, body: body.clone() });
+            events.push(Fetched {
+                key: &event.event_id,
+                happened_at: event.happened_at,
+                headers,
+                body: body.clone(),
+            });
         }
-        let outcomes = self.tools.receiving.record_fetched(&self.claim.name, events).await;
-        for (n, outcome) in outcomes.map_err(|_| Trouble::NotRecorded)?.into_iter().enumerate() {
+        let outcomes = self
+            .tools
+            .receiving
+            .record_fetched(&self.claim.name, events)
+            .await;
+        for (n, outcome) in outcomes
+            .map_err(|_| Trouble::NotRecorded)?
+            .into_iter()
+            .enumerate()
+        {
             let due = fetched[n].0;
             match outcome.map_err(|_| Trouble::NotRecorded)? {
                 // Its receipt removes it.
@@ -203,8 +262,12 @@ impl Turn<'_> {
                     progress.has_got_on = true;
                     progress.postpone(due, backoff(PATIENCE, due.tries, LONGEST_WAIT), false, None);
                 }
-                Admission::Known | Admission::Handshake => progress.needless.push((due.event.key, due.resends > 0)),
-                Admission::Refused(why) => _ = progress.note(due, self.try_event(due, Some(&why)).await)?,
+                Admission::Known | Admission::Handshake => {
+                    progress.needless.push((due.event.key, due.resends > 0))
+                }
+                Admission::Refused(why) => {
+                    _ = progress.note(due, self.try_event(due, Some(&why)).await)?
+                }
             }
         }
         Ok(())
@@ -231,10 +294,19 @@ impl Turn<'_> {
     }
 
     /// Drops the events that have arrived or are `needless`, and counts those that repair has brought.
-    async fn settle(&mut self, tx: &mut PgConnection, all: bool, needless: &[([u8; 16], bool)]) -> sqlx::Result<()> {
+    async fn settle(
+        &mut self,
+        tx: &mut PgConnection,
+        all: bool,
+        needless: &[([u8; 16], bool)],
+    ) -> sqlx::Result<()> {
         let source = self.claim.source;
         let arrived = missing::settle(tx, source, all).await?;
-        let keys: Vec<_> = arrived.iter().map(|event| event.key).chain(needless.iter().map(|(key, _)| *key)).collect();
+        let keys: Vec<_> = arrived
+            .iter()
+            .map(|event| event.key)
+            .chain(needless.iter().map(|(key, _)| *key))
+            .collect();
         if keys.is_empty() {
             return Ok(());
         }
@@ -247,8 +319,10 @@ impl Turn<'_> {
         if arrived.iter().any(|event| event.was_lost) {
             gaps::recount(tx, source).await?;
         }
-        let recovered: Vec<_> =
-            arrived.iter().filter(|event| event.was_tried && !needless.contains(&(event.key, false))).collect();
+        let recovered: Vec<_> = arrived
+            .iter()
+            .filter(|event| event.was_tried && !needless.contains(&(event.key, false)))
+            .collect();
         let events = recovered.len();
         if events > 0 {
             let were_missed = recovered.iter().any(|event| !event.was_in_flight);
@@ -258,13 +332,23 @@ impl Turn<'_> {
         Ok(())
     }
 
-    async fn give_up(&self, tx: &mut PgConnection, keys: &[[u8; 16]], reason: &str) -> sqlx::Result<()> {
+    async fn give_up(
+        &self,
+        tx: &mut PgConnection,
+        keys: &[[u8; 16]],
+        reason: &str,
+    ) -> sqlx::Result<()> {
         if keys.is_empty() {
             return Ok(());
         }
         let reason = storable(reason, TEXT);
         gaps::add_events(tx, self.claim.source, keys, &reason, None).await?;
-        tracing::error!(source = self.claim.name, events = keys.len(), reason, "repair.gap: events can't be recovered");
+        tracing::error!(
+            source = self.claim.name,
+            events = keys.len(),
+            reason,
+            "repair.gap: events can't be recovered"
+        );
         gaps::recount(tx, self.claim.source).await
     }
 }

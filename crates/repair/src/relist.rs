@@ -36,7 +36,9 @@ impl Relisting {
         endpoint: &Endpoint,
         event: &Listed,
     ) -> Result<Asked<Webhook>, ApiError> {
-        let earlier = locked(&self.0).take().filter(|reading| reading.endpoint == endpoint.id);
+        let earlier = locked(&self.0)
+            .take()
+            .filter(|reading| reading.endpoint == endpoint.id);
         if let Some(mut reading) = earlier {
             // If reading on fails, the provider's cursor may have expired. Any other fault comes again below.
             if let Ok(Some(webhook)) = reading.find(api, endpoint, event).await {
@@ -54,7 +56,10 @@ impl Relisting {
         reading.read_page(api, endpoint).await?;
         let found = reading.find(api, endpoint, event).await?;
         *locked(&self.0) = Some(reading);
-        Ok(found.map_or_else(|| Asked::Later("the provider no longer lists the event".into()), Asked::Done))
+        Ok(found.map_or_else(
+            || Asked::Later("the provider no longer lists the event".into()),
+            Asked::Done,
+        ))
     }
 
     /// Drops the payloads that nobody asked for.
@@ -77,16 +82,38 @@ impl Reading {
         Ok(self.webhooks.remove(&event.key))
     }
 
-    async fn read_page(&mut self, api: &dyn ProviderApi, endpoint: &Endpoint) -> Result<(), ApiError> {
-        let listing = Listing { endpoint, list: "", since: self.since, until: self.until, page: self.next.as_deref() };
+    async fn read_page(
+        &mut self,
+        api: &dyn ProviderApi,
+        endpoint: &Endpoint,
+    ) -> Result<(), ApiError> {
+        let listing = Listing {
+            endpoint,
+            list: "",
+            since: self.since,
+            until: self.until,
+            page: self.next.as_deref(),
+        };
         let page = api.page(listing).await?;
         if page.next.is_some() && page.next == self.next {
-            return Err(ApiError::unreadable("the provider's list leads to the same page again"));
+            return Err(ApiError::unreadable(
+                "the provider's list leads to the same page again",
+            ));
         }
-        if self.webhooks.values().map(|webhook| webhook.body.len()).sum::<usize>() > MOST_BYTES {
+        if self
+            .webhooks
+            .values()
+            .map(|webhook| webhook.body.len())
+            .sum::<usize>()
+            > MOST_BYTES
+        {
             self.webhooks.clear();
         }
-        self.webhooks.extend(page.events.into_iter().filter_map(|event| Some((event.key, event.webhook?))));
+        self.webhooks.extend(
+            page.events
+                .into_iter()
+                .filter_map(|event| Some((event.key, event.webhook?))),
+        );
         self.next = page.next;
         Ok(())
     }

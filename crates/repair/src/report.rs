@@ -104,10 +104,16 @@ impl Gap {
 
     /// The gap's time and cause, as a phrase.
     pub fn text(&self) -> String {
-        let [since, until] = [self.since, self.until].map(|time| time.0.format("%Y-%m-%d %H:%M:%S"));
-        let what = self.events.map_or("events may be".to_owned(), |events| counted(events, "event is", "events are"));
+        let [since, until] =
+            [self.since, self.until].map(|time| time.0.format("%Y-%m-%d %H:%M:%S"));
+        let what = self.events.map_or("events may be".to_owned(), |events| {
+            counted(events, "event is", "events are")
+        });
         let state = if self.in_doubt { "in doubt" } else { "lost" };
-        format!("{what} {state} from {since} to {until} UTC ({})", self.reason)
+        format!(
+            "{what} {state} from {since} to {until} UTC ({})",
+            self.reason
+        )
     }
 }
 
@@ -169,7 +175,9 @@ pub async fn read(conn: &mut PgConnection, which: Which<'_>) -> sqlx::Result<Vec
                  or not exists (select from receiving))
           order by s.name limit $2"
     );
-    let mut states: Vec<Completeness> = sql!(AssertSqlSafe(query), name, limit).all(&mut *conn).await?;
+    let mut states: Vec<Completeness> = sql!(AssertSqlSafe(query), name, limit)
+        .all(&mut *conn)
+        .await?;
     if let (Which::Named(_), [state]) = (which, &mut states[..]) {
         let query = "select history from hookgate.repair_sources where source = (select id from hookgate.sources where name = $1)";
         let history: Option<Json<History>> = sql!(query, name).value(conn).await?;

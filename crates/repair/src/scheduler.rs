@@ -57,7 +57,9 @@ pub struct Scheduler {
 
 impl fmt::Debug for Scheduler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Scheduler").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("Scheduler")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -82,12 +84,18 @@ pub async fn enrol(
     for source in received(settings) {
         let name = source.name.as_str();
         if reload.is_none_or(|(_, changed)| changed.contains(name)) {
-            if repair_of(source).is_some() { on.push(name) } else { off.push(name) }
+            if repair_of(source).is_some() {
+                on.push(name)
+            } else {
+                off.push(name)
+            }
         }
     }
     if let Some((before, _)) = reload {
         off.extend(
-            received(before).map(|source| source.name.as_str()).filter(|name| !settings.sources.contains_key(*name)),
+            received(before)
+                .map(|source| source.name.as_str())
+                .filter(|name| !settings.sources.contains_key(*name)),
         );
     }
     if !off.is_empty() {
@@ -97,7 +105,9 @@ pub async fn enrol(
         sources::enrol(conn, &on, reload.is_some()).await?;
     }
     let repaired = received(settings).filter(|source| source.repair.is_some());
-    let states: Vec<_> = repaired.map(|source| (source.name.as_str(), source.enabled)).collect();
+    let states: Vec<_> = repaired
+        .map(|source| (source.name.as_str(), source.enabled))
+        .collect();
     if !states.is_empty() {
         sources::note_enabled(conn, &states).await?;
     }
@@ -110,7 +120,15 @@ impl Scheduler {
         let lease = LEASE.min(settings.worker.lease);
         let (targets, dropped, has_claimed) = Default::default();
         let at_rest = settings.worker.poll.clamp(POLL, AT_REST);
-        let scheduler = Self { id, pool, lease, at_rest, targets, dropped, has_claimed };
+        let scheduler = Self {
+            id,
+            pool,
+            lease,
+            at_rest,
+            targets,
+            dropped,
+            has_claimed,
+        };
         scheduler.follow(settings, resolver, &BTreeSet::new());
         scheduler
     }
@@ -121,27 +139,52 @@ impl Scheduler {
         let mut shared = None;
         let mut targets = HashMap::new();
         for source in received(settings) {
-            let (name, Some(repair)) = (source.name.to_string(), repair_of(source)) else { continue };
-            let is_same = |target: &&Arc<Target>| !changed.contains(&name) && target.agrees_with(settings);
-            let target = before.get(&name).filter(is_same).cloned().unwrap_or_else(|| {
-                let shared = Arc::clone(shared.get_or_insert_with(|| Arc::new(settings.clone())));
-                Arc::new(Target::new(source.clone(), repair.clone(), shared, resolver.clone()))
-            });
+            let (name, Some(repair)) = (source.name.to_string(), repair_of(source)) else {
+                continue;
+            };
+            let is_same =
+                |target: &&Arc<Target>| !changed.contains(&name) && target.agrees_with(settings);
+            let target = before
+                .get(&name)
+                .filter(is_same)
+                .cloned()
+                .unwrap_or_else(|| {
+                    let shared =
+                        Arc::clone(shared.get_or_insert_with(|| Arc::new(settings.clone())));
+                    Arc::new(Target::new(
+                        source.clone(),
+                        repair.clone(),
+                        shared,
+                        resolver.clone(),
+                    ))
+                });
             targets.insert(name, target);
         }
         let targets = Arc::new(targets);
         self.targets.store(Arc::clone(&targets));
         for (name, target) in before.iter() {
-            if !targets.get(name).is_some_and(|next| Arc::ptr_eq(next, target)) {
+            if !targets
+                .get(name)
+                .is_some_and(|next| Arc::ptr_eq(next, target))
+            {
                 target.replaced.cancel();
             }
         }
-        locked(&self.dropped).extend(before.keys().filter(|name| !targets.contains_key(*name)).cloned());
+        locked(&self.dropped).extend(
+            before
+                .keys()
+                .filter(|name| !targets.contains_key(*name))
+                .cloned(),
+        );
     }
 
     /// Runs turns until the future is dropped, which ends them.
     pub async fn run(self: Arc<Self>, receiving: Receiving, lookout: Lookout) {
-        let tools = Arc::new(Tools { pool: self.pool.clone(), receiving, lease: self.lease });
+        let tools = Arc::new(Tools {
+            pool: self.pool.clone(),
+            receiving,
+            lease: self.lease,
+        });
         let mut turns = JoinSet::new();
         let mut orphans_due = Instant::now();
         let mut has_none_due = false;
@@ -149,12 +192,23 @@ impl Scheduler {
             let dropped = std::mem::take(&mut *locked(&self.dropped));
             if !dropped.is_empty() {
                 let names: Vec<&str> = dropped.iter().map(String::as_str).collect();
-                outage::noted("repair", &query(&self.pool, async |conn| sources::withdraw(conn, &names).await).await);
+                outage::noted(
+                    "repair",
+                    &query(&self.pool, async |conn| {
+                        sources::withdraw(conn, &names).await
+                    })
+                    .await,
+                );
             }
             if !has_none_due && orphans_due <= Instant::now() && !self.targets.load().is_empty() {
                 let postponed = self.postpone_orphans().await;
                 outage::noted("repair", &postponed);
-                orphans_due = Instant::now() + if postponed.is_ok_and(|rows| rows > 0) { POLL } else { ORPHANS_EVERY };
+                orphans_due = Instant::now()
+                    + if postponed.is_ok_and(|rows| rows > 0) {
+                        POLL
+                    } else {
+                        ORPHANS_EVERY
+                    };
             }
             if !has_none_due && turns.len() < TURNS && !self.targets.load().is_empty() {
                 outage::noted("repair", &self.begin_turns(&tools, &mut turns).await);
@@ -179,7 +233,10 @@ impl Scheduler {
 
     async fn postpone_orphans(&self) -> sqlx::Result<u64> {
         let names = self.names();
-        polled(query(&self.pool, async |conn| sources::postpone_orphans(conn, &names, ORPHANS).await)).await
+        polled(query(&self.pool, async |conn| {
+            sources::postpone_orphans(conn, &names, ORPHANS).await
+        }))
+        .await
     }
 
     async fn begin_turns(&self, tools: &Arc<Tools>, turns: &mut JoinSet<()>) -> sqlx::Result<()> {
@@ -187,10 +244,15 @@ impl Scheduler {
         let lease = (self.id, self.lease);
         let free = (TURNS - turns.len()) as i64;
         self.has_claimed.store(true, Ordering::Relaxed);
-        let claims = polled(query(&self.pool, async |conn| sources::claim(conn, &names, lease, free).await)).await?;
+        let claims = polled(query(&self.pool, async |conn| {
+            sources::claim(conn, &names, lease, free).await
+        }))
+        .await?;
         for claim in claims {
             // If a reload has just removed the source, its lease runs out.
-            let Some(target) = self.targets.load().get(declared_name(&claim.name)).cloned() else { continue };
+            let Some(target) = self.targets.load().get(declared_name(&claim.name)).cloned() else {
+                continue;
+            };
             let tools = Arc::clone(tools);
             turns.spawn(async move { take_turn(&tools, &target, &claim).await });
         }
@@ -213,7 +275,10 @@ async fn take_turn(tools: &Tools, declared: &Target, claim: &Claim) {
     }
     let taken = async {
         if declared.source.name == claim.name.as_str() {
-            return query(&tools.pool, async |conn| sources::set_aside(conn, claim).await).await;
+            return query(&tools.pool, async |conn| {
+                sources::set_aside(conn, claim).await
+            })
+            .await;
         }
         if let Some(target) = declared.of_endpoint(&tools.pool, &claim.name).await? {
             turn::run(tools, &target, claim).await;

@@ -62,22 +62,40 @@ impl Turn<'_> {
         events: Vec<Listed>,
         is_resumed: bool,
     ) -> Result<Shown, Trouble> {
-        let Reading { pass, survey, endpoint } = reading;
+        let Reading {
+            pass,
+            survey,
+            endpoint,
+        } = reading;
         let source = self.claim.source;
         let is_only_page = list.page.is_none() && list.ties.0 == Default::default();
         let mut events = self.in_window(reading, list, events)?;
-        let has_whole_seconds = events.values().all(|(event, _)| event.at.timestamp_subsec_nanos() == 0);
+        let has_whole_seconds = events
+            .values()
+            .all(|(event, _)| event.at.timestamp_subsec_nanos() == 0);
         let mut listed = places(&events);
         let (mut tx, _) = self.begin().await?;
         let absent = unknown_to(&mut tx, &[source], listed.clone()).await?;
         events.retain(|key, _| absent.contains(key));
-        let unreceived = unknown_to(&mut tx, &survey.receivers(&endpoint.id), places(&events)).await?;
+        let unreceived =
+            unknown_to(&mut tx, &survey.receivers(&endpoint.id), places(&events)).await?;
         events.retain(|key, _| unreceived.contains(key));
-        let is_unclear = |event: &&mut Listed| survey.case(&endpoint.id, event).is_some_and(Case::needs_trace);
-        let unclear: Vec<&mut Listed> = events.values_mut().map(|(event, _)| event).filter(is_unclear).collect();
+        let is_unclear = |event: &&mut Listed| {
+            survey
+                .case(&endpoint.id, event)
+                .is_some_and(Case::needs_trace)
+        };
+        let unclear: Vec<&mut Listed> = events
+            .values_mut()
+            .map(|(event, _)| event)
+            .filter(is_unclear)
+            .collect();
         if !unclear.is_empty() {
             tx.commit().await?;
-            self.api()?.provider.trace(reading.listing(list), unclear).await?;
+            self.api()?
+                .provider
+                .trace(reading.listing(list), unclear)
+                .await?;
             (tx, _) = self.begin().await?;
         }
         let mut sifted = self.sift(&mut tx, reading, events).await?;
@@ -90,7 +108,12 @@ impl Turn<'_> {
         if !pass.is_plan {
             self.store_sifted(&mut tx, reading, &sifted).await?;
             if has_whole_seconds && (lacks || !is_only_page) {
-                listed_order::note(&mut tx, source, &if lacks { listed } else { at_edges(listed) }).await?;
+                listed_order::note(
+                    &mut tx,
+                    source,
+                    &if lacks { listed } else { at_edges(listed) },
+                )
+                .await?;
             }
         }
         if pass.is_command && lacks {
@@ -108,15 +131,30 @@ impl Turn<'_> {
             self.failures = 0;
         }
         tx.commit().await?;
-        Ok(if lacks { Shown::SomeMissing } else { Shown::AllThere })
+        Ok(if lacks {
+            Shown::SomeMissing
+        } else {
+            Shown::AllThere
+        })
     }
 
-    fn in_window(&self, reading: Reading<'_>, list: &mut List, events: Vec<Listed>) -> Result<Events, Trouble> {
+    fn in_window(
+        &self,
+        reading: Reading<'_>,
+        list: &mut List,
+        events: Vec<Listed>,
+    ) -> Result<Events, Trouble> {
         let times: Vec<_> = events.iter().map(|event| event.at).collect();
-        let times = list.ties.resolve(&times, self.api()?.provider.lists_oldest_first());
+        let times = list
+            .ties
+            .resolve(&times, self.api()?.provider.lists_oldest_first());
         // A list may have an event once for each attempt to send it. The first says when it happened.
         let mut kept = Events::new();
-        for (event, at) in events.into_iter().zip(times.into_iter().map(|at| reading.survey.skew.corrected(at))) {
+        for (event, at) in events.into_iter().zip(
+            times
+                .into_iter()
+                .map(|at| reading.survey.skew.corrected(at)),
+        ) {
             let key = receipt_key(&event.key);
             let is_first = kept.get(&key).is_none_or(|(_, other)| at < *other);
             // No receipt has a placeholder id, so such an event would be sent again for ever.
@@ -128,22 +166,45 @@ impl Turn<'_> {
         Ok(kept)
     }
 
-    async fn sift(&mut self, tx: &mut PgConnection, reading: Reading<'_>, events: Events) -> sqlx::Result<Sifted> {
-        let Reading { pass, survey, endpoint } = reading;
-        let owners =
-            self.owners(tx, events.values().filter_map(|(event, _)| event.trace.url.as_deref()).collect()).await?;
+    async fn sift(
+        &mut self,
+        tx: &mut PgConnection,
+        reading: Reading<'_>,
+        events: Events,
+    ) -> sqlx::Result<Sifted> {
+        let Reading {
+            pass,
+            survey,
+            endpoint,
+        } = reading;
+        let owners = self
+            .owners(
+                tx,
+                events
+                    .values()
+                    .filter_map(|(event, _)| event.trace.url.as_deref())
+                    .collect(),
+            )
+            .await?;
         let mut sifted = Sifted::default();
         for (key, (event, happened_at)) in events {
-            let sent_to = event.trace.url.as_ref().map(|url| owners.of_delivery(url, &endpoint.id, &survey.history));
-            let verdict = match survey.case(&endpoint.id, &event).map(|case| Case { sent_to: sent_to.as_ref(), ..case })
-            {
+            let sent_to = event
+                .trace
+                .url
+                .as_ref()
+                .map(|url| owners.of_delivery(url, &endpoint.id, &survey.history));
+            let verdict = match survey.case(&endpoint.id, &event).map(|case| Case {
+                sent_to: sent_to.as_ref(),
+                ..case
+            }) {
                 Some(case) if pass.before_source && case.is_before_source() => {
                     sifted.chosen.push(key);
                     Meant::Surely
                 }
                 Some(case) => {
                     let verdict = case.judge();
-                    if let Some(assumption) = case.assumption().filter(|_| verdict == Meant::Surely) {
+                    if let Some(assumption) = case.assumption().filter(|_| verdict == Meant::Surely)
+                    {
                         sifted.assumed.entry(assumption).or_default().push(event.at);
                     }
                     verdict
@@ -175,19 +236,26 @@ impl Turn<'_> {
     }
 
     /// Among a source's webhooks, one that an event was surely meant for outweighs the others.
-    async fn store_sifted(&self, tx: &mut PgConnection, reading: Reading<'_>, sifted: &Sifted) -> sqlx::Result<()> {
+    async fn store_sifted(
+        &self,
+        tx: &mut PgConnection,
+        reading: Reading<'_>,
+        sifted: &Sifted,
+    ) -> sqlx::Result<()> {
         let source = self.claim.source;
         let mut has_left_gap = false;
         if !sifted.missing.is_empty() {
             missing::add(tx, source, &sifted.missing).await?;
-            has_left_gap |= missing::take_up(tx, source, &sifted.missing, reading.pass.is_command).await?;
+            has_left_gap |=
+                missing::take_up(tx, source, &sifted.missing, reading.pass.is_command).await?;
         }
         if !sifted.chosen.is_empty() {
             missing::choose(tx, source, &sifted.chosen).await?;
             has_left_gap = true;
         }
         if !sifted.foreign.is_empty() {
-            has_left_gap |= missing::disown(tx, source, &reading.endpoint.id, &sifted.foreign).await?;
+            has_left_gap |=
+                missing::disown(tx, source, &reading.endpoint.id, &sifted.foreign).await?;
         }
         for (doubt, found) in &sifted.doubted {
             let new = missing::add(tx, source, found).await?;
@@ -195,20 +263,47 @@ impl Turn<'_> {
         }
         for (assumption, times) in &sifted.assumed {
             let source = &self.claim.name;
-            let [since, until] = [times.iter().min(), times.iter().max()].map(|time| time.map(display));
-            tracing::info!(source, events = times.len(), since, until, assumption, "repair.assumed");
-            self.notice(tx, notices::ASSUMED, &format!("Repair of {source} has assumed that {assumption}")).await?;
+            let [since, until] =
+                [times.iter().min(), times.iter().max()].map(|time| time.map(display));
+            tracing::info!(
+                source,
+                events = times.len(),
+                since,
+                until,
+                assumption,
+                "repair.assumed"
+            );
+            self.notice(
+                tx,
+                notices::ASSUMED,
+                &format!("Repair of {source} has assumed that {assumption}"),
+            )
+            .await?;
         }
-        if has_left_gap { gaps::recount(tx, source).await } else { Ok(()) }
+        if has_left_gap {
+            gaps::recount(tx, source).await
+        } else {
+            Ok(())
+        }
     }
 
-    pub(super) async fn put_in_doubt(&self, tx: &mut PgConnection, keys: &[Key], doubt: &Doubt) -> sqlx::Result<()> {
+    pub(super) async fn put_in_doubt(
+        &self,
+        tx: &mut PgConnection,
+        keys: &[Key],
+        doubt: &Doubt,
+    ) -> sqlx::Result<()> {
         if keys.is_empty() {
             return Ok(());
         }
         let reason = storable(&doubt.why, TEXT);
         gaps::add_events(tx, self.claim.source, keys, &reason, Some(doubt)).await?;
-        tracing::warn!(source = self.claim.name, events = keys.len(), reason, "repair.gap: events are in doubt");
+        tracing::warn!(
+            source = self.claim.name,
+            events = keys.len(),
+            reason,
+            "repair.gap: events are in doubt"
+        );
         gaps::recount(tx, self.claim.source).await
     }
 }
@@ -217,6 +312,11 @@ impl Turn<'_> {
 fn at_edges(mut events: Vec<(Key, DateTime<Utc>)>) -> Vec<(Key, DateTime<Utc>)> {
     let times = || events.iter().map(|(_, at)| *at);
     let edges = [times().min(), times().max()];
-    events.retain(|(_, at)| edges.iter().flatten().any(|edge| (*at - *edge).num_milliseconds().abs() < 500));
+    events.retain(|(_, at)| {
+        edges
+            .iter()
+            .flatten()
+            .any(|edge| (*at - *edge).num_milliseconds().abs() < 500)
+    });
     events
 }

@@ -83,8 +83,17 @@ pub async fn ask(conn: &mut PgConnection, request: Request<'_>) -> sqlx::Result<
          insert into hookgate.repair_passes (source, cause, is_plan, asked_by, asked_since, asked_until, before_source)
          select source, 'command', $2, $3, $4, $5, $6 from poked
          returning id";
-    let Request { source, since, until, before_source, is_plan, actor } = request;
-    sql!(query, source, is_plan, actor, since, until, before_source).optional_value(conn).await
+    let Request {
+        source,
+        since,
+        until,
+        before_source,
+        is_plan,
+        actor,
+    } = request;
+    sql!(query, source, is_plan, actor, since, until, before_source)
+        .optional_value(conn)
+        .await
 }
 
 /// Makes the comparison that was just asked for take the events of a gap instead. Returns `false` if its source has no such
@@ -106,12 +115,23 @@ pub async fn take_gap(conn: &mut PgConnection, pass: i64, gap: i64) -> sqlx::Res
              returning key, doubt
          )
          select source, is_plan, array(select key from found where doubt is null) from pass";
-    let taken: Option<(i32, bool, Vec<[u8; 16]>)> =
-        sql!(query, pass, gap, &shared, SHARED).optional(&mut *conn).await?;
+    let taken: Option<(i32, bool, Vec<[u8; 16]>)> = sql!(query, pass, gap, &shared, SHARED)
+        .optional(&mut *conn)
+        .await?;
     if let Some((source, false, keys)) = &taken {
         missing::choose(conn, *source, keys).await?;
         if !shared.is_empty() {
-            gaps::add_events(conn, *source, &shared, SHARED, Some(&Doubt { why: SHARED.into(), lasts: false })).await?;
+            gaps::add_events(
+                conn,
+                *source,
+                &shared,
+                SHARED,
+                Some(&Doubt {
+                    why: SHARED.into(),
+                    lasts: false,
+                }),
+            )
+            .await?;
         }
         gaps::recount(conn, *source).await?;
     }
@@ -128,7 +148,12 @@ pub async fn cancel(conn: &mut PgConnection, pass: i64) -> sqlx::Result<bool> {
 }
 
 /// Dismisses one of a source's gaps, or all of them. Returns the ids of those that were not dismissed before.
-pub async fn dismiss(conn: &mut PgConnection, source: &str, gap: Option<i64>, actor: &str) -> sqlx::Result<Vec<i64>> {
+pub async fn dismiss(
+    conn: &mut PgConnection,
+    source: &str,
+    gap: Option<i64>,
+    actor: &str,
+) -> sqlx::Result<Vec<i64>> {
     let query = "\
          with locked as (
              select r.source from hookgate.repair_sources r join hookgate.sources s on s.id = r.source

@@ -47,29 +47,41 @@ pub(super) struct Survey {
 
 impl Survey {
     pub(super) fn endpoint(&self, id: &str) -> Option<&Endpoint> {
-        self.endpoints.iter().chain(&self.strangers).find(|endpoint| endpoint.id == id)
+        self.endpoints
+            .iter()
+            .chain(&self.strangers)
+            .find(|endpoint| endpoint.id == id)
     }
 
     /// When the webhook got the source's URL, if that was in the day before the source existed.
     pub(super) fn early_start(&self, id: &str) -> Option<DateTime<Utc>> {
         let created_at = self.circumstances.created_at;
         let since = self.history.hook(id)?.own_spans().next()?.since;
-        (self.history.inherited.is_none() && (first_look(created_at)..created_at).contains(&since)).then_some(since)
+        (self.history.inherited.is_none() && (first_look(created_at)..created_at).contains(&since))
+            .then_some(since)
     }
 
     /// The sources whose receipt shows that an event of this webhook went to them.
     pub(super) fn receivers(&self, id: &str) -> Vec<i32> {
         let kin = self.kin.get(id).into_iter().flatten();
-        kin.filter(|kin| has_no_other(kin, id, &self.history)).map(|kin| kin.id).collect()
+        kin.filter(|kin| has_no_other(kin, id, &self.history))
+            .map(|kin| kin.id)
+            .collect()
     }
 
     /// `None` if the options leave the event out.
     pub(super) fn case<'a>(&'a self, id: &str, event: &'a Listed) -> Option<Case<'a>> {
         Some(Case {
             history: &self.history,
-            hook: self.history.hook(id).filter(|_| self.only.is_empty() || has_type(event, &self.only))?,
+            hook: self
+                .history
+                .hook(id)
+                .filter(|_| self.only.is_empty() || has_type(event, &self.only))?,
             source: &self.circumstances,
-            is_shared: self.kin.get(id).is_some_and(|kin| kin.iter().any(|kin| !kin.is_alias)),
+            is_shared: self
+                .kin
+                .get(id)
+                .is_some_and(|kin| kin.iter().any(|kin| !kin.is_alias)),
             at: event.at,
             event_type: event.event_type.as_deref().unwrap_or_default(),
             is_handled: self.is_handled(event),
@@ -85,17 +97,30 @@ impl Survey {
 }
 
 fn has_type(event: &Listed, patterns: &[Pattern]) -> bool {
-    patterns.iter().any(|pattern| pattern.matches(event.event_type.as_deref().unwrap_or_default()))
+    patterns
+        .iter()
+        .any(|pattern| pattern.matches(event.event_type.as_deref().unwrap_or_default()))
 }
 
 /// Whether `id` is the only webhook that has led to a source. Another may have brought it its own copy of an event.
 fn has_no_other(kin: &kin::Kin, id: &str, history: &History) -> bool {
-    history.hooks.iter().filter(|hook| hook.id != id).flat_map(owners).all(|name| name != kin.name)
+    history
+        .hooks
+        .iter()
+        .filter(|hook| hook.id != id)
+        .flat_map(owners)
+        .all(|name| name != kin.name)
 }
 
 /// The other sources that a webhook has led to.
 fn owners(hook: &Hook) -> impl Iterator<Item = &str> {
-    hook.spans.iter().filter_map(|span| if let Owner::Source(name) = &span.state.owner { Some(&**name) } else { None })
+    hook.spans.iter().filter_map(|span| {
+        if let Owner::Source(name) = &span.state.owner {
+            Some(&**name)
+        } else {
+            None
+        }
+    })
 }
 
 impl<'a> Turn<'a> {
@@ -107,26 +132,58 @@ impl<'a> Turn<'a> {
         let source = &self.target.source;
         let early = self.api()?.client.clock();
         let (mut tx, standing) = self.begin().await?;
-        let clock = early.zip(self.api()?.client.clock()).map(|(early, late)| early.start..late.end);
-        let skew = clock.map(|clock| Skew::of(clock, standing.now)).unwrap_or_default();
+        let clock = early
+            .zip(self.api()?.client.clock())
+            .map(|(early, late)| early.start..late.end);
+        let skew = clock
+            .map(|clock| Skew::of(clock, standing.now))
+            .unwrap_or_default();
         let asked_at = skew.earliest(before(standing.now, began.elapsed()));
         let told = sources::problems(&mut tx, id).await?;
         let mut history = self.history(&mut tx, &standing, &told).await?;
-        let owners = self.owners(&mut tx, all.iter().map(|endpoint| &*endpoint.url).collect()).await?;
+        let owners = self
+            .owners(&mut tx, all.iter().map(|endpoint| &*endpoint.url).collect())
+            .await?;
         let seen = owners.states(&all, &history, source);
         let has_own_lists = self.api()?.provider.has_own_lists();
-        let secrets: Vec<u8> = self.target.repair.secret_values().into_values().flatten().flatten().collect();
+        let secrets: Vec<u8> = self
+            .target
+            .repair
+            .secret_values()
+            .into_values()
+            .flatten()
+            .flatten()
+            .collect();
         let last_look = history.looked_at;
         let was_woken = match last_look.filter(|_| history.is_asleep()) {
             Some(since) => sources::has_received(&mut tx, id, since, standing.now).await?,
             None => false,
         };
-        let look = Look { asked_at, answered_at: skew.latest(standing.now), has_own_lists, was_woken };
-        let returned = all.iter().filter_map(|it| history.hook(&it.id)).filter(|hook| hook.is_deleted());
+        let look = Look {
+            asked_at,
+            answered_at: skew.latest(standing.now),
+            has_own_lists,
+            was_woken,
+        };
+        let returned = all
+            .iter()
+            .filter_map(|it| history.hook(&it.id))
+            .filter(|hook| hook.is_deleted());
         let returned: Vec<String> = returned.map(Hook::out_of_sight).collect();
-        let is_new = history.note(&seen, look, &hex::encode(&receipt_key(&hex::encode(secrets))[..2]));
-        let compared_to = skew.earliest(standing.compared_to.or(history.inherited).unwrap_or(standing.enrolled_at));
-        let circumstances = self.circumstances(&mut tx, &mut history, standing.compared_to, skew).await?;
+        let is_new = history.note(
+            &seen,
+            look,
+            &hex::encode(&receipt_key(&hex::encode(secrets))[..2]),
+        );
+        let compared_to = skew.earliest(
+            standing
+                .compared_to
+                .or(history.inherited)
+                .unwrap_or(standing.enrolled_at),
+        );
+        let circumstances = self
+            .circumstances(&mut tx, &mut history, standing.compared_to, skew)
+            .await?;
         if is_new {
             history.noticed_at = Some(standing.now);
             history.adopted.clear();
@@ -135,7 +192,13 @@ impl<'a> Turn<'a> {
             self.note_edits(&mut tx, &history, since).await?;
         }
         if !returned.is_empty() {
-            gaps::withdraw(&mut tx, id, &returned, before(compared_to, self.target.repair.overlap)).await?;
+            gaps::withdraw(
+                &mut tx,
+                id,
+                &returned,
+                before(compared_to, self.target.repair.overlap),
+            )
+            .await?;
         }
         let kin = self.kin(&mut tx, &mut history).await?;
         for (since, until, why) in history.unlisted(compared_to) {
@@ -144,23 +207,43 @@ impl<'a> Turn<'a> {
         let handled = sources::handled(&mut tx, id).await?;
         let mut problems = self.problems(&all, &history, &handled, &told);
         if standing.has_recovered && self.api()?.provider.retries() {
-            for moved in problems.iter_mut().filter(|problem| problem.kind == ProblemKind::Elsewhere) {
-                moved.text +=
-                    "; the provider may retry events there that repair has recovered here in the last three days";
+            for moved in problems
+                .iter_mut()
+                .filter(|problem| problem.kind == ProblemKind::Elsewhere)
+            {
+                moved.text += "; the provider may retry events there that repair has recovered here in the last three days";
             }
         }
         if told.iter().any(|problem| !problems.contains(problem)) {
             missing::hurry(&mut tx, id).await?;
         }
         sources::set_history(&mut tx, id, &history, &problems).await?;
-        let absence = problems.first().filter(|_| !history.hooks.iter().any(Hook::is_own));
-        let has_list = |hook: &&Hook| hook.own_spans().next().is_some() && !hook.has_lost_its_list();
-        let is_stranger = |hook: &&Hook| hook.changed_at.is_some() && !hook.has_lost_its_list() && !has_list(hook);
-        let listed = |hook: &Hook| hook.for_listing(all.iter().find(|endpoint| endpoint.id == hook.id), &history);
-        let only: Vec<String> = self.target.repair.events.iter().map(ToString::to_string).collect();
+        let absence = problems
+            .first()
+            .filter(|_| !history.hooks.iter().any(Hook::is_own));
+        let has_list =
+            |hook: &&Hook| hook.own_spans().next().is_some() && !hook.has_lost_its_list();
+        let is_stranger = |hook: &&Hook| {
+            hook.changed_at.is_some() && !hook.has_lost_its_list() && !has_list(hook)
+        };
+        let listed = |hook: &Hook| {
+            hook.for_listing(all.iter().find(|endpoint| endpoint.id == hook.id), &history)
+        };
+        let only: Vec<String> = self
+            .target
+            .repair
+            .events
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let survey = Survey {
             endpoints: history.hooks.iter().filter(has_list).map(listed).collect(),
-            strangers: history.hooks.iter().filter(is_stranger).map(|hook| hook.for_listing(None, &history)).collect(),
+            strangers: history
+                .hooks
+                .iter()
+                .filter(is_stranger)
+                .map(|hook| hook.for_listing(None, &history))
+                .collect(),
             circumstances,
             absence: absence.map(|problem| format!("{}: {}", problem.text, problem.advice)),
             kin,
@@ -179,8 +262,16 @@ impl<'a> Turn<'a> {
     async fn webhooks(&self) -> Result<Vec<Endpoint>, Trouble> {
         match self.api()?.provider.endpoints().await {
             Err(error) if matches!(error.kind(), ErrorKind::Forbidden | ErrorKind::NotFound) => {
-                let described = self.api()?.provider.described(&self.target.repair).ok_or(error)?;
-                Ok(vec![Endpoint { url: self.target.url.assumed(), is_described: true, ..described }])
+                let described = self
+                    .api()?
+                    .provider
+                    .described(&self.target.repair)
+                    .ok_or(error)?;
+                Ok(vec![Endpoint {
+                    url: self.target.url.assumed(),
+                    is_described: true,
+                    ..described
+                }])
             }
             all => Ok(all?),
         }
@@ -197,46 +288,86 @@ impl<'a> Turn<'a> {
         if let Some(history) = stored {
             return Ok(history);
         }
-        let had_left = told.iter().any(|problem| problem.kind == ProblemKind::Elsewhere);
-        let owner = if had_left { Owner::Unclear } else { Owner::Here };
+        let had_left = told
+            .iter()
+            .any(|problem| problem.kind == ProblemKind::Elsewhere);
+        let owner = if had_left {
+            Owner::Unclear
+        } else {
+            Owner::Here
+        };
         let (inherited, former) = kin::inherit(tx, self.claim.source).await?;
         Ok(match former.filter(|_| known.is_empty()) {
             Some(former) => former.renamed(inherited),
             None => History {
                 inherited,
-                ..History::of_earlier(&known, &owner, standing.enrolled_at, self.api()?.provider.has_own_lists())
+                ..History::of_earlier(
+                    &known,
+                    &owner,
+                    standing.enrolled_at,
+                    self.api()?.provider.has_own_lists(),
+                )
             },
         })
     }
 
     /// What tells whose these URLs are.
-    pub(super) async fn owners(&self, tx: &mut PgConnection, urls: Vec<&str>) -> sqlx::Result<Owners<'a>> {
+    pub(super) async fn owners(
+        &self,
+        tx: &mut PgConnection,
+        urls: Vec<&str>,
+    ) -> sqlx::Result<Owners<'a>> {
         let mut names: Vec<String> = urls.into_iter().filter_map(endpoint::name_in).collect();
         names.retain(|name| *name != self.claim.name);
-        let sources = if names.is_empty() { Vec::new() } else { kin::of(tx, self.claim.source, &names, None).await? };
-        Ok(Owners { url: &self.target.url, named: self.target.repair.endpoint.as_deref(), sources })
+        let sources = if names.is_empty() {
+            Vec::new()
+        } else {
+            kin::of(tx, self.claim.source, &names, None).await?
+        };
+        Ok(Owners {
+            url: &self.target.url,
+            named: self.target.repair.endpoint.as_deref(),
+            sources,
+        })
     }
 
     /// Finds the other sources that have had each webhook, and takes over what they have recovered or left undone.
-    async fn kin(&self, tx: &mut PgConnection, history: &mut History) -> sqlx::Result<HashMap<String, Vec<kin::Kin>>> {
+    async fn kin(
+        &self,
+        tx: &mut PgConnection,
+        history: &mut History,
+    ) -> sqlx::Result<HashMap<String, Vec<kin::Kin>>> {
         let mut all = HashMap::new();
-        let own: Vec<&Hook> = history.hooks.iter().filter(|hook| hook.own_spans().next().is_some()).collect();
+        let own: Vec<&Hook> = history
+            .hooks
+            .iter()
+            .filter(|hook| hook.own_spans().next().is_some())
+            .collect();
         for hook in &own {
             let names: Vec<String> = owners(hook).map(str::to_owned).collect();
             let kin = kin::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
             for former in &kin {
                 // Any other webhook may bring either source a copy of its own.
-                let was_formers = |it: &Hook| it.id == hook.id || owners(it).any(|name| name == former.name);
+                let was_formers =
+                    |it: &Hook| it.id == hook.id || owners(it).any(|name| name == former.name);
                 let is_sole_heir = own.iter().all(|it| was_formers(it))
-                    && history.hooks.iter().filter(|it| was_formers(it)).all(Hook::is_own);
-                if (former.is_alias || is_sole_heir) && (former.has_recovered || !history.adopted.contains(&former.id))
+                    && history
+                        .hooks
+                        .iter()
+                        .filter(|it| was_formers(it))
+                        .all(Hook::is_own);
+                if (former.is_alias || is_sole_heir)
+                    && (former.has_recovered || !history.adopted.contains(&former.id))
                 {
                     kin::copy_recovered(tx, former.id, self.claim.source).await?;
                     history.adopted.retain(|id| *id != former.id);
                     history.adopted.push(former.id);
                 }
                 let since = former.abandoned_at.filter(|_| !former.is_alias);
-                let until = hook.own_spans().map(|span| span.since).find(|until| Some(*until) > since);
+                let until = hook
+                    .own_spans()
+                    .map(|span| span.since)
+                    .find(|until| Some(*until) > since);
                 if let Some(range) = since.zip(until) {
                     let why = format!(
                         "the endpoint {} led to the source {}, whose repair ended unfinished",
@@ -260,20 +391,36 @@ impl<'a> Turn<'a> {
     ) -> Result<Circumstances, Trouble> {
         let (closed, restored_at) = sources::interruptions(tx, self.claim.source).await?;
         if restored_at != std::mem::replace(&mut history.restored_at, restored_at) {
-            history.restored =
-                restored_at.map(|time| (skew.earliest(compared_to.unwrap_or_default()), skew.latest(time)));
+            history.restored = restored_at.map(|time| {
+                (
+                    skew.earliest(compared_to.unwrap_or_default()),
+                    skew.latest(time),
+                )
+            });
         }
         if history.reached_at.is_none() {
-            history.reached_at =
-                sources::reached_at(tx, self.claim.source, SAMPLE).await?.map(|time| skew.latest(time));
+            history.reached_at = sources::reached_at(tx, self.claim.source, SAMPLE)
+                .await?
+                .map(|time| skew.latest(time));
         }
-        let widened = |(at, time)| if at % 2 == 0 { skew.earliest(time) } else { skew.latest(time) };
-        let horizon = TimeDelta::from_std(self.target.source.provider.retry_horizon).unwrap_or_default();
+        let widened = |(at, time)| {
+            if at % 2 == 0 {
+                skew.earliest(time)
+            } else {
+                skew.latest(time)
+            }
+        };
+        let horizon =
+            TimeDelta::from_std(self.target.source.provider.retry_horizon).unwrap_or_default();
         Ok(Circumstances {
             created_at: skew.earliest(sources::created_at(tx, self.claim.source).await?),
             is_endpoint: self.claim.name.contains('.'),
             closed: closed.into_iter().enumerate().map(widened).collect(),
-            retries: if self.api()?.provider.retries() { horizon } else { TimeDelta::zero() },
+            retries: if self.api()?.provider.retries() {
+                horizon
+            } else {
+                TimeDelta::zero()
+            },
         })
     }
 
@@ -285,13 +432,25 @@ impl<'a> Turn<'a> {
         told: &[EndpointProblem],
     ) -> Vec<EndpointProblem> {
         let target = self.target;
-        let own: Vec<Endpoint> =
-            all.iter().filter(|it| history.hook(&it.id).is_some_and(Hook::is_own)).cloned().collect();
+        let own: Vec<Endpoint> = all
+            .iter()
+            .filter(|it| history.hook(&it.id).is_some_and(Hook::is_own))
+            .cloned()
+            .collect();
         let mut problems = match own.is_empty() {
-            true => vec![endpoint::absence(target.repair.endpoint.as_deref(), &target.url, history, &target.source)],
+            true => vec![endpoint::absence(
+                target.repair.endpoint.as_deref(),
+                &target.url,
+                history,
+                &target.source,
+            )],
             false => endpoint::problems(&own, &target.url, handled, &target.source),
         };
-        problems.extend(told.iter().filter(|problem| problem.kind == ProblemKind::Remark).cloned());
+        problems.extend(
+            told.iter()
+                .filter(|problem| problem.kind == ProblemKind::Remark)
+                .cloned(),
+        );
         for problem in &mut problems {
             problem.text = storable(&problem.text, TEXT);
         }
@@ -299,12 +458,23 @@ impl<'a> Turn<'a> {
     }
 
     /// Stores what the provider's file has noticed while it read the lists.
-    pub(super) async fn note_remarks(&self, tx: &mut PgConnection, standing: &Standing) -> Result<(), Trouble> {
+    pub(super) async fn note_remarks(
+        &self,
+        tx: &mut PgConnection,
+        standing: &Standing,
+    ) -> Result<(), Trouble> {
         let told = sources::problems(tx, self.claim.source).await?;
-        let mut problems: Vec<_> = told.iter().filter(|problem| problem.kind != ProblemKind::Remark).cloned().collect();
+        let mut problems: Vec<_> = told
+            .iter()
+            .filter(|problem| problem.kind != ProblemKind::Remark)
+            .cloned()
+            .collect();
         let mut remarks = self.api()?.provider.remarks();
-        let is_described =
-            self.survey.iter().flat_map(|survey| &survey.endpoints).any(|endpoint| endpoint.is_described);
+        let is_described = self
+            .survey
+            .iter()
+            .flat_map(|survey| &survey.endpoints)
+            .any(|endpoint| endpoint.is_described);
         let since = standing.now - TimeDelta::days(3);
         if is_described
             && standing.has_recovered
@@ -318,7 +488,11 @@ impl<'a> Turn<'a> {
             });
         }
         for Remark { text, advice } in remarks {
-            problems.push(EndpointProblem { kind: ProblemKind::Remark, text: storable(&text, TEXT), advice });
+            problems.push(EndpointProblem {
+                kind: ProblemKind::Remark,
+                text: storable(&text, TEXT),
+                advice,
+            });
         }
         if problems != told {
             sources::set_problems(tx, self.claim.source, &problems).await?;
@@ -329,26 +503,58 @@ impl<'a> Turn<'a> {
 
     fn log_new(&self, problems: &[EndpointProblem], told: &[EndpointProblem]) {
         for problem in problems.iter().filter(|problem| !told.contains(problem)) {
-            tracing::warn!(source = self.claim.name, "repair.endpoint: {}: {}", problem.text, problem.advice);
+            tracing::warn!(
+                source = self.claim.name,
+                "repair.endpoint: {}: {}",
+                problem.text,
+                problem.advice
+            );
         }
     }
 
     /// Tells of the webhooks that have changed since the look at `since`.
-    async fn note_edits(&self, tx: &mut PgConnection, history: &History, since: DateTime<Utc>) -> sqlx::Result<()> {
-        let edited = history.hooks.iter().filter(|hook| hook.edits().any(|(_, until)| until > since));
-        let ids = edited.map(|hook| hook.id.as_str()).collect::<Vec<_>>().join(", ");
+    async fn note_edits(
+        &self,
+        tx: &mut PgConnection,
+        history: &History,
+        since: DateTime<Utc>,
+    ) -> sqlx::Result<()> {
+        let edited = history
+            .hooks
+            .iter()
+            .filter(|hook| hook.edits().any(|(_, until)| until > since));
+        let ids = edited
+            .map(|hook| hook.id.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         if ids.is_empty() {
             return Ok(());
         }
         let source = &self.claim.name;
         tracing::info!(source, endpoints = ids, %since, "repair.edited");
         let since = since.format("%Y-%m-%d %H:%M UTC");
-        self.notice(tx, notices::EDITED, &format!("Webhook {ids} of source {source} was edited after {since}")).await
+        self.notice(
+            tx,
+            notices::EDITED,
+            &format!("Webhook {ids} of source {source} was edited after {since}"),
+        )
+        .await
     }
 
     /// A template's endpoints share one notice of each kind.
-    pub(super) async fn notice(&self, tx: &mut PgConnection, kind: &str, text: &str) -> sqlx::Result<()> {
-        notices::note(tx, kind, self.claim.name.split('.').next().unwrap_or_default(), &storable(text, TEXT)).await
+    pub(super) async fn notice(
+        &self,
+        tx: &mut PgConnection,
+        kind: &str,
+        text: &str,
+    ) -> sqlx::Result<()> {
+        notices::note(
+            tx,
+            kind,
+            self.claim.name.split('.').next().unwrap_or_default(),
+            &storable(text, TEXT),
+        )
+        .await
     }
 
     /// Reports a time whose events can't be known.

@@ -35,7 +35,15 @@ impl Target {
         resolver: Resolver,
     ) -> Self {
         let url = SourceUrl::of(&source, &settings.server);
-        Self { source, repair, url, replaced: CancellationToken::new(), settings, resolver, api: OnceLock::new() }
+        Self {
+            source,
+            repair,
+            url,
+            replaced: CancellationToken::new(),
+            settings,
+            resolver,
+            api: OnceLock::new(),
+        }
     }
 
     /// Whether the options outside the source that repair depends on are still the same.
@@ -47,40 +55,80 @@ impl Target {
 
     /// Reads an endpoint of this template, for one turn: keeping a client for each would take too much memory. Returns
     /// `None` if it has lost its repair meanwhile. If its options can't be used, [`Self::api`] says why.
-    pub(super) async fn of_endpoint(&self, pool: &PgPool, name: &str) -> sqlx::Result<Option<Self>> {
-        let row = polled(query(pool, async |conn| endpoints::by_name(conn, name).await)).await?;
-        let Some(opened) = row.and_then(|row| row.credentials(self.settings.secrets.endpoint_keys())) else {
+    pub(super) async fn of_endpoint(
+        &self,
+        pool: &PgPool,
+        name: &str,
+    ) -> sqlx::Result<Option<Self>> {
+        let row = polled(query(pool, async |conn| {
+            endpoints::by_name(conn, name).await
+        }))
+        .await?;
+        let Some(opened) =
+            row.and_then(|row| row.credentials(self.settings.secrets.endpoint_keys()))
+        else {
             return Ok(None);
         };
-        let sealed =
-            "the endpoint's credentials do not open: give this gateway the `secrets.sealing_key` that sealed them";
-        let target = match opened.map_err(|_| sealed.to_owned()).and_then(|opened| self.with(name, &opened)) {
+        let sealed = "the endpoint's credentials do not open: give this gateway the `secrets.sealing_key` that sealed them";
+        let target = match opened
+            .map_err(|_| sealed.to_owned())
+            .and_then(|opened| self.with(name, &opened))
+        {
             Ok(target) => target,
             Err(why) => {
                 let source = self.source.clone();
                 let repair = self.repair.clone();
-                let template = Self::new(source, repair, Arc::clone(&self.settings), self.resolver.clone());
-                Some(Self { api: OnceLock::from(Err(why)), ..template })
+                let template = Self::new(
+                    source,
+                    repair,
+                    Arc::clone(&self.settings),
+                    self.resolver.clone(),
+                );
+                Some(Self {
+                    api: OnceLock::from(Err(why)),
+                    ..template
+                })
             }
         };
-        Ok(target.map(|target| Self { replaced: self.replaced.clone(), ..target }))
+        Ok(target.map(|target| Self {
+            replaced: self.replaced.clone(),
+            ..target
+        }))
     }
 
     fn with(&self, name: &str, credentials: &Credentials) -> Result<Option<Self>, String> {
-        let Some(own) = &credentials.repair else { return Ok(None) };
+        let Some(own) = &credentials.repair else {
+            return Ok(None);
+        };
         let repair = self.source.repair_of_endpoint(own.expose())?;
-        let mut source = self.source.as_endpoint(name)?.with_url_key(credentials.url_key.expose());
+        let mut source = self
+            .source
+            .as_endpoint(name)?
+            .with_url_key(credentials.url_key.expose());
         source.repair = Some(Box::new(repair.clone()));
-        let target = Self::new(source, repair, Arc::clone(&self.settings), self.resolver.clone());
+        let target = Self::new(
+            source,
+            repair,
+            Arc::clone(&self.settings),
+            self.resolver.clone(),
+        );
         let now = Utc::now();
-        let former = credentials.former_url_keys.iter().filter(|key| key.expires_at.is_none_or(|end| end > now));
-        let url = target.url.with_former_keys(name, former.map(|former| former.key.expose()));
+        let former = credentials
+            .former_url_keys
+            .iter()
+            .filter(|key| key.expires_at.is_none_or(|end| end > now));
+        let url = target
+            .url
+            .with_former_keys(name, former.map(|former| former.key.expose()));
         Ok(Some(Self { url, ..target }))
     }
 
     /// It outlives the turns, because it holds connections and temporary tokens.
     pub(super) fn api(&self) -> Result<&PacedApi, String> {
-        let opened = || open(&self.source, &self.settings, self.resolver.clone()).map_err(|error| error.to_string());
+        let opened = || {
+            open(&self.source, &self.settings, self.resolver.clone())
+                .map_err(|error| error.to_string())
+        };
         self.api.get_or_init(opened).as_ref().map_err(String::clone)
     }
 }

@@ -20,20 +20,37 @@ pub(super) struct Ties {
 
 impl Ties {
     /// The times of a page's events, made distinct. A list is taken to run as expected until a page shows otherwise.
-    pub(super) fn resolve(&mut self, page: &[DateTime<Utc>], expects_oldest_first: bool) -> Vec<DateTime<Utc>> {
+    pub(super) fn resolve(
+        &mut self,
+        page: &[DateTime<Utc>],
+        expects_oldest_first: bool,
+    ) -> Vec<DateTime<Utc>> {
         if page.first() != page.last() {
             self.is_reversed = (page.first() < page.last()) != expects_oldest_first;
         }
         let is_oldest_first = expects_oldest_first != self.is_reversed;
-        let most = if page.iter().all(|at| at.timestamp_subsec_nanos() == 0) { TIES } else { FINE_TIES };
+        let most = if page.iter().all(|at| at.timestamp_subsec_nanos() == 0) {
+            TIES
+        } else {
+            FINE_TIES
+        };
         let distinct = |at: &DateTime<Utc>| {
             if *at != at.trunc_subsecs(3) {
                 return *at;
             }
-            let earlier = if at.timestamp_millis() == self.millisecond { self.listed.min(most) } else { 0 };
+            let earlier = if at.timestamp_millis() == self.millisecond {
+                self.listed.min(most)
+            } else {
+                0
+            };
             (self.millisecond, self.listed) = (at.timestamp_millis(), earlier + 1);
-            let micros = if is_oldest_first { earlier } else { most - earlier };
-            at.checked_add_signed(TimeDelta::microseconds(micros)).unwrap_or(*at)
+            let micros = if is_oldest_first {
+                earlier
+            } else {
+                most - earlier
+            };
+            at.checked_add_signed(TimeDelta::microseconds(micros))
+                .unwrap_or(*at)
         };
         page.iter().map(distinct).collect()
     }
@@ -51,7 +68,9 @@ mod tests {
     fn events_of_one_second_keep_the_order_of_their_list_across_pages() {
         let resolved = |pages: &[&[i64]]| {
             let mut ties = Ties::default();
-            let page = |page: &&[i64]| ties.resolve(&page.iter().copied().map(hour).collect::<Vec<_>>(), false);
+            let page = |page: &&[i64]| {
+                ties.resolve(&page.iter().copied().map(hour).collect::<Vec<_>>(), false)
+            };
             pages.iter().flat_map(page).collect::<Vec<_>>()
         };
         assert!(resolved(&[&[2, 2], &[2, 1], &[1, 1]]).is_sorted_by(|a, b| a > b));

@@ -23,8 +23,15 @@ impl Serialize for Timestamp {
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         let text = String::deserialize(input)?;
-        let without_zone = |_| text.replacen(' ', "T", 1).parse::<NaiveDateTime>().map(|time| time.and_utc());
-        text.parse::<DateTime<Utc>>().or_else(without_zone).map(Self).map_err(de::Error::custom)
+        let without_zone = |_| {
+            text.replacen(' ', "T", 1)
+                .parse::<NaiveDateTime>()
+                .map(|time| time.and_utc())
+        };
+        text.parse::<DateTime<Utc>>()
+            .or_else(without_zone)
+            .map(Self)
+            .map_err(de::Error::custom)
     }
 }
 
@@ -34,9 +41,21 @@ mod tests {
 
     #[test]
     fn a_time_is_read_with_any_zone_or_none_and_written_in_utc() {
-        let read = |text: &str| serde_json::from_value::<Timestamp>(text.into()).ok().map(|time| time.to_string());
-        for text in ["2026-04-28T22:05:31.093+02:00", "2026-04-28T20:05:31.093726", "2026-04-28 20:05:31.093"] {
-            assert_eq!(read(text).as_deref(), Some("2026-04-28T20:05:31.093Z"), "{text}");
+        let read = |text: &str| {
+            serde_json::from_value::<Timestamp>(text.into())
+                .ok()
+                .map(|time| time.to_string())
+        };
+        for text in [
+            "2026-04-28T22:05:31.093+02:00",
+            "2026-04-28T20:05:31.093726",
+            "2026-04-28 20:05:31.093",
+        ] {
+            assert_eq!(
+                read(text).as_deref(),
+                Some("2026-04-28T20:05:31.093Z"),
+                "{text}"
+            );
         }
         assert_eq!(read("yesterday"), None);
     }

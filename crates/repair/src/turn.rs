@@ -130,9 +130,13 @@ impl<'a> Turn<'a> {
     }
 
     /// Begins a transaction that has locked the source's row, and in which the turn is still this one.
-    pub(super) async fn begin(&self) -> Result<(Transaction<'static, Postgres>, Standing), Trouble> {
+    pub(super) async fn begin(
+        &self,
+    ) -> Result<(Transaction<'static, Postgres>, Standing), Trouble> {
         let mut tx = begin(&self.tools.pool).await?;
-        let standing = sources::lock(&mut tx, self.lease).await?.ok_or(Trouble::Fenced)?;
+        let standing = sources::lock(&mut tx, self.lease)
+            .await?
+            .ok_or(Trouble::Fenced)?;
         Ok((tx, standing))
     }
 
@@ -161,18 +165,26 @@ impl<'a> Turn<'a> {
     }
 
     /// Lets the next turn keep to the provider's rates, at whichever gateway it is.
-    pub(super) async fn store_paces(&self, tx: &mut PgConnection, now: DateTime<Utc>) -> sqlx::Result<()> {
+    pub(super) async fn store_paces(
+        &self,
+        tx: &mut PgConnection,
+        now: DateTime<Utc>,
+    ) -> sqlx::Result<()> {
         let Ok(api) = self.api() else { return Ok(()) };
         sources::set_paces(tx, self.claim.source, &api.client.paces(now)).await
     }
 
     /// The time between two looks while a new source waits for a webhook to move in. Events between two looks are in doubt.
     fn watch(&self) -> Option<Duration> {
-        let Survey { history, endpoints, .. } = self.survey.as_deref()?;
+        let Survey {
+            history, endpoints, ..
+        } = self.survey.as_deref()?;
         let every = self.target.repair.every;
         let first = history.hooks.iter().map(|hook| hook.first_seen_at).min()?;
-        let is_new = (history.looked_at? - first).to_std().unwrap_or_default() < WATCHED_INTERVALS * every;
-        let is_awaited = endpoints.is_empty() && history.hooks.iter().all(|hook| hook.left_at().is_none());
+        let is_new =
+            (history.looked_at? - first).to_std().unwrap_or_default() < WATCHED_INTERVALS * every;
+        let is_awaited =
+            endpoints.is_empty() && history.hooks.iter().all(|hook| hook.left_at().is_none());
         (is_new && is_awaited).then(|| every / LOOKS_PER_INTERVAL)
     }
 
@@ -181,7 +193,9 @@ impl<'a> Turn<'a> {
         let claim = self.claim;
         let source = self.claim.name.as_str();
         let mut tx = begin(&self.tools.pool).await?;
-        let Some(standing) = sources::lock(&mut tx, self.lease).await? else { return Ok(()) };
+        let Some(standing) = sources::lock(&mut tx, self.lease).await? else {
+            return Ok(());
+        };
         self.store_paces(&mut tx, standing.now).await?;
         match worked {
             Ok(wait) => {
@@ -200,7 +214,10 @@ impl<'a> Turn<'a> {
                 };
                 let wait = backoff(first, failures, self.target.repair.every);
                 let watch = self.watch().filter(|watch| *watch < wait);
-                let wait = watch.map_or(wait, |watch| if watch < TICK { Duration::ZERO } else { watch });
+                let wait = watch.map_or(
+                    wait,
+                    |watch| if watch < TICK { Duration::ZERO } else { watch },
+                );
                 if trouble.is_final(failures, true) {
                     passes::end_recovering(&mut tx, claim.source, Some(&error)).await?;
                 }

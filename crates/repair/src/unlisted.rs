@@ -7,9 +7,17 @@ use super::client::{ApiError, ErrorKind};
 
 /// The endpoint that the options describe. A list of what was sent to the endpoint needs no `events`.
 pub(super) fn described(repair: &RepairSettings, has_own_list: bool) -> Option<Endpoint> {
-    let events = (!repair.events.is_empty()).then(|| repair.events.iter().map(ToString::to_string).collect());
-    let id = repair.endpoint.as_deref().filter(|_| has_own_list || events.is_some())?;
-    Some(Endpoint { id: id.to_owned(), events, ..Endpoint::default() })
+    let events = (!repair.events.is_empty())
+        .then(|| repair.events.iter().map(ToString::to_string).collect());
+    let id = repair
+        .endpoint
+        .as_deref()
+        .filter(|_| has_own_list || events.is_some())?;
+    Some(Endpoint {
+        id: id.to_owned(),
+        events,
+        ..Endpoint::default()
+    })
 }
 
 /// Adds the way out to the refusal of a list of endpoints.

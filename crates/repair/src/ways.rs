@@ -70,31 +70,77 @@ mod tests {
 
     fn situation(resends: bool, fetches: bool) -> Situation {
         let reads = Rate::parse("1/s").unwrap();
-        let abilities = Abilities { keeps: Duration::MAX, resends: resends.then_some(reads), fetches, reads };
-        Situation { method: RepairMethod::Auto, abilities, is_reachable: true, are_resends_poor: false }
+        let abilities = Abilities {
+            keeps: Duration::MAX,
+            resends: resends.then_some(reads),
+            fetches,
+            reads,
+        };
+        Situation {
+            method: RepairMethod::Auto,
+            abilities,
+            is_reachable: true,
+            are_resends_poor: false,
+        }
     }
 
     #[test]
     fn a_resend_comes_first_while_resends_work() {
         let both = situation(true, true);
         assert_eq!(both.ways(), [Resend, Fetch]);
-        assert_eq!(Situation { are_resends_poor: true, ..both }.ways(), [Fetch, Resend]);
-        assert_eq!(Situation { method: RepairMethod::Fetch, ..both }.ways(), [Fetch]);
-        assert_eq!(Situation { method: RepairMethod::Resend, are_resends_poor: true, ..both }.ways(), [Resend]);
-        assert_eq!((situation(false, true).ways(), both.obstacle()), (&[Fetch][..], None));
+        assert_eq!(
+            Situation {
+                are_resends_poor: true,
+                ..both
+            }
+            .ways(),
+            [Fetch, Resend]
+        );
+        assert_eq!(
+            Situation {
+                method: RepairMethod::Fetch,
+                ..both
+            }
+            .ways(),
+            [Fetch]
+        );
+        assert_eq!(
+            Situation {
+                method: RepairMethod::Resend,
+                are_resends_poor: true,
+                ..both
+            }
+            .ways(),
+            [Resend]
+        );
+        assert_eq!(
+            (situation(false, true).ways(), both.obstacle()),
+            (&[Fetch][..], None)
+        );
     }
 
     #[test]
     fn nothing_is_sent_to_an_endpoint_that_leads_elsewhere() {
-        assert_eq!(Situation { is_reachable: false, ..situation(true, true) }.ways(), [Fetch]);
-        let stuck = Situation { is_reachable: false, ..situation(true, false) };
+        assert_eq!(
+            Situation {
+                is_reachable: false,
+                ..situation(true, true)
+            }
+            .ways(),
+            [Fetch]
+        );
+        let stuck = Situation {
+            is_reachable: false,
+            ..situation(true, false)
+        };
         assert!(stuck.ways().is_empty() && stuck.obstacle().is_some());
     }
 
     #[test]
     fn a_wait_doubles_up_to_the_regular_interval() {
         let seconds = Duration::from_secs;
-        let waits = [0, 1, 6, 7, i32::MAX].map(|failures| backoff(PATIENCE, failures, seconds(900)).as_secs());
+        let waits = [0, 1, 6, 7, i32::MAX]
+            .map(|failures| backoff(PATIENCE, failures, seconds(900)).as_secs());
         assert_eq!(waits, [10, 20, 640, 900, 900]);
         assert_eq!(backoff(PATIENCE, 3, seconds(1)), PATIENCE);
     }

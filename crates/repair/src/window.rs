@@ -17,12 +17,13 @@ pub(super) const LAG: Duration = Duration::from_secs(30);
 const MARGIN: TimeDelta = TimeDelta::minutes(5);
 /// A provider whose clock seems to differ by more is taken to send a wrong `Date`.
 const MOST_SKEW: TimeDelta = TimeDelta::hours(1);
-const NO_SOURCE: &str =
-    "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
+const NO_SOURCE: &str = "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
 
 /// `span` before `time`, and no earlier than 1970, which every database and provider accepts.
 pub(super) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
-    let earlier = TimeDelta::from_std(span).ok().and_then(|span| time.checked_sub_signed(span));
+    let earlier = TimeDelta::from_std(span)
+        .ok()
+        .and_then(|span| time.checked_sub_signed(span));
     earlier.unwrap_or_default().max(DateTime::UNIX_EPOCH)
 }
 
@@ -34,7 +35,11 @@ pub(super) fn is_from(at: DateTime<Utc>, since: DateTime<Utc>) -> bool {
 
 /// The last moment that a provider's time may stand for.
 pub(super) fn end_of(at: DateTime<Utc>) -> DateTime<Utc> {
-    if at.timestamp_subsec_nanos() == 0 { at + TimeDelta::microseconds(999_999) } else { at }
+    if at.timestamp_subsec_nanos() == 0 {
+        at + TimeDelta::microseconds(999_999)
+    } else {
+        at
+    }
 }
 
 /// How far a provider's clock is ahead of the database's, at least and at most. Both are zero unless the clocks surely
@@ -46,7 +51,11 @@ impl Skew {
     /// `theirs` is what the provider's clock may have shown when the database's showed `now`.
     pub(super) fn of(theirs: Range<DateTime<Utc>>, now: DateTime<Utc>) -> Self {
         let is_plain = !theirs.contains(&now) && (theirs.start - now).abs() <= MOST_SKEW;
-        if is_plain { Self(theirs.start - now, theirs.end - now) } else { Self::default() }
+        if is_plain {
+            Self(theirs.start - now, theirs.end - now)
+        } else {
+            Self::default()
+        }
     }
 
     /// Where a range must begin to have what happened after the database's `time`.
@@ -75,14 +84,30 @@ pub(super) struct Bound {
 impl Bound {
     /// Since when events were meant for the source.
     pub(super) fn of_creation(source: DateTime<Utc>, endpoint: Option<DateTime<Utc>>) -> Self {
-        let endpoint = Self { at: endpoint.unwrap_or_default(), why: "the endpoint did not exist before" };
-        endpoint.max(Self { at: source, why: NO_SOURCE })
+        let endpoint = Self {
+            at: endpoint.unwrap_or_default(),
+            why: "the endpoint did not exist before",
+        };
+        endpoint.max(Self {
+            at: source,
+            why: NO_SOURCE,
+        })
     }
 
     /// Since when both the provider and the receipts remember events.
-    pub(super) fn of_memory(now: DateTime<Utc>, keeps: Duration, receipts_from: DateTime<Utc>) -> Self {
-        let receipts = Self { at: receipts_from + MARGIN, why: "older receipts have expired (`retention.receipts`)" };
-        receipts.max(Self { at: before(now, keeps), why: "the provider lists no older events" })
+    pub(super) fn of_memory(
+        now: DateTime<Utc>,
+        keeps: Duration,
+        receipts_from: DateTime<Utc>,
+    ) -> Self {
+        let receipts = Self {
+            at: receipts_from + MARGIN,
+            why: "older receipts have expired (`retention.receipts`)",
+        };
+        receipts.max(Self {
+            at: before(now, keeps),
+            why: "the provider lists no older events",
+        })
     }
 }
 
@@ -101,7 +126,11 @@ impl Cursor {
     }
 
     /// The time after the cursor that can no longer be compared, if there is any.
-    pub(super) fn lost(self, creation: Bound, memory: Bound) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
+    pub(super) fn lost(
+        self,
+        creation: Bound,
+        memory: Bound,
+    ) -> Option<(DateTime<Utc>, DateTime<Utc>)> {
         Some((self.time().max(creation.at), memory.at)).filter(|(since, until)| since < until)
     }
 }
@@ -138,18 +167,33 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn of(asked: Asked, cursor: Cursor, floor: Bound) -> Self {
-        let needed = if let Cursor::At(time) = cursor { time } else { asked.first };
+        let needed = if let Cursor::At(time) = cursor {
+            time
+        } else {
+            asked.first
+        };
         // The cursor is ahead if the clock was set back.
         let regular = before(asked.skew.earliest(needed.min(asked.until)), asked.overlap);
         let since = asked.since.unwrap_or(regular).max(floor.at);
-        Self { since, until: asked.until, moves_cursor: since <= needed.max(floor.at) }
+        Self {
+            since,
+            until: asked.until,
+            moves_cursor: since <= needed.max(floor.at),
+        }
     }
 
     /// The part from the first to the last of these times that it touches.
-    pub(super) fn around(self, times: impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)>) -> Option<Self> {
+    pub(super) fn around(
+        self,
+        times: impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)>,
+    ) -> Option<Self> {
         let touched = times.filter(|(since, until)| *since <= self.until && *until >= self.since);
         let (since, until) = touched.reduce(|(since, _), (_, until)| (since, until))?;
-        Some(Self { since: since.max(self.since), until: until.min(self.until), moves_cursor: false })
+        Some(Self {
+            since: since.max(self.since),
+            until: until.min(self.until),
+            moves_cursor: false,
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -173,7 +217,13 @@ mod tests {
 
     fn window(since: Option<i64>, cursor: Cursor, floor: i64) -> (i64, bool) {
         let (skew, first) = (Skew::default(), first_look(cursor.time()));
-        let asked = Asked { since: since.map(hour), until: hour(100), overlap: HOUR, skew, first };
+        let asked = Asked {
+            since: since.map(hour),
+            until: hour(100),
+            overlap: HOUR,
+            skew,
+            first,
+        };
         let window = Window::of(asked, cursor, Bound::of_creation(hour(floor), None));
         (window.since.timestamp() / 3600, window.moves_cursor)
     }
@@ -197,12 +247,17 @@ mod tests {
     #[test]
     fn only_time_that_was_the_sources_and_was_never_compared_is_lost() {
         let memory = Bound::of_memory(hour(100), 72 * HOUR, hour(0));
-        let lost =
-            |cursor, created| Cursor::At(hour(cursor)).lost(Bound::of_creation(hour(0), Some(hour(created))), memory);
+        let lost = |cursor, created| {
+            Cursor::At(hour(cursor)).lost(Bound::of_creation(hour(0), Some(hour(created))), memory)
+        };
         assert_eq!(lost(10, 1), Some((hour(10), hour(28))));
         assert_eq!(lost(10, 20), Some((hour(20), hour(28))));
         assert_eq!([lost(28, 1), lost(10, 30)], [None; 2]);
-        assert!(Bound::of_memory(hour(100), 72 * HOUR, hour(50)).why.contains("retention.receipts"));
+        assert!(
+            Bound::of_memory(hour(100), 72 * HOUR, hour(50))
+                .why
+                .contains("retention.receipts")
+        );
     }
 
     #[test]
@@ -210,7 +265,8 @@ mod tests {
         let shifts = |ahead: i64| {
             let (now, seconds) = (hour(9), TimeDelta::seconds);
             let skew = Skew::of(now + seconds(ahead)..now + seconds(ahead + 2), now);
-            [skew.earliest(now), skew.latest(now), skew.corrected(now)].map(|time| (time - now).num_seconds())
+            [skew.earliest(now), skew.latest(now), skew.corrected(now)]
+                .map(|time| (time - now).num_seconds())
         };
         assert_eq!([shifts(-90), shifts(90)], [[-90, 0, 88], [0, 92, -92]]);
         assert_eq!([shifts(-1), shifts(-86_400)], [[0; 3]; 2]);
@@ -219,7 +275,11 @@ mod tests {
     #[test]
     fn a_whole_second_is_in_a_window_that_begins_within_it() {
         let ms = TimeDelta::milliseconds;
-        let window = Window { since: hour(1) + ms(700), until: hour(2), moves_cursor: true };
+        let window = Window {
+            since: hour(1) + ms(700),
+            until: hour(2),
+            moves_cursor: true,
+        };
         let held = [ms(-1000), ms(0), ms(300), ms(700)].map(|after| window.holds(hour(1) + after));
         assert_eq!(held, [false, true, false, true]);
     }

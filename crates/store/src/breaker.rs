@@ -64,18 +64,29 @@ pub enum HealthReport {
 /// which a working gateway sends when it detects a forwarding loop.
 pub fn judge(outcome: &Outcome, status: Option<u16>) -> HealthReport {
     match (status, outcome) {
-        (Some(503), Outcome::Failed { retry_after }) => {
-            HealthReport::Failed { unavailable_for: retry_after.filter(|wait| !wait.is_zero()) }
-        }
+        (Some(503), Outcome::Failed { retry_after }) => HealthReport::Failed {
+            unavailable_for: retry_after.filter(|wait| !wait.is_zero()),
+        },
         (Some(429), Outcome::Deferred { wait }) => HealthReport::Limited { pause: *wait },
         (Some(508), Outcome::Permanent) => HealthReport::Succeeded,
         // The application has said this about one job.
-        (Some(_), Outcome::Snoozed { .. } | Outcome::Held { step: Some(_), .. }) => HealthReport::Succeeded,
-        (Some(status), _) if status >= 500 => HealthReport::Failed { unavailable_for: None },
-        (Some(_), _) => HealthReport::Succeeded,
-        (None, Outcome::Failed { .. } | Outcome::Timeout | Outcome::Held { unanswered: true, .. }) => {
-            HealthReport::Failed { unavailable_for: None }
+        (Some(_), Outcome::Snoozed { .. } | Outcome::Held { step: Some(_), .. }) => {
+            HealthReport::Succeeded
         }
+        (Some(status), _) if status >= 500 => HealthReport::Failed {
+            unavailable_for: None,
+        },
+        (Some(_), _) => HealthReport::Succeeded,
+        (
+            None,
+            Outcome::Failed { .. }
+            | Outcome::Timeout
+            | Outcome::Held {
+                unanswered: true, ..
+            },
+        ) => HealthReport::Failed {
+            unavailable_for: None,
+        },
         (None, _) => HealthReport::Unclear,
     }
 }
@@ -83,34 +94,68 @@ pub fn judge(outcome: &Outcome, status: Option<u16>) -> HealthReport {
 impl Breaker {
     /// Returns the breaker's state after this report. While the breaker is open or half-open, only the report of its
     /// trial call (the probe) counts, because all other attempts began before the breaker opened.
-    pub fn after(self, report: HealthReport, by: Token, now: DateTime<Utc>, policy: &Policy) -> Self {
+    pub fn after(
+        self,
+        report: HealthReport,
+        by: Token,
+        now: DateTime<Utc>,
+        policy: &Policy,
+    ) -> Self {
         let is_probe = self.probe.is_some_and(|probe| probe.by == by);
         // Rate limiting is not a failure: a destination that answers 429 is healthy.
-        let report = if let HealthReport::Limited { .. } = report { HealthReport::Succeeded } else { report };
+        let report = if let HealthReport::Limited { .. } = report {
+            HealthReport::Succeeded
+        } else {
+            report
+        };
         match (self.state, report) {
-            (State::Closed, HealthReport::Succeeded) => Self { failures: 0, counting_since: None, ..self },
-            (State::Closed, HealthReport::Failed { unavailable_for }) => self.failed(unavailable_for, now, policy),
+            (State::Closed, HealthReport::Succeeded) => Self {
+                failures: 0,
+                counting_since: None,
+                ..self
+            },
+            (State::Closed, HealthReport::Failed { unavailable_for }) => {
+                self.failed(unavailable_for, now, policy)
+            }
             (State::Closed, HealthReport::FailedAlone) if self.counting(now, policy).is_none() => {
-                Self { failures: 1, counting_since: Some(now), ..self }
+                Self {
+                    failures: 1,
+                    counting_since: Some(now),
+                    ..self
+                }
             }
             (State::HalfOpen, HealthReport::Succeeded) if is_probe => self.closed(now),
-            (State::HalfOpen, HealthReport::Failed { unavailable_for }) if is_probe => {
-                self.opened(backoff(self.openings, policy).max(requested_delay(unavailable_for, policy)), now)
-            }
-            (State::HalfOpen, HealthReport::Unclear) if is_probe => Self { probe: None, ..self },
+            (State::HalfOpen, HealthReport::Failed { unavailable_for }) if is_probe => self.opened(
+                backoff(self.openings, policy).max(requested_delay(unavailable_for, policy)),
+                now,
+            ),
+            (State::HalfOpen, HealthReport::Unclear) if is_probe => Self {
+                probe: None,
+                ..self
+            },
             _ => self,
         }
     }
 
     /// When the current run of failures began, if a failure at `now` would belong to it.
     fn counting(self, now: DateTime<Utc>, policy: &Policy) -> Option<DateTime<Utc>> {
-        self.counting_since.filter(|since| elapsed(*since, now) <= policy.within)
+        self.counting_since
+            .filter(|since| elapsed(*since, now) <= policy.within)
     }
 
-    fn failed(self, unavailable_for: Option<Duration>, now: DateTime<Utc>, policy: &Policy) -> Self {
+    fn failed(
+        self,
+        unavailable_for: Option<Duration>,
+        now: DateTime<Utc>,
+        policy: &Policy,
+    ) -> Self {
         let counting = self.counting(now, policy);
         let failures = counting.map_or(1, |_| self.failures.saturating_add(1));
-        let counted = Self { failures, counting_since: counting.or(Some(now)), ..self };
+        let counted = Self {
+            failures,
+            counting_since: counting.or(Some(now)),
+            ..self
+        };
         match unavailable_for {
             _ if failures < policy.failures => counted,
             Some(_) => counted.opened(requested_delay(unavailable_for, policy), now),
@@ -121,9 +166,14 @@ impl Breaker {
     /// Reserves the breaker's trial call (the probe) for the claim `by`, until the time `until`. Returns `None` if the
     /// breaker is closed, if its open period is not over, or if another probe is running.
     pub fn probed(self, by: Token, until: DateTime<Utc>, now: DateTime<Utc>) -> Option<Self> {
-        let is_due = self.state != State::Closed && self.open_until.is_none_or(|until| until <= now);
+        let is_due =
+            self.state != State::Closed && self.open_until.is_none_or(|until| until <= now);
         let is_free = self.probe.is_none_or(|probe| probe.until <= now);
-        (is_due && is_free).then_some(Self { state: State::HalfOpen, probe: Some(Probe { by, until }), ..self })
+        (is_due && is_free).then_some(Self {
+            state: State::HalfOpen,
+            probe: Some(Probe { by, until }),
+            ..self
+        })
     }
 
     /// Opens the breaker for `length`, starting at `now`.
@@ -140,7 +190,11 @@ impl Breaker {
 
     /// Closes the breaker now.
     pub fn closed(self, now: DateTime<Utc>) -> Self {
-        Self { closed_at: Some(now), opened_at: self.opened_at, ..Self::default() }
+        Self {
+            closed_at: Some(now),
+            opened_at: self.opened_at,
+            ..Self::default()
+        }
     }
 }
 
@@ -159,7 +213,9 @@ fn elapsed(since: DateTime<Utc>, now: DateTime<Utc>) -> Duration {
 /// Adds `length` to `now`, saturating at the maximum date.
 pub fn later(now: DateTime<Utc>, length: Duration) -> DateTime<Utc> {
     let length = chrono::TimeDelta::from_std(length).ok();
-    length.and_then(|length| now.checked_add_signed(length)).unwrap_or(DateTime::<Utc>::MAX_UTC)
+    length
+        .and_then(|length| now.checked_add_signed(length))
+        .unwrap_or(DateTime::<Utc>::MAX_UTC)
 }
 
 #[cfg(test)]
@@ -175,18 +231,25 @@ mod tests {
         open_for: Duration::from_secs(30),
         longest: Duration::from_secs(100),
     };
-    const FAILED: HealthReport = HealthReport::Failed { unavailable_for: None };
+    const FAILED: HealthReport = HealthReport::Failed {
+        unavailable_for: None,
+    };
 
     fn at(seconds: i64) -> DateTime<Utc> {
         DateTime::from_timestamp(1_800_000_000 + seconds, 0).unwrap()
     }
 
     fn claim(n: i64) -> Token {
-        Token { worker: Uuid::from_u128(7), n }
+        Token {
+            worker: Uuid::from_u128(7),
+            n,
+        }
     }
 
     fn open() -> Breaker {
-        (0..3).fold(Breaker::default(), |breaker, n| breaker.after(FAILED, claim(n), at(0), &POLICY))
+        (0..3).fold(Breaker::default(), |breaker, n| {
+            breaker.after(FAILED, claim(n), at(0), &POLICY)
+        })
     }
 
     fn seconds_open(breaker: Breaker) -> i64 {
@@ -195,13 +258,29 @@ mod tests {
 
     #[test]
     fn it_opens_after_so_many_failures_in_a_row() {
-        let two = Breaker::default().after(FAILED, claim(1), at(0), &POLICY).after(FAILED, claim(2), at(1), &POLICY);
+        let two = Breaker::default()
+            .after(FAILED, claim(1), at(0), &POLICY)
+            .after(FAILED, claim(2), at(1), &POLICY);
         assert_eq!((two.state, two.failures), (State::Closed, 2));
-        let after_success =
-            two.after(HealthReport::Succeeded, claim(3), at(2), &POLICY).after(FAILED, claim(4), at(3), &POLICY);
-        assert_eq!((after_success.state, after_success.failures), (State::Closed, 1), "in a row");
-        let limited = two.after(HealthReport::Limited { pause: SECOND }, claim(3), at(2), &POLICY);
-        assert_eq!((limited.state, limited.failures), (State::Closed, 0), "a limit is no failure");
+        let after_success = two
+            .after(HealthReport::Succeeded, claim(3), at(2), &POLICY)
+            .after(FAILED, claim(4), at(3), &POLICY);
+        assert_eq!(
+            (after_success.state, after_success.failures),
+            (State::Closed, 1),
+            "in a row"
+        );
+        let limited = two.after(
+            HealthReport::Limited { pause: SECOND },
+            claim(3),
+            at(2),
+            &POLICY,
+        );
+        assert_eq!(
+            (limited.state, limited.failures),
+            (State::Closed, 0),
+            "a limit is no failure"
+        );
         let unclear = two.after(HealthReport::Unclear, claim(3), at(2), &POLICY);
         assert_eq!(unclear, two, "what tells nothing changes nothing");
         let three = two.after(FAILED, claim(3), at(60), &POLICY);
@@ -210,18 +289,32 @@ mod tests {
 
     #[test]
     fn failures_that_are_far_apart_do_not_add_up() {
-        let two = Breaker::default().after(FAILED, claim(1), at(0), &POLICY).after(FAILED, claim(2), at(1), &POLICY);
+        let two = Breaker::default()
+            .after(FAILED, claim(1), at(0), &POLICY)
+            .after(FAILED, claim(2), at(1), &POLICY);
         let late = two.after(FAILED, claim(3), at(61), &POLICY);
-        assert_eq!((late.state, late.failures, late.counting_since), (State::Closed, 1, Some(at(61))));
+        assert_eq!(
+            (late.state, late.failures, late.counting_since),
+            (State::Closed, 1, Some(at(61)))
+        );
     }
 
     #[test]
     fn who_says_when_to_come_back_is_left_alone_until_then() {
-        let unavailable = |s| HealthReport::Failed { unavailable_for: Some(Duration::from_secs(s)) };
+        let unavailable = |s| HealthReport::Failed {
+            unavailable_for: Some(Duration::from_secs(s)),
+        };
         let once = Breaker::default().after(unavailable(7), claim(1), at(0), &POLICY);
-        assert_eq!(once.state, State::Closed, "one instance of many may be busy");
+        assert_eq!(
+            once.state,
+            State::Closed,
+            "one instance of many may be busy"
+        );
         let two = once.after(FAILED, claim(2), at(0), &POLICY);
-        assert_eq!(seconds_open(two.after(unavailable(7), claim(3), at(0), &POLICY)), 7);
+        assert_eq!(
+            seconds_open(two.after(unavailable(7), claim(3), at(0), &POLICY)),
+            7
+        );
         assert_eq!(
             seconds_open(two.after(unavailable(u64::MAX), claim(3), at(0), &POLICY)),
             100,
@@ -237,32 +330,62 @@ mod tests {
         assert_eq!(tried.state, State::HalfOpen);
         assert_eq!(tried.probed(claim(10), at(70), at(64)), None, "one has it");
         let replaced = tried.probed(claim(10), at(100), at(65)).unwrap();
-        assert_eq!(replaced.probe.unwrap().by, claim(10), "the first is taken for lost");
+        assert_eq!(
+            replaced.probe.unwrap().by,
+            claim(10),
+            "the first is taken for lost"
+        );
         assert_eq!(
             replaced.after(HealthReport::Succeeded, claim(9), at(66), &POLICY),
             replaced,
             "and is not heard any more"
         );
-        assert_eq!(Breaker::default().probed(claim(1), at(1), at(0)), None, "a closed one needs no try");
+        assert_eq!(
+            Breaker::default().probed(claim(1), at(1), at(0)),
+            None,
+            "a closed one needs no try"
+        );
     }
 
     #[test]
     fn the_try_decides_and_nobody_else() {
         let tried = open().probed(claim(9), at(65), at(30)).unwrap();
         for late in [HealthReport::Succeeded, FAILED, HealthReport::Unclear] {
-            assert_eq!(tried.after(late, claim(2), at(31), &POLICY), tried, "it began before");
-            assert_eq!(open().after(late, claim(2), at(31), &POLICY), open(), "it began before");
+            assert_eq!(
+                tried.after(late, claim(2), at(31), &POLICY),
+                tried,
+                "it began before"
+            );
+            assert_eq!(
+                open().after(late, claim(2), at(31), &POLICY),
+                open(),
+                "it began before"
+            );
         }
         let closed = tried.after(HealthReport::Succeeded, claim(9), at(31), &POLICY);
-        assert_eq!((closed.state, closed.failures, closed.openings), (State::Closed, 0, 0));
-        assert_eq!((closed.closed_at, closed.open_until, closed.probe), (Some(at(31)), None, None));
         assert_eq!(
-            tried.after(HealthReport::Limited { pause: SECOND }, claim(9), at(31), &POLICY),
+            (closed.state, closed.failures, closed.openings),
+            (State::Closed, 0, 0)
+        );
+        assert_eq!(
+            (closed.closed_at, closed.open_until, closed.probe),
+            (Some(at(31)), None, None)
+        );
+        assert_eq!(
+            tried.after(
+                HealthReport::Limited { pause: SECOND },
+                claim(9),
+                at(31),
+                &POLICY
+            ),
             closed,
             "it is there"
         );
         let unclear = tried.after(HealthReport::Unclear, claim(9), at(31), &POLICY);
-        assert!(unclear.probed(claim(10), at(70), at(31)).is_some(), "the next may try at once");
+        assert!(
+            unclear.probed(claim(10), at(70), at(31)).is_some(),
+            "the next may try at once"
+        );
     }
 
     #[test]
@@ -277,7 +400,9 @@ mod tests {
         }
         assert_eq!(lengths, [30, 60, 100, 100, 100]);
         let closed = breaker.closed(at(0));
-        let again = (0..3).fold(closed, |breaker, n| breaker.after(FAILED, claim(n), at(0), &POLICY));
+        let again = (0..3).fold(closed, |breaker, n| {
+            breaker.after(FAILED, claim(n), at(0), &POLICY)
+        });
         assert_eq!(seconds_open(again), 30, "a success starts it afresh");
     }
 
@@ -289,17 +414,47 @@ mod tests {
             (failed(None), Some(400), HealthReport::Succeeded),
             (Outcome::Permanent, Some(410), HealthReport::Succeeded),
             (failed(None), Some(302), HealthReport::Succeeded),
-            (Outcome::Deferred { wait: SECOND }, Some(429), HealthReport::Limited { pause: SECOND }),
-            (Outcome::Deferred { wait: SECOND }, None, HealthReport::Unclear),
+            (
+                Outcome::Deferred { wait: SECOND },
+                Some(429),
+                HealthReport::Limited { pause: SECOND },
+            ),
+            (
+                Outcome::Deferred { wait: SECOND },
+                None,
+                HealthReport::Unclear,
+            ),
             (failed(None), Some(500), FAILED),
             (Outcome::Permanent, Some(501), FAILED),
             (Outcome::Permanent, Some(508), HealthReport::Succeeded),
             (Outcome::Timeout, None, FAILED),
             (failed(None), None, FAILED),
-            (failed(Some(SECOND)), Some(503), HealthReport::Failed { unavailable_for: Some(SECOND) }),
+            (
+                failed(Some(SECOND)),
+                Some(503),
+                HealthReport::Failed {
+                    unavailable_for: Some(SECOND),
+                },
+            ),
             (failed(Some(Duration::ZERO)), Some(503), FAILED),
-            (Outcome::Held { tried: true, unanswered: true, step: None }, None, FAILED),
-            (Outcome::Held { tried: true, unanswered: false, step: None }, None, HealthReport::Unclear),
+            (
+                Outcome::Held {
+                    tried: true,
+                    unanswered: true,
+                    step: None,
+                },
+                None,
+                FAILED,
+            ),
+            (
+                Outcome::Held {
+                    tried: true,
+                    unanswered: false,
+                    step: None,
+                },
+                None,
+                HealthReport::Unclear,
+            ),
             (Outcome::Permanent, None, HealthReport::Unclear),
             (Outcome::Panic, None, HealthReport::Unclear),
         ];
@@ -310,9 +465,17 @@ mod tests {
 
     #[test]
     fn no_length_is_too_long_and_no_count_overflows() {
-        let endless = Policy { open_for: Duration::MAX, longest: Duration::MAX, ..POLICY };
-        let worn =
-            Breaker { openings: u32::MAX, failures: u32::MAX, counting_since: Some(at(0)), ..Breaker::default() };
+        let endless = Policy {
+            open_for: Duration::MAX,
+            longest: Duration::MAX,
+            ..POLICY
+        };
+        let worn = Breaker {
+            openings: u32::MAX,
+            failures: u32::MAX,
+            counting_since: Some(at(0)),
+            ..Breaker::default()
+        };
         let opened = worn.after(FAILED, claim(1), at(0), &endless);
         assert_eq!(opened.open_until, Some(DateTime::<Utc>::MAX_UTC));
     }

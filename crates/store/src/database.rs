@@ -28,8 +28,8 @@ use crate::sql::session::forget;
 
 pub use client_timeouts::{is_spent, polled, serves, with_timeout};
 pub use connections::{
-    KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with, engine_session_names, is_pooled,
-    query, single, single_on,
+    KeptConnection, Single, acquire, begin, begin_on, begin_snapshot, begin_with,
+    engine_session_names, is_pooled, query, single, single_on,
 };
 pub use continuity::{Continuity, Loss};
 pub use error_text::without_rows;
@@ -86,12 +86,25 @@ impl Pools {
 
     /// Creates the pools. They connect at their first use.
     pub fn on(route: &Route, settings: &config::DatabaseSettings) -> Self {
-        let to = |limits: &connections::SessionLimits| limits.of_sessions(route.options(), settings.pooler);
+        let to = |limits: &connections::SessionLimits| {
+            limits.of_sessions(route.options(), settings.pooler)
+        };
         let continuity = Arc::<Continuity>::default();
-        let pool = |connections, time_limit| pool(route, &continuity, connections, Duration::from_secs(time_limit));
+        let pool = |connections, time_limit| {
+            pool(
+                route,
+                &continuity,
+                connections,
+                Duration::from_secs(time_limit),
+            )
+        };
         // Connections for hookgate's own queries never expire, because a server at its connection limit might refuse to
         // open new ones.
-        let kept = |connections, time_limit| pool(connections, time_limit).idle_timeout(None).max_lifetime(None);
+        let kept = |connections, time_limit| {
+            pool(connections, time_limit)
+                .idle_timeout(None)
+                .max_lifetime(None)
+        };
         // This is the pool for handlers. A handler's own timeout already limits its wait for a connection. So the pool
         // needs no real acquire timeout, and that timeout is set to a whole day.
         let mut lent = pool(settings.worker_connections, 24 * 3600);
@@ -101,16 +114,21 @@ impl Pools {
             let continuity = Arc::clone(&continuity);
             lent = lent.after_release(move |connection, _| {
                 let is_broken = continuity.is_broken();
-                Box::pin(
-                    async move { Ok(!is_broken && with_timeout(SILENT, forget(connection)).await.unwrap_or(false)) },
-                )
+                Box::pin(async move {
+                    Ok(!is_broken
+                        && with_timeout(SILENT, forget(connection))
+                            .await
+                            .unwrap_or(false))
+                })
             });
         }
         Self {
-            ingest: kept(settings.ingest_connections, 2).connect_lazy_with(to(&connections::INGEST)),
+            ingest: kept(settings.ingest_connections, 2)
+                .connect_lazy_with(to(&connections::INGEST)),
             engine: kept(ENGINE, 30).connect_lazy_with(to(&connections::ENGINE)),
             handlers: lent.connect_lazy_with(to(&connections::LENT)),
-            operator: kept(settings.operator_connections, 3).connect_lazy_with(to(&connections::OPERATOR)),
+            operator: kept(settings.operator_connections, 3)
+                .connect_lazy_with(to(&connections::OPERATOR)),
             proxy: kept(PROXY, 2).connect_lazy_with(to(&connections::INGEST)),
             sessions: route.sessions(),
             replication: Replication::new(settings.replicated),
@@ -126,7 +144,13 @@ impl Pools {
     }
 
     fn all(&self) -> [&PgPool; 5] {
-        [&self.ingest, &self.engine, &self.handlers, &self.operator, &self.proxy]
+        [
+            &self.ingest,
+            &self.engine,
+            &self.handlers,
+            &self.operator,
+            &self.proxy,
+        ]
     }
 
     /// Closes the idle connections. Some callers take one without a check.
@@ -143,7 +167,9 @@ impl Pools {
     pub async fn close(&self, within: Duration) {
         let closed = futures_util::future::join_all(self.all().map(PgPool::close));
         if tokio::time::timeout(within, closed).await.is_err() {
-            tracing::warn!("database.grace_over: some connections were still in use and are closed with the process");
+            tracing::warn!(
+                "database.grace_over: some connections were still in use and are closed with the process"
+            );
         }
         // If the process ended before the relay passed the last messages on, Postgres would log broken connections.
         self.sessions.close();
@@ -151,7 +177,12 @@ impl Pools {
     }
 }
 
-fn pool(route: &Route, continuity: &Arc<Continuity>, connections: u32, time_limit: Duration) -> PgPoolOptions {
+fn pool(
+    route: &Route,
+    continuity: &Arc<Continuity>,
+    connections: u32,
+    time_limit: Duration,
+) -> PgPoolOptions {
     let [when_new, when_taken, when_returned] = [(); 3].map(|()| Arc::clone(continuity));
     // The route must stay open as long as the pool lives. A hook is the only place where a pool holds something of ours.
     let kept = route.kept_open();
@@ -176,7 +207,9 @@ fn pool(route: &Route, continuity: &Arc<Continuity>, connections: u32, time_limi
             let continuity = Arc::clone(&when_taken);
             Box::pin(async move {
                 Ok(resting.idle_for <= RESTED && !continuity.is_broken()
-                    || with_timeout(SILENT_AT_REST, continuity.serves(connection)).await.unwrap_or(false))
+                    || with_timeout(SILENT_AT_REST, continuity.serves(connection))
+                        .await
+                        .unwrap_or(false))
             })
         })
         // After this hook, sqlx pings the returned connection without a timeout. If the database host vanished, these
@@ -187,7 +220,9 @@ fn pool(route: &Route, continuity: &Arc<Continuity>, connections: u32, time_limi
             let continuity = Arc::clone(&when_returned);
             Box::pin(async move {
                 Ok(unchecked::is_vouched_for() && !continuity.is_broken()
-                    || with_timeout(SILENT, continuity.serves(connection)).await.unwrap_or(false))
+                    || with_timeout(SILENT, continuity.serves(connection))
+                        .await
+                        .unwrap_or(false))
             })
         })
 }
@@ -206,8 +241,12 @@ mod tests {
         let database = database().await;
         for pooler in [false, true] {
             let toml = format!("[database]\nurl = {:?}\npooler = {pooler}", database.url());
-            let settings = Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database;
-            let mut tx = begin(&Pools::new(&database.options(), &settings).engine).await.unwrap();
+            let settings = Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+                .unwrap()
+                .database;
+            let mut tx = begin(&Pools::new(&database.options(), &settings).engine)
+                .await
+                .unwrap();
             for setting in ["enable_seqscan", "jit"] {
                 let show = sqlx::AssertSqlSafe(format!("show {setting}"));
                 let value: String = sqlx::query_scalar(show).fetch_one(&mut *tx).await.unwrap();
@@ -219,21 +258,43 @@ mod tests {
     #[tokio::test]
     async fn a_cancelled_begin_keeps_neither_its_connection_nor_its_transaction() {
         let database = database().await;
-        let toml = format!("[database]\nurl = {:?}\nworker_connections = 1\noperator_connections = 1", database.url());
-        let settings = Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database;
+        let toml = format!(
+            "[database]\nurl = {:?}\nworker_connections = 1\noperator_connections = 1",
+            database.url()
+        );
+        let settings = Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+            .unwrap()
+            .database;
         let pools = Pools::new(&database.options(), &settings);
         let other = database.pool().await;
         let waiting = "select exists (select from pg_stat_activity
                                        where datname = current_database() and wait_event = 'advisory')";
-        for (pool, is_answered) in [(&pools.operator, true), (&pools.handlers, true), (&pools.handlers, false)] {
-            let mut lock = Some(begin_with(&other, "select pg_advisory_xact_lock(1)").await.unwrap());
-            let blocked = async { while !sqlx::query_scalar::<_, bool>(waiting).fetch_one(&other).await.unwrap() {} };
+        for (pool, is_answered) in [
+            (&pools.operator, true),
+            (&pools.handlers, true),
+            (&pools.handlers, false),
+        ] {
+            let mut lock = Some(
+                begin_with(&other, "select pg_advisory_xact_lock(1)")
+                    .await
+                    .unwrap(),
+            );
+            let blocked = async {
+                while !sqlx::query_scalar::<_, bool>(waiting)
+                    .fetch_one(&other)
+                    .await
+                    .unwrap()
+                {}
+            };
             tokio::select! {
                 _ = begin_with(pool, "set local work_mem = '123kB'; select pg_advisory_xact_lock(1)") => panic!("not blocked"),
                 () = blocked => drop(lock.take_if(|_| is_answered)),
             }
             let mut conn = with_timeout(4 * SILENT, acquire(pool)).await.unwrap();
-            let value: String = sqlx::query_scalar("show work_mem").fetch_one(&mut *conn).await.unwrap();
+            let value: String = sqlx::query_scalar("show work_mem")
+                .fetch_one(&mut *conn)
+                .await
+                .unwrap();
             assert_ne!(value, "123kB");
         }
     }
@@ -244,14 +305,22 @@ mod tests {
     async fn a_connection_that_leads_to_a_standby_is_used_once() {
         let database = database().await;
         let alter = async |change: &str| {
-            let sql = format!("begin read write; alter database {} {change}; commit", database.name());
-            sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).execute(&database.pool().await).await.unwrap();
+            let sql = format!(
+                "begin read write; alter database {} {change}; commit",
+                database.name()
+            );
+            sqlx::raw_sql(sqlx::AssertSqlSafe(sql))
+                .execute(&database.pool().await)
+                .await
+                .unwrap();
         };
         let toml = format!(
             "[database]\nurl = {:?}\ningest_connections = 1\nworker_connections = 1\noperator_connections = 1",
             database.url()
         );
-        let settings = Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database;
+        let settings = Settings::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+            .unwrap()
+            .database;
         let pools = Pools::new(&database.options(), &settings);
         alter("set default_transaction_read_only = on").await;
         for pool in [&pools.ingest, &pools.handlers, &pools.operator] {
@@ -264,8 +333,10 @@ mod tests {
             // The pool's only connection was read-only, so it was closed on release. This call opens a new connection.
             let mut connection = pool.acquire().await.unwrap();
             assert!(may_write(&mut connection).await.unwrap(), "{pool:?}");
-            let isolation: String =
-                sqlx::query_scalar("show transaction_isolation").fetch_one(&mut *connection).await.unwrap();
+            let isolation: String = sqlx::query_scalar("show transaction_isolation")
+                .fetch_one(&mut *connection)
+                .await
+                .unwrap();
             assert_eq!(isolation, "read committed");
         }
     }

@@ -21,8 +21,17 @@ pub const FORM: &str = "application/x-www-form-urlencoded";
 const BEARER: &str = "access_token";
 /// Parameters that are credentials in a webhook's URL, even if its provider does not use them. In a command they are
 /// content, such as the token of a card. Whole names are compared, because `keyword` and `author` are content too.
-const CREDENTIALS: [&str; 9] =
-    ["token", "secret", "client_secret", "password", "signature", "sig", "hmac", "api_key", "apikey"];
+const CREDENTIALS: [&str; 9] = [
+    "token",
+    "secret",
+    "client_secret",
+    "password",
+    "signature",
+    "sig",
+    "hmac",
+    "api_key",
+    "apikey",
+];
 
 /// The longest query of a GET request that is repeated in a header. The body has the query in any case.
 const LONGEST_REPEATED: usize = 1024;
@@ -86,20 +95,31 @@ impl Default for Envelope {
 impl Envelope {
     /// The endpoint or tenant that an answer to this event of `source` may concern alone.
     pub fn customer(&self, source: &str) -> Option<EndpointKey> {
-        self.tenant_key.filter(|key| *key != NOBODY).or_else(|| endpoint_named(source))
+        self.tenant_key
+            .filter(|key| *key != NOBODY)
+            .or_else(|| endpoint_named(source))
     }
 
     /// Reads the envelope of a stored request.
     pub fn of(stored: &Stored) -> Self {
         let provider = find(&stored.provider);
         let sender = stored.sender.as_deref();
-        let mut envelope = Self::new(&stored.method, &stored.target, provider.unwrap_or(&Provider::DEFAULT), sender);
+        let mut envelope = Self::new(
+            &stored.method,
+            &stored.target,
+            provider.unwrap_or(&Provider::DEFAULT),
+            sender,
+        );
         // A former release did not note which parameters are credentials. If a program defined the provider, any of
         // them may be one. The provider `hmac` has its signature in a header.
         if sender.is_none() && provider.is_none() && stored.provider != "hmac" {
             envelope.query = None;
         }
-        Self { tenant: stored.tenant.clone(), metadata: stored.metadata.clone(), ..envelope }
+        Self {
+            tenant: stored.tenant.clone(),
+            metadata: stored.metadata.clone(),
+            ..envelope
+        }
     }
 
     /// Builds an envelope without a tenant and metadata. `target` is the request target as it is stored.
@@ -131,47 +151,68 @@ impl Envelope {
     pub fn sender(target: &str, provider: &Provider) -> Option<Sender> {
         let names = target.split_once('?')?.1.split('&').map(name);
         Some(Sender {
-            credentials: names.filter(|name| provider.vouches_in_query(name)).collect(),
+            credentials: names
+                .filter(|name| provider.vouches_in_query(name))
+                .collect(),
             ..Sender::default()
         })
     }
 
     /// The request target with `***` for the provider's token.
     pub fn without_token(target: &str, provider: &Provider) -> String {
-        let Some((path, query)) = target.split_once('?') else { return target.to_owned() };
+        let Some((path, query)) = target.split_once('?') else {
+            return target.to_owned();
+        };
         let masked = |parameter: &str| match parameter.split_once('=') {
-            Some((written, _)) if provider.vouches_in_query(&name(parameter)) => format!("{written}=***"),
+            Some((written, _)) if provider.vouches_in_query(&name(parameter)) => {
+                format!("{written}=***")
+            }
             _ => parameter.to_owned(),
         };
-        format!("{path}?{}", query.split('&').map(masked).collect::<Vec<_>>().join("&"))
+        format!(
+            "{path}?{}",
+            query.split('&').map(masked).collect::<Vec<_>>().join("&")
+        )
     }
 
     /// If the event came by GET without a body, returns the form that its provider would have posted. Handlers get that
     /// form as the body, which a forward's signature covers and no server limits as it does headers.
     pub fn form(&self, provider: &Provider, body: &[u8]) -> Option<String> {
-        let query = self.query.as_deref().filter(|_| self.method == "GET" && body.is_empty())?;
+        let query = self
+            .query
+            .as_deref()
+            .filter(|_| self.method == "GET" && body.is_empty())?;
         // A provider that puts a document in one field signs only that field.
-        provider.form_payload.and_then(|field| only(query, |name| name == field)).or_else(|| Some(query.to_owned()))
+        provider
+            .form_payload
+            .and_then(|field| only(query, |name| name == field))
+            .or_else(|| Some(query.to_owned()))
     }
 
     /// Returns the part of [`Self::form`] that stays the same if the provider signs the event again.
     pub fn content(&self, provider: &Provider, body: &[u8]) -> Option<String> {
         // <https://developer.vonage.com/en/getting-started/concepts/signing-messages>
-        let is_of_signature =
-            |name: &str| matches!(provider.scheme, Scheme::VonageSms) && matches!(name, "timestamp" | "nonce");
+        let is_of_signature = |name: &str| {
+            matches!(provider.scheme, Scheme::VonageSms) && matches!(name, "timestamp" | "nonce")
+        };
         only(&self.form(provider, body)?, |name| !is_of_signature(name))
     }
 
     /// Returns the query for the operator API, which hides all that looks like a credential. The query of an event by
     /// GET is its body, and the API shows bodies.
     pub fn shown_query(&self) -> Option<String> {
-        only(self.query.as_deref()?, |name| self.method == "GET" || !is_sensitive(name))
+        only(self.query.as_deref()?, |name| {
+            self.method == "GET" || !is_sensitive(name)
+        })
     }
 
     /// Returns the headers that carry the envelope. A value is never left out for its length, unless the body has it
     /// too: a command must not run without its `dry_run`.
     pub fn headers(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let query = self.query.as_deref().filter(|query| self.method != "GET" || query.len() <= LONGEST_REPEATED);
+        let query = self
+            .query
+            .as_deref()
+            .filter(|query| self.method != "GET" || query.len() <= LONGEST_REPEATED);
         let values = [
             ("hookgate-method", Some(self.method.as_str())),
             ("hookgate-path", self.path.as_deref()),
@@ -185,10 +226,14 @@ impl Envelope {
         ];
         // `%` is kept, so escapes that the sender wrote stay as they are.
         let values = values.into_iter();
-        let values = values.filter_map(|(name, value)| Some((name, percent_encoded(value?, INVISIBLE))));
-        let metadata =
-            self.metadata.as_ref().filter(|metadata| metadata.as_object().is_some_and(|all| !all.is_empty()));
-        values.chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(&metadata.to_string()))))
+        let values =
+            values.filter_map(|(name, value)| Some((name, percent_encoded(value?, INVISIBLE))));
+        let metadata = self
+            .metadata
+            .as_ref()
+            .filter(|metadata| metadata.as_object().is_some_and(|all| !all.is_empty()));
+        values
+            .chain(metadata.map(|metadata| ("hookgate-metadata", in_ascii(&metadata.to_string()))))
     }
 }
 
@@ -200,7 +245,12 @@ pub fn in_ascii(json: &str) -> String {
         if character == ' ' || character.is_ascii_graphic() {
             text.push(character);
         } else {
-            text.extend(character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+            text.extend(
+                character
+                    .encode_utf16(&mut [0; 2])
+                    .iter()
+                    .map(|unit| format!("\\u{unit:04x}")),
+            );
         }
     }
     text
@@ -210,18 +260,29 @@ pub fn in_ascii(json: &str) -> String {
 fn subpath(path: &str) -> Option<&str> {
     let below = path.strip_prefix("/in/")?;
     let rest = &below[below.find('/')?..];
-    let behind_key = rest[1..].strip_prefix(URL_KEY_REMOVED).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    let behind_key = rest[1..]
+        .strip_prefix(URL_KEY_REMOVED)
+        .filter(|rest| rest.is_empty() || rest.starts_with('/'));
     Some(behind_key.unwrap_or(rest)).filter(|rest| !rest.is_empty())
 }
 
 /// Returns the parameters whose names `is_kept` accepts, as they were written. Returns `None` if there are none.
 fn only(query: &str, is_kept: impl Fn(&str) -> bool) -> Option<String> {
-    let kept: Vec<&str> = query.split('&').filter(|parameter| is_kept(&name(parameter))).collect();
+    let kept: Vec<&str> = query
+        .split('&')
+        .filter(|parameter| is_kept(&name(parameter)))
+        .collect();
     Some(kept.join("&")).filter(|kept| !kept.is_empty())
 }
 
 /// Decodes a parameter's name, as verification does.
 fn name(parameter: &str) -> String {
-    let written = parameter.split('=').next().unwrap_or_default().replace('+', " ");
-    percent_decode_str(&written).decode_utf8_lossy().into_owned()
+    let written = parameter
+        .split('=')
+        .next()
+        .unwrap_or_default()
+        .replace('+', " ");
+    percent_decode_str(&written)
+        .decode_utf8_lossy()
+        .into_owned()
 }

@@ -221,38 +221,64 @@ pub fn decide(outcome: &Outcome, history: History, policy: &Policy, jitter: f64)
         Outcome::Permanent => Transition::Dead(Death::Permanent),
         Outcome::Undecodable => Transition::Dead(Death::Undecodable),
         Outcome::Escaped => Transition::Dead(Death::TransactionEscaped),
-        Outcome::Held { tried, .. } => Transition::Hold { expires_in: policy.hold_for, tried: *tried },
+        Outcome::Held { tried, .. } => Transition::Hold {
+            expires_in: policy.hold_for,
+            tried: *tried,
+        },
         Outcome::Snoozed { wait } => {
             let wait = (*wait).max(SHORTEST_SNOOZE);
             let is_allowed = history.snoozed.saturating_add(wait) <= policy.snooze_limit;
-            if is_allowed { Transition::Snooze { wait } } else { after_failure(None, history, policy, jitter) }
+            if is_allowed {
+                Transition::Snooze { wait }
+            } else {
+                after_failure(None, history, policy, jitter)
+            }
         }
         Outcome::Deferred { wait } if policy.ends_deferral => {
             // Deferrals do not count towards the retry limit, so only a time limit can end them. If `give_up_after` is
             // not set, use the default time limit.
             let after = policy.give_up_after.unwrap_or(GIVE_UP_AFTER);
-            given_up(after, *wait, history).unwrap_or(Transition::Defer { wait: *wait, starts_timer: true })
+            given_up(after, *wait, history).unwrap_or(Transition::Defer {
+                wait: *wait,
+                starts_timer: true,
+            })
         }
-        Outcome::Deferred { wait } => Transition::Defer { wait: *wait, starts_timer: false },
+        Outcome::Deferred { wait } => Transition::Defer {
+            wait: *wait,
+            starts_timer: false,
+        },
         Outcome::Failed { retry_after } => after_failure(*retry_after, history, policy, jitter),
-        Outcome::Timeout | Outcome::Panic | Outcome::Unprepared => after_failure(None, history, policy, jitter),
+        Outcome::Timeout | Outcome::Panic | Outcome::Unprepared => {
+            after_failure(None, history, policy, jitter)
+        }
     }
 }
 
 /// Decides what happens to a job whose batch failed, perhaps because of another job. It keeps its place in its lane and
 /// is not given up: only [`decide`] does that, after an attempt alone. `failures` are those before this one.
 pub fn decide_shared(outcome: &Outcome, failures: u32, policy: &Policy, jitter: f64) -> Transition {
-    let asked = if let Outcome::Failed { retry_after: Some(asked) } = outcome { *asked } else { Duration::ZERO };
-    Transition::Retry { wait: scheduled(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)) }
+    let asked = if let Outcome::Failed {
+        retry_after: Some(asked),
+    } = outcome
+    {
+        *asked
+    } else {
+        Duration::ZERO
+    };
+    Transition::Retry {
+        wait: scheduled(failures + 1, policy, jitter).max(asked.min(policy.backoff_cap)),
+    }
 }
 
 /// The outcome of an attempt whose result did not commit: a failure, unless the attempt may have had effects and the
 /// handler needs approval to repeat them.
 pub fn after_failed_commit(outcome: &Outcome, needs_approval: bool) -> Outcome {
     match outcome {
-        Outcome::Ok | Outcome::Held { tried: true, .. } if needs_approval => {
-            Outcome::Held { tried: true, unanswered: false, step: None }
-        }
+        Outcome::Ok | Outcome::Held { tried: true, .. } if needs_approval => Outcome::Held {
+            tried: true,
+            unanswered: false,
+            step: None,
+        },
         _ => Outcome::Failed { retry_after: None },
     }
 }
@@ -279,21 +305,30 @@ pub fn decide_lane(transition: Transition, latest: bool, on_failure: OnFailure) 
     match transition {
         Transition::Halt => LaneTransition::Halts,
         Transition::Dead(_) if on_failure == OnFailure::Halt => LaneTransition::Halts,
-        Transition::Retry { wait } | Transition::Defer { wait, .. } if latest => LaneTransition::WaitsUnlessNewer(wait),
+        Transition::Retry { wait } | Transition::Defer { wait, .. } if latest => {
+            LaneTransition::WaitsUnlessNewer(wait)
+        }
         Transition::Retry { wait } | Transition::Defer { wait, .. } => LaneTransition::Waits(wait),
         Transition::Hold { .. } if latest => LaneTransition::WaitsUnlessNewer(HELD),
         Transition::Hold { .. } => LaneTransition::Waits(HELD),
-        Transition::NotStarted { .. } | Transition::Interrupted | Transition::Rescued => LaneTransition::KeepsPosition,
-        Transition::Done | Transition::Dead(_) | Transition::RetryOutside { .. } | Transition::Snooze { .. } => {
-            LaneTransition::GoesOn
+        Transition::NotStarted { .. } | Transition::Interrupted | Transition::Rescued => {
+            LaneTransition::KeepsPosition
         }
+        Transition::Done
+        | Transition::Dead(_)
+        | Transition::RetryOutside { .. }
+        | Transition::Snooze { .. } => LaneTransition::GoesOn,
     }
 }
 
 /// Decides what happens to a job whose worker crashed. The job is requeued, or marked dead as `poison` after too many
 /// crashes.
 pub fn decide_rescue(rescues_before: u32, policy_rescues: u32) -> Transition {
-    if rescues_before + 1 >= policy_rescues { Transition::Dead(Death::Poison) } else { Transition::Rescued }
+    if rescues_before + 1 >= policy_rescues {
+        Transition::Dead(Death::Poison)
+    } else {
+        Transition::Rescued
+    }
 }
 
 /// After how many runs in a row that were cut off a job is dead as `poison`. Its handler may be what stops the gateway.
@@ -303,14 +338,22 @@ pub fn most_cut_off(attempts: u32, policy_rescues: u32) -> u32 {
 }
 
 /// Decides what happens after a failure. A snooze that would exceed `snooze_limit` also counts as a failure.
-fn after_failure(asked: Option<Duration>, history: History, policy: &Policy, jitter: f64) -> Transition {
+fn after_failure(
+    asked: Option<Duration>,
+    history: History,
+    policy: &Policy,
+    jitter: f64,
+) -> Transition {
     let failures = history.failures + 1;
     if failures >= policy.attempts {
         return Transition::Dead(Death::Exhausted);
     }
     let asked = asked.unwrap_or_default().min(policy.backoff_cap);
     let wait = scheduled(failures, policy, jitter).max(asked);
-    if let Some(dead) = policy.give_up_after.and_then(|after| given_up(after, wait, history)) {
+    if let Some(dead) = policy
+        .give_up_after
+        .and_then(|after| given_up(after, wait, history))
+    {
         return dead;
     }
     // With `order = "latest"`, the failed job stays in its lane, so that a newer job can replace it.
@@ -340,7 +383,9 @@ impl Transition {
     pub fn to(self) -> &'static str {
         match self {
             Self::Done => "done",
-            Self::Retry { .. } | Self::RetryOutside { .. } | Self::Halt | Self::Snooze { .. } => "waiting",
+            Self::Retry { .. } | Self::RetryOutside { .. } | Self::Halt | Self::Snooze { .. } => {
+                "waiting"
+            }
             Self::Defer { .. } => "waiting",
             Self::NotStarted { .. } | Self::Interrupted | Self::Rescued => "ready",
             Self::Hold { .. } => "held",

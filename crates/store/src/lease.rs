@@ -38,20 +38,33 @@ pub struct Lease {
 impl Lease {
     /// The holder gets it by [`Self::take`], or by a statement of its own.
     pub fn new(row: LeaseRow, holder: Uuid, time: Duration) -> Self {
-        Self { row, holder, time, stepped: Mutex::new(Instant::now()) }
+        Self {
+            row,
+            holder,
+            time,
+            stepped: Mutex::new(Instant::now()),
+        }
     }
 
     /// Takes the lease if the row meets an SQL condition. Returns `false` if it does not, or another holder has the lease.
     pub async fn take(&self, pool: &PgPool, condition: &'static str) -> sqlx::Result<bool> {
         let holder = self.row.holder;
-        let free = format!("{holder} is null or {holder} = $1 or (leased_until > clock_timestamp()) is not true");
-        self.extend(pool, &format!("({free}) and ({condition})")).await
+        let free = format!(
+            "{holder} is null or {holder} = $1 or (leased_until > clock_timestamp()) is not true"
+        );
+        self.extend(pool, &format!("({free}) and ({condition})"))
+            .await
     }
 
     /// Renews the lease, and returns when the work must end: another holder has taken over, the work has made no
     /// [`Self::step`] for the time `stuck`, or `goes_on` says so. That gets the error of a renewal, and whether the lease has
     /// run out.
-    pub async fn keep(&self, pool: &PgPool, stuck: Duration, goes_on: fn(&sqlx::Error, bool) -> bool) {
+    pub async fn keep(
+        &self,
+        pool: &PgPool,
+        stuck: Duration,
+        goes_on: fn(&sqlx::Error, bool) -> bool,
+    ) {
         let held = self.held();
         let mut renewed = Instant::now();
         while locked(&self.stepped).elapsed() < stuck {
@@ -73,7 +86,10 @@ impl Lease {
     /// take the lease until the transaction ends. `lock` is `share`, or `no key update` if the transaction changes the row.
     pub fn fence(&self, columns: &'static str, lock: &'static str) -> Statement {
         self.step();
-        self.statement(&format!("select {columns} from {}", self.row.table), &format!("{} for {lock}", self.held()))
+        self.statement(
+            &format!("select {columns} from {}", self.row.table),
+            &format!("{} for {lock}", self.held()),
+        )
     }
 
     /// Fails if the lease is lost (see [`Self::fence`]).
@@ -89,8 +105,15 @@ impl Lease {
     }
 
     async fn extend(&self, pool: &PgPool, condition: &str) -> sqlx::Result<bool> {
-        let LeaseRow { table, holder, stamp, .. } = self.row;
-        let stamp = stamp.map(|column| format!(", {column} = clock_timestamp()")).unwrap_or_default();
+        let LeaseRow {
+            table,
+            holder,
+            stamp,
+            ..
+        } = self.row;
+        let stamp = stamp
+            .map(|column| format!(", {column} = clock_timestamp()"))
+            .unwrap_or_default();
         let update = format!(
             "update {table} set {holder} = $1, leased_until = clock_timestamp() + make_interval(secs => $2){stamp}"
         );
@@ -104,10 +127,18 @@ impl Lease {
 
     /// A statement on the row, in which `$1` is the holder and `$2` the lease's time in seconds.
     fn statement(&self, head: &str, condition: &str) -> Statement {
-        let key = self.row.key.iter().zip(3..).map(|((column, _), n)| format!("{column} = ${n} and "));
+        let key = self
+            .row
+            .key
+            .iter()
+            .zip(3..)
+            .map(|((column, _), n)| format!("{column} = ${n} and "));
         let text = format!("{head} where {}{condition}", key.collect::<String>());
         let statement = sql!(AssertSqlSafe(text), self.holder, self.time.as_secs_f64());
-        self.row.key.iter().fold(statement, |statement, (_, value)| statement.bind(*value))
+        self.row
+            .key
+            .iter()
+            .fold(statement, |statement, (_, value)| statement.bind(*value))
     }
 }
 
@@ -118,12 +149,16 @@ mod tests {
     use super::*;
     use hookgate_testkit::postgres::database;
 
-    const ROWS: &str =
-        "create table work (id int, worker uuid, leased_until timestamptz); insert into work values (1), (2)";
+    const ROWS: &str = "create table work (id int, worker uuid, leased_until timestamptz); insert into work values (1), (2)";
     const HOUR: Duration = Duration::from_secs(3600);
 
     fn lease(id: i64, time: Duration) -> Lease {
-        let row = LeaseRow { table: "work", key: vec![("id", id)], holder: "worker", stamp: None };
+        let row = LeaseRow {
+            table: "work",
+            key: vec![("id", id)],
+            holder: "worker",
+            stamp: None,
+        };
         Lease::new(row, Uuid::now_v7(), time)
     }
 
@@ -138,16 +173,29 @@ mod tests {
 
         let mut tx = pool.begin().await.unwrap();
         frozen.check(&mut tx).await.unwrap();
-        assert_eq!(pool.execute("select from work for no key update skip locked").await.unwrap().rows_affected(), 1);
+        assert_eq!(
+            pool.execute("select from work for no key update skip locked")
+                .await
+                .unwrap()
+                .rows_affected(),
+            1
+        );
         tx.commit().await.unwrap();
 
         assert!(!next.take(&pool, "false").await.unwrap());
         assert!(next.take(&pool, "true").await.unwrap() && next.take(&pool, "true").await.unwrap());
         let mut conn = pool.acquire().await.unwrap();
-        assert!(matches!(frozen.check(&mut conn).await, Err(sqlx::Error::RowNotFound)));
-        assert!(!frozen.release(&mut conn).await.unwrap() && !frozen.take(&pool, "true").await.unwrap());
+        assert!(matches!(
+            frozen.check(&mut conn).await,
+            Err(sqlx::Error::RowNotFound)
+        ));
+        assert!(
+            !frozen.release(&mut conn).await.unwrap() && !frozen.take(&pool, "true").await.unwrap()
+        );
         assert!(lease(2, HOUR).take(&pool, "true").await.unwrap());
-        assert!(next.release(&mut conn).await.unwrap() && frozen.take(&pool, "true").await.unwrap());
+        assert!(
+            next.release(&mut conn).await.unwrap() && frozen.take(&pool, "true").await.unwrap()
+        );
     }
 
     #[tokio::test]
@@ -157,7 +205,9 @@ mod tests {
         pool.execute(ROWS).await.unwrap();
         let lease = lease(1, Duration::from_millis(200));
         let ends = async |stuck, goes_on| {
-            tokio::time::timeout(Duration::from_secs(30), lease.keep(&pool, stuck, goes_on)).await.unwrap();
+            tokio::time::timeout(Duration::from_secs(30), lease.keep(&pool, stuck, goes_on))
+                .await
+                .unwrap();
         };
         ends(HOUR, |_, _| true).await;
         assert!(lease.take(&pool, "true").await.unwrap());

@@ -9,7 +9,11 @@
 //! - Each new connection finds the primary of that moment. A database that has gone back in time is noticed before a
 //!   request is recorded or a job is claimed.
 
-#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;

@@ -63,7 +63,9 @@ struct Question {
 
 impl std::fmt::Debug for Question {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Question").field("signs", &self.signs).finish_non_exhaustive()
+        f.debug_struct("Question")
+            .field("signs", &self.signs)
+            .finish_non_exhaustive()
     }
 }
 
@@ -94,7 +96,9 @@ impl Lookout {
 
     /// Like [`Self::look`]. Returns whether it is certain that none of the signs shows.
     pub async fn finds_none(&self, signs: &'static [Sign], pause: Duration) -> bool {
-        self.look(signs, pause).await.is_some_and(|seen| !signs.iter().any(|sign| seen.sight.shows(*sign)))
+        self.look(signs, pause)
+            .await
+            .is_some_and(|seen| !signs.iter().any(|sign| seen.sight.shows(*sign)))
     }
 
     /// Waits for the last look that begins within `pause`. If the lookout is blind, returns `None` after `pause`.
@@ -110,11 +114,17 @@ impl Lookout {
     /// Runs a quick statement in the transaction of a look that begins `within` this time, and returns its rows after the
     /// commit. Returns `None` as soon as the lookout is blind. The statement may or may not have taken effect then.
     pub async fn along(&self, statement: Statement, within: Duration) -> Option<Vec<PgRow>> {
-        self.ask(&[], Some(statement), within).await.map(|(_, rows)| rows)
+        self.ask(&[], Some(statement), within)
+            .await
+            .map(|(_, rows)| rows)
     }
 
     /// Runs a statement that may be repeated: along with the next look if possible, and otherwise on `pool`.
-    pub async fn along_or_on(&self, pool: &PgPool, statement: impl Fn() -> Statement) -> sqlx::Result<Vec<PgRow>> {
+    pub async fn along_or_on(
+        &self,
+        pool: &PgPool,
+        statement: impl Fn() -> Statement,
+    ) -> sqlx::Result<Vec<PgRow>> {
         if let Some(rows) = self.along(statement(), NEXT_LOOK).await {
             return Ok(rows);
         }
@@ -136,7 +146,13 @@ impl Lookout {
             return None;
         }
         let (answer, answered) = oneshot::channel();
-        locked(&self.0.questions).push(Question { signs, errand, asked_at: Instant::now(), within, answer });
+        locked(&self.0.questions).push(Question {
+            signs,
+            errand,
+            asked_at: Instant::now(),
+            within,
+            answer,
+        });
         self.0.asked.notify_one();
         let mut sees = self.0.sees.subscribe();
         let blinded = async { sees.wait_for(|sees| !sees).await.is_ok() };
@@ -155,7 +171,11 @@ impl Lookout {
         loop {
             // A blind lookout is asked nothing, and looks only to find out whether it can.
             let was_blind = self.is_blind();
-            let mut questions = if was_blind { Vec::new() } else { self.due_questions().await };
+            let mut questions = if was_blind {
+                Vec::new()
+            } else {
+                self.due_questions().await
+            };
             let began = Instant::now();
             let found = {
                 let mut looking = pin!(polled(look(&pool, was_blind, &mut questions, lease)));
@@ -173,7 +193,10 @@ impl Lookout {
             match found {
                 Err(error) => {
                     tracing::debug!(error = without_rows(&error), "lookout.blind");
-                    if failed_at.replace(Instant::now()).is_some_and(|at| at.elapsed() < REPEATED) {
+                    if failed_at
+                        .replace(Instant::now())
+                        .is_some_and(|at| at.elapsed() < REPEATED)
+                    {
                         outage::failed("lookout", &error);
                     }
                     self.0.sees.send_replace(false);
@@ -187,10 +210,18 @@ impl Lookout {
                     sleep((began.elapsed() * REST).min(SETTLING)).await;
                 }
                 Ok((sight, rows)) => {
-                    self.0.sees.send_if_modified(|sees| !std::mem::replace(sees, true));
+                    self.0
+                        .sees
+                        .send_if_modified(|sees| !std::mem::replace(sees, true));
                     for (question, rows) in questions.into_iter().zip(rows) {
                         // The task may have been woken otherwise.
-                        let _ = question.answer.send((Seen { sight: sight.clone(), began }, rows));
+                        let _ = question.answer.send((
+                            Seen {
+                                sight: sight.clone(),
+                                began,
+                            },
+                            rows,
+                        ));
                     }
                 }
             }
@@ -205,9 +236,14 @@ impl Lookout {
                 questions.retain(|question| !question.answer.is_closed());
                 let soonest = questions.iter().map(Question::time_left).min();
                 if soonest == Some(Duration::ZERO) {
-                    let pace = questions.iter().map(|question| question.within).min().unwrap_or_default();
-                    let (due, later) =
-                        std::mem::take(&mut *questions).into_iter().partition(|it| it.time_left() <= pace);
+                    let pace = questions
+                        .iter()
+                        .map(|question| question.within)
+                        .min()
+                        .unwrap_or_default();
+                    let (due, later) = std::mem::take(&mut *questions)
+                        .into_iter()
+                        .partition(|it| it.time_left() <= pace);
                     *questions = later;
                     return due;
                 }
@@ -234,7 +270,9 @@ async fn look(
     questions: &mut [Question],
     lease: Duration,
 ) -> sqlx::Result<(Sight, Vec<Vec<PgRow>>)> {
-    let asked = questions.iter().fold(Signs::default(), |asked, question| asked.with(question.signs));
+    let asked = questions.iter().fold(Signs::default(), |asked, question| {
+        asked.with(question.signs)
+    });
     let mut connection = LookConnection::take(pool, was_blind).await?;
     let mut session = connection.begin().await?;
     let sight = signs::look(&mut session, asked, lease).await?;

@@ -21,7 +21,13 @@ pub struct JobOptions {
 
 impl From<&Subscription> for JobOptions {
     fn from(of: &Subscription) -> Self {
-        Self { id: of.id, ordered: of.ordered, latest: of.latest, whole: of.whole, tenant_key: None }
+        Self {
+            id: of.id,
+            ordered: of.ordered,
+            latest: of.latest,
+            whole: of.whole,
+            tenant_key: None,
+        }
     }
 }
 
@@ -40,7 +46,13 @@ impl From<&SubscriptionRow> for JobOptions {
 impl JobOptions {
     /// The options of a subscription that gets a job for each event.
     pub fn per_event(id: i32, order: Order) -> Self {
-        Self { id, ordered: order != Order::None, latest: order == Order::Latest, whole: false, tenant_key: None }
+        Self {
+            id,
+            ordered: order != Order::None,
+            latest: order == Order::Latest,
+            whole: false,
+            tenant_key: None,
+        }
     }
 
     /// These options for the subscription `id`, which is an endpoint's.

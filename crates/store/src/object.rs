@@ -32,7 +32,10 @@ impl EventObject {
     pub fn of(object: Option<&Object>) -> Self {
         match object {
             None => Self::of_ordering_key(false),
-            Some(object) if object.kind.is_empty() => Self { version: object.version, ..Self::of_ordering_key(true) },
+            Some(object) if object.kind.is_empty() => Self {
+                version: object.version,
+                ..Self::of_ordering_key(true)
+            },
             Some(object) => Self {
                 key: hash(&object.key()),
                 version: object.version,
@@ -45,14 +48,29 @@ impl EventObject {
     /// For an event whose ordering key the user chose. Without a key, its object is unknown.
     pub fn of_ordering_key(has_key: bool) -> Self {
         let key = if has_key { WHOLE_LANE } else { UNKNOWN };
-        Self { key, version: None, owns_ordering_key: has_key, id_hash: None }
+        Self {
+            key,
+            version: None,
+            owns_ordering_key: has_key,
+            id_hash: None,
+        }
     }
 
     /// The object and version of a handler's job. `own` is what the handler's own options found, and `event_version`
     /// is the version that goes with the ordering key.
-    pub fn for_job(self, own: &Placed, event_version: Option<i64>, is_latest: bool) -> (ObjectKey, Option<i64>) {
+    pub fn for_job(
+        self,
+        own: &Placed,
+        event_version: Option<i64>,
+        is_latest: bool,
+    ) -> (ObjectKey, Option<i64>) {
         let (key, is_alone_in_lane) = match &own.ordering_key {
-            Some(own_key) => (WHOLE_LANE, own_key.split('|').any(|part| self.id_hash == Some(hash(part)))),
+            Some(own_key) => (
+                WHOLE_LANE,
+                own_key
+                    .split('|')
+                    .any(|part| self.id_hash == Some(hash(part))),
+            ),
             None => (self.key, self.owns_ordering_key),
         };
 
@@ -83,8 +101,16 @@ mod tests {
     const TIME: i64 = 1_800_000_000;
 
     fn version_of_child(version: i64, own_key: Option<&str>, is_latest: bool) -> Option<i64> {
-        let child = EventObject { key: -1, version: Some(version), owns_ordering_key: false, id_hash: Some(hash("7")) };
-        let own = Placed { ordering_key: own_key.map(str::to_owned), version: None };
+        let child = EventObject {
+            key: -1,
+            version: Some(version),
+            owns_ordering_key: false,
+            id_hash: Some(hash("7")),
+        };
+        let own = Placed {
+            ordering_key: own_key.map(str::to_owned),
+            version: None,
+        };
         child.for_job(&own, None, is_latest).1
     }
 

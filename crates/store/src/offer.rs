@@ -14,7 +14,11 @@ pub const STALE: Duration = Duration::from_millis(200);
 /// A worker that takes jobs as they are recorded.
 pub trait Taker: Send + Sync {
     /// Reserves slots for those of the jobs that could start now. Returns `None` if there are none.
-    fn reserve(self: Arc<Self>, rows: &NewRows<'_>, table: &RoutingTable) -> Option<Box<dyn Reservation>>;
+    fn reserve(
+        self: Arc<Self>,
+        rows: &NewRows<'_>,
+        table: &RoutingTable,
+    ) -> Option<Box<dyn Reservation>>;
 }
 
 /// Slots for the jobs of one statement. Dropping it says that the statement's result is unknown.

@@ -93,7 +93,13 @@ pub fn went_well(step: &'static str) {
         over
     };
     for (cause, outage) in over {
-        tracing::info!(step, seconds = outage.seconds(), failures = outage.failures, "{}", cause.is_over());
+        tracing::info!(
+            step,
+            seconds = outage.seconds(),
+            failures = outage.failures,
+            "{}",
+            cause.is_over()
+        );
     }
 }
 
@@ -123,9 +129,9 @@ impl OutageCause {
             sqlx::Error::PoolTimedOut if step == LENT => Self::Connections(step),
             // The server responded, but the returned value can't be decoded, or can't be decrypted with the configured
             // keys.
-            sqlx::Error::Configuration(_) | sqlx::Error::Decode(_) | sqlx::Error::ColumnDecode { .. } => {
-                Self::Step(step)
-            }
+            sqlx::Error::Configuration(_)
+            | sqlx::Error::Decode(_)
+            | sqlx::Error::ColumnDecode { .. } => Self::Step(step),
             _ if Unreplicated::of(error).is_some() => Self::Unreplicated,
             _ if is_at_connection_limit(error) => Self::Full,
             _ if is_login_refused(error) => Self::Login,
@@ -221,17 +227,31 @@ impl Outages {
     fn failed(&mut self, cause: OutageCause, now: Instant) -> Option<News> {
         // During a database outage, a pool timeout is only a symptom, so count it as part of that outage.
         let is_known_away = self.0.contains_key(&OutageCause::Database);
-        let cause = if is_known_away && matches!(cause, OutageCause::Connections(_) | OutageCause::Slow) {
-            OutageCause::Database
-        } else {
-            cause
-        };
+        let cause =
+            if is_known_away && matches!(cause, OutageCause::Connections(_) | OutageCause::Slow) {
+                OutageCause::Database
+            } else {
+                cause
+            };
         // A server that has returned but lets nobody in is not back.
-        if let Some(away) = self.0.get_mut(&OutageCause::Database).filter(|_| cause == OutageCause::Login) {
+        if let Some(away) = self
+            .0
+            .get_mut(&OutageCause::Database)
+            .filter(|_| cause == OutageCause::Login)
+        {
             away.last = now;
         }
         let Some(outage) = self.0.get_mut(&cause) else {
-            self.0.insert(cause, Outage { began: now, last: now, told: now, failures: 1, has_passed: false });
+            self.0.insert(
+                cause,
+                Outage {
+                    began: now,
+                    last: now,
+                    told: now,
+                    failures: 1,
+                    has_passed: false,
+                },
+            );
             return Some(News::Begins);
         };
         outage.failures += 1;
@@ -248,10 +268,24 @@ impl Outages {
     /// It need not succeed a second time, because an idle gateway may never repeat it.
     fn went_well(&mut self, step: &'static str, now: Instant) -> Vec<(OutageCause, Outage)> {
         use OutageCause::{Connections, Database, Full, Login, Slow, Step, Unreplicated};
-        for cause in [Database, Unreplicated, Slow, Full, Login, Connections(step), Step(step)] {
-            self.0.entry(cause).and_modify(|outage| outage.has_passed = true);
+        for cause in [
+            Database,
+            Unreplicated,
+            Slow,
+            Full,
+            Login,
+            Connections(step),
+            Step(step),
+        ] {
+            self.0
+                .entry(cause)
+                .and_modify(|outage| outage.has_passed = true);
         }
-        self.0.extract_if(.., |_, outage| outage.has_passed && now - outage.last >= QUIET).collect()
+        self.0
+            .extract_if(.., |_, outage| {
+                outage.has_passed && now - outage.last >= QUIET
+            })
+            .collect()
     }
 }
 
@@ -286,27 +320,53 @@ mod tests {
         assert_eq!(lines, [0, 60, 120]);
         let over = outages.went_well("clock", began + 185 * SECOND);
         assert_eq!(
-            over.iter().map(|(_, outage)| (outage.seconds(), outage.failures)).collect::<Vec<_>>(),
+            over.iter()
+                .map(|(_, outage)| (outage.seconds(), outage.failures))
+                .collect::<Vec<_>>(),
             [(179, 180)]
         );
-        assert_eq!(outages.failed(OutageCause::Database, began + 190 * SECOND), Some(News::Begins));
+        assert_eq!(
+            outages.failed(OutageCause::Database, began + 190 * SECOND),
+            Some(News::Begins)
+        );
     }
 
     #[test]
     fn a_step_that_fails_by_itself_is_over_when_it_works_itself() {
         let (mut outages, now) = (Outages::default(), Instant::now());
-        assert_eq!(outages.failed(OutageCause::Step("partitions"), now), Some(News::Begins));
-        assert_eq!(outages.failed(OutageCause::Database, now), Some(News::Begins), "another matter");
-        let over = |found: Vec<(OutageCause, Outage)>| found.into_iter().map(|(cause, _)| cause).collect::<Vec<_>>();
-        assert_eq!(over(outages.went_well("claim", now + 60 * SECOND)), [OutageCause::Database]);
-        assert_eq!(over(outages.went_well("partitions", now + 60 * SECOND)), [OutageCause::Step("partitions")]);
+        assert_eq!(
+            outages.failed(OutageCause::Step("partitions"), now),
+            Some(News::Begins)
+        );
+        assert_eq!(
+            outages.failed(OutageCause::Database, now),
+            Some(News::Begins),
+            "another matter"
+        );
+        let over = |found: Vec<(OutageCause, Outage)>| {
+            found
+                .into_iter()
+                .map(|(cause, _)| cause)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            over(outages.went_well("claim", now + 60 * SECOND)),
+            [OutageCause::Database]
+        );
+        assert_eq!(
+            over(outages.went_well("partitions", now + 60 * SECOND)),
+            [OutageCause::Step("partitions")]
+        );
     }
 
     #[test]
     fn a_database_that_refuses_the_login_is_not_back() {
         let (mut outages, now) = (Outages::default(), Instant::now());
         outages.failed(OutageCause::Database, now);
-        assert_eq!(outages.failed(OutageCause::Login, now + 30 * SECOND), Some(News::Begins));
+        assert_eq!(
+            outages.failed(OutageCause::Login, now + 30 * SECOND),
+            Some(News::Begins)
+        );
         assert_eq!(outages.went_well("secret_uses", now + 31 * SECOND), []);
         assert_eq!(outages.went_well("claim", now + 40 * SECOND).len(), 2);
     }
@@ -314,7 +374,10 @@ mod tests {
     #[test]
     fn a_database_that_says_nothing_is_away() {
         assert_eq!(
-            OutageCause::of("claim", &sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())),
+            OutageCause::of(
+                "claim",
+                &sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())
+            ),
             OutageCause::Database
         );
     }
@@ -324,17 +387,28 @@ mod tests {
         let (mut outages, now) = (Outages::default(), Instant::now());
         let cause = OutageCause::of("transaction", &sqlx::Error::PoolTimedOut);
         assert_eq!(outages.failed(cause, now), Some(News::Begins));
-        assert_eq!(outages.went_well("record", now + 60 * SECOND), [], "which has connections of its own");
+        assert_eq!(
+            outages.went_well("record", now + 60 * SECOND),
+            [],
+            "which has connections of its own"
+        );
         assert_eq!(outages.went_well("transaction", now + 60 * SECOND).len(), 1);
 
         outages.failed(OutageCause::Database, now);
-        assert_eq!(outages.failed(cause, now), None, "which is why there is none");
+        assert_eq!(
+            outages.failed(cause, now),
+            None,
+            "which is why there is none"
+        );
     }
 
     #[test]
     fn a_missing_key_is_no_outage_of_the_database() {
         for why in [Unopened::KeyUnknown([0; 8]), Unopened::Forgotten(1)] {
-            assert_eq!(OutageCause::of("payload", &why.into()), OutageCause::Step("payload"));
+            assert_eq!(
+                OutageCause::of("payload", &why.into()),
+                OutageCause::Step("payload")
+            );
         }
     }
 }

@@ -74,7 +74,11 @@ pub struct Subscription {
 impl Subscription {
     /// Whether the handler wants new events of this type. An event without a type matches only `*`.
     pub fn wants(&self, event_type: Option<&str>) -> bool {
-        self.active && self.patterns.iter().any(|pattern| pattern.matches(event_type.unwrap_or_default()))
+        self.active
+            && self
+                .patterns
+                .iter()
+                .any(|pattern| pattern.matches(event_type.unwrap_or_default()))
     }
 }
 
@@ -82,32 +86,64 @@ impl RoutingTable {
     pub fn from_snapshot(snapshot: store::Snapshot) -> Self {
         let mut subscriptions: HashMap<i32, Vec<Arc<Subscription>>> = HashMap::new();
         for row in snapshot.subscriptions {
-            subscriptions.entry(row.source).or_default().push(Arc::new(Subscription {
-                id: row.id,
-                handler: row.handler,
-                ordered: row.ordering != "none",
-                latest: row.ordering == "latest",
-                placement: row.routing.0.placement(),
-                whole: row.whole,
-                weight: row.weight.unsigned_abs(),
-                filter: row.routing.0.when.as_ref().map(Filter::stored),
-                hold_when: row.routing.0.hold_when.as_ref().map(|when| Arc::new(HoldWhen::stored(when))),
-                routing: row.routing.0,
-                active: row.active,
-                // Skip event patterns that can't be parsed. A newer hookgate release may have written them.
-                patterns: row.patterns.iter().filter_map(|p| p.parse().ok()).collect(),
-            }));
+            subscriptions
+                .entry(row.source)
+                .or_default()
+                .push(Arc::new(Subscription {
+                    id: row.id,
+                    handler: row.handler,
+                    ordered: row.ordering != "none",
+                    latest: row.ordering == "latest",
+                    placement: row.routing.0.placement(),
+                    whole: row.whole,
+                    weight: row.weight.unsigned_abs(),
+                    filter: row.routing.0.when.as_ref().map(Filter::stored),
+                    hold_when: row
+                        .routing
+                        .0
+                        .hold_when
+                        .as_ref()
+                        .map(|when| Arc::new(HoldWhen::stored(when))),
+                    routing: row.routing.0,
+                    active: row.active,
+                    // Skip event patterns that can't be parsed. A newer hookgate release may have written them.
+                    patterns: row.patterns.iter().filter_map(|p| p.parse().ok()).collect(),
+                }));
         }
         let mut by_handler: HashMap<String, Vec<Arc<Subscription>>> = HashMap::new();
         for subscription in subscriptions.values().flatten() {
-            by_handler.entry(subscription.handler.clone()).or_default().push(Arc::clone(subscription));
+            by_handler
+                .entry(subscription.handler.clone())
+                .or_default()
+                .push(Arc::clone(subscription));
         }
-        let sources = snapshot.sources.into_iter().map(|(name, id, retention, on_conflict, repaired_since, place)| {
-            let tenants = place.map(|place| Arc::new(Placement::of(&place, &[])));
-            (name, RoutedSource { id, retention, parks_conflicts: on_conflict == "park", repaired_since, tenants })
-        });
-        let labels = snapshot.labels.into_iter().map(|source| (source.id, source)).collect();
-        Self { generation: snapshot.generation, sources: sources.collect(), labels, subscriptions, by_handler }
+        let sources = snapshot.sources.into_iter().map(
+            |(name, id, retention, on_conflict, repaired_since, place)| {
+                let tenants = place.map(|place| Arc::new(Placement::of(&place, &[])));
+                (
+                    name,
+                    RoutedSource {
+                        id,
+                        retention,
+                        parks_conflicts: on_conflict == "park",
+                        repaired_since,
+                        tenants,
+                    },
+                )
+            },
+        );
+        let labels = snapshot
+            .labels
+            .into_iter()
+            .map(|source| (source.id, source))
+            .collect();
+        Self {
+            generation: snapshot.generation,
+            sources: sources.collect(),
+            labels,
+            subscriptions,
+            by_handler,
+        }
     }
 
     pub fn labels(&self, source: i32) -> Option<&store::SourceLabels> {
@@ -126,7 +162,11 @@ impl RoutingTable {
     /// Where a source's handlers find ordering keys and versions in a request. Each location is listed once.
     pub fn placements(&self, source: i32) -> Vec<&Placement> {
         let mut distinct: Vec<&Placement> = Vec::new();
-        for placement in self.on(source).iter().filter_map(|subscription| subscription.placement.as_ref()) {
+        for placement in self
+            .on(source)
+            .iter()
+            .filter_map(|subscription| subscription.placement.as_ref())
+        {
             if !distinct.contains(&placement) {
                 distinct.push(placement);
             }
@@ -140,27 +180,40 @@ impl RoutingTable {
     }
 
     /// All subscriptions of a handler. Inactive subscriptions are included, because they may still have queued jobs.
-    pub fn of_handler<'a>(&'a self, handler: &'a str) -> impl Iterator<Item = &'a Arc<Subscription>> {
+    pub fn of_handler<'a>(
+        &'a self,
+        handler: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<Subscription>> {
         self.by_handler.get(handler).into_iter().flatten()
     }
 
     /// The handler's `hold_when` that is in force. Only active subscriptions follow a change of it.
     pub fn hold_when(&self, handler: &str) -> Option<Arc<HoldWhen>> {
-        self.of_handler(handler).find(|subscription| subscription.active)?.hold_when.clone()
+        self.of_handler(handler)
+            .find(|subscription| subscription.active)?
+            .hold_when
+            .clone()
     }
 }
 
 /// Reads the registry.
 pub async fn load(pool: &PgPool) -> sqlx::Result<RoutingTable> {
     let mut conn = single(pool).await?;
-    store::snapshot(&mut conn).await.map(RoutingTable::from_snapshot)
+    store::snapshot(&mut conn)
+        .await
+        .map(RoutingTable::from_snapshot)
 }
 
 /// Registers this process's sources and handlers in the database. Never removes rows, and never overwrites rows that
 /// were declared with a higher `release`.
 ///
 /// Transaction: the changes commit together with the registry's new generation number.
-pub async fn declare(pool: &PgPool, sources: &[SourceRow], handlers: &[HandlerRow], release: i64) -> sqlx::Result<()> {
+pub async fn declare(
+    pool: &PgPool,
+    sources: &[SourceRow],
+    handlers: &[HandlerRow],
+    release: i64,
+) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     declare_on(&mut tx, sources, handlers, release, sources).await?;
     tx.commit().await
@@ -196,7 +249,11 @@ pub async fn declare_on(
 /// new name.
 pub async fn new_names(pool: &PgPool, source: &str) -> sqlx::Result<Vec<Pattern>> {
     let patterns = store::patterns_on(&mut *single(pool).await?, source).await?;
-    Ok(patterns.iter().filter(|from| !takes(from, source)).filter_map(|from| sources_of(from).ok()).collect())
+    Ok(patterns
+        .iter()
+        .filter(|from| !takes(from, source))
+        .filter_map(|from| sources_of(from).ok())
+        .collect())
 }
 
 fn is_internal(source: &str) -> bool {
@@ -226,7 +283,11 @@ pub fn takes(from: &str, source: &str) -> bool {
 /// Whether a handler's `from` pattern matches a source. Wildcards never match internal sources. Otherwise a wildcard
 /// handler would receive events that it does not expect, including its own published messages.
 fn matches(from: &Pattern, source: &str) -> bool {
-    if is_internal(source) { from.as_str() == source } else { from.matches(source) }
+    if is_internal(source) {
+        from.as_str() == source
+    } else {
+        from.matches(source)
+    }
 }
 
 #[cfg(test)]
@@ -248,7 +309,12 @@ mod tests {
         });
         let wait_for = async |how_many: i64| {
             let sql = "select count(*) from pg_locks where not granted and relation = 'hookgate.registry'::regclass";
-            while sqlx::query_scalar::<_, i64>(sql).fetch_one(&pool).await.unwrap() < how_many {
+            while sqlx::query_scalar::<_, i64>(sql)
+                .fetch_one(&pool)
+                .await
+                .unwrap()
+                < how_many
+            {
                 tokio::task::yield_now().await;
             }
         };

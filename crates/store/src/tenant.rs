@@ -40,8 +40,10 @@ pub struct Tenants(BTreeSet<String>);
 
 impl Tenants {
     pub fn of(events: &[Placed]) -> Self {
-        let mut names: BTreeSet<_> =
-            events.iter().map(|it| name(it.ordering_key.as_deref().unwrap_or_default())).collect();
+        let mut names: BTreeSet<_> = events
+            .iter()
+            .map(|it| name(it.ordering_key.as_deref().unwrap_or_default()))
+            .collect();
         if names.len() == 1 {
             names.remove("");
         }
@@ -50,7 +52,10 @@ impl Tenants {
 
     /// A request with the events of several tenants is nobody's, so that none of them sees or stops another's.
     pub fn key(&self) -> TenantKey {
-        self.0.first().filter(|_| self.0.len() == 1).map_or(NOBODY, |tenant| key(tenant))
+        self.0
+            .first()
+            .filter(|_| self.0.len() == 1)
+            .map_or(NOBODY, |tenant| key(tenant))
     }
 
     pub fn marked(&self) -> impl Iterator<Item = String> {
@@ -63,7 +68,11 @@ pub fn name(value: &str) -> String {
     if value.is_empty() || check_tenant(value).is_ok() {
         return value.to_owned();
     }
-    let readable: String = value.chars().take(64).map(|it| if it.is_ascii_alphanumeric() { it } else { '_' }).collect();
+    let readable: String = value
+        .chars()
+        .take(64)
+        .map(|it| if it.is_ascii_alphanumeric() { it } else { '_' })
+        .collect();
     format!("{readable}@{:x}", key(value))
 }
 
@@ -72,7 +81,10 @@ mod tests {
     use super::*;
 
     fn of(values: &[Option<&str>]) -> Tenants {
-        let placed = |value: &Option<&str>| Placed { ordering_key: value.map(str::to_owned), version: None };
+        let placed = |value: &Option<&str>| Placed {
+            ordering_key: value.map(str::to_owned),
+            version: None,
+        };
         Tenants::of(&values.iter().map(placed).collect::<Vec<_>>())
     }
 
@@ -80,12 +92,18 @@ mod tests {
     async fn rust_and_sql_agree_whose_a_request_is() {
         let pool = hookgate_testkit::postgres::database().await.pool().await;
         let [a, b, odd] = ["a", "b", "Café\0 & Co"].map(Some);
-        for (values, has_one) in
-            [([a, a], true), ([odd, odd], true), ([a, b], false), ([a, None], false), ([None, Some("")], false)]
-        {
+        for (values, has_one) in [
+            ([a, a], true),
+            ([odd, odd], true),
+            ([a, b], false),
+            ([a, None], false),
+            ([None, Some("")], false),
+        ] {
             let tenants = of(&values);
             let stored = serde_json::json!(tenants.marked().collect::<Vec<_>>());
-            let query = sqlx::query_scalar("select coalesce(hookgate.tenant_key(hookgate.tenant_of($1)), 0)");
+            let query = sqlx::query_scalar(
+                "select coalesce(hookgate.tenant_key(hookgate.tenant_of($1)), 0)",
+            );
             let in_sql: i64 = query.bind(stored).fetch_one(&pool).await.unwrap();
             assert_eq!((in_sql, in_sql < 0), (tenants.key(), has_one), "{values:?}");
         }

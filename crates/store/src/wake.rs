@@ -102,21 +102,32 @@ impl Wake {
     }
 
     pub fn take_hints(&self) -> Vec<Queue> {
-        std::mem::take(&mut *locked(&self.hints)).into_iter().collect()
+        std::mem::take(&mut *locked(&self.hints))
+            .into_iter()
+            .collect()
     }
 
     fn sender(&self) -> &str {
-        self.sender.get_or_init(|| format!("{:x}", rand::random::<u64>()))
+        self.sender
+            .get_or_init(|| format!("{:x}", rand::random::<u64>()))
     }
 
     /// The payload of the next notification: the sender, then a number for each hint, with its tenant after a colon.
     fn take_payload(&self) -> String {
         let hints = std::mem::take(&mut *locked(&self.outward_hints));
         let number = |queue: Queue| {
-            let number = i64::from(queue.subscription) * 10 + i64::from(queue.class) * 2 + i64::from(queue.in_lanes);
-            queue.tenant_key.map_or_else(|| number.to_string(), |tenant| format!("{number}:{tenant:x}"))
+            let number = i64::from(queue.subscription) * 10
+                + i64::from(queue.class) * 2
+                + i64::from(queue.in_lanes);
+            queue.tenant_key.map_or_else(
+                || number.to_string(),
+                |tenant| format!("{number}:{tenant:x}"),
+            )
         };
-        std::iter::once(self.sender().to_owned()).chain(hints.into_iter().map(number)).collect::<Vec<_>>().join(" ")
+        std::iter::once(self.sender().to_owned())
+            .chain(hints.into_iter().map(number))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Takes the hints from another process's notification.
@@ -129,7 +140,12 @@ impl Wake {
                 let number: u64 = word.parse().ok()?;
                 let subscription = i32::try_from(number / 10).ok()?;
                 let class = (number % 10 / 2) as i16;
-                Some(Queue { subscription, tenant_key, class, in_lanes: number % 2 == 1 })
+                Some(Queue {
+                    subscription,
+                    tenant_key,
+                    class,
+                    in_lanes: number % 2 == 1,
+                })
             }));
         }
     }
@@ -163,7 +179,9 @@ pub async fn announce(operators: PgPool, wake: Arc<Wake>) {
     loop {
         wake.outward.notified().await;
         let payload = wake.take_payload();
-        while let Err(error) = with_timeout(TIME_LIMIT, session::notify(&operators, CHANNEL, &payload)).await {
+        while let Err(error) =
+            with_timeout(TIME_LIMIT, session::notify(&operators, CHANNEL, &payload)).await
+        {
             // A failed notification is harmless, because workers also poll for jobs.
             tracing::debug!(%error, "wake.notify_failed");
             tokio::time::sleep(RETRY).await;
@@ -185,7 +203,9 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
     // Give the listener a pool of its own. When a listener is dropped, it sends UNLISTEN and keeps its connection until
     // the reply arrives. If the database's host has vanished, no reply ever comes. If the listener used the workers'
     // pool, that pool would lose a connection each time.
-    let own = PgPoolOptions::new().max_connections(1).connect_lazy_with((*pools.handlers.connect_options()).clone());
+    let own = PgPoolOptions::new()
+        .max_connections(1)
+        .connect_lazy_with((*pools.handlers.connect_options()).clone());
     let mut listener = with_timeout(TIME_LIMIT, listener(&own)).await?;
     // Work may have been announced while this process was not listening.
     wake.notify_local();
@@ -198,7 +218,9 @@ async fn receive_notifications(pools: &Pools, wake: &Wake) -> sqlx::Result<()> {
             }
             // A ping finds a dead socket, and is no transaction. It does not show that the server is still the primary, but
             // the lookout is blind for a while after each change of that.
-            Err(_) if has_heard && !wake.lookout.is_blind() => with_timeout(TIME_LIMIT, ping(&mut listener)).await?,
+            Err(_) if has_heard && !wake.lookout.is_blind() => {
+                with_timeout(TIME_LIMIT, ping(&mut listener)).await?
+            }
             Err(_) => {
                 with_timeout(TIME_LIMIT, check_listener(&pools.operator, &mut listener)).await?;
                 has_heard = true;
@@ -237,14 +259,28 @@ mod tests {
         sender.hint(queues.clone());
         assert_eq!(sender.take_hints().len(), 18);
         let payload = sender.take_payload();
-        [&sender, &other].into_iter().for_each(|wake| wake.hear(&payload));
+        [&sender, &other]
+            .into_iter()
+            .for_each(|wake| wake.hear(&payload));
         assert_eq!(sender.take_hints(), [], "its own notification");
-        assert_eq!(other.take_hints().into_iter().collect::<HashSet<_>>(), queues);
+        assert_eq!(
+            other.take_hints().into_iter().collect::<HashSet<_>>(),
+            queues
+        );
 
-        sender.hint((i32::MAX - 2000..i32::MAX).flat_map(Queue::all_of).map(|it| Queue { tenant_key: Some(-1), ..it }));
+        sender.hint(
+            (i32::MAX - 2000..i32::MAX)
+                .flat_map(Queue::all_of)
+                .map(|it| Queue {
+                    tenant_key: Some(-1),
+                    ..it
+                }),
+        );
         assert!(sender.take_payload().len() < 8000);
         assert_eq!(sender.take_hints().len(), MOST_HINTS);
-        ["", "x y -1 99999999999999"].into_iter().for_each(|payload| other.hear(payload));
+        ["", "x y -1 99999999999999"]
+            .into_iter()
+            .for_each(|payload| other.hear(payload));
         assert_eq!(other.take_hints(), []);
     }
 }

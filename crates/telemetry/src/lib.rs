@@ -8,7 +8,10 @@
 //! The doc comment of a metric ends with its labels. docs/operate/monitoring.md#logs says what a log line may hold, and
 //! docs/reference/alerts-metrics.md describes each metric.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
+#![allow(
+    missing_docs,
+    reason = "most items are public only to the other crates"
+)]
 
 #[macro_use(module_path)]
 extern crate hookgate_base;
@@ -88,18 +91,36 @@ const MCP: &str = "rmcp";
 /// Starts logging to standard error, so that a command's output stays clean. A panic is logged with its location only,
 /// because its text may quote received data. The text of a handler's panic is stored in the attempt's row.
 pub fn init(format: Format, filter: &str) -> Result<(), TelemetryError> {
-    let directives = EnvFilter::builder()
-        .parse(filter)
-        .map_err(|source| TelemetryError::Filter { filter: filter.to_owned(), source })?;
-    let lines = fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+    let directives =
+        EnvFilter::builder()
+            .parse(filter)
+            .map_err(|source| TelemetryError::Filter {
+                filter: filter.to_owned(),
+                source,
+            })?;
+    let lines = fmt::layer()
+        .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal());
     let lines = match format {
         Format::Text => lines.boxed(),
-        Format::Json => lines.json().flatten_event(true).with_current_span(false).boxed(),
+        Format::Json => lines
+            .json()
+            .flatten_event(true)
+            .with_current_span(false)
+            .boxed(),
     };
-    let subscriber = tracing_subscriber::registry().with(directives).with(filter_fn(is_safe_to_log)).with(lines);
-    subscriber.try_init().map_err(|error| TelemetryError::Subscriber(error.into()))?;
+    let subscriber = tracing_subscriber::registry()
+        .with(directives)
+        .with(filter_fn(is_safe_to_log))
+        .with(lines);
+    subscriber
+        .try_init()
+        .map_err(|error| TelemetryError::Subscriber(error.into()))?;
     std::panic::set_hook(Box::new(|panic| {
-        let place = panic.location().map(ToString::to_string).unwrap_or_default();
+        let place = panic
+            .location()
+            .map(ToString::to_string)
+            .unwrap_or_default();
         let thread = std::thread::current();
         tracing::error!(place, thread = thread.name(), backtrace = %Backtrace::capture(), "panic");
     }));
@@ -118,7 +139,11 @@ fn is_safe_to_log(event: &Metadata<'_>) -> bool {
 /// The process's metrics recorder, installed on first use. All gateways in the process share it.
 pub fn metrics() -> Result<PrometheusHandle, Error> {
     static HANDLE: OnceLock<Result<PrometheusHandle, TelemetryError>> = OnceLock::new();
-    HANDLE.get_or_init(install).as_ref().cloned().map_err(Error::configuration)
+    HANDLE
+        .get_or_init(install)
+        .as_ref()
+        .cloned()
+        .map_err(Error::configuration)
 }
 
 fn install() -> Result<PrometheusHandle, TelemetryError> {
@@ -128,7 +153,9 @@ fn install() -> Result<PrometheusHandle, TelemetryError> {
 }
 
 /// Histogram buckets for durations, in seconds. They cover the range from a fast acknowledgement to a stuck handler.
-const SECONDS: [f64; 14] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
+const SECONDS: [f64; 14] = [
+    0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0,
+];
 const BATCH: [f64; 8] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0];
 
 fn builder() -> Result<PrometheusBuilder, BuildError> {
@@ -255,66 +282,165 @@ pub const SAMPLE_FAILURES: &str = "hookgate_sample_failures_total";
 
 /// Each counter with its description.
 const COUNTERS: &[(&str, &str)] = &[
-    (REQUESTS, "Requests to the ingest listener by source and outcome"),
+    (
+        REQUESTS,
+        "Requests to the ingest listener by source and outcome",
+    ),
     (REFUSALS, "Rejected requests by source and reason"),
-    (QUARANTINED, "Rejected requests by whether they were quarantined"),
-    (CONNECTIONS_CUT, "Connections that the gateway closed or rejected, by reason"),
+    (
+        QUARANTINED,
+        "Rejected requests by whether they were quarantined",
+    ),
+    (
+        CONNECTIONS_CUT,
+        "Connections that the gateway closed or rejected, by reason",
+    ),
     (PROXY_REQUESTS, "Requests to a proxy by outcome"),
     (HANDSHAKES, "Handshakes by source and outcome"),
     (KEY_FETCHES, "Fetches of providers' keys by outcome"),
-    (RECORD_FAILURES, "Recording transactions that failed, by SQLSTATE class"),
-    (ORDER_UNCHECKED, "Requests recorded while the intake log's bucket was unavailable"),
-    (RESPONSES, "Requests that waited for a handler's response, by source and outcome"),
+    (
+        RECORD_FAILURES,
+        "Recording transactions that failed, by SQLSTATE class",
+    ),
+    (
+        ORDER_UNCHECKED,
+        "Requests recorded while the intake log's bucket was unavailable",
+    ),
+    (
+        RESPONSES,
+        "Requests that waited for a handler's response, by source and outcome",
+    ),
     (FILTERED, "Events filtered out by a handler's condition"),
-    (DUPLICATES, "Duplicates of recorded events, by source and action taken"),
-    (CONFLICTS, "Requests with a known event id but a different body, or with a type that contradicts the body"),
-    (REPEATS, "Requests that repeat earlier signed content under a new id"),
+    (
+        DUPLICATES,
+        "Duplicates of recorded events, by source and action taken",
+    ),
+    (
+        CONFLICTS,
+        "Requests with a known event id but a different body, or with a type that contradicts the body",
+    ),
+    (
+        REPEATS,
+        "Requests that repeat earlier signed content under a new id",
+    ),
     (ATTEMPTS, "Finished attempts by handler and outcome"),
-    (FENCED, "Job results discarded because the worker had lost its claim"),
-    (SETTLES_REFUSED, "Job results that the database repeatedly rejected, by handler"),
-    (RESCUED, "Jobs recovered from workers whose heartbeats stopped"),
-    (LANES_REPAIRED, "Lanes whose job counter had to be corrected"),
-    (ATTEMPT_LOG_FAILURES, "Finished attempts whose log row could not be written"),
+    (
+        FENCED,
+        "Job results discarded because the worker had lost its claim",
+    ),
+    (
+        SETTLES_REFUSED,
+        "Job results that the database repeatedly rejected, by handler",
+    ),
+    (
+        RESCUED,
+        "Jobs recovered from workers whose heartbeats stopped",
+    ),
+    (
+        LANES_REPAIRED,
+        "Lanes whose job counter had to be corrected",
+    ),
+    (
+        ATTEMPT_LOG_FAILURES,
+        "Finished attempts whose log row could not be written",
+    ),
     (CLAIM_FAILURES, "Failed database queries for new jobs"),
     (REPLAYED, "Jobs requeued by an operator"),
     (CANCELLED, "Unfinished jobs that an operator cancelled"),
     (ARCHIVED, "Deliveries written to the archive and verified"),
     (ARCHIVED_BYTES, "Compressed bytes written to the archive"),
-    (ARCHIVE_FAILURES, "Maintenance rounds in which the archive could not be written"),
+    (
+        ARCHIVE_FAILURES,
+        "Maintenance rounds in which the archive could not be written",
+    ),
     (SAMPLE_FAILURES, "Failed attempts to sample the gauges"),
 ];
 
 const GAUGES: &[(&str, &str)] = &[
-    (RECORDER_QUEUE, "Requests waiting to be written to the database"),
+    (
+        RECORDER_QUEUE,
+        "Requests waiting to be written to the database",
+    ),
     (INTAKE_DELIVERIES, "Deliveries in the intake log by source"),
     (INTAKE_BYTES, "Bytes in the intake log"),
-    (INTAKE_OLDEST_SECONDS, "How long the oldest delivery in the intake log has waited"),
-    (INTAKE_SET_ASIDE, "Deliveries in the intake log that can't be recorded"),
-    (INTAKE_BUCKET_AWAY, "1 while the bucket of the intake log can't be listed"),
+    (
+        INTAKE_OLDEST_SECONDS,
+        "How long the oldest delivery in the intake log has waited",
+    ),
+    (
+        INTAKE_SET_ASIDE,
+        "Deliveries in the intake log that can't be recorded",
+    ),
+    (
+        INTAKE_BUCKET_AWAY,
+        "1 while the bucket of the intake log can't be listed",
+    ),
     (JOBS, "Unfinished jobs by handler and state"),
-    (OVERDUE_SECONDS, "How long a handler's oldest due job has waited"),
-    (STANDSTILL_SECONDS, "How long this process has been stalled while jobs were due"),
+    (
+        OVERDUE_SECONDS,
+        "How long a handler's oldest due job has waited",
+    ),
+    (
+        STANDSTILL_SECONDS,
+        "How long this process has been stalled while jobs were due",
+    ),
     (LANES, "Lanes that are not idle, by state"),
     (ATTENTION, "Status findings by kind, subject and severity"),
-    (INCIDENTS, "Incidents that are open and not muted, by kind and subject"),
-    (REPAIR_COMPLETE, "Unix time up to which a source has all of its provider's events"),
-    (REPAIR_RECOVERED, "Events recovered by reconciliation, by source"),
-    (REPAIR_MISSING, "Missing events that are still being recovered, by source"),
-    (REPAIR_GAPS, "Time ranges that reconciliation can't recover automatically, by source"),
+    (
+        INCIDENTS,
+        "Incidents that are open and not muted, by kind and subject",
+    ),
+    (
+        REPAIR_COMPLETE,
+        "Unix time up to which a source has all of its provider's events",
+    ),
+    (
+        REPAIR_RECOVERED,
+        "Events recovered by reconciliation, by source",
+    ),
+    (
+        REPAIR_MISSING,
+        "Missing events that are still being recovered, by source",
+    ),
+    (
+        REPAIR_GAPS,
+        "Time ranges that reconciliation can't recover automatically, by source",
+    ),
     (DEAD, "Dead jobs by handler"),
-    (BREAKERS, "Circuit breakers that have seen a failure, by state"),
+    (
+        BREAKERS,
+        "Circuit breakers that have seen a failure, by state",
+    ),
     (PAUSED, "Active pauses by scope"),
-    (UNSERVED_JOBS, "Unfinished jobs whose handler has had no live worker for a minute"),
-    (OLDEST_SNAPSHOT_SECONDS, "Age of the oldest open transaction, which keeps vacuum from removing dead rows"),
+    (
+        UNSERVED_JOBS,
+        "Unfinished jobs whose handler has had no live worker for a minute",
+    ),
+    (
+        OLDEST_SNAPSHOT_SECONDS,
+        "Age of the oldest open transaction, which keeps vacuum from removing dead rows",
+    ),
     (WORKERS, "Workers that sent a heartbeat within their lease"),
 ];
 
 const HISTOGRAMS: &[(&str, Unit, &str)] = &[
-    (ACK_SECONDS, Unit::Seconds, "Time from receiving a request's headers to responding"),
+    (
+        ACK_SECONDS,
+        Unit::Seconds,
+        "Time from receiving a request's headers to responding",
+    ),
     (RECORD_BATCH_SIZE, Unit::Count, "Deliveries per commit"),
-    (RECORD_SECONDS, Unit::Seconds, "Duration of a recording transaction, including the commit"),
+    (
+        RECORD_SECONDS,
+        Unit::Seconds,
+        "Duration of a recording transaction, including the commit",
+    ),
     (ATTEMPT_SECONDS, Unit::Seconds, "How long an attempt took"),
-    (DELIVERED_SECONDS, Unit::Seconds, "Time from receiving an event to handling it"),
+    (
+        DELIVERED_SECONDS,
+        Unit::Seconds,
+        "Time from receiving an event to handling it",
+    ),
 ];
 
 /// Registers each metric's description with the recorder.
@@ -348,14 +474,21 @@ mod tests {
             .collect();
         assert_eq!(named.len(), described.len());
         for name in named {
-            assert_eq!(described.iter().filter(|d| **d == name).count(), 1, "{name}");
+            assert_eq!(
+                described.iter().filter(|d| **d == name).count(),
+                1,
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn a_bad_filter_is_named_with_the_setting() {
         let error = init(Format::Text, "hookgate=loud").unwrap_err().to_string();
-        assert!(error.contains("log.level") && error.contains("hookgate=loud"), "{error}");
+        assert!(
+            error.contains("log.level") && error.contains("hookgate=loud"),
+            "{error}"
+        );
     }
 
     #[test]
@@ -367,7 +500,13 @@ mod tests {
             metrics::histogram!(RECORD_BATCH_SIZE).record(40.0);
         });
         let text = handle.render();
-        assert!(text.contains("hookgate_ack_seconds_bucket{source=\"stripe\",le=\"0.005\"} 1"), "{text}");
-        assert!(text.contains("hookgate_record_batch_size_bucket{le=\"64\"} 1"), "{text}");
+        assert!(
+            text.contains("hookgate_ack_seconds_bucket{source=\"stripe\",le=\"0.005\"} 1"),
+            "{text}"
+        );
+        assert!(
+            text.contains("hookgate_record_batch_size_bucket{le=\"64\"} 1"),
+            "{text}"
+        );
     }
 }

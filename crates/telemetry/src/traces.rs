@@ -53,13 +53,19 @@ impl SpanContext {
         let mut fields = std::str::from_utf8(header).ok()?.split('-');
         let mut field = |digits: usize| {
             let text = fields.next().filter(|text| text.len() == digits)?;
-            let is_hex = text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+            let is_hex = text
+                .bytes()
+                .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
             u128::from_str_radix(text, 16).ok().filter(|_| is_hex)
         };
         let (version, trace_id, span_id, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
         // Later versions may add fields. Version 255 is invalid.
         let is_known = version != 0xff && (version != 0 || fields.next().is_none());
-        let context = Self { trace_id, span_id: span_id as u64, is_sampled: flags & 1 == 1 };
+        let context = Self {
+            trace_id,
+            span_id: span_id as u64,
+            is_sampled: flags & 1 == 1,
+        };
         Some(context).filter(|_| is_known && trace_id != 0 && span_id != 0)
     }
 
@@ -70,14 +76,23 @@ impl SpanContext {
     /// Creates the context of a child span, with the same trace id and a new span id.
     pub fn child(self) -> Self {
         // Zero is not a valid span id.
-        Self { span_id: rand::random::<u64>().max(1), ..self }
+        Self {
+            span_id: rand::random::<u64>().max(1),
+            ..self
+        }
     }
 }
 
 /// Formats the context as the value of a `traceparent` header.
 impl fmt::Display for SpanContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
+        write!(
+            f,
+            "00-{:032x}-{:016x}-{:02x}",
+            self.trace_id,
+            self.span_id,
+            u8::from(self.is_sampled)
+        )
     }
 }
 
@@ -129,8 +144,13 @@ impl Tracer {
             sample: traces.sample,
             follows_sender: traces.standard().follows_sender,
         };
-        let exporter =
-            otlp::Exporter { traces: traces.clone(), queue, lost, closing, log: trouble::TroubleLog::default() };
+        let exporter = otlp::Exporter {
+            traces: traces.clone(),
+            queue,
+            lost,
+            closing,
+            log: trouble::TroubleLog::default(),
+        };
         Some((tracer, Box::pin(exporter.run(collector))))
     }
 
@@ -143,7 +163,11 @@ impl Tracer {
             Some(sender) => (sender.trace_id, self.samples(sender.trace_id)),
             None => (id, self.samples(id)),
         };
-        SpanContext { trace_id, span_id: id as u64, is_sampled }
+        SpanContext {
+            trace_id,
+            span_id: id as u64,
+            is_sampled,
+        }
     }
 
     /// Whether a delivery's trace is sampled. The decision depends on the trace's id, so all processes agree. Only the
@@ -156,8 +180,9 @@ impl Tracer {
     /// Ends a span and, if its trace is sampled, queues it for export.
     pub fn end(&self, span: Span) {
         if span.context.is_sampled
-            && let Err(mpsc::error::TrySendError::Full(_)) =
-                self.queue.try_send(Item::Span(Box::new(messages::ended(span, SystemTime::now()))))
+            && let Err(mpsc::error::TrySendError::Full(_)) = self.queue.try_send(Item::Span(
+                Box::new(messages::ended(span, SystemTime::now())),
+            ))
         {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
@@ -173,7 +198,9 @@ impl Tracer {
             }
         };
         if tokio::time::timeout(FAREWELL, sent).await.is_err() {
-            tracing::warn!("traces.dropped: the collector did not take the last spans before the gateway stopped");
+            tracing::warn!(
+                "traces.dropped: the collector did not take the last spans before the gateway stopped"
+            );
         }
     }
 }
@@ -199,7 +226,11 @@ mod tests {
         let context = SpanContext::parse(VALID.as_bytes()).unwrap();
         assert_eq!(context.to_string(), VALID);
         let later = format!("{}-more", VALID.replacen("00", "01", 1));
-        assert_eq!(SpanContext::parse(later.as_bytes()), Some(context), "a later version");
+        assert_eq!(
+            SpanContext::parse(later.as_bytes()),
+            Some(context),
+            "a later version"
+        );
         let unsampled = VALID.replace("-01", "-00");
         assert!(!SpanContext::parse(unsampled.as_bytes()).unwrap().is_sampled);
     }
@@ -212,7 +243,10 @@ mod tests {
             ("-01", ""),
             ("4bf92f", "4BF92F"),
             ("4bf92f", "+bf92f"),
-            ("4bf92f3577b34da6a3ce929d0e0e4736", "00000000000000000000000000000000"),
+            (
+                "4bf92f3577b34da6a3ce929d0e0e4736",
+                "00000000000000000000000000000000",
+            ),
             ("00f067aa0ba902b7", "0000000000000000"),
             ("00f067aa0ba902b7", "00f067aa0ba902b"),
         ];
@@ -225,8 +259,11 @@ mod tests {
     #[test]
     fn a_share_of_the_deliveries_is_sampled_and_every_process_chooses_the_same() {
         let ids: Vec<Uuid> = (0..10_000).map(|_| Uuid::now_v7()).collect();
-        let chosen =
-            |sample| ids.iter().filter(|id| tracer(sample).recorded(**id, None).is_sampled).collect::<Vec<_>>();
+        let chosen = |sample| {
+            ids.iter()
+                .filter(|id| tracer(sample).recorded(**id, None).is_sampled)
+                .collect::<Vec<_>>()
+        };
         assert_eq!((chosen(0.0).len(), chosen(1.0).len()), (0, ids.len()));
         let tenth = chosen(0.1);
         assert!((800..1200).contains(&tenth.len()), "{}", tenth.len());
@@ -238,7 +275,14 @@ mod tests {
         let sender = SpanContext::parse(VALID.as_bytes()).unwrap();
         let recorded = tracer(0.0).recorded(Uuid::now_v7(), Some(sender));
         assert!(recorded.is_sampled && recorded.trace_id == sender.trace_id);
-        let unsampled = SpanContext { is_sampled: false, ..sender };
-        assert!(!tracer(1.0).recorded(Uuid::now_v7(), Some(unsampled)).is_sampled);
+        let unsampled = SpanContext {
+            is_sampled: false,
+            ..sender
+        };
+        assert!(
+            !tracer(1.0)
+                .recorded(Uuid::now_v7(), Some(unsampled))
+                .is_sampled
+        );
     }
 }

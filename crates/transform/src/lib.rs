@@ -4,8 +4,14 @@
 //! within its [`Limits`] on threads of its own. docs/handle/transformations.md#script-reference describes what a script
 //! sees.
 
-#![allow(missing_docs, reason = "most items are public only to the other crates")]
-#![cfg_attr(not(feature = "transform"), allow(dead_code, reason = "only the engine reads an event"))]
+#![allow(
+    missing_docs,
+    reason = "most items are public only to the other crates"
+)]
+#![cfg_attr(
+    not(feature = "transform"),
+    allow(dead_code, reason = "only the engine reads an event")
+)]
 
 #[allow(unused_imports, reason = "for whatever logs here later")]
 #[macro_use(module_path)]
@@ -50,7 +56,9 @@ pub type ScriptRun = (Result<Option<Output>, ScriptError>, Vec<String>);
 impl Script {
     /// Checks the syntax, runs the top level within the limits, and finds the function. It blocks meanwhile.
     pub fn compile(source: &ScriptSource, limits: Limits) -> Result<Self, ScriptError> {
-        Ok(Self { threads: Arc::new(Threads::compile(source, limits)?) })
+        Ok(Self {
+            threads: Arc::new(Threads::compile(source, limits)?),
+        })
     }
 
     /// Calls the function. `None` if it skips the event.
@@ -74,7 +82,11 @@ pub struct Limits {
 
 impl From<&ScriptLimits> for Limits {
     fn from(limits: &ScriptLimits) -> Self {
-        Self { time: limits.time, memory: limits.memory.0, output: limits.output.0 }
+        Self {
+            time: limits.time,
+            memory: limits.memory.0,
+            output: limits.output.0,
+        }
     }
 }
 

@@ -8,9 +8,14 @@ pub(super) enum Threads {}
 
 impl Threads {
     pub(super) fn compile(source: &ScriptSource, _: Limits) -> Result<Self, ScriptError> {
-        let text =
-            format!("{}: this hookgate runs no scripts: build it with the cargo feature `transform`", source.name);
-        Err(ScriptError { text, is_transient: false })
+        let text = format!(
+            "{}: this hookgate runs no scripts: build it with the cargo feature `transform`",
+            source.name
+        );
+        Err(ScriptError {
+            text,
+            is_transient: false,
+        })
     }
 
     pub(super) async fn run(&self, _: Input, _: bool) -> ScriptRun {

@@ -20,18 +20,29 @@ use crate::{Input, Start};
 pub const JSON: &str = "application/json";
 
 /// The input for the event with the downstream key `key`. `provider` has the source's own scheme, if there is one.
-pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -> Result<Input, HandlerError> {
+pub fn of(
+    delivery: &Delivery,
+    key: &str,
+    env: ScriptEnv,
+    provider: &Provider,
+) -> Result<Input, HandlerError> {
     let visible = delivery
         .headers()
         .iter()
         .filter(|(name, _)| is_visible(name, provider) || names_event(delivery, name, provider));
-    let mut headers: HeaderMap = visible.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let mut headers: HeaderMap = visible
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
     let mut content_type = delivery.facts().content_type.clone();
     if delivery.facts().element.is_some() {
         content_type = Some(JSON.to_owned());
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     }
-    let body = without_token(bytes(delivery)?, content_type.as_deref().unwrap_or_default(), provider);
+    let body = without_token(
+        bytes(delivery)?,
+        content_type.as_deref().unwrap_or_default(),
+        provider,
+    );
     refuse_unreadable_batch(delivery, &body, provider)?;
     let envelope = delivery.facts().envelope.clone();
     Ok(Input {
@@ -59,28 +70,48 @@ pub fn of(delivery: &Delivery, key: &str, env: ScriptEnv, provider: &Provider) -
         received_at: delivery.received_at(),
         env,
         now: delivery.received_at(),
-        seed: Sha256::new().chain_update("hookgate script seed 1\0").chain_update(key).finalize().into(),
+        seed: Sha256::new()
+            .chain_update("hookgate script seed 1\0")
+            .chain_update(key)
+            .finalize()
+            .into(),
         start: Start::default(),
         takes_variables: false,
     })
 }
 
 /// A batch is split only as UTF-8. A script would get all of any other as one event, or an element that is damaged.
-fn refuse_unreadable_batch(delivery: &Delivery, body: &Bytes, provider: &Provider) -> Result<(), HandlerError> {
+fn refuse_unreadable_batch(
+    delivery: &Delivery,
+    body: &Bytes,
+    provider: &Provider,
+) -> Result<(), HandlerError> {
     let is_unreadable = match delivery.facts().element {
         None => {
             matches!(provider.events, hookgate_providers::Events::Each(_))
                 && str::from_utf8(body).is_err()
-                && body.trim_ascii_start().first().is_some_and(|first| b"[{".contains(first))
+                && body
+                    .trim_ascii_start()
+                    .first()
+                    .is_some_and(|first| b"[{".contains(first))
         }
         Some(_) => {
-            let form = || crate::body::form::Form::of(delivery.facts().content_type.as_deref()?, delivery.body());
+            let form = || {
+                crate::body::form::Form::of(
+                    delivery.facts().content_type.as_deref()?,
+                    delivery.body(),
+                )
+            };
             String::from_utf8_lossy(body).contains(char::REPLACEMENT_CHARACTER)
                 && form().is_some_and(|form| form.is_damaged())
         }
     };
     let why = "the batch is not UTF-8, so a script can't get its events: forward it without `transform`, or correct the sender";
-    if is_unreadable { Err(HandlerError::permanently(why)) } else { Ok(()) }
+    if is_unreadable {
+        Err(HandlerError::permanently(why))
+    } else {
+        Ok(())
+    }
 }
 
 /// The decompressed body, or the event's element of a batch.
@@ -91,7 +122,10 @@ pub fn bytes(delivery: &Delivery) -> Result<Bytes, HandlerError> {
 /// Whether a script sees this received header. `content-encoding` does not apply to the body that it gets.
 pub fn is_visible(name: &HeaderName, provider: &Provider) -> bool {
     let text = name.as_str();
-    !(is_credential(text, Some(provider)) || is_of_a_hop(text) || is_ours(text) || *name == CONTENT_ENCODING)
+    !(is_credential(text, Some(provider))
+        || is_of_a_hop(text)
+        || is_ours(text)
+        || *name == CONTENT_ENCODING)
 }
 
 /// Whether a header only sounds like a credential: it has the event's type, id or ordering key, which scripts see.
@@ -100,13 +134,25 @@ pub fn names_event(delivery: &Delivery, name: &HeaderName, provider: &Provider) 
     let known = [&facts.event_type, &facts.event_id, &facts.ordering_key];
     is_login(name.as_str(), provider)
         && !is_ours(name.as_str())
-        && delivery.headers().get_all(name).iter().all(|value| known.into_iter().flatten().any(|text| value == text))
+        && delivery
+            .headers()
+            .get_all(name)
+            .iter()
+            .all(|value| known.into_iter().flatten().any(|text| value == text))
 }
 
 /// The JSON in a body that is a token. Without a `content-type`, no form is looked into.
 fn claims(body: &[u8], provider: &Provider) -> Option<Bytes> {
     let headers = Headers::new();
-    let found = document(provider, &Request { method: "POST", url: "", headers: &headers, body });
+    let found = document(
+        provider,
+        &Request {
+            method: "POST",
+            url: "",
+            headers: &headers,
+            body,
+        },
+    );
     (!found.is_empty() && found.len() != body.len()).then(|| found.into_owned().into())
 }
 
@@ -114,7 +160,9 @@ fn claims(body: &[u8], provider: &Provider) -> Option<Bytes> {
 pub fn tokens(scheme: &Scheme) -> Vec<Token> {
     match scheme {
         Scheme::Token(token) => vec![*token],
-        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.iter().flat_map(tokens).collect(),
+        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => {
+            schemes.iter().flat_map(tokens).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -124,16 +172,27 @@ pub fn without_token(body: Bytes, content_type: &str, provider: &Provider) -> By
     let masked = |body: &[u8], token: &Token| match token.at {
         Locate::Json(pointer) | Locate::Root(pointer) => {
             let json = Text::of_document(body, crate::body::charset(content_type));
-            let quoted =
-                element(json.text.as_bytes(), pointer).filter(|found| found.len() > 2 && found.starts_with('"'))?;
-            let pieces: Vec<_> = json.text.split(quoted).flat_map(|piece| ["\"***\"", piece]).skip(1).collect();
-            Some(json.rewritten(&pieces, Escape::Json, &|_| Ok(())).unwrap_or_else(|_| pieces.concat().into_bytes()))
+            let quoted = element(json.text.as_bytes(), pointer)
+                .filter(|found| found.len() > 2 && found.starts_with('"'))?;
+            let pieces: Vec<_> = json
+                .text
+                .split(quoted)
+                .flat_map(|piece| ["\"***\"", piece])
+                .skip(1)
+                .collect();
+            Some(
+                json.rewritten(&pieces, Escape::Json, &|_| Ok(()))
+                    .unwrap_or_else(|_| pieces.concat().into_bytes()),
+            )
         }
         Locate::Form(name) => {
             let form = Layout::of(content_type, body).or_else(|| Layout::of(FORM, body))?;
             let mut masked = body.to_vec();
-            for slot in
-                form.slots.into_iter().rev().filter(|slot| slot.name == name.as_bytes() && !slot.value.is_empty())
+            for slot in form
+                .slots
+                .into_iter()
+                .rev()
+                .filter(|slot| slot.name == name.as_bytes() && !slot.value.is_empty())
             {
                 masked.splice(slot.written, *b"***");
             }
@@ -141,5 +200,7 @@ pub fn without_token(body: Bytes, content_type: &str, provider: &Provider) -> By
         }
         _ => None,
     };
-    tokens(&provider.scheme).iter().fold(body, |body, token| masked(&body, token).map_or(body, Bytes::from))
+    tokens(&provider.scheme).iter().fold(body, |body, token| {
+        masked(&body, token).map_or(body, Bytes::from)
+    })
 }

@@ -30,31 +30,77 @@ pub struct Definition {
 
 impl Definition {
     /// The row for a forward's script, if it has one.
-    pub fn row(forward: &ForwardSettings, forward_headers: Vec<String>) -> serde_json::Result<Option<Arc<ScriptRow>>> {
-        let Some(ScriptSource { name, text }) = forward.transform.clone() else { return Ok(None) };
-        let Limits { time, memory, output } = Limits::from(&forward.transform_limits);
-        let env = forward.transform_env.entries().map(|(name, value, reference)| {
-            (name.to_owned(), (*reference == Reference::Literal).then(|| value.to_owned()))
-        });
-        let definition = Self { name, text, time, memory, output, env: env.collect(), forward_headers };
-        Ok(Some(Arc::new(ScriptRow::new(serde_json::to_string(&definition)?))))
+    pub fn row(
+        forward: &ForwardSettings,
+        forward_headers: Vec<String>,
+    ) -> serde_json::Result<Option<Arc<ScriptRow>>> {
+        let Some(ScriptSource { name, text }) = forward.transform.clone() else {
+            return Ok(None);
+        };
+        let Limits {
+            time,
+            memory,
+            output,
+        } = Limits::from(&forward.transform_limits);
+        let env = forward
+            .transform_env
+            .entries()
+            .map(|(name, value, reference)| {
+                (
+                    name.to_owned(),
+                    (*reference == Reference::Literal).then(|| value.to_owned()),
+                )
+            });
+        let definition = Self {
+            name,
+            text,
+            time,
+            memory,
+            output,
+            env: env.collect(),
+            forward_headers,
+        };
+        Ok(Some(Arc::new(ScriptRow::new(serde_json::to_string(
+            &definition,
+        )?))))
     }
 
     /// Blocks like [`Script::compile`].
     pub fn compile(&self) -> Result<Script, ScriptError> {
-        let Self { name, text, time, memory, output, .. } = self.clone();
-        Script::compile(&ScriptSource { name, text }, Limits { time, memory, output })
+        let Self {
+            name,
+            text,
+            time,
+            memory,
+            output,
+            ..
+        } = self.clone();
+        Script::compile(
+            &ScriptSource { name, text },
+            Limits {
+                time,
+                memory,
+                output,
+            },
+        )
     }
 
     /// The script's second argument, with `***` for each secret. So no result can show one, however it is encoded.
     pub fn env(&self) -> ScriptEnv {
         let shown = |value: &Option<String>| value.as_deref().unwrap_or("***").to_owned();
-        self.env.iter().map(|(name, value)| (name.clone(), shown(value), Reference::Literal)).collect()
+        self.env
+            .iter()
+            .map(|(name, value)| (name.clone(), shown(value), Reference::Literal))
+            .collect()
     }
 
     /// The names of the secrets in `transform_env`.
     pub fn secrets(&self) -> Vec<&str> {
-        self.env.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.as_str()).collect()
+        self.env
+            .iter()
+            .filter(|(_, value)| value.is_none())
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 }
 
@@ -84,7 +130,10 @@ pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
             all.extend_from_slice(part);
         }
     };
-    add(b'm', method.as_ref().map(|method| method.as_str().as_bytes()));
+    add(
+        b'm',
+        method.as_ref().map(|method| method.as_str().as_bytes()),
+    );
     for (mark, text) in [(b'p', path), (b'q', query), (b'k', key), (b's', subject)] {
         add(mark, text.as_deref().map(str::as_bytes));
     }
@@ -102,5 +151,8 @@ pub fn digest(output: &Output, env: &ScriptEnv) -> Uuid {
     }
     add(b't', content_type.as_ref().map(|value| value.as_bytes()));
     add(b'b', body.as_deref());
-    derived("hookgate sent 1", &[env.hide(&String::from_utf8_lossy(&all)).as_bytes()])
+    derived(
+        "hookgate sent 1",
+        &[env.hide(&String::from_utf8_lossy(&all)).as_bytes()],
+    )
 }

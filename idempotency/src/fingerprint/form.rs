@@ -22,11 +22,20 @@ pub(super) fn body(content_type: &[u8], body: &[u8]) -> Option<Vec<u8>> {
 
 /// Rewrites a query or URL-encoded form (<https://url.spec.whatwg.org/#application/x-www-form-urlencoded>).
 pub(super) fn fields(text: &[u8]) -> Vec<u8> {
-    let written = text.split(|byte| *byte == b'&').filter(|field| !field.is_empty());
-    let mut fields: Vec<Vec<Vec<u8>>> =
-        written.map(|field| field.splitn(2, |byte| *byte == b'=').map(decoded).collect()).collect();
+    let written = text
+        .split(|byte| *byte == b'&')
+        .filter(|field| !field.is_empty());
+    let mut fields: Vec<Vec<Vec<u8>>> = written
+        .map(|field| field.splitn(2, |byte| *byte == b'=').map(decoded).collect())
+        .collect();
     fields.sort_by(|one, other| list(&one[0]).cmp(list(&other[0])));
-    let join = |field: &Vec<Vec<u8>>| field.iter().map(|half| encoded(half)).collect::<Vec<_>>().join(&b'=');
+    let join = |field: &Vec<Vec<u8>>| {
+        field
+            .iter()
+            .map(|half| encoded(half))
+            .collect::<Vec<_>>()
+            .join(&b'=')
+    };
     fields.iter().map(join).collect::<Vec<_>>().join(&b'&')
 }
 
@@ -38,7 +47,10 @@ fn list(name: &[u8]) -> &[u8] {
 
 /// `form_urlencoded::parse` would replace bytes that are not UTF-8, and so take different forms for one.
 fn decoded(text: &[u8]) -> Vec<u8> {
-    let spaced: Vec<u8> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+    let spaced: Vec<u8> = text
+        .iter()
+        .map(|byte| if *byte == b'+' { b' ' } else { *byte })
+        .collect();
     percent_decode(&spaced).collect()
 }
 
@@ -51,12 +63,16 @@ fn encoded(bytes: &[u8]) -> Vec<u8> {
 fn multipart(content_type: &Header, body: &[u8], depth: usize) -> Option<Vec<u8>> {
     let kind = content_type.value.to_ascii_lowercase();
     let depth = depth.checked_sub(1)?;
-    let boundary = content_type.parameter(b"boundary").filter(|_| kind.starts_with(b"multipart/"))?;
+    let boundary = content_type
+        .parameter(b"boundary")
+        .filter(|_| kind.starts_with(b"multipart/"))?;
     if !(1..=LONGEST_BOUNDARY).contains(&boundary.len()) {
         return None;
     }
     let delimiter = [b"\r\n--".as_slice(), boundary].concat();
-    let mut rest = body.strip_prefix(&delimiter[2..]).or_else(|| Some(split(body, &delimiter)?.1))?;
+    let mut rest = body
+        .strip_prefix(&delimiter[2..])
+        .or_else(|| Some(split(body, &delimiter)?.1))?;
     let mut parts = Vec::new();
     while !rest.starts_with(b"--") {
         let (text, after) = split(rest, &delimiter)?;
@@ -70,7 +86,11 @@ fn multipart(content_type: &Header, body: &[u8], depth: usize) -> Option<Vec<u8>
     if kind == b"multipart/form-data" {
         parts.sort_by(|one, other| list(&one.0).cmp(list(&other.0)));
     }
-    Some(framed([kind].into_iter().chain(parts.into_iter().map(|(_, part)| part))))
+    Some(framed(
+        [kind]
+            .into_iter()
+            .chain(parts.into_iter().map(|(_, part)| part)),
+    ))
 }
 
 /// Returns a part's field name and its rewritten bytes. `text` begins with the rest of the boundary's line.
@@ -95,11 +115,22 @@ fn part(text: &[u8], depth: usize) -> Option<(Vec<u8>, Vec<u8>)> {
             header.parameters.retain(|(name, _)| name != b"boundary");
             content = nested;
         }
-        let parameters = header.parameters.into_iter().flat_map(|(name, value)| [name, value]);
+        let parameters = header
+            .parameters
+            .into_iter()
+            .flat_map(|(name, value)| [name, value]);
         headers.push((name, framed([header.value].into_iter().chain(parameters))));
     }
     headers.sort_by(|one, other| one.0.cmp(&other.0));
-    Some((field, framed(headers.into_iter().flat_map(|(name, value)| [name, value]).chain([content]))))
+    Some((
+        field,
+        framed(
+            headers
+                .into_iter()
+                .flat_map(|(name, value)| [name, value])
+                .chain([content]),
+        ),
+    ))
 }
 
 /// A header's value, as in `form-data; name="file"`.
@@ -120,8 +151,13 @@ impl Header {
         let parameter = |piece: &[u8]| {
             let (name, value) = split(piece, b"=").unwrap_or((piece, &[]));
             let value = value.trim_ascii();
-            let unquoted = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\""));
-            (name.trim_ascii().to_ascii_lowercase(), unquoted.unwrap_or(value).to_vec())
+            let unquoted = value
+                .strip_prefix(b"\"")
+                .and_then(|value| value.strip_suffix(b"\""));
+            (
+                name.trim_ascii().to_ascii_lowercase(),
+                unquoted.unwrap_or(value).to_vec(),
+            )
         };
         let mut parameters: Vec<_> = pieces.map(parameter).collect();
         parameters.sort_by(|one, other| one.0.cmp(&other.0));
@@ -133,7 +169,10 @@ impl Header {
     }
 
     fn parameter(&self, name: &[u8]) -> Option<&[u8]> {
-        self.parameters.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_slice())
+        self.parameters
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.as_slice())
     }
 }
 
@@ -149,7 +188,9 @@ fn framed(pieces: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
 
 /// The bytes before and after the first `separator`, which must not be empty.
 fn split<'a>(text: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = text.windows(separator.len()).position(|window| window[0] == separator[0] && window == separator)?;
+    let at = text
+        .windows(separator.len())
+        .position(|window| window[0] == separator[0] && window == separator)?;
     Some((&text[..at], &text[at + separator.len()..]))
 }
 
@@ -162,11 +203,19 @@ mod tests {
         for byte in 0..=u8::MAX {
             let expected = match byte {
                 b' ' => "+".to_owned(),
-                _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => char::from(byte).to_string(),
+                _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => {
+                    char::from(byte).to_string()
+                }
                 _ => format!("%{byte:02X}"),
             };
-            assert_eq!(fields(format!("%{byte:02x}").as_bytes()), expected.as_bytes());
-            assert!(b"&=+".contains(&byte) || fields(&[byte]) == expected.as_bytes(), "{byte}");
+            assert_eq!(
+                fields(format!("%{byte:02x}").as_bytes()),
+                expected.as_bytes()
+            );
+            assert!(
+                b"&=+".contains(&byte) || fields(&[byte]) == expected.as_bytes(),
+                "{byte}"
+            );
         }
         assert_eq!(fields(b"a=+%%4%zz%+1%4"), b"a=+%25%254%25zz%25+1%254");
     }

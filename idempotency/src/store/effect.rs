@@ -20,11 +20,13 @@ pub(crate) async fn begin(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<
 
 /// Expires the lease now. If the external call has begun, the key becomes uncertain. Otherwise the key is released.
 pub(crate) async fn give_back(pool: &PgPool, id: Uuid, owner: Uuid) -> sqlx::Result<()> {
-    sqlx::query(sqlx::AssertSqlSafe(super::statements::give_back(super::TABLE)))
-        .bind(id)
-        .bind(owner)
-        .execute(pool)
-        .await?;
+    sqlx::query(sqlx::AssertSqlSafe(super::statements::give_back(
+        super::TABLE,
+    )))
+    .bind(id)
+    .bind(owner)
+    .execute(pool)
+    .await?;
     Ok(())
 }
 

@@ -5,7 +5,11 @@ use std::time::Duration;
 use sqlx::{PgConnection, PgPool};
 
 /// Marks a message as processed. Returns false if it was already marked.
-pub(crate) async fn claim(connection: &mut PgConnection, subscriber: &str, message: &str) -> sqlx::Result<bool> {
+pub(crate) async fn claim(
+    connection: &mut PgConnection,
+    subscriber: &str,
+    message: &str,
+) -> sqlx::Result<bool> {
     let claimed =
         sqlx::query("insert into idempotency.inbox (subscriber, message) values ($1, $2) on conflict do nothing")
             .bind(subscriber)

@@ -19,7 +19,9 @@ pub fn finish(table: &str, rows: &str) -> String {
 
 /// Ends the lease of the key `$1` now, if `$2` owns it. The text ends in its `where` clause.
 pub fn give_back(table: &str) -> String {
-    format!("update {table} set lease_until = clock_timestamp() where id = $1 and owner = $2 and status is null")
+    format!(
+        "update {table} set lease_until = clock_timestamp() where id = $1 and owner = $2 and status is null"
+    )
 }
 
 /// Deletes expired keys and clears expired answers in at most `$1` rows, and returns their number.

@@ -45,11 +45,20 @@ enum Plan {
 
 impl Service {
     fn new(pool: &PgPool, calls: &Calls, plan: &Arc<Mutex<Plan>>, memory: Duration) -> Self {
-        let idempotency = Idempotency::new(pool.clone()).lease(LEASE).downstream_memory(memory);
+        let idempotency = Idempotency::new(pool.clone())
+            .lease(LEASE)
+            .downstream_memory(memory);
         let (own, plan) = (calls.clone(), plan.clone());
         let handler = move |effect: Effect| handle(effect, own.clone(), plan.clone());
-        let router = Router::new().route("/charges", post(handler)).layer(idempotency.clone());
-        Self { pool: pool.clone(), router, calls: calls.clone(), idempotency }
+        let router = Router::new()
+            .route("/charges", post(handler))
+            .layer(idempotency.clone());
+        Self {
+            pool: pool.clone(),
+            router,
+            calls: calls.clone(),
+            idempotency,
+        }
     }
 
     async fn send(&self) -> Answer {
@@ -63,13 +72,19 @@ impl Service {
         let process = tokio::runtime::Runtime::new().expect("a runtime");
         process.spawn(async move {
             let pool = pool_on(&pool.connect_options(), 2).await;
-            Self::new(&pool, &calls, &Arc::new(Mutex::new(plan)), Duration::ZERO).send().await
+            Self::new(&pool, &calls, &Arc::new(Mutex::new(plan)), Duration::ZERO)
+                .send()
+                .await
         });
         while self.keys().await == 0 || (plan == Plan::HangAfter && self.calls().is_empty()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         process.shutdown_background();
-        assert_eq!(self.send().await.problem(), ("running", true), "the lease blocks the key");
+        assert_eq!(
+            self.send().await.problem(),
+            ("running", true),
+            "the lease blocks the key"
+        );
     }
 
     /// Simulates lease expiry by moving the timestamps of all keys back by one lease duration.
@@ -78,7 +93,11 @@ impl Service {
                           set lease_until = lease_until - make_interval(secs => $1),
                               began_at = began_at - make_interval(secs => $1),
                               due_at = due_at - make_interval(secs => $1)";
-        sqlx::query(earlier).bind(LEASE.as_secs_f64()).execute(&self.pool).await.expect("move the times");
+        sqlx::query(earlier)
+            .bind(LEASE.as_secs_f64())
+            .execute(&self.pool)
+            .await
+            .expect("move the times");
     }
 
     /// Waits until the other system has been called.
@@ -89,7 +108,10 @@ impl Service {
     }
 
     async fn keys(&self) -> i64 {
-        sqlx::query_scalar("select count(*) from idempotency.keys").fetch_one(&self.pool).await.expect("count")
+        sqlx::query_scalar("select count(*) from idempotency.keys")
+            .fetch_one(&self.pool)
+            .await
+            .expect("count")
     }
 
     fn calls(&self) -> Vec<Uuid> {
@@ -118,7 +140,11 @@ async fn handle(effect: Effect, calls: Calls, plan: Arc<Mutex<Plan>>) -> Result<
         Plan::DeclineAfter => return Ok((StatusCode::PAYMENT_REQUIRED, "declined").into_response()),
         _ => (),
     }
-    Ok((StatusCode::CREATED, Json(json!({ "again": effect.uncertain() }))).into_response())
+    Ok((
+        StatusCode::CREATED,
+        Json(json!({ "again": effect.uncertain() })),
+    )
+        .into_response())
 }
 
 async fn service(memory: Duration) -> (Service, Arc<Mutex<Plan>>) {
@@ -133,7 +159,10 @@ async fn the_owner_dies_before_its_effect() {
     service.crash(Plan::HangBefore).await;
     service.let_the_lease_pass().await;
     let retry = service.send().await;
-    assert_eq!((retry.status, &retry.body["again"]), (StatusCode::CREATED, &Value::Bool(false)));
+    assert_eq!(
+        (retry.status, &retry.body["again"]),
+        (StatusCode::CREATED, &Value::Bool(false))
+    );
     assert!(service.send().await.replayed());
     assert_eq!(service.calls().len(), 1);
 }
@@ -143,7 +172,11 @@ async fn purging_takes_abandoned_claims_and_leaves_uncertain_ones() {
     for (plan, left) in [(Plan::HangBefore, 0), (Plan::HangAfter, 1)] {
         let (service, _) = service(Duration::ZERO).await;
         service.crash(plan).await;
-        assert_eq!(purge(&service.pool).await.expect("purge"), 0, "the lease is not over");
+        assert_eq!(
+            purge(&service.pool).await.expect("purge"),
+            0,
+            "the lease is not over"
+        );
         service.let_the_lease_pass().await;
         purge(&service.pool).await.expect("purge");
         assert_eq!(service.keys().await, left, "{plan:?}");
@@ -168,7 +201,10 @@ async fn a_caller_that_disconnects_finds_the_answer_later() {
         retry = service.send().await;
     }
     assert!(retry.replayed());
-    assert_eq!((retry.status, service.calls().len()), (StatusCode::CREATED, 1));
+    assert_eq!(
+        (retry.status, service.calls().len()),
+        (StatusCode::CREATED, 1)
+    );
 }
 
 #[tokio::test]
@@ -177,23 +213,46 @@ async fn the_owner_dies_after_its_effect() {
     service.crash(Plan::HangAfter).await;
     service.let_the_lease_pass().await;
     let retry = service.send().await;
-    assert_eq!((retry.status, retry.problem()), (StatusCode::CONFLICT, ("uncertain", false)));
+    assert_eq!(
+        (retry.status, retry.problem()),
+        (StatusCode::CONFLICT, ("uncertain", false))
+    );
     assert_eq!(service.calls().len(), 1);
 
     // Act as an operator who confirms that the external call took effect, and records that outcome.
     let uncertain = service.idempotency.uncertain(10).await.expect("list");
     assert_eq!(uncertain.len(), 1);
     assert_eq!(
-        (uncertain[0].tenant.as_str(), uncertain[0].operation.as_str(), uncertain[0].key.as_str()),
+        (
+            uncertain[0].tenant.as_str(),
+            uncertain[0].operation.as_str(),
+            uncertain[0].key.as_str()
+        ),
         ("acme", "/charges", "k")
     );
     assert_eq!(uncertain[0].downstream_key, service.calls()[0]);
     let answer = (StatusCode::CREATED, "it was charged").into_response();
-    assert!(service.idempotency.settle(uncertain[0].downstream_key, answer).await.expect("settle"));
+    assert!(
+        service
+            .idempotency
+            .settle(uncertain[0].downstream_key, answer)
+            .await
+            .expect("settle")
+    );
     let retry = service.send().await;
     assert!(retry.replayed());
-    assert_eq!((retry.status, retry.body), (StatusCode::CREATED, "it was charged".into()));
-    assert!(!service.idempotency.free(uncertain[0].downstream_key).await.expect("free"), "it is finished");
+    assert_eq!(
+        (retry.status, retry.body),
+        (StatusCode::CREATED, "it was charged".into())
+    );
+    assert!(
+        !service
+            .idempotency
+            .free(uncertain[0].downstream_key)
+            .await
+            .expect("free"),
+        "it is finished"
+    );
     assert_eq!(service.calls().len(), 1);
 }
 
@@ -207,7 +266,10 @@ async fn an_uncertain_key_runs_again_only_under_the_same_downstream_key() {
     assert_eq!(service.send().await.status, StatusCode::BAD_GATEWAY);
     *plan.lock().unwrap() = Plan::Succeed;
     let retry = service.send().await;
-    assert_eq!((retry.status, &retry.body["again"]), (StatusCode::CREATED, &Value::Bool(true)));
+    assert_eq!(
+        (retry.status, &retry.body["again"]),
+        (StatusCode::CREATED, &Value::Bool(true))
+    );
     assert!(service.send().await.replayed());
     let calls = service.calls();
     assert_eq!(calls.len(), 2);
@@ -225,13 +287,22 @@ async fn a_failure_frees_the_key_before_the_effect_and_not_after_it() {
     assert_eq!(service.send().await.status, StatusCode::BAD_GATEWAY);
     assert_eq!(service.send().await.problem(), ("uncertain", false));
     // Act as an operator who finds that the external call had no effect, and releases the key.
-    assert!(service.idempotency.free(service.calls()[0]).await.expect("free"));
+    assert!(
+        service
+            .idempotency
+            .free(service.calls()[0])
+            .await
+            .expect("free")
+    );
     // A declined payment is a final result, so the 402 is stored and returned to retries.
     *plan.lock().unwrap() = Plan::DeclineAfter;
     assert_eq!(service.send().await.status, StatusCode::PAYMENT_REQUIRED);
     let retry = service.send().await;
     assert!(retry.replayed());
-    assert_eq!((retry.status, retry.body), (StatusCode::PAYMENT_REQUIRED, "declined".into()));
+    assert_eq!(
+        (retry.status, retry.body),
+        (StatusCode::PAYMENT_REQUIRED, "declined".into())
+    );
     assert_eq!(service.calls().len(), 2);
 }
 
@@ -246,9 +317,15 @@ async fn an_owner_whose_lease_is_over_stores_no_answer() {
     other.called().await;
     other.let_the_lease_pass().await;
     let second = other.send().await;
-    assert_eq!((second.status, &second.body["again"]), (StatusCode::CREATED, &Value::Bool(true)));
+    assert_eq!(
+        (second.status, &second.body["again"]),
+        (StatusCode::CREATED, &Value::Bool(true))
+    );
     *plan.lock().unwrap() = Plan::Succeed;
-    assert_eq!(slow.await.expect("the slow one").problem(), ("running", true));
+    assert_eq!(
+        slow.await.expect("the slow one").problem(),
+        ("running", true)
+    );
     assert_eq!(other.send().await.body, second.body);
     let calls = other.calls();
     assert_eq!((calls.len(), calls[0]), (2, calls[1]));
@@ -260,13 +337,19 @@ async fn a_new_request_under_an_expired_key_gets_a_new_downstream_key() {
         let (service, _) = service(Duration::ZERO).await;
         assert_eq!(service.send().await.status, StatusCode::CREATED);
         let expire = "update idempotency.keys set due_at = now(), expires_at = now()";
-        sqlx::query(expire).execute(&service.pool).await.expect("move the times");
+        sqlx::query(expire)
+            .execute(&service.pool)
+            .await
+            .expect("move the times");
         if is_purged {
             assert_eq!(purge(&service.pool).await.expect("purge"), 1);
         }
         assert!(!service.send().await.replayed());
         let calls = service.calls();
-        assert_ne!(calls[0], calls[1], "the other system would answer with the old charge");
+        assert_ne!(
+            calls[0], calls[1],
+            "the other system would answer with the old charge"
+        );
     }
 }
 
@@ -275,8 +358,19 @@ async fn a_freed_request_keeps_its_downstream_key_and_another_request_does_not_g
     let (service, plan) = service(Duration::ZERO).await;
     *plan.lock().unwrap() = Plan::FailAfter;
     for body in ["{}", "{}", "[]"] {
-        assert_eq!(send(&service.router, request("/charges", "k", body)).await.status, StatusCode::BAD_GATEWAY);
-        assert!(service.idempotency.free(*service.calls().last().unwrap()).await.expect("free"));
+        assert_eq!(
+            send(&service.router, request("/charges", "k", body))
+                .await
+                .status,
+            StatusCode::BAD_GATEWAY
+        );
+        assert!(
+            service
+                .idempotency
+                .free(*service.calls().last().unwrap())
+                .await
+                .expect("free")
+        );
         purge(&service.pool).await.expect("purge");
     }
     let calls = service.calls();
@@ -291,18 +385,35 @@ async fn a_request_has_one_downstream_key_while_an_earlier_release_runs_too() {
     *plan.lock().unwrap() = Plan::FailAfter;
     service.send().await;
     let (id, fingerprint): (Uuid, Vec<u8>) =
-        sqlx::query_as("select id, fingerprint from idempotency.keys").fetch_one(&service.pool).await.unwrap();
+        sqlx::query_as("select id, fingerprint from idempotency.keys")
+            .fetch_one(&service.pool)
+            .await
+            .unwrap();
     let claim_as_before = async || -> String {
         let sql = "select state from idempotency.claim($1, $2, gen_random_uuid(), 30, 3600, 'acme', '/charges', 'k')";
-        sqlx::query_scalar(sql).bind(id).bind(&fingerprint).fetch_one(&service.pool).await.unwrap()
+        sqlx::query_scalar(sql)
+            .bind(id)
+            .bind(&fingerprint)
+            .fetch_one(&service.pool)
+            .await
+            .unwrap()
     };
     assert_eq!(claim_as_before().await, "running", "it would send the id");
 
-    sqlx::query("delete from idempotency.keys").execute(&service.pool).await.unwrap();
+    sqlx::query("delete from idempotency.keys")
+        .execute(&service.pool)
+        .await
+        .unwrap();
     assert_eq!(claim_as_before().await, "claimed");
-    sqlx::query("update idempotency.keys set began_at = now(), due_at = null").execute(&service.pool).await.unwrap();
+    sqlx::query("update idempotency.keys set began_at = now(), due_at = null")
+        .execute(&service.pool)
+        .await
+        .unwrap();
     service.let_the_lease_pass().await;
-    assert_eq!(service.idempotency.uncertain(1).await.expect("list")[0].downstream_key, id);
+    assert_eq!(
+        service.idempotency.uncertain(1).await.expect("list")[0].downstream_key,
+        id
+    );
     service.send().await;
     assert!(service.idempotency.free(id).await.expect("free"));
     *plan.lock().unwrap() = Plan::Succeed;

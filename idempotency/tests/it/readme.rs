@@ -20,12 +20,21 @@ async fn the_example_pays_once() {
     crate::transaction::table(&pool).await;
     let router = service(&pool);
     let request = || {
-        let request =
-            Request::post("/payments").header("idempotency-key", "order-7").header("content-type", "application/json");
-        request.body(Body::from(r#"{"cents":5}"#)).expect("a request")
+        let request = Request::post("/payments")
+            .header("idempotency-key", "order-7")
+            .header("content-type", "application/json");
+        request
+            .body(Body::from(r#"{"cents":5}"#))
+            .expect("a request")
     };
-    let (first, retry) = (send(&router, request()).await, send(&router, request()).await);
-    assert_eq!((first.status, first.body), (StatusCode::CREATED, retry.body.clone()));
+    let (first, retry) = (
+        send(&router, request()).await,
+        send(&router, request()).await,
+    );
+    assert_eq!(
+        (first.status, first.body),
+        (StatusCode::CREATED, retry.body.clone())
+    );
     assert!(retry.replayed());
     assert_eq!(crate::transaction::payments(&pool).await, 1);
 }

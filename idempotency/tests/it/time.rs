@@ -17,7 +17,11 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 async fn month() -> (PgPool, Router) {
     let pool = database(3).await;
     table(&pool).await;
-    let horizons = Horizons { queue: 4 * DAY, settlement: 30 * DAY, ..Horizons::default() };
+    let horizons = Horizons {
+        queue: 4 * DAY,
+        settlement: 30 * DAY,
+        ..Horizons::default()
+    };
     let router = service(&pool, Idempotency::new(pool.clone()).keep_records(horizons));
     (pool, router)
 }
@@ -26,7 +30,10 @@ async fn pass(pool: &PgPool, hours: u32) {
     let sql = format!(
         "update idempotency.keys set due_at = due_at - interval '{hours} hours', expires_at = expires_at - interval '{hours} hours'"
     );
-    sqlx::query(AssertSqlSafe(sql)).execute(pool).await.expect("move the times");
+    sqlx::query(AssertSqlSafe(sql))
+        .execute(pool)
+        .await
+        .expect("move the times");
 }
 
 #[tokio::test]
@@ -44,7 +51,10 @@ async fn a_late_retry_after_the_answer_is_gone_and_after_the_record_is() {
         assert!(retry().await.replayed());
         pass(&pool, 2).await;
         let gone = retry().await;
-        assert_eq!((gone.status, gone.problem()), (StatusCode::GONE, ("answer-gone", false)));
+        assert_eq!(
+            (gone.status, gone.problem()),
+            (StatusCode::GONE, ("answer-gone", false))
+        );
         assert_eq!(gone.header("location"), first.header("location"));
         let other = send(&router, request("/payments", "k", "[]")).await;
         assert_eq!(other.problem(), ("key-reused", false));
@@ -73,8 +83,10 @@ async fn purging_takes_what_is_due_and_nothing_else() {
     .await
     .expect("insert");
     assert_eq!(purge(&pool).await.expect("purge"), 1200);
-    let left: (i64, i64) =
-        sqlx::query_as("select count(*), count(answer) from idempotency.keys").fetch_one(&pool).await.unwrap();
+    let left: (i64, i64) = sqlx::query_as("select count(*), count(answer) from idempotency.keys")
+        .fetch_one(&pool)
+        .await
+        .unwrap();
     assert_eq!(left, (501, 1));
     assert_eq!(purge(&pool).await.expect("purge"), 0);
 }
@@ -84,7 +96,11 @@ async fn a_record_without_its_answer_is_under_400_bytes() {
     let (pool, router) = month().await;
     // The key and the tenant name together exceed this test's limit of 400 bytes per record. So the test passes only if
     // a finished record does not store them.
-    send(&router, post_as(&"t".repeat(200), "/payments", &"k".repeat(255), "{}")).await;
+    send(
+        &router,
+        post_as(&"t".repeat(200), "/payments", &"k".repeat(255), "{}"),
+    )
+    .await;
     pass(&pool, 25).await;
     purge(&pool).await.expect("purge");
     sqlx::query(
@@ -95,8 +111,10 @@ async fn a_record_without_its_answer_is_under_400_bytes() {
     .execute(&pool)
     .await
     .expect("copy the record");
-    let size: i64 =
-        sqlx::query_scalar("select pg_total_relation_size('idempotency.keys')").fetch_one(&pool).await.unwrap();
+    let size: i64 = sqlx::query_scalar("select pg_total_relation_size('idempotency.keys')")
+        .fetch_one(&pool)
+        .await
+        .unwrap();
     assert!(size / 20_000 < 400, "{} bytes", size / 20_000);
 }
 

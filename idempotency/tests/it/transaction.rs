@@ -37,9 +37,16 @@ pub(crate) async fn pay(mut claim: Claim, Json(order): Json<Value>) -> Response 
     if order["panics"] == true {
         panic!("on purpose");
     }
-    let status = order["answers"].as_u64().map_or(201, |status| u16::try_from(status).expect("a status"));
+    let status = order["answers"]
+        .as_u64()
+        .map_or(201, |status| u16::try_from(status).expect("a status"));
     let status = StatusCode::from_u16(status).expect("a status");
-    (status, [("location", format!("/payments/{id}"))], Json(json!({ "id": id }))).into_response()
+    (
+        status,
+        [("location", format!("/payments/{id}"))],
+        Json(json!({ "id": id })),
+    )
+        .into_response()
 }
 
 pub(crate) async fn table(pool: &PgPool) {
@@ -75,7 +82,12 @@ pub(crate) fn service(pool: &PgPool, idempotency: Idempotency) -> Router {
 async fn paying(pool: &PgPool) {
     let waiting = "select count(*) from pg_stat_activity
                    where datname = current_database() and state = 'idle in transaction' and query like 'insert into payments%'";
-    while sqlx::query_scalar::<_, i64>(waiting).fetch_one(pool).await.expect("look") == 0 {
+    while sqlx::query_scalar::<_, i64>(waiting)
+        .fetch_one(pool)
+        .await
+        .expect("look")
+        == 0
+    {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -84,7 +96,10 @@ async fn paying(pool: &PgPool) {
 /// the insert.
 pub(crate) async fn hold_payments(pool: &PgPool) -> Transaction<'static, Postgres> {
     let mut held = pool.begin().await.expect("begin");
-    sqlx::query("lock table payments").execute(&mut *held).await.expect("lock");
+    sqlx::query("lock table payments")
+        .execute(&mut *held)
+        .await
+        .expect("lock");
     held
 }
 
@@ -92,7 +107,12 @@ pub(crate) async fn hold_payments(pool: &PgPool) -> Transaction<'static, Postgre
 pub(crate) async fn blocked(pool: &PgPool) {
     let waiting = "select count(*) from pg_stat_activity
                    where datname = current_database() and wait_event_type = 'Lock' and query like 'insert into payments%'";
-    while sqlx::query_scalar::<_, i64>(waiting).fetch_one(pool).await.expect("look") == 0 {
+    while sqlx::query_scalar::<_, i64>(waiting)
+        .fetch_one(pool)
+        .await
+        .expect("look")
+        == 0
+    {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -105,7 +125,10 @@ async fn simple() -> (PgPool, Router) {
 }
 
 pub(crate) async fn payments(pool: &PgPool) -> i64 {
-    sqlx::query_scalar("select count(*) from payments").fetch_one(pool).await.expect("count")
+    sqlx::query_scalar("select count(*) from payments")
+        .fetch_one(pool)
+        .await
+        .expect("count")
 }
 
 #[tokio::test]
@@ -125,7 +148,10 @@ async fn the_server_commits_and_the_answer_never_arrives() {
 async fn the_replayed_answer_means_the_same_after_the_resource_changed() {
     let (pool, router) = simple().await;
     let first = send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
-    sqlx::query("delete from payments").execute(&pool).await.expect("delete");
+    sqlx::query("delete from payments")
+        .execute(&pool)
+        .await
+        .expect("delete");
     let retry = send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
     assert_eq!((retry.status, retry.body), (first.status, first.body));
     assert_eq!(payments(&pool).await, 0);
@@ -136,7 +162,10 @@ async fn two_identical_requests_race() {
     let options = new_database().await;
     let (one, other) = (pool_on(&options, 3).await, pool_on(&options, 3).await);
     // Two processes of the service migrate at once.
-    let migrated = tokio::join!(hookgate_idempotency::migrate(&one), hookgate_idempotency::migrate(&other));
+    let migrated = tokio::join!(
+        hookgate_idempotency::migrate(&one),
+        hookgate_idempotency::migrate(&other)
+    );
     assert!(migrated.0.is_ok() && migrated.1.is_ok(), "{migrated:?}");
     table(&one).await;
     let services = [&one, &other].map(|pool| service(pool, Idempotency::new(pool.clone())));
@@ -144,9 +173,12 @@ async fn two_identical_requests_race() {
     let held = hold_payments(&one).await;
     let mut racing = JoinSet::new();
     for router in services {
-        racing.spawn(async move { send(&router, request("/payments", "k", r#"{"cents":5}"#)).await });
+        racing
+            .spawn(async move { send(&router, request("/payments", "k", r#"{"cents":5}"#)).await });
     }
-    let loser = tokio::time::timeout(Duration::from_secs(20), racing.join_next()).await.expect("one is refused");
+    let loser = tokio::time::timeout(Duration::from_secs(20), racing.join_next())
+        .await
+        .expect("one is refused");
     let loser = loser.expect("two requests").expect("no panic");
     assert_eq!(loser.status, StatusCode::CONFLICT);
     assert_eq!(loser.problem(), ("running", true));
@@ -163,18 +195,30 @@ async fn a_rival_does_not_wait_for_the_first_ones_commit() {
     hookgate_idempotency::migrate(&one).await.expect("migrate");
     table(&one).await;
     let first = service(&one, Idempotency::new(one.clone()));
-    let running = tokio::spawn(async move { send(&first, request("/payments", "k", r#"{"takes":5000}"#)).await });
+    let running =
+        tokio::spawn(
+            async move { send(&first, request("/payments", "k", r#"{"takes":5000}"#)).await },
+        );
     paying(&other).await;
     // A new layer on another pool simulates a second process. It shares no memory with the first, so it must learn from
     // the database that the key is taken.
-    let rival =
-        send(&service(&other, Idempotency::new(other.clone())), request("/payments", "k", r#"{"takes":5000}"#)).await;
+    let rival = send(
+        &service(&other, Idempotency::new(other.clone())),
+        request("/payments", "k", r#"{"takes":5000}"#),
+    )
+    .await;
     assert_eq!(rival.problem(), ("running", true));
     assert!(!running.is_finished());
     // The caller disconnects, so nothing is committed and the key is free again.
     running.abort();
     let _ = running.await;
-    let retry = async || send(&service(&other, Idempotency::new(other.clone())), request("/payments", "k", "{}")).await;
+    let retry = async || {
+        send(
+            &service(&other, Idempotency::new(other.clone())),
+            request("/payments", "k", "{}"),
+        )
+        .await
+    };
     let mut answer = retry().await;
     while answer.status == StatusCode::CONFLICT {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -189,7 +233,10 @@ async fn same_key_other_payload() {
     let (pool, router) = simple().await;
     send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
     let other = send(&router, request("/payments", "k", r#"{"cents":6}"#)).await;
-    assert_eq!((other.status, other.problem()), (StatusCode::UNPROCESSABLE_ENTITY, ("key-reused", false)));
+    assert_eq!(
+        (other.status, other.problem()),
+        (StatusCode::UNPROCESSABLE_ENTITY, ("key-reused", false))
+    );
     assert_eq!(payments(&pool).await, 1);
 }
 
@@ -197,8 +244,18 @@ async fn same_key_other_payload() {
 async fn tenants_and_operations_have_their_own_keys() {
     let (pool, router) = simple().await;
     send(&router, request("/payments", "k", "{}")).await;
-    assert_eq!(send(&router, post_as("other", "/payments", "k", "{}")).await.status, StatusCode::CREATED);
-    assert_eq!(send(&router, request("/orders/1/payments", "k", "{}")).await.status, StatusCode::CREATED);
+    assert_eq!(
+        send(&router, post_as("other", "/payments", "k", "{}"))
+            .await
+            .status,
+        StatusCode::CREATED
+    );
+    assert_eq!(
+        send(&router, request("/orders/1/payments", "k", "{}"))
+            .await
+            .status,
+        StatusCode::CREATED
+    );
     assert_eq!(payments(&pool).await, 3);
     // A key belongs to the route template, which is the same for all orders. So using the key for another order is
     // refused as key reuse.
@@ -210,15 +267,27 @@ async fn tenants_and_operations_have_their_own_keys() {
 async fn a_failed_request_leaves_nothing_and_frees_its_key() {
     let (pool, router) = simple().await;
     for status in [402, 422, 500, 503] {
-        let refused = send(&router, request("/payments", "k", &format!(r#"{{"answers":{status}}}"#))).await;
+        let refused = send(
+            &router,
+            request("/payments", "k", &format!(r#"{{"answers":{status}}}"#)),
+        )
+        .await;
         assert_eq!(refused.status, status);
         assert_eq!(payments(&pool).await, 0);
     }
     // The handler's `Claim` extractor runs before its `Json` extractor. So the key is already claimed when invalid JSON
     // is rejected, and this 400 must release the key.
-    assert_eq!(send(&router, request("/payments", "k", "no json")).await.status, StatusCode::BAD_REQUEST);
+    assert_eq!(
+        send(&router, request("/payments", "k", "no json"))
+            .await
+            .status,
+        StatusCode::BAD_REQUEST
+    );
     let clone = router.clone();
-    let panicked = tokio::spawn(async move { send(&clone, request("/payments", "k", r#"{"panics":true}"#)).await });
+    let panicked =
+        tokio::spawn(
+            async move { send(&clone, request("/payments", "k", r#"{"panics":true}"#)).await },
+        );
     assert!(panicked.await.is_err());
     let mut answer = send(&router, request("/payments", "k", "{}")).await;
     // After a panic, the transaction is rolled back in the background, so retry until the key is released.
@@ -234,7 +303,10 @@ async fn a_success_that_was_not_committed_is_not_reported() {
     let (pool, router) = simple().await;
     for body in [r#"{"breaks":true}"#, r#"{"leaks":true}"#] {
         let answer = send(&router, request("/payments", "k", body)).await;
-        assert_eq!((answer.status, answer.problem()), (StatusCode::INTERNAL_SERVER_ERROR, ("internal", false)));
+        assert_eq!(
+            (answer.status, answer.problem()),
+            (StatusCode::INTERNAL_SERVER_ERROR, ("internal", false))
+        );
         assert_eq!(payments(&pool).await, 0);
     }
 }
@@ -250,32 +322,66 @@ async fn a_commit_that_fails_for_a_passing_reason_asks_for_a_retry() {
     // At commit, the trigger raises an error whose SQLSTATE is the payment's amount. The codes mean a unique violation,
     // a read-only server, a full disk and a cancelled statement.
     for (code, status) in [(23505, 500), (25006, 503), (53100, 503), (57014, 503)] {
-        let answer = send(&router, request("/payments", "k", &format!(r#"{{"cents":{code}}}"#))).await;
-        assert_eq!((answer.status.as_u16(), payments(&pool).await), (status, 0), "{code}");
+        let answer = send(
+            &router,
+            request("/payments", "k", &format!(r#"{{"cents":{code}}}"#)),
+        )
+        .await;
+        assert_eq!(
+            (answer.status.as_u16(), payments(&pool).await),
+            (status, 0),
+            "{code}"
+        );
     }
 }
 
 #[tokio::test]
 async fn requests_without_a_usable_key_are_refused() {
     let (pool, router) = simple().await;
-    let missing = Request::post("/payments").extension(Tenant::new("acme")).body(Body::from("{}")).unwrap();
+    let missing = Request::post("/payments")
+        .extension(Tenant::new("acme"))
+        .body(Body::from("{}"))
+        .unwrap();
     let missing = send(&router, missing).await;
-    assert_eq!((missing.status, missing.problem()), (StatusCode::BAD_REQUEST, ("key-missing", false)));
+    assert_eq!(
+        (missing.status, missing.problem()),
+        (StatusCode::BAD_REQUEST, ("key-missing", false))
+    );
     for key in ["", "\"\"", &"k".repeat(256)] {
         let invalid = send(&router, request("/payments", key, "{}")).await;
-        assert_eq!((invalid.status, invalid.problem()), (StatusCode::BAD_REQUEST, ("key-invalid", false)));
+        assert_eq!(
+            (invalid.status, invalid.problem()),
+            (StatusCode::BAD_REQUEST, ("key-invalid", false))
+        );
     }
     // If the service sets no `Tenant`, no key can be claimed.
-    let nobody = Request::post("/payments").header("idempotency-key", "k").body(Body::from("{}")).unwrap();
-    assert_eq!(send(&router, nobody).await.status, StatusCode::INTERNAL_SERVER_ERROR);
+    let nobody = Request::post("/payments")
+        .header("idempotency-key", "k")
+        .body(Body::from("{}"))
+        .unwrap();
+    assert_eq!(
+        send(&router, nobody).await.status,
+        StatusCode::INTERNAL_SERVER_ERROR
+    );
     assert_eq!(payments(&pool).await, 0);
     // The body exceeds the size limit for fingerprints.
     let narrow = service(&pool, Idempotency::new(pool.clone()).longest_request(8));
     let long = send(&narrow, request("/payments", "k", r#"{"cents":5}"#)).await;
-    assert_eq!((long.status, long.problem()), (StatusCode::PAYLOAD_TOO_LARGE, ("body-too-large", false)));
+    assert_eq!(
+        (long.status, long.problem()),
+        (StatusCode::PAYLOAD_TOO_LARGE, ("body-too-large", false))
+    );
     // Reads need no key.
     send(&router, request("/payments", "k", r#"{"cents":5}"#)).await;
-    assert_eq!(send(&router, Request::get("/payments/1").body(Body::empty()).unwrap()).await.body["cents"], 5);
+    assert_eq!(
+        send(
+            &router,
+            Request::get("/payments/1").body(Body::empty()).unwrap()
+        )
+        .await
+        .body["cents"],
+        5
+    );
 }
 
 #[tokio::test]
@@ -284,10 +390,14 @@ async fn where_keys_are_optional_a_request_without_one_runs_every_time() {
     table(&pool).await;
     let router = service(&pool, Idempotency::new(pool.clone()).optional());
     for paid in 1..=2 {
-        let request =
-            Request::post("/payments").header("content-type", "application/json").extension(Tenant::new("acme"));
+        let request = Request::post("/payments")
+            .header("content-type", "application/json")
+            .extension(Tenant::new("acme"));
         let answer = send(&router, request.body(Body::from("{}")).unwrap()).await;
-        assert_eq!((answer.status, answer.replayed()), (StatusCode::CREATED, false));
+        assert_eq!(
+            (answer.status, answer.replayed()),
+            (StatusCode::CREATED, false)
+        );
         assert_eq!(payments(&pool).await, paid);
     }
     let invalid = send(&router, request("/payments", "", "{}")).await;
@@ -299,6 +409,9 @@ async fn without_the_database_nothing_runs() {
     let (pool, router) = simple().await;
     pool.close().await;
     let answer = send(&router, request("/payments", "k", "{}")).await;
-    assert_eq!((answer.status, answer.problem()), (StatusCode::SERVICE_UNAVAILABLE, ("unavailable", true)));
+    assert_eq!(
+        (answer.status, answer.problem()),
+        (StatusCode::SERVICE_UNAVAILABLE, ("unavailable", true))
+    );
     assert!(answer.header("retry-after").is_some());
 }

@@ -15,7 +15,9 @@ const SLOW: &str = r#"{"takes":1000}"#;
 
 async fn patient(router: &Router, body: &str) -> Answer {
     let mut request = post("/payments", "k", body);
-    request.headers_mut().insert("prefer", HeaderValue::from_static("wait=9"));
+    request
+        .headers_mut()
+        .insert("prefer", HeaderValue::from_static("wait=9"));
     send(router, request).await
 }
 
@@ -45,11 +47,19 @@ async fn waiting_is_bounded_in_time_and_number() {
     let started = Instant::now();
     let timed = async || (patient(&router, "{}").await.problem().1, started.elapsed());
     let both = async { tokio::join!(timed(), timed()) };
-    let (one, other) = tokio::time::timeout(Duration::from_secs(8), both).await.expect("neither waits for 9 seconds");
+    let (one, other) = tokio::time::timeout(Duration::from_secs(8), both)
+        .await
+        .expect("neither waits for 9 seconds");
     assert!(one.0 && other.0, "both may try again");
     let (short, long) = (one.1.min(other.1), one.1.max(other.1));
-    assert!(short < Duration::from_millis(900), "no place to wait: {short:?}");
-    assert!(long >= Duration::from_secs(1), "waited as long as is allowed: {long:?}");
+    assert!(
+        short < Duration::from_millis(900),
+        "no place to wait: {short:?}"
+    );
+    assert!(
+        long >= Duration::from_secs(1),
+        "waited as long as is allowed: {long:?}"
+    );
     held.rollback().await.expect("unlock");
     assert_eq!(first.await.expect("the first").status, StatusCode::CREATED);
 }
@@ -58,9 +68,13 @@ async fn waiting_is_bounded_in_time_and_number() {
 async fn a_hundred_agents_hammer_one_key_through_two_processes() {
     let options = new_database().await;
     let pools = [pool_on(&options, 4).await, pool_on(&options, 4).await];
-    hookgate_idempotency::migrate(&pools[0]).await.expect("migrate");
+    hookgate_idempotency::migrate(&pools[0])
+        .await
+        .expect("migrate");
     table(&pools[0]).await;
-    let services = pools.clone().map(|pool| service(&pool, Idempotency::new(pool.clone())));
+    let services = pools
+        .clone()
+        .map(|pool| service(&pool, Idempotency::new(pool.clone())));
 
     let own = pool_on(&options, 2).await;
     let held = hold_payments(&own).await;
@@ -87,12 +101,23 @@ async fn a_hundred_agents_hammer_one_key_through_two_processes() {
     // held connections while waiting, the pools would be exhausted for 9 seconds.
     tokio::time::sleep(Duration::from_millis(300)).await;
     for pool in &pools {
-        let served = tokio::time::timeout(Duration::from_secs(5), sqlx::query("select 1").execute(pool)).await;
+        let served = tokio::time::timeout(
+            Duration::from_secs(5),
+            sqlx::query("select 1").execute(pool),
+        )
+        .await;
         served.expect("a free connection").expect("select");
     }
     held.rollback().await.expect("unlock");
     let answers = agents.join_all().await;
-    assert_eq!(answers.iter().filter(|answer| !answer.replayed()).count(), 1);
-    assert!(answers.iter().all(|answer| answer.status == StatusCode::CREATED && answer.body == answers[0].body));
+    assert_eq!(
+        answers.iter().filter(|answer| !answer.replayed()).count(),
+        1
+    );
+    assert!(
+        answers
+            .iter()
+            .all(|answer| answer.status == StatusCode::CREATED && answer.body == answers[0].body)
+    );
     assert_eq!(payments(&pools[0]).await, 1);
 }

@@ -22,7 +22,10 @@ pub(crate) fn commit(package: &Path, given: &str) -> Found {
     let mut found = Found::default();
     found.commit = match given.trim() {
         // A package or an archive may have been added to somebody else's repository, so its own record comes first.
-        "" => found.published(package).or_else(|| found.archived(package)).or_else(|| found.checked_out(package)),
+        "" => found
+            .published(package)
+            .or_else(|| found.archived(package))
+            .or_else(|| found.checked_out(package)),
         given => short(given).or_else(|| Some(given.to_owned())),
     };
     found
@@ -46,13 +49,22 @@ impl Found {
         if own.is_file() {
             own = package.join(self.read(own)?.strip_prefix("gitdir: ")?);
         }
-        let shared = self.read(own.join("commondir")).map_or_else(|| own.clone(), |folder| own.join(folder));
+        let shared = self
+            .read(own.join("commondir"))
+            .map_or_else(|| own.clone(), |folder| own.join(folder));
         let head = self.read(own.join("HEAD"))?;
-        let Some(branch) = head.strip_prefix("ref: ") else { return short(&head) };
+        let Some(branch) = head.strip_prefix("ref: ") else {
+            return short(&head);
+        };
         if self.watch(shared.join("reftable/tables.list")) {
             // This storage is binary (https://git-scm.com/docs/reftable), so git has to read it.
             self.watch(own.join("reftable/tables.list"));
-            let answer = Command::new("git").arg("--git-dir").arg(&own).args(["rev-parse", "HEAD"]).output().ok()?;
+            let answer = Command::new("git")
+                .arg("--git-dir")
+                .arg(&own)
+                .args(["rev-parse", "HEAD"])
+                .output()
+                .ok()?;
             return short(String::from_utf8_lossy(&answer.stdout).trim());
         }
         if let Some(id) = self.read(shared.join(branch)) {
@@ -64,7 +76,13 @@ impl Found {
             self.watch(own.join("index"));
         }
         let packed = self.read(shared.join("packed-refs"))?;
-        short(packed.lines().filter_map(|line| line.split_once(' ')).find(|(_, name)| *name == branch)?.0)
+        short(
+            packed
+                .lines()
+                .filter_map(|line| line.split_once(' '))
+                .find(|(_, name)| *name == branch)?
+                .0,
+        )
     }
 
     fn read(&mut self, file: PathBuf) -> Option<String> {
@@ -93,10 +111,17 @@ mod tests {
     /// Runs git without the developer's configuration and repository.
     fn git(folder: &Path, line: &str) -> String {
         let mut git = Command::new("git");
-        git.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path))).env("GIT_CONFIG_NOSYSTEM", "1");
-        git.current_dir(folder).args(["-c", "user.name=test", "-c", "user.email=test@example.com"]);
+        git.env_clear()
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+            .env("GIT_CONFIG_NOSYSTEM", "1");
+        git.current_dir(folder)
+            .args(["-c", "user.name=test", "-c", "user.email=test@example.com"]);
         let output = git.args(line.split(' ')).output().unwrap();
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -132,8 +157,17 @@ mod tests {
     /// Checks that the commit is found, and that a watched file changes with the next one.
     fn follows(folder: &Path) {
         let found = commit(folder, "");
-        assert!(found.commit.is_some() && found.commit == head(folder), "{found:?}");
-        let contents = || found.watched.iter().map(|file| fs::read(file).ok()).collect::<Vec<_>>();
+        assert!(
+            found.commit.is_some() && found.commit == head(folder),
+            "{found:?}"
+        );
+        let contents = || {
+            found
+                .watched
+                .iter()
+                .map(|file| fs::read(file).ok())
+                .collect::<Vec<_>>()
+        };
         let before = contents();
         git(folder, "commit --allow-empty -m next");
         assert_ne!(before, contents(), "{found:?}");
@@ -159,7 +193,9 @@ mod tests {
         let package = folder.path().join("hookgate");
         fs::create_dir(&package).unwrap();
         assert_eq!(commit(&package, "").commit, None);
-        let info = format!("{{\n  \"git\": {{\n    \"sha1\": \"{ID}\"\n  }},\n  \"path_in_vcs\": \"\"\n}}");
+        let info = format!(
+            "{{\n  \"git\": {{\n    \"sha1\": \"{ID}\"\n  }},\n  \"path_in_vcs\": \"\"\n}}"
+        );
         fs::write(package.join(".cargo_vcs_info.json"), info).unwrap();
         assert_eq!(commit(&package, "").commit.as_deref(), Some(&ID[..DIGITS]));
     }
@@ -168,13 +204,22 @@ mod tests {
     fn an_archive_is_named_even_in_a_new_repository() {
         let (source, copy) = (repository(), repository());
         fs::write(source.path().join(".git-commit"), "$Format:%H$\n").unwrap();
-        fs::write(source.path().join(".gitattributes"), "/.git-commit export-subst\n").unwrap();
+        fs::write(
+            source.path().join(".gitattributes"),
+            "/.git-commit export-subst\n",
+        )
+        .unwrap();
         git(source.path(), "add .");
         follows(source.path());
         git(source.path(), "archive -o source.tar HEAD");
         let mut tar = Command::new("tar");
         assert!(
-            tar.current_dir(copy.path()).arg("-xf").arg(source.path().join("source.tar")).status().unwrap().success()
+            tar.current_dir(copy.path())
+                .arg("-xf")
+                .arg(source.path().join("source.tar"))
+                .status()
+                .unwrap()
+                .success()
         );
         assert_eq!(commit(copy.path(), "").commit, head(source.path()));
     }
@@ -182,8 +227,14 @@ mod tests {
     #[test]
     fn a_given_commit_overrides_the_repository_unless_it_is_blank() {
         let folder = repository();
-        assert_eq!(commit(folder.path(), ID).commit.as_deref(), Some(&ID[..DIGITS]));
-        assert_eq!(commit(folder.path(), "abc1234-patched\n").commit.as_deref(), Some("abc1234-patched"));
+        assert_eq!(
+            commit(folder.path(), ID).commit.as_deref(),
+            Some(&ID[..DIGITS])
+        );
+        assert_eq!(
+            commit(folder.path(), "abc1234-patched\n").commit.as_deref(),
+            Some("abc1234-patched")
+        );
         assert_eq!(commit(folder.path(), " ").commit, head(folder.path()));
     }
 }

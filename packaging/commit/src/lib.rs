@@ -19,7 +19,10 @@ use proc_macro::TokenStream;
 #[proc_macro]
 pub fn version(_: TokenStream) -> TokenStream {
     let variable = |name| std::env::var(name).unwrap_or_default();
-    let found = find::commit(&PathBuf::from(variable("CARGO_MANIFEST_DIR")), &variable("HOOKGATE_COMMIT"));
+    let found = find::commit(
+        &PathBuf::from(variable("CARGO_MANIFEST_DIR")),
+        &variable("HOOKGATE_COMMIT"),
+    );
     let mut version = variable("CARGO_PKG_VERSION");
     if let Some(commit) = found.commit {
         version = format!("{version} ({commit})");
@@ -27,8 +30,12 @@ pub fn version(_: TokenStream) -> TokenStream {
     // The compiler tells Cargo which variables and files these constants name. They are unused, so the program does not
     // contain them.
     let files = found.watched.iter().filter_map(|file| file.to_str());
-    let watched: Vec<String> = files.map(|file| format!("const _: &[u8] = include_bytes!({file:?});")).collect();
+    let watched: Vec<String> = files
+        .map(|file| format!("const _: &[u8] = include_bytes!({file:?});"))
+        .collect();
     let watched = watched.concat();
-    let code = format!("{{ const _: Option<&str> = option_env!(\"HOOKGATE_COMMIT\"); {watched} {version:?} }}");
+    let code = format!(
+        "{{ const _: Option<&str> = option_env!(\"HOOKGATE_COMMIT\"); {watched} {version:?} }}"
+    );
     code.parse().unwrap_or_default()
 }

@@ -50,7 +50,12 @@ impl Vector {
             return Ok(body);
         }
         let head = format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"json\"\r\n\r\n");
-        Ok([head.as_bytes(), &body, format!("\r\n--{BOUNDARY}--\r\n").as_bytes()].concat())
+        Ok([
+            head.as_bytes(),
+            &body,
+            format!("\r\n--{BOUNDARY}--\r\n").as_bytes(),
+        ]
+        .concat())
     }
 
     fn is_form_field(&self) -> bool {
@@ -59,21 +64,38 @@ impl Vector {
 
     pub(crate) fn headers(&self) -> Headers {
         let mut headers: Headers = match &self.headers_list {
-            Some(list) => list.iter().map(|(name, value)| (name, value.as_str())).collect(),
-            None => self.headers.iter().map(|(name, value)| (name, value.as_str())).collect(),
+            Some(list) => list
+                .iter()
+                .map(|(name, value)| (name, value.as_str()))
+                .collect(),
+            None => self
+                .headers
+                .iter()
+                .map(|(name, value)| (name, value.as_str()))
+                .collect(),
         };
         if self.is_form_field() {
-            headers.push("content-type", format!("multipart/form-data; boundary={BOUNDARY}"));
+            headers.push(
+                "content-type",
+                format!("multipart/form-data; boundary={BOUNDARY}"),
+            );
         }
         headers
     }
 
     fn setting(&self, name: &str) -> Option<&str> {
-        self.params.get(name).or(self.config.get(name)).and_then(Value::as_str)
+        self.params
+            .get(name)
+            .or(self.config.get(name))
+            .and_then(Value::as_str)
     }
 
     fn settings(&self, name: &str) -> impl Iterator<Item = &str> {
-        let list = self.params.get(name).or(self.config.get(name)).and_then(Value::as_array);
+        let list = self
+            .params
+            .get(name)
+            .or(self.config.get(name))
+            .and_then(Value::as_array);
         list.into_iter().flatten().filter_map(Value::as_str)
     }
 
@@ -81,30 +103,62 @@ impl Vector {
     /// `secrets` setting.
     pub(crate) fn secrets(&self) -> Vec<Secret> {
         let setting = |name: &str| self.setting(name);
-        let name = ["key_name", "api_key", "app_key", "public_key"].into_iter().find_map(setting);
+        let name = ["key_name", "api_key", "app_key", "public_key"]
+            .into_iter()
+            .find_map(setting);
         let named = |secret: &str| match name {
             Some(name) => format!("{name}:{secret}"),
             None => secret.to_owned(),
         };
-        let mut texts: Vec<String> =
-            self.secrets.iter().flatten().chain(&self.secret).map(|secret| named(secret)).collect();
+        let mut texts: Vec<String> = self
+            .secrets
+            .iter()
+            .flatten()
+            .chain(&self.secret)
+            .map(|secret| named(secret))
+            .collect();
         if let Some(Value::Object(keys)) = self.params.get("keys") {
-            texts = keys.iter().filter_map(|(name, key)| Some(format!("{name}:{}", key.as_str()?))).collect();
+            texts = keys
+                .iter()
+                .filter_map(|(name, key)| Some(format!("{name}:{}", key.as_str()?)))
+                .collect();
         }
         if let Some(Value::Object(keys)) = self.params.get("shared_keys") {
-            texts.extend(keys.iter().filter_map(|(name, key)| Some(format!("{name}:{}", key.as_str()?))));
+            texts.extend(
+                keys.iter()
+                    .filter_map(|(name, key)| Some(format!("{name}:{}", key.as_str()?))),
+            );
         }
         if let Some(user) = setting("username") {
-            texts.push(format!("{user}:{}", setting("password").unwrap_or_default()));
+            texts.push(format!(
+                "{user}:{}",
+                setting("password").unwrap_or_default()
+            ));
         }
-        let tokens = ["verify_token", "verify_code", "verification_token"].into_iter().filter_map(setting);
-        texts.extend(tokens.chain(self.settings("topics")).map(|token| format!("verify:{token}")));
-        let rate = self.config.get("allowed_rate").and_then(Value::as_u64).map(|rate| format!(" {rate}"));
+        let tokens = ["verify_token", "verify_code", "verification_token"]
+            .into_iter()
+            .filter_map(setting);
+        texts.extend(
+            tokens
+                .chain(self.settings("topics"))
+                .map(|token| format!("verify:{token}")),
+        );
+        let rate = self
+            .config
+            .get("allowed_rate")
+            .and_then(Value::as_u64)
+            .map(|rate| format!(" {rate}"));
         let rate = rate.unwrap_or_default();
-        texts.extend(self.settings("allowed_origins").map(|origin| format!("verify:{origin}{rate}")));
+        texts.extend(
+            self.settings("allowed_origins")
+                .map(|origin| format!("verify:{origin}{rate}")),
+        );
         texts.extend(setting("secondary").map(str::to_owned));
         texts.extend(self.meant().unwrap_or_else(|| self.keys()));
-        texts.into_iter().filter_map(|text| Secret::new(text).ok()).collect()
+        texts
+            .into_iter()
+            .filter_map(|text| Secret::new(text).ok())
+            .collect()
     }
 
     /// For a provider whose public keys are fetched, returns the secrets that identify the account, such as SNS topic
@@ -113,9 +167,17 @@ impl Vector {
         let setting = |name: &str| self.setting(name);
         match provider_name(&self.provider).as_str() {
             "aws-sns" => Some(self.settings("topic_arns").map(str::to_owned).collect()),
-            "paypal" => Some(setting("webhook_id").map(str::to_owned).into_iter().collect()),
+            "paypal" => Some(
+                setting("webhook_id")
+                    .map(str::to_owned)
+                    .into_iter()
+                    .collect(),
+            ),
             "google-pubsub" => {
-                let (email, audience) = (setting("email").unwrap_or_default(), setting("audience").unwrap_or_default());
+                let (email, audience) = (
+                    setting("email").unwrap_or_default(),
+                    setting("audience").unwrap_or_default(),
+                );
                 Some(vec![format!("{email} {audience}")])
             }
             "plaid" | "ebay" if self.key.is_some() => Some(vec!["client:secret".into()]),
@@ -138,7 +200,12 @@ impl Vector {
 
     fn pem(&self) -> Option<&str> {
         let key = self.key.as_ref()?;
-        let found = [Some(key), key.get("cert_pem"), key.get("public_key_pem"), key.get("public_key")];
+        let found = [
+            Some(key),
+            key.get("cert_pem"),
+            key.get("public_key_pem"),
+            key.get("public_key"),
+        ];
         found.into_iter().flatten().find_map(Value::as_str)
     }
 
@@ -153,7 +220,9 @@ impl Vector {
         let jwks = self.key.as_ref()?.get("jwks");
         let one = |kid: &str| {
             let keys = jwks?.get("keys")?.as_array()?;
-            keys.iter().find(|key| key.get("kid").and_then(Value::as_str) == Some(kid)).cloned()
+            keys.iter()
+                .find(|key| key.get("kid").and_then(Value::as_str) == Some(kid))
+                .cloned()
         };
         let body: Option<Value> = serde_json::from_slice(request.body()).ok();
         if let Some(kid) = body.as_ref().and_then(|body| body.get("key_id")?.as_str()) {
@@ -173,7 +242,9 @@ impl Vector {
     }
 
     fn keys(&self) -> Vec<String> {
-        let Some(key) = &self.key else { return Vec::new() };
+        let Some(key) = &self.key else {
+            return Vec::new();
+        };
         let text = |value: &Value| value.as_str().map(str::to_owned);
         if let Some(Value::Array(keys)) = key.pointer("/jwks/keys") {
             return keys.iter().filter_map(|key| text(key.get("x")?)).collect();

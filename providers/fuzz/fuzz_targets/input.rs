@@ -4,11 +4,34 @@ use hookgate_providers::{ALL, Headers, Provider, Request};
 
 /// Header names for the fuzzer to choose from. Each is used by at least one provider.
 const NAMES: [&str; 28] = [
-    "content-type", "authorization", "x-hub-signature-256", "x-github-event", "x-github-delivery", "stripe-signature", "webhook-id",
-    "webhook-timestamp", "webhook-signature", "svix-id", "svix-timestamp", "svix-signature", "x-shopify-hmac-sha256", "x-slack-signature",
-    "x-slack-request-timestamp", "x-twilio-signature", "x-hubspot-signature-v3", "x-hubspot-request-timestamp", "x-signature-ed25519",
-    "x-signature-timestamp", "x-square-hmacsha256-signature", "x-hook-signature", "x-hook-secret", "x-zm-signature", "x-zm-request-timestamp",
-    "x-event-key", "paddle-signature", "hmacsignature",
+    "content-type",
+    "authorization",
+    "x-hub-signature-256",
+    "x-github-event",
+    "x-github-delivery",
+    "stripe-signature",
+    "webhook-id",
+    "webhook-timestamp",
+    "webhook-signature",
+    "svix-id",
+    "svix-timestamp",
+    "svix-signature",
+    "x-shopify-hmac-sha256",
+    "x-slack-signature",
+    "x-slack-request-timestamp",
+    "x-twilio-signature",
+    "x-hubspot-signature-v3",
+    "x-hubspot-request-timestamp",
+    "x-signature-ed25519",
+    "x-signature-timestamp",
+    "x-square-hmacsha256-signature",
+    "x-hook-signature",
+    "x-hook-secret",
+    "x-zm-signature",
+    "x-zm-request-timestamp",
+    "x-event-key",
+    "paddle-signature",
+    "hmacsignature",
 ];
 
 /// The unread rest of the input.
@@ -16,7 +39,9 @@ pub struct Input<'i>(pub &'i [u8]);
 
 impl<'i> Input<'i> {
     pub fn byte(&mut self) -> u8 {
-        let Some((first, rest)) = self.0.split_first() else { return 0 };
+        let Some((first, rest)) = self.0.split_first() else {
+            return 0;
+        };
         self.0 = rest;
         *first
     }
@@ -55,6 +80,11 @@ impl<'i> Input<'i> {
 
     /// Builds a request whose body is the rest of the input.
     pub fn request(self, url: &'i str, headers: &'i Headers) -> Request<'i> {
-        Request { method: "POST", url, headers, body: self.0 }
+        Request {
+            method: "POST",
+            url,
+            headers,
+            body: self.0,
+        }
     }
 }

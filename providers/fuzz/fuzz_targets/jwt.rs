@@ -4,9 +4,9 @@
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit, Mac};
+use hookgate_providers::scheme::Encoding;
 use hookgate_providers::scheme::Scheme;
 use hookgate_providers::scheme::jwt::{Issuer, Jwt, TokenPlace, UrlClaim};
-use hookgate_providers::scheme::Encoding;
 use hookgate_providers::{Headers, Provider, Request, Secret, verify};
 use libfuzzer_sys::fuzz_target;
 use sha2::Sha256;
@@ -21,15 +21,38 @@ const IN_HEADER: Provider = Provider {
     }),
     ..Provider::DEFAULT
 };
-const BODY: Provider = Provider { scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::Body)), ..Provider::DEFAULT };
+const BODY: Provider = Provider {
+    scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::Body)),
+    ..Provider::DEFAULT
+};
 
 fn judge(token: &[u8]) {
     let secrets = [Secret::new("token").expect("not blank")];
     let mut headers = Headers::new();
     headers.push("authorization", token);
     let url = "https://example.com/in/x";
-    let _ = verify(&IN_HEADER, &Request { method: "POST", url, headers: &headers, body: b"" }, &secrets, 1_764_500_000);
-    let _ = verify(&BODY, &Request { method: "POST", url, headers: &headers, body: token }, &secrets, 1_764_500_000);
+    let _ = verify(
+        &IN_HEADER,
+        &Request {
+            method: "POST",
+            url,
+            headers: &headers,
+            body: b"",
+        },
+        &secrets,
+        1_764_500_000,
+    );
+    let _ = verify(
+        &BODY,
+        &Request {
+            method: "POST",
+            url,
+            headers: &headers,
+            body: token,
+        },
+        &secrets,
+        1_764_500_000,
+    );
 }
 
 fuzz_target!(|bytes: &[u8]| {

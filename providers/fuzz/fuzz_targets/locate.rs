@@ -14,13 +14,24 @@ const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Locate::Header("authorization"))),
     form_payload: Some("payload"),
     delivery_id: &[
-        Locate::Join("/", &[Locate::Json("/a/0/b"), Locate::Form("f"), Locate::Query("q")]),
+        Locate::Join(
+            "/",
+            &[
+                Locate::Json("/a/0/b"),
+                Locate::Form("f"),
+                Locate::Query("q"),
+            ],
+        ),
         Locate::Header("x-id"),
         Locate::Pair("x-pairs", "k"),
         Locate::IfPresent("/a", "yes"),
         Locate::Root("/"),
     ],
-    event_type: &[Locate::Form("f"), Locate::Query("q"), Locate::Json("/a~1b/~0")],
+    event_type: &[
+        Locate::Form("f"),
+        Locate::Query("q"),
+        Locate::Json("/a~1b/~0"),
+    ],
     ordering_key: &[Locate::Json("")],
     version: &[Locate::Json("/v"), Locate::Query("v"), Locate::Form("v")],
     ..Provider::DEFAULT
@@ -37,14 +48,34 @@ fuzz_target!(|bytes: &[u8]| {
         let _ = (refuse_as_dedup_key(&locate), locate.to_string());
         assert_eq!(Locate::parse(&locate.to_string()), Ok(locate));
     }
-    let (query, id, pairs, is_form) = (input.text(), input.piece(), input.piece(), input.byte() % 2 == 0);
+    let (query, id, pairs, is_form) = (
+        input.text(),
+        input.piece(),
+        input.piece(),
+        input.byte() % 2 == 0,
+    );
     let mut headers: Headers = [("authorization", "token")].into_iter().collect();
     headers.push("x-id", id);
     headers.push("x-pairs", pairs);
-    headers.push("content-type", if is_form { "application/x-www-form-urlencoded" } else { "application/json" });
+    headers.push(
+        "content-type",
+        if is_form {
+            "application/x-www-form-urlencoded"
+        } else {
+            "application/json"
+        },
+    );
     let url = format!("https://example.com/?{query}");
     let secrets = [Secret::new("token").expect("not blank")];
-    let request = Request { method: "POST", url: &url, headers: &headers, body: input.0 };
+    let request = Request {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body: input.0,
+    };
     let verdict = verify(&PROVIDER, &request, &secrets, 0);
-    assert!(matches!(verdict, Ok(Verdict::Delivery(_))), "what cannot be found is no reason to refuse: {verdict:?}");
+    assert!(
+        matches!(verdict, Ok(Verdict::Delivery(_))),
+        "what cannot be found is no reason to refuse: {verdict:?}"
+    );
 });

@@ -12,14 +12,21 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Ably",
     docs: "https://ably.com/docs/platform/integrations/webhooks",
     scheme: Scheme::Signed(
-        Signed::base64(Header("x-ably-signature")).key(KeyForm::Named).named_in(Header("x-ably-key")),
+        Signed::base64(Header("x-ably-signature"))
+            .key(KeyForm::Named)
+            .named_in(Header("x-ably-key")),
     ),
     event_type: &[Json("/name"), Json("/source")],
     ordering_key: &[Json("/data/channelId")],
     version: &[Json("/timestamp")],
     events: Events::Each("/items"),
     retry_horizon: Duration::from_secs(300),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Ably signs requests only if it sends events in batches, so turn on batching in Ably's webhook settings.",
     samples: &[Sample {
         event: "channel.message",

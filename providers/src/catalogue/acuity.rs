@@ -12,7 +12,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::base64(Header("x-acuity-signature"))),
     event_type: &[Form("action")],
     ordering_key: &[Form("id")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "The body contains few details, so fetch the appointment that an event is about from Acuity's API.",
     samples: &[Sample {
         event: "rescheduled",

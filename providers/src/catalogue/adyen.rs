@@ -22,7 +22,9 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.adyen.com/development-resources/webhooks/verify-hmac-signatures",
     scheme: Scheme::FirstCarried(&[
         Scheme::Signed(
-            Signed::base64(Header("hmacsignature")).key(KeyForm::Hex).only_if(&[("protocol", "HmacSHA256")]),
+            Signed::base64(Header("hmacsignature"))
+                .key(KeyForm::Hex)
+                .only_if(&[("protocol", "HmacSHA256")]),
         ),
         Scheme::AdyenItems,
     ]),
@@ -35,10 +37,19 @@ pub(super) const PROVIDER: Provider = Provider {
                 Json("/NotificationRequestItem/success"),
             ],
         ),
-        Join("/", &[Root("/type"), Root("/data/id"), Root("/data/sequenceNumber")]),
+        Join(
+            "/",
+            &[
+                Root("/type"),
+                Root("/data/id"),
+                Root("/data/sequenceNumber"),
+            ],
+        ),
         Join("/", &[Root("/type"), Root("/data/id"), Root("/timestamp")]),
     ],
-    id_names: IdNames::Event("https://docs.adyen.com/development-resources/webhooks/best-practices"),
+    id_names: IdNames::Event(
+        "https://docs.adyen.com/development-resources/webhooks/best-practices",
+    ),
     test_ids: &["test_"],
     event_type: &[Json("/NotificationRequestItem/eventCode"), Root("/type")],
     ordering_key: &[
@@ -46,11 +57,19 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/NotificationRequestItem/pspReference"),
         Root("/data/id"),
     ],
-    version: &[Json("/NotificationRequestItem/eventDate"), Root("/data/sequenceNumber")],
+    version: &[
+        Json("/NotificationRequestItem/eventDate"),
+        Root("/data/sequenceNumber"),
+    ],
     events: Events::Each("/notificationItems"),
     volatile: &["/NotificationRequestItem/additionalData"],
     retry_horizon: Duration::from_secs(30 * 86_400),
-    covers: Coverage { body: false, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: false,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Adyen has two kinds of webhook: platform and standard. In a platform webhook, the whole body is signed. \
              In a standard webhook, most fields are not signed. While one delivery keeps failing, Adyen holds back \
              later deliveries. Adyen retries for 30 days.",
@@ -81,7 +100,10 @@ pub(super) const PROVIDER: Provider = Provider {
         },
         Sample {
             event: "balancePlatform.transfer.updated",
-            headers: &[("content-type", "application/json"), ("protocol", "HmacSHA256")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("protocol", "HmacSHA256"),
+            ],
             body: include_str!("../samples/adyen_transfer_updated.json"),
             object: "48POO45GZG11166J",
         },

@@ -12,13 +12,21 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Aircall",
     docs: "https://developer.aircall.io/api-references/#webhooks",
     scheme: Scheme::Token(Token::at(Json("/token"))),
-    delivery_id: &[Join("/", &[Json("/event"), Json("/data/id"), Json("/timestamp")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/event"), Json("/data/id"), Json("/timestamp")],
+    )],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(12 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. The JSON field `token` contains the secret itself, so anyone who captures one \
              request can send any event. Events have no id, so hookgate builds one from the event type, the id of the \
              affected object and the event's time. Aircall retries up to 50 times in 12 hours and then disables the \

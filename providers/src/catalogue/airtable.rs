@@ -11,13 +11,25 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "airtable",
     title: "Airtable",
     docs: "https://airtable.com/developers/web/api/webhooks-overview",
-    scheme: Scheme::Signed(Signed::hex(Header("x-airtable-content-mac")).prefix("hmac-sha256=").key(KeyForm::Base64)),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-airtable-content-mac"))
+            .prefix("hmac-sha256=")
+            .key(KeyForm::Base64),
+    ),
     ordering_key: &[Json("/webhook/id")],
     version: &[Json("/timestamp")],
-    reply: Acknowledgement { status: 204, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 204,
+        body: Some(("text/plain", "")),
+    },
     ack_deadline: Duration::from_secs(25),
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body contains few details, so fetch the changes from Airtable's API, which calls them payloads. A \
              webhook expires after 7 days unless you renew it.",
     samples: &[Sample {

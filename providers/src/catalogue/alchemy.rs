@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/webhookId")],
     version: &[Json("/createdAt")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Each webhook has its own signing key, which you use as the secret. The key starts with `whsec_`, but \
              hookgate uses it as plain text and does not decode it.",
     samples: &[Sample {

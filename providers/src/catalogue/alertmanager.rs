@@ -10,10 +10,18 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "alertmanager",
     title: "Prometheus Alertmanager",
     docs: "https://prometheus.io/docs/alerting/latest/configuration/#webhook_config",
-    scheme: Scheme::FirstCarried(&[Scheme::Basic, Scheme::Token(Token::at(Header("authorization")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Basic,
+        Scheme::Token(Token::at(Header("authorization"))),
+    ]),
     event_type: &[Json("/status")],
     ordering_key: &[Json("/groupKey")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. After a 5xx response, Alertmanager retries for as long as its setting \
              `group_interval` specifies. It never retries after a 4xx response.",
     samples: &[Sample {

@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/evaluation_token")],
     version: &[Json("/timestamp")],
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Alloy disables a webhook after 100 failures in 72 hours.",
     samples: &[Sample {
         event: "evaluation",

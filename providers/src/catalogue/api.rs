@@ -24,13 +24,21 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ack_deadline: Duration::from_secs(30),
     reply: Provider::DEFAULT.reply,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "This provider is for requests from your own services and agents. Requests are not signed. Each carries a \
              bearer token, and anyone who has a valid token can send any request. If hookgate rejects a request, the \
              response says why. Callers can query the outcome of a request later.",
     samples: &[Sample {
         event: "charge",
-        headers: &[("content-type", "application/json"), ("idempotency-key", "{{id}}")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("idempotency-key", "{{id}}"),
+        ],
         body: r#"{"type":"charge","order":"{{object}}","amount":1999,"currency":"eur"}"#,
         object: "order-7",
     }],

@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.apollo.io/reference/people-enrichment",
     scheme: Scheme::Token(Token::at(Query("token"))),
     ordering_key: &[Json("/people/0/id"), Json("/person/id")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed, so add your secret to the webhook's URL as `?token=SECRET`. Anyone who knows \
              that URL can send any event. The names of the JSON fields that hookgate reads have not been verified.",
     samples: &[Sample {

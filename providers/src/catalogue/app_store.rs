@@ -18,7 +18,9 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://developer.apple.com/documentation/appstoreservernotifications",
     scheme: Scheme::AppStore,
     delivery_id: &[Json("/notificationUUID")],
-    id_names: IdNames::Event("https://developer.apple.com/documentation/appstoreservernotifications/notificationuuid"),
+    id_names: IdNames::Event(
+        "https://developer.apple.com/documentation/appstoreservernotifications/notificationuuid",
+    ),
     event_type: &[Json("/notificationType")],
     ordering_key: &[Json("/data/transactionInfo/originalTransactionId")],
     version: &[Json("/signedDate")],

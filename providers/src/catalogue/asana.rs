@@ -19,27 +19,59 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[
         Join(
             "/",
-            &[Json("/user/gid"), Json("/action"), Json("/resource/gid"), Json("/change/field"), Json("/created_at")],
+            &[
+                Json("/user/gid"),
+                Json("/action"),
+                Json("/resource/gid"),
+                Json("/change/field"),
+                Json("/created_at"),
+            ],
         ),
         // Adding a task to a project and to one of its sections creates two events with the same timestamp. They differ
         // in `parent` (the project or the section), so the id must include it.
         Join(
             "/",
-            &[Json("/user/gid"), Json("/action"), Json("/resource/gid"), Json("/parent/gid"), Json("/created_at")],
+            &[
+                Json("/user/gid"),
+                Json("/action"),
+                Json("/resource/gid"),
+                Json("/parent/gid"),
+                Json("/created_at"),
+            ],
         ),
-        Join("/", &[Json("/user/gid"), Json("/action"), Json("/resource/gid"), Json("/created_at")]),
+        Join(
+            "/",
+            &[
+                Json("/user/gid"),
+                Json("/action"),
+                Json("/resource/gid"),
+                Json("/created_at"),
+            ],
+        ),
     ],
-    event_type: &[Join(".", &[Json("/resource/resource_type"), Json("/action")])],
+    event_type: &[Join(
+        ".",
+        &[Json("/resource/resource_type"), Json("/action")],
+    )],
     ordering_key: &[Json("/resource/gid")],
     version: &[Json("/created_at")],
     events: Events::Each("/events"),
     handshake: &[Handshake {
-        when: &[When::Method("POST"), When::Present(Header("x-hook-secret")), When::Absent(Header("x-hook-signature"))],
+        when: &[
+            When::Method("POST"),
+            When::Present(Header("x-hook-secret")),
+            When::Absent(Header("x-hook-signature")),
+        ],
         proof: Proof::Offered(Header("x-hook-secret")),
         answer: Answer::Header("x-hook-secret"),
     }],
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id, so hookgate builds one from the user who acted, the action, the affected object and \
              the event's time. Every 8 hours, Asana sends a request without events and expects a response. Asana \
              deletes the webhook after 24 hours of failures, or after a 410 response.",

@@ -21,7 +21,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/action")],
     ordering_key: &[Json("/data/application/id"), Json("/data/candidate/id")],
     version: &[Json("/data/application/updatedAt")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "hookgate's support for this provider is based on a third-party implementation. One action, such as a \
              hire, can cause events of several types with the same delivery id. hookgate handles each of these events.",
     samples: &[Sample {

@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[Join("/", &[Json("/status"), Json("/transcript_id")])],
     event_type: &[Json("/status")],
     ordering_key: &[Json("/transcript_id")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. In AssemblyAI, set `webhook_auth_header_name` to `X-Webhook-Secret`. That header \
              contains the secret itself, so anyone who captures one request can send any event. The body contains few \
              details, so fetch the transcript from AssemblyAI's API. The transcript's status is used as the event \

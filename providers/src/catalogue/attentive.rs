@@ -14,9 +14,18 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.attentive.com/docs/create-and-manage-webhooks",
     scheme: Scheme::Signed(Signed::hex(Header("x-attentive-hmac-sha256"))),
     event_type: &[Json("/type")],
-    ordering_key: &[Json("/subscriber/external_id"), Json("/subscriber/phone"), Json("/subscriber/email")],
+    ordering_key: &[
+        Json("/subscriber/external_id"),
+        Json("/subscriber/phone"),
+        Json("/subscriber/email"),
+    ],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id. hookgate expects a hex-encoded signature, as third-party implementations do, but some \
              other sources show base64. Send a test event to confirm that hookgate accepts the signature.",
     samples: &[Sample {

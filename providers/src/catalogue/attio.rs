@@ -9,7 +9,9 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "attio",
     title: "Attio",
     docs: "https://docs.attio.com/rest-api/guides/webhooks",
-    scheme: Scheme::Signed(Signed::hex(Header("attio-signature")).listing(Listing::AlsoIn("x-attio-signature"))),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("attio-signature")).listing(Listing::AlsoIn("x-attio-signature")),
+    ),
     event_type: &[Json("/event_type")],
     ordering_key: &[
         Join("/", &[Json("/id/object_id"), Json("/id/record_id")]),
@@ -17,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/id/workspace_id"),
     ],
     events: Events::Each("/events"),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Each request lists its events in the JSON field `events`. That list can be empty.",
     samples: &[Sample {
         event: "record.created",

@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(3_600),
     // <https://auth0.com/docs/customize/events>
     reply: super::ANY_2XX,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Auth0 sends webhooks from event streams and from log streams. For an event \
              stream, Auth0 gives up after 4 attempts, all made within seconds. For a log stream, choose the JSON \
              object format in Auth0. With the JSON Lines format, hookgate would treat all lines of a request as one \

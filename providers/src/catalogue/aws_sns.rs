@@ -30,7 +30,9 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.aws.amazon.com/sns/latest/dg/sns-verify-signature-of-message.html",
     scheme: Scheme::Sns,
     delivery_id: &[Json("/MessageId")],
-    id_names: IdNames::Event("https://docs.aws.amazon.com/sns/latest/dg/http-notification-json.html"),
+    id_names: IdNames::Event(
+        "https://docs.aws.amazon.com/sns/latest/dg/http-notification-json.html",
+    ),
     event_type: &[Json("/Type")],
     ordering_key: &[Json("/TopicArn")],
     version: &[Json("/Timestamp")],
@@ -48,7 +50,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(3600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Use the ARN of your SNS topic as the secret. If you turn on raw message delivery in SNS, requests are \
              unsigned and hookgate rejects them. In a notification, only the JSON fields `Message`, `MessageId`, \
              `Subject`, `Timestamp`, `TopicArn` and `Type` are signed. Do not trust other fields, such as \
@@ -57,7 +64,10 @@ pub(super) const PROVIDER: Provider = Provider {
              the delivery id.",
     samples: &[Sample {
         event: "Notification",
-        headers: &[("content-type", "text/plain; charset=UTF-8"), ("x-amz-sns-message-type", "Notification")],
+        headers: &[
+            ("content-type", "text/plain; charset=UTF-8"),
+            ("x-amz-sns-message-type", "Notification"),
+        ],
         body: r#"{"Type":"Notification","MessageId":"{{id}}","TopicArn":"{{object}}","Message":"order 7 was paid","Timestamp":"{{now_rfc3339}}","SignatureVersion":"2","Signature":"","SigningCertURL":"https://sns.eu-central-1.amazonaws.com/SimpleNotificationService-1.pem"}"#,
         object: "arn:aws:sns:eu-central-1:123456789012:orders",
     }],

@@ -16,17 +16,37 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Azure DevOps",
     docs: "https://learn.microsoft.com/en-us/azure/devops/service-hooks/services/webhooks",
     scheme: Scheme::Basic,
-    delivery_id: &[Join("/", &[Json("/subscriptionId"), Json("/notificationId")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/subscriptionId"), Json("/notificationId")],
+    )],
     event_type: &[Json("/eventType")],
     ordering_key: &[
         Json("/resource/revision/id"),
-        Join("/", &[Json("/resource/repository/id"), Json("/resource/pullRequestId")]),
-        Join("/", &[Json("/resource/repository/id"), Json("/resource/refUpdates/0/name")]),
+        Join(
+            "/",
+            &[
+                Json("/resource/repository/id"),
+                Json("/resource/pullRequestId"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Json("/resource/repository/id"),
+                Json("/resource/refUpdates/0/name"),
+            ],
+        ),
         Json("/resource/id"),
         Json("/resource/pushId"),
     ],
     version: &[Json("/createdDate")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. They are authenticated with HTTP Basic, so anyone who knows the user name and \
              password can send any event. The JSON field `resource` describes the object that the event is about. Its \
              content depends on the settings of your webhook subscription in Azure DevOps.",

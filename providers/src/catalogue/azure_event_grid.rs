@@ -19,7 +19,9 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://learn.microsoft.com/en-us/azure/event-grid/webhook-event-delivery",
     scheme: Scheme::Token(Token::at(Query("code"))),
     delivery_id: &[Json("/id")],
-    id_names: IdNames::Event("https://learn.microsoft.com/en-us/azure/event-grid/webhook-event-delivery"),
+    id_names: IdNames::Event(
+        "https://learn.microsoft.com/en-us/azure/event-grid/webhook-event-delivery",
+    ),
     event_type: &[Json("/eventType"), Json("/type")],
     ordering_key: &[
         Join("/", &[Json("/topic"), Json("/subject")]),
@@ -31,14 +33,20 @@ pub(super) const PROVIDER: Provider = Provider {
     handshake: &[
         Handshake {
             when: &[
-                When::Is(Json("/0/eventType"), "Microsoft.EventGrid.SubscriptionValidationEvent"),
+                When::Is(
+                    Json("/0/eventType"),
+                    "Microsoft.EventGrid.SubscriptionValidationEvent",
+                ),
                 When::Absent(Json("/1/eventType")),
             ],
             proof: Proof::Signature,
             answer: Answer::Json("validationResponse", Json("/0/data/validationCode")),
         },
         Handshake {
-            when: &[When::Method("OPTIONS"), When::Is(Header("webhook-request-origin"), "eventgrid.azure.net")],
+            when: &[
+                When::Method("OPTIONS"),
+                When::Is(Header("webhook-request-origin"), "eventgrid.azure.net"),
+            ],
             proof: Proof::Signature,
             answer: Answer::Headers(&[
                 ("webhook-allowed-origin", "eventgrid.azure.net"),
@@ -48,7 +56,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed, so add your secret to the endpoint's URL as `?code=SECRET`. Event Grid counts \
              the response statuses 200 to 204 as success. It does not retry after a 400 or 413 response.",
     samples: &[Sample {

@@ -20,10 +20,18 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[Json("/hash")],
     id_names: IdNames::Event("https://developer.bigcommerce.com/docs/integrations/webhooks"),
     event_type: &[Json("/scope")],
-    ordering_key: &[Join("/", &[Json("/producer"), Json("/data/type"), Json("/data/id")])],
+    ordering_key: &[Join(
+        "/",
+        &[Json("/producer"), Json("/data/type"), Json("/data/id")],
+    )],
     version: &[Json("/created_at")],
     retry_horizon: Duration::from_secs(49 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "If BigCommerce raises an event twice, both copies have the same value in the JSON field `hash`, so \
              hookgate uses that field as the delivery id. BigCommerce deactivates a webhook after about 48 hours of \
              failures, or after 90 days without events.",

@@ -19,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature")).prefix("sha256=")),
     delivery_id: &[Join(
         "/",
-        &[Header("x-event-key"), Json("/repository/uuid"), Json("/pullrequest/id"), Json("/pullrequest/updated_on")],
+        &[
+            Header("x-event-key"),
+            Json("/repository/uuid"),
+            Json("/pullrequest/id"),
+            Json("/pullrequest/updated_on"),
+        ],
     )],
     event_type: &[Header("x-event-key")],
     type_signs: &[
@@ -27,11 +32,19 @@ pub(super) const PROVIDER: Provider = Provider {
         TypeSign::member("/push", &["repo:push"]),
         TypeSign::member("/issue", &["issue:"]),
     ],
-    ordering_key: &[Join("/", &[Json("/repository/uuid"), Json("/pullrequest/id")]), Json("/repository/uuid")],
+    ordering_key: &[
+        Join("/", &[Json("/repository/uuid"), Json("/pullrequest/id")]),
+        Json("/repository/uuid"),
+    ],
     version: &[Json("/pullrequest/updated_on")],
     retry_horizon: Duration::from_secs(3_600),
     max_body: Some(256 * 1024),
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Bitbucket retries at most twice, and only after a 5xx response. If a payload is larger than 256 KB, \
              Bitbucket might not send it. Bitbucket documents no id that stays the same across retries. hookgate \
              builds an id for pull request events, but cannot build one for push events. A retried push event is \

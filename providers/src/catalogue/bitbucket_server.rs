@@ -23,7 +23,13 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature")).prefix("sha256=")),
     event_type: &[Json("/eventKey")],
     ordering_key: &[
-        Join("/", &[Json("/pullRequest/toRef/repository/id"), Json("/pullRequest/id")]),
+        Join(
+            "/",
+            &[
+                Json("/pullRequest/toRef/repository/id"),
+                Json("/pullRequest/id"),
+            ],
+        ),
         Json("/repository/id"),
         Json("/new/id"),
     ],
@@ -39,25 +45,39 @@ pub(super) const PROVIDER: Provider = Provider {
             answer: Answer::Empty,
         },
         Handshake {
-            when: &[When::Is(Header("x-event-key"), "diagnostics:ping"), When::Present(Json("/test"))],
+            when: &[
+                When::Is(Header("x-event-key"), "diagnostics:ping"),
+                When::Present(Json("/test")),
+            ],
             proof: Proof::Signature,
             answer: Answer::Empty,
         },
     ],
     resends_automatically: false,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "After 5 failures in a row, Bitbucket temporarily skips the webhook and sends it no events. This lasts \
              between 10 seconds and 10 hours.",
     samples: &[
         Sample {
             event: "pr:opened",
-            headers: &[("content-type", "application/json; charset=utf-8"), ("x-event-key", "pr:opened")],
+            headers: &[
+                ("content-type", "application/json; charset=utf-8"),
+                ("x-event-key", "pr:opened"),
+            ],
             body: include_str!("../samples/bitbucket_server_pr_opened.json"),
             object: "118",
         },
         Sample {
             event: "repo:refs_changed",
-            headers: &[("content-type", "application/json; charset=utf-8"), ("x-event-key", "repo:refs_changed")],
+            headers: &[
+                ("content-type", "application/json; charset=utf-8"),
+                ("x-event-key", "repo:refs_changed"),
+            ],
             body: include_str!("../samples/bitbucket_server_repo_refs_changed.json"),
             object: "84",
         },

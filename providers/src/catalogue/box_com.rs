@@ -18,13 +18,21 @@ pub(super) const PROVIDER: Provider = Provider {
             .listing(Listing::AlsoIn("box-signature-secondary"))
             .signs(&[Part::Body, Part::Timestamp])
             .timestamp(Timestamp::rfc3339(Header("box-delivery-timestamp")).within(600))
-            .only_with(&[("box-signature-version", "1"), ("box-signature-algorithm", "HmacSHA256")]),
+            .only_with(&[
+                ("box-signature-version", "1"),
+                ("box-signature-algorithm", "HmacSHA256"),
+            ]),
     ),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/trigger")],
     ordering_key: &[Json("/source/id")],
     version: &[Json("/created_at")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Box signs each request with both a primary and a secondary key, so you can rotate one key at a time. \
              hookgate assumes that a retry keeps the same delivery id, but this has not been verified.",
     samples: &[Sample {

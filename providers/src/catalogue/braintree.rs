@@ -43,7 +43,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(86_400),
     // <https://developer.paypal.com/braintree/docs/guides/webhooks/parse>
     reply: super::ANY_2XX,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body is a form. Its field `bt_payload` holds the whole event, as base64-encoded XML, and is signed. \
              The other form fields are not signed. Braintree retries every hour for a day. Events may arrive out of \
              order, so use the timestamp inside that XML to order them. hookgate detects a retry as a duplicate only \

@@ -18,7 +18,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/user/user_id"), Json("/user/external_user_id")],
     version: &[Json("/time")],
     events: Events::Each("/events"),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. The `Authorization` header contains the secret itself, so anyone who captures \
              one request can send any event. A request can contain many events.",
     samples: &[Sample {

@@ -14,13 +14,24 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "brevo",
     title: "Brevo",
     docs: "https://developers.brevo.com/docs/secure-webhooks",
-    scheme: Scheme::FirstCarried(&[Scheme::Basic, Scheme::Token(Token::at(Header("authorization")))]),
-    delivery_id: &[Join("/", &[Json("/event"), Json("/message-id"), Json("/ts_epoch")])],
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Basic,
+        Scheme::Token(Token::at(Header("authorization"))),
+    ]),
+    delivery_id: &[Join(
+        "/",
+        &[Json("/event"), Json("/message-id"), Json("/ts_epoch")],
+    )],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/message-id"), Json("/email")],
     version: &[Json("/ts_epoch")],
     retry_horizon: Duration::from_secs(12 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. They contain the secret itself, as HTTP Basic credentials or as a token, so \
              anyone who captures one request can send any event. After a 5xx response, or a 4xx response other than \
              429, Brevo discards the event at once. After other failures, it retries after 10 minutes, 1 hour, 2 hours \

@@ -19,7 +19,10 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "buildkite",
     title: "Buildkite",
     docs: "https://buildkite.com/docs/apis/webhooks",
-    scheme: Scheme::FirstCarried(&[Scheme::Signed(SIGNATURE), Scheme::Token(Token::at(Header("x-buildkite-token")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Signed(SIGNATURE),
+        Scheme::Token(Token::at(Header("x-buildkite-token"))),
+    ]),
     event_type: &[Json("/event")],
     ordering_key: &[Json("/build/id"), Json("/job/id"), Json("/agent/id")],
     version: &[Json("/build/number")],
@@ -29,7 +32,12 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Empty,
     }],
     resends_automatically: false,
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Buildkite does not document any retries. The body may describe an object, such as a build, in a newer \
              state than the object had when the event occurred.",
     samples: &[Sample {

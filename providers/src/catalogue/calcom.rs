@@ -10,11 +10,23 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Cal.com",
     docs: "https://cal.com/docs/developing/guides/automation/webhooks",
     scheme: Scheme::Signed(Signed::hex(Header("x-cal-signature-256"))),
-    delivery_id: &[Join("/", &[Json("/triggerEvent"), Json("/payload/uid"), Json("/createdAt")])],
+    delivery_id: &[Join(
+        "/",
+        &[
+            Json("/triggerEvent"),
+            Json("/payload/uid"),
+            Json("/createdAt"),
+        ],
+    )],
     event_type: &[Json("/triggerEvent")],
     ordering_key: &[Json("/payload/uid")],
     version: &[Json("/createdAt")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Set a secret in Cal.com. Without a secret, requests are unsigned and hookgate rejects them.",
     samples: &[Sample {
         event: "BOOKING_CREATED",

@@ -18,12 +18,20 @@ pub(super) const PROVIDER: Provider = Provider {
             .signs(&[Part::Timestamp, Part::Lit("."), Part::Body])
             .timestamp(Timestamp::seconds(Pair("calendly-webhook-signature", "t")).within(180)),
     ),
-    delivery_id: &[Join("/", &[Json("/event"), Json("/payload/uri"), Json("/created_at")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/event"), Json("/payload/uri"), Json("/created_at")],
+    )],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/payload/uri")],
     version: &[Json("/payload/updated_at")],
     ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "If you use a personal token to create a webhook subscription in Calendly, also give a signing key. \
              Without that key, Calendly does not sign the subscription's requests.",
     samples: &[

@@ -13,7 +13,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/call_id"), Json("/call/id")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. The header `x-webhook-secret` contains the secret itself, so anyone who captures \
              one request can send any event. In a call with a voice agent, each turn of the conversation is a separate \
              event. Events have no id.",

@@ -23,7 +23,10 @@ pub(super) const PROVIDER: Provider = Provider {
     id_names: IdNames::Event("https://apidocs.chargebee.com/docs/api/events"),
     event_type: &[Json("/event_type")],
     ordering_key: &[
-        Join("/", &[Lit("subscription"), Json("/content/subscription/id")]),
+        Join(
+            "/",
+            &[Lit("subscription"), Json("/content/subscription/id")],
+        ),
         Join("/", &[Lit("invoice"), Json("/content/invoice/id")]),
         Join("/", &[Lit("customer"), Json("/content/customer/id")]),
     ],
@@ -35,7 +38,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     volatile: &["/webhook_status", "/webhooks"],
     retry_horizon: Duration::from_secs(79 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. They are authenticated with HTTP Basic, so anyone who knows the user name and \
              password can send any event. Objects in the body, such as a subscription or an invoice, have a JSON field \
              `resource_version`. Compare that field to find out which of two events about one object is newer. \

@@ -21,7 +21,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     event_type: &[Json("/event")],
     ordering_key: &[Json("/conversation/id"), Json("/id")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "hookgate's support for this provider is based on third-party implementations.",
     samples: &[Sample {
         event: "message_created",

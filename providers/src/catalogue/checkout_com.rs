@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(2 * 86_400),
     // <https://www.checkout.com/docs/developer-resources/webhooks>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Checkout.com retries up to 8 times over 30 hours. Events may arrive out of order. Some bodies are not \
              valid JSON. hookgate can still verify their signatures, because a signature covers the raw bytes.",
     samples: &[Sample {

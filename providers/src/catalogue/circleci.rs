@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/happened_at")],
     // <https://circleci.com/docs/guides/integration/outbound-webhooks/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "CircleCI retries after any response other than 2xx, but does not document for how long. The header \
              `circleci-signature` can list signatures of several versions. hookgate checks only version `v1` and \
              ignores the others.",

@@ -10,11 +10,19 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "ClickUp",
     docs: "https://developer.clickup.com/docs/webhooksignature",
     scheme: Scheme::Signed(Signed::hex(Header("x-signature"))),
-    delivery_id: &[Join("/", &[Json("/webhook_id"), Json("/history_items/0/id")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/webhook_id"), Json("/history_items/0/id")],
+    )],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/task_id"), Json("/list_id"), Json("/goal_id")],
     version: &[Json("/history_items/0/date")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "hookgate builds the delivery id from the JSON field `history_items`. Events about deleted tasks lack that \
              field, so they have no delivery id.",
     samples: &[

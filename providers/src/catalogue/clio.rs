@@ -18,11 +18,20 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at")],
     handshake: &[Handshake {
-        when: &[When::Method("POST"), When::Present(Header("x-hook-secret")), When::Absent(Header("x-hook-signature"))],
+        when: &[
+            When::Method("POST"),
+            When::Present(Header("x-hook-secret")),
+            When::Absent(Header("x-hook-signature")),
+        ],
         proof: Proof::Offered(Header("x-hook-secret")),
         answer: Answer::Header("x-hook-secret"),
     }],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "This provider is for Clio Manage. Events have no id. A webhook expires unless you renew it. Webhooks from \
              Clio Platform use a different signature scheme, so they do not work with this provider.",
     samples: &[

@@ -21,11 +21,19 @@ pub(super) const PROVIDER: Provider = Provider {
             .timestamp(Timestamp::seconds(Header("close-sig-timestamp"))),
     ),
     delivery_id: &[Json("/event/id")],
-    event_type: &[Join(".", &[Json("/event/object_type"), Json("/event/action")])],
+    event_type: &[Join(
+        ".",
+        &[Json("/event/object_type"), Json("/event/action")],
+    )],
     ordering_key: &[Json("/event/object_id")],
     version: &[Json("/event/date_updated")],
     ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Use the signature key from Close as the secret. The key is a hex string, which hookgate decodes before \
              use.",
     samples: &[Sample {

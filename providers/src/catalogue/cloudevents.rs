@@ -20,26 +20,45 @@ pub(super) const PROVIDER: Provider = Provider {
         Scheme::Token(Token::at(Header("authorization")).prefix("Bearer ")),
         Scheme::Token(Token::at(Query("access_token"))),
     ]),
-    delivery_id: &[Join("|", &[Header("ce-source"), Header("ce-id")]), Join("|", &[Json("/source"), Json("/id")])],
-    id_names: IdNames::Event("https://github.com/cloudevents/spec/blob/main/cloudevents/spec.md#id"),
+    delivery_id: &[
+        Join("|", &[Header("ce-source"), Header("ce-id")]),
+        Join("|", &[Json("/source"), Json("/id")]),
+    ],
+    id_names: IdNames::Event(
+        "https://github.com/cloudevents/spec/blob/main/cloudevents/spec.md#id",
+    ),
     event_type: &[Header("ce-type"), Json("/type")],
     ordering_key: &[Header("ce-subject"), Json("/subject")],
     version: &[Header("ce-time"), Json("/time")],
     events: Events::EachIn("application/cloudevents-batch+json", ""),
     handshake: &[Handshake {
-        when: &[When::Method("OPTIONS"), When::Present(Header("webhook-request-origin"))],
+        when: &[
+            When::Method("OPTIONS"),
+            When::Present(Header("webhook-request-origin")),
+        ],
         proof: Proof::Nothing,
         answer: Answer::AllowOrigin,
     }],
-    reply: Acknowledgement { status: 202, body: None },
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    reply: Acknowledgement {
+        status: 202,
+        body: None,
+    },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. They carry a shared token, and anyone who has that token can send any event. \
              Every CloudEvent has the attributes `id` and `source`. An `id` is unique only among events with the same \
              `source`, so the delivery id combines both.",
     samples: &[
         Sample {
             event: "com.example.order.paid",
-            headers: &[("content-type", "application/cloudevents+json; charset=utf-8")],
+            headers: &[(
+                "content-type",
+                "application/cloudevents+json; charset=utf-8",
+            )],
             body: r#"{"specversion":"1.0","type":"com.example.order.paid","source":"/shop","subject":"{{object}}","id":"{{id}}","time":"{{now_rfc3339}}","datacontenttype":"application/json","data":{"amount":1999}}"#,
             object: "order-7",
         },

@@ -12,7 +12,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Header("cf-webhook-auth"))),
     event_type: &[Json("/alert_type")],
     version: &[Json("/ts")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. The header `cf-webhook-auth` contains the secret itself, so anyone who captures \
              one request can send any event.",
     samples: &[Sample {

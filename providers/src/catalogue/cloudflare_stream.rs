@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/status/state")],
     ordering_key: &[Json("/uid")],
     version: &[Json("/modified")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Each Cloudflare account has one Stream webhook. Events have no id, but you can distinguish them by the \
              JSON fields `uid` (the video's id) and `status.state` (its processing state).",
     samples: &[Sample {

@@ -17,13 +17,22 @@ pub(super) const PROVIDER: Provider = Provider {
         Signed::hex(Header("x-cld-signature"))
             .algorithm(Algorithm::Plain(&[Hash::Sha1, Hash::Sha256]))
             .signs(&[Part::Body, Part::Timestamp, Part::Key])
-            .timestamp(Timestamp::seconds(Header("x-cld-timestamp")).within(7_200).ahead(86_400)),
+            .timestamp(
+                Timestamp::seconds(Header("x-cld-timestamp"))
+                    .within(7_200)
+                    .ahead(86_400),
+            ),
     ),
     delivery_id: &[Json("/request_id")],
     event_type: &[Json("/notification_type")],
     ordering_key: &[Json("/public_id")],
     version: &[Json("/version")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "The signature is a plain hash, not an HMAC, and is in the header `x-cld-signature`. The body has JSON \
              fields named `signature` and `timestamp`, but they are unrelated to that signature.",
     samples: &[Sample {

@@ -35,7 +35,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type"), Json("/eventType")],
     ordering_key: &[Json("/data/transactionHash"), Json("/transactionId")],
     version: &[Json("/createdAt")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "The secret is in the metadata of your webhook subscription at Coinbase. An event keeps its id across all \
              retries.",
     samples: &[Sample {

@@ -21,7 +21,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/event/data/code"), Json("/event/data/id")],
     version: &[Json("/event/created_at")],
     volatile: &["/id", "/attempt_number", "/scheduled_for"],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The top-level JSON field `id` identifies the delivery attempt and changes with each retry. The event's \
              own id is in `event.id`. Coinbase counts only a 200 response as success.",
     samples: &[Sample {

@@ -40,20 +40,38 @@ pub(super) const PROVIDER: Provider = Provider {
         "https://www.contentful.com/developers/changelog/idempotency-key-headers-for-webhook-requests/",
     ),
     event_type: &[Header("x-contentful-topic")],
-    ordering_key: &[Join("/", &[Json("/sys/space/sys/id"), Json("/sys/environment/sys/id"), Json("/sys/id")])],
+    ordering_key: &[Join(
+        "/",
+        &[
+            Json("/sys/space/sys/id"),
+            Json("/sys/environment/sys/id"),
+            Json("/sys/id"),
+        ],
+    )],
     version: &[Json("/sys/deletedAt"), Json("/sys/updatedAt")],
     retry_horizon: Duration::from_secs(3_600),
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "hookgate rejects requests that are more than 30 seconds old, so keep your server's clock accurate. The \
              URL path is signed, so a proxy in front of hookgate must not change it. By default, Contentful retries \
              twice, 30 seconds apart.",
     samples: &[Sample {
         event: "ContentManagement.Entry.publish",
         headers: &[
-            ("content-type", "application/vnd.contentful.management.v1+json"),
+            (
+                "content-type",
+                "application/vnd.contentful.management.v1+json",
+            ),
             ("x-contentful-topic", "ContentManagement.Entry.publish"),
             ("x-contentful-idempotency-key", "{{id}}"),
-            ("x-contentful-signed-headers", "x-contentful-signed-headers,x-contentful-timestamp,x-contentful-topic"),
+            (
+                "x-contentful-signed-headers",
+                "x-contentful-signed-headers,x-contentful-timestamp,x-contentful-topic",
+            ),
         ],
         body: include_str!("../samples/contentful_entry_publish.json"),
         object: "obj_7Yk2Nn5",

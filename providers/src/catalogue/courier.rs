@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "When the status of a message changes in Courier, the event type is always `message:updated`, whatever the \
              new status is.",
     samples: &[Sample {

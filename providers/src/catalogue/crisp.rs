@@ -11,13 +11,27 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.crisp.chat/guides/web-hooks/signing/",
     scheme: Scheme::Signed(
         Signed::hex(Header("x-crisp-signature"))
-            .signs(&[Part::Lit("["), Part::Timestamp, Part::Lit(";"), Part::Body, Part::Lit("]")])
+            .signs(&[
+                Part::Lit("["),
+                Part::Timestamp,
+                Part::Lit(";"),
+                Part::Body,
+                Part::Lit("]"),
+            ])
             .timestamp(Timestamp::milliseconds(Header("x-crisp-request-timestamp"))),
     ),
     event_type: &[Json("/event")],
-    ordering_key: &[Join("/", &[Json("/website_id"), Json("/data/session_id")]), Json("/website_id")],
+    ordering_key: &[
+        Join("/", &[Json("/website_id"), Json("/data/session_id")]),
+        Json("/website_id"),
+    ],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "hookgate's support for this provider is based on third-party implementations.",
     samples: &[Sample {
         event: "message:send",

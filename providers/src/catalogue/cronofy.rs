@@ -10,11 +10,18 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "cronofy",
     title: "Cronofy",
     docs: "https://docs.cronofy.com/developers/api/push-notifications/authentication/",
-    scheme: Scheme::Signed(Signed::base64(Header("cronofy-hmac-sha256")).listing(Listing::Separated(","))),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("cronofy-hmac-sha256")).listing(Listing::Separated(",")),
+    ),
     event_type: &[Json("/notification/type")],
     ordering_key: &[Json("/channel/channel_id")],
     version: &[Json("/notification/changes_since")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "The body contains few details, so fetch the changes from Cronofy's API. Ask for changes since the time in \
              the JSON field `notification.changes_since`.",
     samples: &[Sample {

@@ -13,17 +13,29 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.customer.io/integrations/data-out/connections/reporting-webhooks/",
     scheme: Scheme::Signed(
         Signed::hex(Header("x-cio-signature"))
-            .signs(&[Part::Lit("v0:"), Part::Timestamp, Part::Lit(":"), Part::Body])
+            .signs(&[
+                Part::Lit("v0:"),
+                Part::Timestamp,
+                Part::Lit(":"),
+                Part::Body,
+            ])
             .timestamp(Timestamp::seconds(Header("x-cio-timestamp"))),
     ),
     delivery_id: &[Json("/event_id")],
-    id_names: IdNames::Event("https://docs.customer.io/integrations/data-out/connections/reporting-webhooks/"),
+    id_names: IdNames::Event(
+        "https://docs.customer.io/integrations/data-out/connections/reporting-webhooks/",
+    ),
     event_type: &[Join(".", &[Json("/object_type"), Json("/metric")])],
     ordering_key: &[Json("/data/delivery_id"), Json("/data/customer_id")],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(4),
     retry_horizon: Duration::from_secs(7 * 86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Customer.io expects a response within 4 seconds and retries for 7 days. After a response with certain \
              error statuses, Customer.io pauses its whole webhook queue for an hour.",
     samples: &[Sample {

@@ -19,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/payload/room")],
     version: &[Json("/event_ts")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "When you create a webhook, Daily sends a test request and expects a 200 response.",
     samples: &[Sample {
         event: "meeting.started",

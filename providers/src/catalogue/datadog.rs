@@ -12,13 +12,21 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "datadog",
     title: "Datadog",
     docs: "https://docs.datadoghq.com/integrations/webhooks/",
-    scheme: Scheme::FirstCarried(&[Scheme::Basic, Scheme::Token(Token::at(Header("x-webhook-token")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Basic,
+        Scheme::Token(Token::at(Header("x-webhook-token"))),
+    ]),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/alert_transition")],
     ordering_key: &[Json("/alert_id")],
     version: &[Json("/last_updated")],
     ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. You define the JSON body with a template in Datadog. In that template, put the \
              variable `$ID` in the field `id`, `$ALERT_ID` in `alert_id`, `$ALERT_TRANSITION` in `alert_transition` \
              and `$LAST_UPDATED` in `last_updated`. Datadog retries five times, but only after a 5xx response or a \

@@ -15,7 +15,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Header("dg-token"))),
     delivery_id: &[Json("/metadata/request_id")],
     retry_horizon: Duration::from_secs(600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. The header `dg-token` contains the id of your Deepgram API key, and that id \
              serves as the secret. Every member of your Deepgram project can see that id. Deepgram retries ten times, \
              30 seconds apart.",

@@ -17,13 +17,21 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Dialpad",
     docs: "https://developers.dialpad.com/docs/event-subscriptions",
     scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::Body)),
-    delivery_id: &[Join("/", &[Json("/call_id"), Json("/state"), Json("/event_timestamp")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/call_id"), Json("/state"), Json("/event_timestamp")],
+    )],
     event_type: &[Json("/state")],
     ordering_key: &[Json("/call_id")],
     version: &[Json("/event_timestamp")],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(5 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Dialpad never retries after a 4xx response, not even after 429. Retries may arrive out of order.",
     samples: &[Sample {
         event: "hangup",

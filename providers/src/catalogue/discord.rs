@@ -29,7 +29,10 @@ pub(super) const PROVIDER: Provider = Provider {
             .signs(&[Part::Timestamp, Part::Body])
             .timestamp(Timestamp::seconds(Header("x-signature-timestamp"))),
     ),
-    delivery_id: &[Json("/id"), Join("/", &[Json("/event/type"), Json("/event/timestamp")])],
+    delivery_id: &[
+        Json("/id"),
+        Join("/", &[Json("/event/type"), Json("/event/timestamp")]),
+    ],
     event_type: &[Json("/event/type"), Json("/type")],
     ordering_key: &[
         Join("/", &[Json("/guild_id"), Json("/channel_id")]),
@@ -39,20 +42,34 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/event/timestamp")],
     handshake: &[
         Handshake {
-            when: &[When::Is(Json("/type"), "1"), When::Absent(Json("/event/type"))],
+            when: &[
+                When::Is(Json("/type"), "1"),
+                When::Absent(Json("/event/type")),
+            ],
             proof: Proof::Signature,
             answer: Answer::Fixed("application/json", "{\"type\":1}"),
         },
         Handshake {
-            when: &[When::Is(Json("/type"), "0"), When::Absent(Json("/event/type"))],
+            when: &[
+                When::Is(Json("/type"), "0"),
+                When::Absent(Json("/event/type")),
+            ],
             proof: Proof::Signature,
             answer: Answer::NoContent("application/json"),
         },
     ],
-    reply: Acknowledgement { status: 204, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 204,
+        body: Some(("text/plain", "")),
+    },
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Discord sends two kinds of request: interactions, such as slash commands, and webhook events. For an \
              interaction, the HTTP response must contain the result and arrive within 3 seconds. To supply that \
              response, use a hookgate handler with the option `respond`. Discord retries webhook events for 10 \

@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event_fqn")],
     ordering_key: &[Json("/data/conversation/csid"), Json("/data/csid")],
     version: &[Json("/event_timestamp")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Use the secret key from Dixa as the secret. The key is a hex string, which hookgate decodes before use.",
     samples: &[Sample {
         event: "CONVERSATION_CREATED",

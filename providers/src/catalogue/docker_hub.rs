@@ -13,7 +13,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/repository/repo_name")],
     version: &[Json("/push_data/pushed_at")],
     resends_automatically: false,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed, so add your secret to the webhook's URL as `?token=SECRET`. Anyone who knows \
              that URL can send any event.",
     samples: &[Sample {

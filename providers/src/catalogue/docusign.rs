@@ -28,13 +28,25 @@ pub(super) const PROVIDER: Provider = Provider {
             .listing(Listing::Numbered)
             .only_if(&[("x-authorization-digest", "HMACSHA256")]),
     ),
-    delivery_id: &[Join("/", &[Json("/event"), Json("/data/envelopeId"), Json("/generatedDateTime")])],
+    delivery_id: &[Join(
+        "/",
+        &[
+            Json("/event"),
+            Json("/data/envelopeId"),
+            Json("/generatedDateTime"),
+        ],
+    )],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/data/envelopeId")],
     version: &[Json("/generatedDateTime")],
     volatile: &["/retryCount"],
     retry_horizon: Duration::from_secs(15 * 86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "You can have several active signing keys in DocuSign. A request has one signature header for each key. \
              The header names end in a number, but that number does not identify the key. Events can be resent for 15 \
              days. hookgate detects a retry as a duplicate only if the JSON field `generatedDateTime` is unchanged. \

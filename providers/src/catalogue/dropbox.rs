@@ -21,12 +21,20 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Text(Query("challenge")),
     }],
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body only lists the Dropbox accounts in which something changed. Events have no id, so a retry is \
              handled as a new event.",
     samples: &[Sample {
         event: "",
-        headers: &[("content-type", "application/json"), ("user-agent", "DropboxWebhooks/1.0")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("user-agent", "DropboxWebhooks/1.0"),
+        ],
         body: include_str!("../samples/dropbox_accounts.json"),
         object: "dbid:AAH4f99T0taONIb-7Yk2Nn5",
     }],

@@ -31,21 +31,44 @@ pub(super) const PROVIDER: Provider = Provider {
                 Json("/event/event_hash"),
             ],
         ),
-        Join("/", &[Json("/signature_request/signature_request_id"), Json("/event/event_hash")]),
-        Join("/", &[Json("/template/template_id"), Json("/event/event_hash")]),
+        Join(
+            "/",
+            &[
+                Json("/signature_request/signature_request_id"),
+                Json("/event/event_hash"),
+            ],
+        ),
+        Join(
+            "/",
+            &[Json("/template/template_id"), Json("/event/event_hash")],
+        ),
     ],
     id_names: IdNames::Event("https://developers.hellosign.com/docs/events/walkthrough/"),
     event_type: &[Json("/event/event_type")],
-    ordering_key: &[Json("/signature_request/signature_request_id"), Json("/template/template_id")],
+    ordering_key: &[
+        Json("/signature_request/signature_request_id"),
+        Json("/template/template_id"),
+    ],
     version: &[Json("/event/event_time")],
     handshake: &[Handshake {
-        when: &[When::Method("POST"), When::Is(Json("/event/event_type"), "callback_test")],
+        when: &[
+            When::Method("POST"),
+            When::Is(Json("/event/event_type"), "callback_test"),
+        ],
         proof: Proof::Nothing,
         answer: Answer::Fixed("text/plain", TAKEN),
     }],
-    reply: Acknowledgement { status: 200, body: Some(("text/plain", TAKEN)) },
+    reply: Acknowledgement {
+        status: 200,
+        body: Some(("text/plain", TAKEN)),
+    },
     ack_deadline: Duration::from_secs(30),
-    covers: Coverage { body: false, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Only the event's time and type are signed. The rest of the event is not signed. The body is a multipart \
              form, and its field `json` holds the event. The form may also include a file: the document that people \
              signed.",

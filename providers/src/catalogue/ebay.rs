@@ -21,19 +21,35 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://developer.ebay.com/api-docs/commerce/notification/overview.html",
     scheme: Scheme::Ebay,
     delivery_id: &[Json("/notification/notificationId")],
-    id_names: IdNames::Event("https://developer.ebay.com/api-docs/commerce/notification/overview.html"),
+    id_names: IdNames::Event(
+        "https://developer.ebay.com/api-docs/commerce/notification/overview.html",
+    ),
     event_type: &[Json("/metadata/topic")],
-    ordering_key: &[Json("/notification/data/userId"), Json("/notification/data/username")],
+    ordering_key: &[
+        Json("/notification/data/userId"),
+        Json("/notification/data/username"),
+    ],
     version: &[Json("/notification/eventDate")],
-    volatile: &["/notification/publishAttemptCount", "/notification/publishDate"],
+    volatile: &[
+        "/notification/publishAttemptCount",
+        "/notification/publishDate",
+    ],
     handshake: &[Handshake {
         when: &[When::Method("GET"), When::Present(Query("challenge_code"))],
         proof: Proof::Nothing,
         answer: Answer::Hashed("challengeResponse", Query("challenge_code")),
     }],
-    reply: Acknowledgement { status: 204, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 204,
+        body: Some(("text/plain", "")),
+    },
     retry_horizon: Duration::from_secs(86400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature uses SHA-1. eBay sends a notification when a user's account is deleted. If your application \
              stores user data, it must accept these notifications, or it loses access to eBay's API.",
     samples: &[Sample {

@@ -15,13 +15,22 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::hex(Pair("elevenlabs-signature", "v0"))
             .signs(&[Part::Timestamp, Part::Lit("."), Part::Body])
-            .timestamp(Timestamp::seconds(Pair("elevenlabs-signature", "t")).within(1_800).ahead(86_400)),
+            .timestamp(
+                Timestamp::seconds(Pair("elevenlabs-signature", "t"))
+                    .within(1_800)
+                    .ahead(86_400),
+            ),
     ),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/conversation_id")],
     version: &[Json("/event_timestamp")],
     resends_automatically: false,
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "ElevenLabs does not retry. It disables a webhook after 10 failures in a row.",
     samples: &[Sample {
         event: "post_call_transcription",

@@ -15,7 +15,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/contact_id")],
     version: &[Json("/occurred_at")],
     events: Events::Each(""),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "A request can contain many events.",
     samples: &[Sample {
         event: "contact.created",

@@ -14,13 +14,20 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-api-destinations.html",
     scheme: Scheme::FirstCarried(&[Scheme::Basic, Scheme::Token(Token::at(Header("x-api-key")))]),
     delivery_id: &[Json("/id")],
-    id_names: IdNames::Event("https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-api-destinations.html"),
+    id_names: IdNames::Event(
+        "https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-api-destinations.html",
+    ),
     event_type: &[Json("/detail-type")],
     ordering_key: &[Json("/resources/0")],
     version: &[Json("/time")],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "EventBridge expects a response within 5 seconds. After a 429 or 5xx response, it retries for up to 24 \
              hours. Requests are not signed.",
     samples: &[Sample {

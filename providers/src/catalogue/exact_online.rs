@@ -14,11 +14,24 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Exact Online",
     docs: "https://support.exactonline.com/community/s/knowledge-base#All-All-DNO-Content-webhooksc",
     scheme: Scheme::Signed(
-        Signed::hex(Json("/HashCode")).encoding(Encoding::HexUpper).signs(&[Part::RawJson("/Content")]),
+        Signed::hex(Json("/HashCode"))
+            .encoding(Encoding::HexUpper)
+            .signs(&[Part::RawJson("/Content")]),
     ),
-    event_type: &[Join(".", &[Json("/Content/Topic"), Json("/Content/Action")])],
-    ordering_key: &[Join("/", &[Json("/Content/Division"), Json("/Content/Key")])],
-    covers: Coverage { body: false, id: false, event_type: true, time: false },
+    event_type: &[Join(
+        ".",
+        &[Json("/Content/Topic"), Json("/Content/Action")],
+    )],
+    ordering_key: &[Join(
+        "/",
+        &[Json("/Content/Division"), Json("/Content/Key")],
+    )],
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature covers the JSON field `Content`, which holds the whole event. Fields outside `Content` are \
              not signed. An event contains few details, so use the JSON field `Content.Key` to fetch the affected \
              record from Exact Online's API. Events have no id.",

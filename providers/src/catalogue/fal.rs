@@ -34,7 +34,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/status")],
     ordering_key: &[Json("/gateway_request_id")],
     retry_horizon: Duration::from_secs(2 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "fal.ai makes ten delivery attempts within two hours.",
     samples: &[Sample {
         event: "OK",

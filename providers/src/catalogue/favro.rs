@@ -16,18 +16,29 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Favro",
     docs: "https://favro.com/developer/#webhook-signatures",
     scheme: Scheme::Signed(
-        Signed::base64(Header("x-favro-webhook")).hash(Hash::Sha1).signs(&[Part::At(Json("/payloadId")), Part::Url]),
+        Signed::base64(Header("x-favro-webhook"))
+            .hash(Hash::Sha1)
+            .signs(&[Part::At(Json("/payloadId")), Part::Url]),
     ),
     delivery_id: &[Json("/payloadId")],
     id_names: IdNames::Event("https://favro.com/developer/#webhook-signatures"),
     event_type: &[Json("/action")],
-    ordering_key: &[Json("/card/cardCommonId"), Json("/card/cardId"), Json("/comment/cardCommonId")],
+    ordering_key: &[
+        Json("/card/cardCommonId"),
+        Json("/card/cardId"),
+        Json("/comment/cardCommonId"),
+    ],
     handshake: &[Handshake {
         when: &[When::Is(Json("/action"), "ping")],
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: false, id: true, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: true,
+        event_type: false,
+        time: false,
+    },
     quirks: "In the body, only the JSON field `payloadId` is signed. The other fields are not signed. The signature \
              also covers the URL that you register in Favro. That URL must therefore exactly match the public URL of \
              your hookgate source.",

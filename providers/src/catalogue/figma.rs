@@ -14,7 +14,10 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Figma",
     docs: "https://developers.figma.com/docs/rest-api/webhooks-security/",
     scheme: Scheme::Token(Token::at(Json("/passcode"))),
-    delivery_id: &[Join("/", &[Json("/event_type"), Json("/webhook_id"), Json("/timestamp")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/event_type"), Json("/webhook_id"), Json("/timestamp")],
+    )],
     volatile: &["/retries"],
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/file_key")],
@@ -24,7 +27,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. The JSON field `passcode` contains the secret itself. After a 400 response, \
              Figma stops the webhook.",
     samples: &[Sample {

@@ -16,7 +16,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event"), Json("/eventType")],
     ordering_key: &[Json("/meeting_id"), Json("/meetingId")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id, but you can distinguish them by their meeting id and event type. A signing secret is \
              optional in Fireflies, but you must set one, because hookgate rejects unsigned requests.",
     samples: &[

@@ -16,7 +16,11 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "fitbit",
     title: "Fitbit",
     docs: "https://dev.fitbit.com/build/reference/web-api/developer-guide/using-subscriptions/",
-    scheme: Scheme::Signed(Signed::base64(Header("x-fitbit-signature")).hash(Hash::Sha1).key(KeyForm::Suffixed("&"))),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-fitbit-signature"))
+            .hash(Hash::Sha1)
+            .key(KeyForm::Suffixed("&")),
+    ),
     event_type: &[Json("/collectionType")],
     ordering_key: &[Json("/ownerId")],
     events: Events::Each(""),
@@ -25,10 +29,21 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Token(Query("verify")),
         answer: Answer::Status(204),
     }],
-    reply: Acknowledgement { status: 204, body: Some(("text/plain", "")) },
-    refusal: Acknowledgement { status: 404, body: None },
+    reply: Acknowledgement {
+        status: 204,
+        body: Some(("text/plain", "")),
+    },
+    refusal: Acknowledgement {
+        status: 404,
+        body: None,
+    },
     ack_deadline: Duration::from_secs(5),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Fitbit expects a 204 response within 5 seconds. Fitbit checks your endpoint by sending a verification \
              code. Add that code to the source's secrets as `verify:CODE`. Fitbit also sends a wrong code on purpose, \
              and expects a 404 response to it. Events have no id.",

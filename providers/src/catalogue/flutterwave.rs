@@ -22,10 +22,19 @@ pub(super) const PROVIDER: Provider = Provider {
     ]),
     delivery_id: &[Json("/webhook_id")],
     event_type: &[Json("/event"), Json("/type")],
-    ordering_key: &[Json("/data/tx_ref"), Json("/data/reference"), Json("/data/id")],
+    ordering_key: &[
+        Json("/data/tx_ref"),
+        Json("/data/reference"),
+        Json("/data/id"),
+    ],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(60),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Version 4 of Flutterwave's API signs requests. With version 3, requests are not signed. The header \
              `verif-hash` then contains the secret itself, so anyone who captures one request can send any event.",
     samples: &[Sample {

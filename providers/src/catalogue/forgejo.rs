@@ -16,7 +16,9 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "forgejo",
     title: "Forgejo",
     docs: "https://forgejo.org/docs/latest/user/webhooks/",
-    scheme: Scheme::Signed(Signed::hex(Header("x-forgejo-signature")).signs(&[Part::Document("payload")])),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-forgejo-signature")).signs(&[Part::Document("payload")]),
+    ),
     form_payload: Some("payload"),
     methods: &["POST", "GET"],
     delivery_id: &[Header("x-forgejo-delivery")],
@@ -30,12 +32,20 @@ pub(super) const PROVIDER: Provider = Provider {
     redelivery_keeps_id: false,
     // <https://codeberg.org/forgejo/forgejo/src/branch/forgejo/services/webhook/deliver.go>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Forgejo never retries automatically, and a manual redelivery may have a new id. It waits 5 seconds for a \
              response, unless the Forgejo server is configured differently.",
     samples: &[Sample {
         event: "issues",
-        headers: &[("content-type", "application/json"), ("x-forgejo-event", "issues")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("x-forgejo-event", "issues"),
+        ],
         body: r#"{"pull_request":{"updated_at":"{{now_rfc3339}}","id":"{{object}}"},"repository":{"id":"main"}}"#,
         object: "obj_7Yk2Nn5",
     }],

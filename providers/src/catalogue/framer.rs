@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
             .signs(&[Part::Body, Part::Header("framer-webhook-submission-id")]),
     ),
     delivery_id: &[Header("framer-webhook-submission-id")],
-    covers: Coverage { body: true, id: true, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body contains only the fields of the form that a visitor submitted. Framer does not follow redirects.",
     samples: &[Sample {
         event: "",

@@ -11,11 +11,21 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "freshchat",
     title: "Freshchat",
     docs: "https://developers.freshchat.com/api/#webhooks",
-    scheme: Scheme::Signed(Signed::base64(Header("x-freshchat-signature")).public_key(PublicKey::Rsa(Hash::Sha256))),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-freshchat-signature")).public_key(PublicKey::Rsa(Hash::Sha256)),
+    ),
     event_type: &[Json("/action")],
-    ordering_key: &[Json("/data/message/conversation_id"), Json("/actor/actor_id")],
+    ordering_key: &[
+        Json("/data/message/conversation_id"),
+        Json("/actor/actor_id"),
+    ],
     version: &[Json("/action_time")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Freshchat signs with RSA, although some articles call the signature an HMAC. Use the public key of your \
              Freshchat account as the secret.",
     samples: &[Sample {

@@ -13,10 +13,18 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "freshdesk",
     title: "Freshdesk and Freshservice",
     docs: "https://support.freshdesk.com/support/solutions/articles/132589-using-webhooks-in-automation-rules",
-    scheme: Scheme::FirstCarried(&[Scheme::Basic, Scheme::Token(Token::at(Header("x-webhook-token")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Basic,
+        Scheme::Token(Token::at(Header("x-webhook-token"))),
+    ]),
     event_type: &[Json("/freshdesk_webhook/triggered_event")],
     ordering_key: &[Json("/freshdesk_webhook/ticket_id")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. They contain the secret itself, as HTTP Basic credentials or as a token, so \
              anyone who captures one request can send any event. You define the JSON body in an automation rule in \
              Freshdesk. Include the fields `triggered_event` and `ticket_id`, inside an object named \

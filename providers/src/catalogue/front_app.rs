@@ -20,7 +20,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     delivery_id: &[Json("/payload/id"), Json("/id")],
     event_type: &[Json("/type")],
-    ordering_key: &[Json("/payload/conversation/id"), Json("/payload/target/data/id")],
+    ordering_key: &[
+        Json("/payload/conversation/id"),
+        Json("/payload/target/data/id"),
+    ],
     version: &[Json("/payload/emitted_at")],
     handshake: &[Handshake {
         when: &[When::Present(Header("x-front-challenge"))],
@@ -28,7 +31,12 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Text(Header("x-front-challenge")),
     }],
     retry_horizon: Duration::from_secs(24 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Front has application webhooks and rule webhooks. They use the same signature header, but different \
              signature schemes. This provider is for application webhooks. For rule webhooks, use the provider \
              `front-rule`. Front retries three times and then disables the webhook.",

@@ -18,7 +18,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/emitted_at")],
     ack_deadline: Duration::from_secs(5),
     resends_automatically: false,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Front has application webhooks and rule webhooks. This provider is for rule webhooks, which Front never \
              retries.",
     samples: &[Sample {

@@ -31,10 +31,18 @@ pub(super) const PROVIDER: Provider = Provider {
         Join("/", &[Lit("page"), Json("/page/current/id")]),
         Join("/", &[Lit("member"), Json("/member/current/id")]),
     ],
-    version: &[Json("/post/current/updated_at"), Json("/page/current/updated_at")],
+    version: &[
+        Json("/post/current/updated_at"),
+        Json("/page/current/updated_at"),
+    ],
     ack_deadline: Duration::from_secs(2),
     retry_horizon: Duration::from_secs(60),
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Ghost waits only 2 seconds for a response. After a 410 response, Ghost deletes the webhook. The body \
              gives the type of the affected object, such as `post`, but does not say what happened to it. hookgate \
              therefore uses the object's type as the event type.",

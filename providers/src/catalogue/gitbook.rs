@@ -22,7 +22,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/spaceId"), Json("/siteId")],
     retry_horizon: Duration::from_secs(60),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "GitBook retries three times, all within seconds.",
     samples: &[Sample {
         event: "space_content_updated",

@@ -18,7 +18,9 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "gitea",
     title: "Gitea",
     docs: "https://docs.gitea.com/usage/webhooks",
-    scheme: Scheme::Signed(Signed::hex(Header("x-gitea-signature")).signs(&[Part::Document("payload")])),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-gitea-signature")).signs(&[Part::Document("payload")]),
+    ),
     form_payload: Some("payload"),
     methods: &["POST", "GET"],
     delivery_id: &[Header("x-gitea-delivery")],
@@ -42,12 +44,20 @@ pub(super) const PROVIDER: Provider = Provider {
     redelivery_keeps_id: false,
     // <https://github.com/go-gitea/gitea/blob/main/services/webhook/deliver.go>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Gitea never retries automatically, and a manual redelivery may have a new id. It waits 5 seconds for a \
              response, unless the Gitea server is configured differently.",
     samples: &[Sample {
         event: "pull_request",
-        headers: &[("content-type", "application/json"), ("x-gitea-event", "pull_request")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("x-gitea-event", "pull_request"),
+        ],
         body: r#"{"pull_request":{"updated_at":"{{now_rfc3339}}","id":"{{object}}"},"repository":{"id":"main"}}"#,
         object: "obj_7Yk2Nn5",
     }],

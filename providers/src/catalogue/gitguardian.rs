@@ -18,10 +18,18 @@ pub(super) const PROVIDER: Provider = Provider {
             .key(KeyForm::AfterTimestamp)
             .timestamp(Timestamp::seconds(Header("timestamp"))),
     ),
-    event_type: &[Join(".", &[Json("/source"), Json("/action")]), Json("/action")],
+    event_type: &[
+        Join(".", &[Json("/source"), Json("/action")]),
+        Json("/action"),
+    ],
     ordering_key: &[Json("/incident/id"), Json("/occurrence/id")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Events have no id. Each request has a signed timestamp. GitGuardian suggests rejecting requests that are \
              more than a few seconds old, but hookgate allows five minutes.",
     samples: &[Sample {

@@ -21,11 +21,20 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "github",
     title: "GitHub",
     docs: "https://docs.github.com/en/webhooks/using-webhooks/validating-webhook-deliveries",
-    scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature-256")).prefix("sha256=").refuse_empty_body()),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-hub-signature-256"))
+            .prefix("sha256=")
+            .refuse_empty_body(),
+    ),
     form_payload: Some("payload"),
     delivery_id: &[Header("x-github-delivery")],
-    id_names: IdNames::Event("https://docs.github.com/en/webhooks/using-webhooks/best-practices-for-using-webhooks"),
-    event_type: &[Join(".", &[Header("x-github-event"), Json("/action")]), Header("x-github-event")],
+    id_names: IdNames::Event(
+        "https://docs.github.com/en/webhooks/using-webhooks/best-practices-for-using-webhooks",
+    ),
+    event_type: &[
+        Join(".", &[Header("x-github-event"), Json("/action")]),
+        Header("x-github-event"),
+    ],
     type_signs: &[
         TypeSign::member("/pull_request", &["pull_request"]),
         TypeSign::member("/issue", &["issue"]),
@@ -34,14 +43,43 @@ pub(super) const PROVIDER: Provider = Provider {
         TypeSign::member("/discussion", &["discussion"]),
     ],
     ordering_key: &[
-        Join("/", &[REPOSITORY, Lit("pull_request"), Json("/pull_request/id")]),
+        Join(
+            "/",
+            &[REPOSITORY, Lit("pull_request"), Json("/pull_request/id")],
+        ),
         Join("/", &[REPOSITORY, Lit("issue"), Json("/issue/id")]),
-        Join("/", &[REPOSITORY, Lit("discussion"), Json("/discussion/id")]),
-        Join("/", &[REPOSITORY, Lit("workflow_run"), Json("/workflow_run/id")]),
-        Join("/", &[REPOSITORY, Lit("workflow_run"), Json("/workflow_job/run_id")]),
-        Join("/", &[REPOSITORY, Lit("check_suite"), Json("/check_run/check_suite/id")]),
-        Join("/", &[REPOSITORY, Lit("check_suite"), Json("/check_suite/id")]),
-        Join("/", &[REPOSITORY, Lit("deployment"), Json("/deployment/id")]),
+        Join(
+            "/",
+            &[REPOSITORY, Lit("discussion"), Json("/discussion/id")],
+        ),
+        Join(
+            "/",
+            &[REPOSITORY, Lit("workflow_run"), Json("/workflow_run/id")],
+        ),
+        Join(
+            "/",
+            &[
+                REPOSITORY,
+                Lit("workflow_run"),
+                Json("/workflow_job/run_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                REPOSITORY,
+                Lit("check_suite"),
+                Json("/check_run/check_suite/id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[REPOSITORY, Lit("check_suite"), Json("/check_suite/id")],
+        ),
+        Join(
+            "/",
+            &[REPOSITORY, Lit("deployment"), Json("/deployment/id")],
+        ),
         Join("/", &[REPOSITORY, Lit("release"), Json("/release/id")]),
         Join("/", &[REPOSITORY, Lit("ref"), Json("/ref")]),
         REPOSITORY,
@@ -65,7 +103,12 @@ pub(super) const PROVIDER: Provider = Provider {
     max_body: Some(25 * 1024 * 1024),
     // <https://docs.github.com/en/webhooks/using-webhooks/best-practices-for-using-webhooks>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "GitHub never retries automatically. You can redeliver an event within 3 days, from the webhook's page on \
              GitHub or through GitHub's REST API. Events over 25 MB are not sent at all. The time of sending is not \
              signed. So if an attacker sends a captured request again, hookgate can detect that only by the delivery \
@@ -144,5 +187,9 @@ pub(super) const PROVIDER: Provider = Provider {
 const REPOSITORY: Locate = Json("/repository/id");
 
 const fn headers(event: &'static str) -> [(&'static str, &'static str); 3] {
-    [("x-github-event", event), ("content-type", "application/json"), ("user-agent", "GitHub-Hookshot/044aadd")]
+    [
+        ("x-github-event", event),
+        ("content-type", "application/json"),
+        ("user-agent", "GitHub-Hookshot/044aadd"),
+    ]
 }

@@ -24,7 +24,10 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[Family("id"), Header("idempotency-key")],
     id_names: IdNames::Event("https://docs.gitlab.com/user/project/integrations/webhooks/"),
     event_type: &[
-        Join(".", &[Json("/object_kind"), Json("/object_attributes/action")]),
+        Join(
+            ".",
+            &[Json("/object_kind"), Json("/object_attributes/action")],
+        ),
         Json("/object_kind"),
         Json("/event_name"),
     ],
@@ -39,7 +42,12 @@ pub(super) const PROVIDER: Provider = Provider {
     max_body: Some(25 * 1024 * 1024),
     // <https://docs.gitlab.com/user/project/integrations/webhooks/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "GitLab disables a webhook temporarily after 4 failures in a row, and permanently after 40. A webhook in \
              GitLab can have a \"signing token\" (since version 19.0) and a \"secret token\". If you set only the \
              secret token, requests are not signed.",

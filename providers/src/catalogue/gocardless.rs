@@ -25,7 +25,12 @@ pub(super) const PROVIDER: Provider = Provider {
     events: Events::Each("/events"),
     // <https://developer.gocardless.com/api-reference/#webhooks-overview>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "A request contains up to about 250 events, in no guaranteed order. You can also ask GoCardless to resend \
              events, and they keep their ids.",
     samples: &[Sample {

@@ -14,13 +14,20 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://marketplace.gohighlevel.com/docs/webhook/WebhookIntegrationGuide",
     scheme: Scheme::FirstCarried(&[
         Scheme::Signed(Signed::base64(Header("x-ghl-signature")).public_key(PublicKey::Ed25519)),
-        Scheme::Signed(Signed::base64(Header("x-wh-signature")).public_key(PublicKey::Rsa(Hash::Sha256))),
+        Scheme::Signed(
+            Signed::base64(Header("x-wh-signature")).public_key(PublicKey::Rsa(Hash::Sha256)),
+        ),
     ]),
     delivery_id: &[Json("/webhookId")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/contactId"), Json("/id")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Use the Ed25519 public key from HighLevel's documentation as the secret. The older RSA key verifies only \
              requests that still have the header `x-wh-signature`. HighLevel signs the requests of all accounts with \
              the same key. A valid signature does not show that an event is for your account, so your handler should \

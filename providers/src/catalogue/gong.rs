@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
         ..Jwt::rs256(TokenPlace::HeaderOptional("authorization", "Bearer "))
     }),
     delivery_id: &[Json("/callData/metaData/id")],
-    covers: Coverage { body: true, id: true, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: false,
+        time: false,
+    },
     quirks: "Each request carries a signed JSON Web Token, which contains the webhook's URL and a hash of the body. \
              When hookgate checks that URL, it ignores the query string.",
     samples: &[Sample {

@@ -26,15 +26,38 @@ pub(super) const PROVIDER: Provider = Provider {
         signer: Signer::Google,
         ..Jwt::rs256(TokenPlace::Header("authorization", "Bearer "))
     }),
-    delivery_id: &[Json("/message/messageId"), Json("/message/message_id"), Header("x-goog-pubsub-message-id")],
-    id_names: IdNames::Event("https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions"),
-    event_type: &[Json("/message/attributes/eventType"), Json("/message/attributes/ce-type")],
-    ordering_key: &[Json("/message/orderingKey"), Header("x-goog-pubsub-ordering-key")],
-    version: &[Json("/message/publishTime"), Header("x-goog-pubsub-publish-time")],
+    delivery_id: &[
+        Json("/message/messageId"),
+        Json("/message/message_id"),
+        Header("x-goog-pubsub-message-id"),
+    ],
+    id_names: IdNames::Event(
+        "https://docs.cloud.google.com/pubsub/docs/authenticate-push-subscriptions",
+    ),
+    event_type: &[
+        Json("/message/attributes/eventType"),
+        Json("/message/attributes/ce-type"),
+    ],
+    ordering_key: &[
+        Json("/message/orderingKey"),
+        Header("x-goog-pubsub-ordering-key"),
+    ],
+    version: &[
+        Json("/message/publishTime"),
+        Header("x-goog-pubsub-publish-time"),
+    ],
     volatile: &["/deliveryAttempt"],
-    reply: Acknowledgement { status: 202, body: None },
+    reply: Acknowledgement {
+        status: 202,
+        body: None,
+    },
     retry_horizon: Duration::from_secs(604800),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body is not signed. Instead, each request carries a JSON Web Token for the Google service account \
              that pushes the messages. Use that account's email address as the secret. If the token's audience differs \
              from the URL of your hookgate source, write the secret as `EMAIL AUDIENCE`: the address, a space and the \

@@ -19,10 +19,18 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "grafana",
     title: "Grafana Alerting",
     docs: "https://grafana.com/docs/grafana/latest/alerting/configure-notifications/manage-contact-points/integrations/webhook-notifier/",
-    scheme: Scheme::FirstCarried(&[Scheme::Signed(TIMED), Scheme::Signed(Signed::hex(Header(SIGNATURE)))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Signed(TIMED),
+        Scheme::Signed(Signed::hex(Header(SIGNATURE))),
+    ]),
     event_type: &[Json("/status")],
     ordering_key: &[Json("/groupKey")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Each request contains a group of alerts. The JSON field `groupKey` identifies the group. By default, \
              Grafana does not sign the time. If you set the contact point's timestamp header to `X-Grafana-Timestamp`, \
              Grafana signs the time and hookgate rejects old requests.",

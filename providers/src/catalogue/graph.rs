@@ -18,13 +18,21 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Token(Token::at(Json("/clientState")).in_each("/value")),
     delivery_id: &[Join(
         "/",
-        &[Json("/subscriptionId"), Json("/changeType"), Json("/resourceData/id"), Json("/resourceData/@odata.etag")],
+        &[
+            Json("/subscriptionId"),
+            Json("/changeType"),
+            Json("/resourceData/id"),
+            Json("/resourceData/@odata.etag"),
+        ],
     )],
     event_type: &[Json("/changeType")],
     ordering_key: &[Json("/resourceData/id")],
     events: Events::Each("/value"),
     handshake: &[Handshake {
-        when: &[When::Method("POST"), When::Present(Query("validationToken"))],
+        when: &[
+            When::Method("POST"),
+            When::Present(Query("validationToken")),
+        ],
         proof: Proof::Nothing,
         answer: Answer::Text(Query("validationToken")),
     }],
@@ -32,7 +40,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(4 * 3_600),
     // <https://learn.microsoft.com/en-us/graph/change-notifications-delivery-webhooks>
     reply: super::ANY_2XX,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. In each event, the JSON field `clientState` contains the secret itself. If an \
              event has encrypted content, hookgate does not decrypt it. Graph checks your endpoint with a handshake \
              request and waits 10 seconds for the response. For events, it waits only 3 seconds. SharePoint has a \

@@ -21,18 +21,29 @@ pub(super) const PROVIDER: Provider = Provider {
         Join("/", &[Lit("job"), Json("/payload/job/id")]),
         Json("/payload/id"),
     ],
-    version: &[Json("/payload/application/last_activity_at"), Json("/payload/job/updated_at")],
+    version: &[
+        Json("/payload/application/last_activity_at"),
+        Json("/payload/job/updated_at"),
+    ],
     handshake: &[Handshake {
         when: &[When::Is(Json("/action"), "ping")],
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "When you create a webhook, Greenhouse sends a test request of type `ping` and expects a success response. \
              Greenhouse does not follow redirects.",
     samples: &[Sample {
         event: "hire_candidate",
-        headers: &[("content-type", "application/json"), ("greenhouse-event-id", "{{id}}")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("greenhouse-event-id", "{{id}}"),
+        ],
         body: r#"{"action":"hire_candidate","payload":{"application":{"id":{{object}},"last_activity_at":"{{now_rfc3339}}","status":"hired","candidate":{"id":57683,"first_name":"Ada","last_name":"Kestrel"},"jobs":[{"id":3485,"name":"Platform engineer"}]}}}"#,
         object: "46194062",
     }],

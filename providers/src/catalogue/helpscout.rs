@@ -13,11 +13,19 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Header("x-helpscout-event")],
     ordering_key: &[Json("/id")],
     version: &[Json("/updatedAt")],
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The event type is in the header `x-helpscout-event`, which is not signed.",
     samples: &[Sample {
         event: "convo.updated",
-        headers: &[("content-type", "application/json"), ("x-helpscout-event", "convo.updated")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("x-helpscout-event", "convo.updated"),
+        ],
         body: r#"{"updatedAt":"{{now_rfc3339}}","id":"{{object}}"}"#,
         object: "obj_7Yk2Nn5",
     }],

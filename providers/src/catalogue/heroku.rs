@@ -16,7 +16,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at")],
     volatile: &["/webhook_metadata/attempt/id"],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "In Heroku, each webhook has a setting called its level. With the level `notify`, Heroku does not retry. \
              With the level `sync`, it retries for 72 hours. The JSON fields `sequence` and `published_at` may be \
              null.",

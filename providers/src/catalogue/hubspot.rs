@@ -24,8 +24,15 @@ use crate::{Coverage, Events, Provider, Sample};
 const OLD: &str = "x-hubspot-signature";
 const V3: Signed = Signed::base64(Header("x-hubspot-signature-v3"))
     .signs(&[Part::Method, Part::Url, Part::Body, Part::Timestamp])
-    .or_signs(&[Part::Method, Part::UrlUnescaped(":/?@!$'()*,;"), Part::Body, Part::Timestamp])
-    .timestamp(Timestamp::milliseconds(Header("x-hubspot-request-timestamp")));
+    .or_signs(&[
+        Part::Method,
+        Part::UrlUnescaped(":/?@!$'()*,;"),
+        Part::Body,
+        Part::Timestamp,
+    ])
+    .timestamp(Timestamp::milliseconds(Header(
+        "x-hubspot-request-timestamp",
+    )));
 const V2: Signed = Signed::hex(Header(OLD))
     .algorithm(Algorithm::Plain(&[Hash::Sha256]))
     .signs(&[Part::Key, Part::Method, Part::Url, Part::Body])
@@ -41,14 +48,40 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://developers.hubspot.com/docs/apps/developer-platform/build-apps/authentication/request-validation",
     scheme: Scheme::FirstCarried(&[Scheme::Signed(V3), Scheme::Signed(V2), Scheme::Signed(V1)]),
     delivery_id: &[
-        Join("/", &[Json("/subscriptionId"), Json("/eventId"), Json("/objectId"), Json("/occurredAt")]),
-        Join("/", &[Json("/eventId"), Json("/fromObjectId"), Json("/toObjectId"), Json("/occurredAt")]),
+        Join(
+            "/",
+            &[
+                Json("/subscriptionId"),
+                Json("/eventId"),
+                Json("/objectId"),
+                Json("/occurredAt"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Json("/eventId"),
+                Json("/fromObjectId"),
+                Json("/toObjectId"),
+                Json("/occurredAt"),
+            ],
+        ),
     ],
     event_type: &[Json("/subscriptionType")],
     ordering_key: &[
-        Join("/", &[Json("/portalId"), Json("/objectTypeId"), Json("/objectId")]),
+        Join(
+            "/",
+            &[Json("/portalId"), Json("/objectTypeId"), Json("/objectId")],
+        ),
         Join("/", &[Json("/portalId"), Json("/objectId")]),
-        Join("/", &[Json("/portalId"), Json("/fromObjectTypeId"), Json("/fromObjectId")]),
+        Join(
+            "/",
+            &[
+                Json("/portalId"),
+                Json("/fromObjectTypeId"),
+                Json("/fromObjectId"),
+            ],
+        ),
         Join("/", &[Json("/portalId"), Json("/fromObjectId")]),
     ],
     version: &[Json("/occurredAt")],
@@ -56,7 +89,12 @@ pub(super) const PROVIDER: Provider = Provider {
     volatile: &["/attemptNumber"],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "A request contains up to 100 events. HubSpot does not guarantee that the JSON field `eventId` is unique, \
              so hookgate combines it with other fields to build the delivery id. Versions 2 and 3 of HubSpot's \
              signature also cover the request's URL. Only version 3 covers the time, and hookgate also accepts \

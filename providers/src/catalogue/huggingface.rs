@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Join(".", &[Json("/event/scope"), Json("/event/action")])],
     ordering_key: &[Json("/repo/id")],
     resends_automatically: false,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Events have no id, so if you replay an event in Hugging Face, hookgate handles \
              it as a new event.",
     samples: &[Sample {

@@ -26,7 +26,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/category")],
     ordering_key: &[Json("/associated_object_id")],
     version: &[Json("/created_at")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "The body contains few details, so fetch the object that an event is about from Increase's API.",
     samples: &[Sample {
         event: "account.created",

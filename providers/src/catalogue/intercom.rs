@@ -20,20 +20,39 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "intercom",
     title: "Intercom",
     docs: "https://developers.intercom.com/docs/webhooks/webhook-notifications",
-    scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature")).hash(Hash::Sha1).prefix("sha1=")),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-hub-signature"))
+            .hash(Hash::Sha1)
+            .prefix("sha1="),
+    ),
     delivery_id: &[Json("/id")],
-    id_names: IdNames::Event("https://developers.intercom.com/docs/references/webhooks/webhook-models"),
+    id_names: IdNames::Event(
+        "https://developers.intercom.com/docs/references/webhooks/webhook-models",
+    ),
     event_type: &[Json("/topic")],
     ordering_key: &[Json("/data/item/id"), Json("/data/item/contact/id")],
     version: &[Json("/data/item/updated_at")],
     volatile: &["/delivery_attempts", "/delivery_status", "/delivered_at"],
     handshake: &[
-        Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty },
-        Handshake { when: &[When::Is(Json("/topic"), "ping")], proof: Proof::Signature, answer: Answer::Empty },
+        Handshake {
+            when: &[When::Method("HEAD")],
+            proof: Proof::Nothing,
+            answer: Answer::Empty,
+        },
+        Handshake {
+            when: &[When::Is(Json("/topic"), "ping")],
+            proof: Proof::Signature,
+            answer: Answer::Empty,
+        },
     ],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(2 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Intercom retries once, after a minute. After 1000 failed deliveries in a row, it pauses for 15 minutes. \
              After 7 days of failures, it stops sending.",
     samples: &[

@@ -23,7 +23,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/issue/id"), Json("/project/id")],
     version: &[Json("/timestamp")],
     retry_horizon: Duration::from_secs(2 * 3_600),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "The delivery id is unique within one Jira site. Jira retries up to 5 times, 5 to 15 minutes apart. Use a \
              webhook that a Jira administrator created with a secret. Webhooks of Atlassian Connect apps and OAuth \
              apps carry a token instead of a signature, so they do not work with this provider.",
@@ -50,5 +55,7 @@ pub(super) const PROVIDER: Provider = Provider {
     ..super::BUILT_IN
 };
 
-const HEADERS: &[(&str, &str)] =
-    &[("content-type", "application/json; charset=utf-8"), ("x-atlassian-webhook-identifier", "{{id}}")];
+const HEADERS: &[(&str, &str)] = &[
+    ("content-type", "application/json; charset=utf-8"),
+    ("x-atlassian-webhook-identifier", "{{id}}"),
+];

@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://www.jotform.com/help/245-how-to-setup-a-webhook-with-jotform/",
     scheme: Scheme::Token(Token::at(Query("token"))),
     delivery_id: &[Form("submissionID")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed, so add your secret to the webhook's URL as `?token=SECRET`. Anyone who knows \
              that URL can send any event. The body is a multipart form. Its field `rawRequest` contains the submitted \
              answers as JSON. A request is a duplicate if its `submissionID` and all its other fields are the same.",

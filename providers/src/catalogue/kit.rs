@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/subscriber/id"), Json("/data/broadcast/id")],
     version: &[Json("/created")],
     events: Events::Each("/events"),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "A request contains up to 100 events of the same type. Each retry gets a new signature.",
     samples: &[Sample {
         event: "subscriber.created",

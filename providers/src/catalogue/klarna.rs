@@ -15,10 +15,18 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("klarna-signature"))),
     delivery_id: &[Json("/metadata/event_id")],
     event_type: &[Json("/metadata/event_type")],
-    ordering_key: &[Json("/payload/payment_request_id"), Json("/payload/order_id")],
+    ordering_key: &[
+        Json("/payload/payment_request_id"),
+        Json("/payload/order_id"),
+    ],
     version: &[Json("/metadata/occurred_at")],
     retry_horizon: Duration::from_secs(12 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Klarna retries for up to 12 hours. Klarna Payments and Klarna Checkout also have an older kind of \
              webhook, called push notifications. These are unsigned, so they do not work with this provider.",
     samples: &[Sample {

@@ -20,7 +20,10 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::hex(Header("klaviyo-signature"))
             .signs(&[Part::Body, Part::Timestamp])
-            .timestamp(Timestamp { unit: Unit::Rfc2822OrSeconds, ..Timestamp::seconds(Header("klaviyo-timestamp")) }),
+            .timestamp(Timestamp {
+                unit: Unit::Rfc2822OrSeconds,
+                ..Timestamp::seconds(Header("klaviyo-timestamp"))
+            }),
     ),
     delivery_id: &[Json("/external_id")],
     id_names: IdNames::Event("https://developers.klaviyo.com/en/docs/working_with_system_webhooks"),
@@ -28,12 +31,20 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/payload/data/relationships/profile/data/id")],
     version: &[Json("/payload/data/attributes/timestamp")],
     events: Events::Each("/data"),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "A request can contain many events. Webhooks sent from a Klaviyo flow are not signed, so they do not work \
              with this provider.",
     samples: &[Sample {
         event: "event:klaviyo.sent_sms",
-        headers: &[("content-type", "application/json"), ("klaviyo-webhook-id", "01HK9Q2V7N")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("klaviyo-webhook-id", "01HK9Q2V7N"),
+        ],
         body: include_str!("../samples/klaviyo_sent_sms.json"),
         object: "01GDDKASAP8TKDDA2GRZDSVP4H",
     }],

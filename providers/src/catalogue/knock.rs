@@ -21,7 +21,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/created_at")],
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Knock makes up to 8 delivery attempts. A redirect counts as a failure.",
     samples: &[Sample {
         event: "message.sent",

@@ -18,55 +18,86 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("x-signature"))),
     delivery_id: &[Join(
         "/",
-        &[Json("/meta/event_name"), Json("/data/type"), Json("/data/id"), Json("/data/attributes/updated_at")],
+        &[
+            Json("/meta/event_name"),
+            Json("/data/type"),
+            Json("/data/id"),
+            Json("/data/attributes/updated_at"),
+        ],
     )],
     volatile: &["/data/attributes/urls", "/meta/webhook_id"],
     event_type: &[Json("/meta/event_name")],
     ordering_key: &[Join("/", &[Json("/data/type"), Json("/data/id")])],
     version: &[Json("/data/attributes/updated_at")],
     retry_horizon: Duration::from_secs(3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Lemon Squeezy counts only a 200 response as success. It retries three times, seconds apart.",
     samples: &[
         Sample {
             event: "order_created",
-            headers: &[("content-type", "application/json"), ("x-event-name", "order_created")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "order_created"),
+            ],
             body: include_str!("../samples/lemonsqueezy_order_created.json"),
             object: "1180271",
         },
         Sample {
             event: "subscription_updated",
-            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_updated")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "subscription_updated"),
+            ],
             body: include_str!("../samples/lemonsqueezy_subscription_updated.json"),
             object: "28451",
         },
         Sample {
             event: "subscription_payment_success",
-            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_payment_success")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "subscription_payment_success"),
+            ],
             body: include_str!("../samples/lemonsqueezy_subscription_payment_success.json"),
             object: "441180",
         },
         Sample {
             event: "subscription_created",
-            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_created")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "subscription_created"),
+            ],
             body: include_str!("../samples/lemonsqueezy_subscription_created.json"),
             object: "28451",
         },
         Sample {
             event: "subscription_cancelled",
-            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_cancelled")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "subscription_cancelled"),
+            ],
             body: include_str!("../samples/lemonsqueezy_subscription_cancelled.json"),
             object: "28451",
         },
         Sample {
             event: "subscription_expired",
-            headers: &[("content-type", "application/json"), ("x-event-name", "subscription_expired")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "subscription_expired"),
+            ],
             body: include_str!("../samples/lemonsqueezy_subscription_expired.json"),
             object: "28451",
         },
         Sample {
             event: "order_refunded",
-            headers: &[("content-type", "application/json"), ("x-event-name", "order_refunded")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-event-name", "order_refunded"),
+            ],
             body: include_str!("../samples/lemonsqueezy_order_refunded.json"),
             object: "1180271",
         },

@@ -16,14 +16,25 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://developers.line.biz/en/docs/messaging-api/verify-webhook-signature/",
     scheme: Scheme::Signed(Signed::base64(Header("x-line-signature"))),
     delivery_id: &[Json("/webhookEventId")],
-    id_names: IdNames::Event("https://developers.line.biz/en/docs/messaging-api/receiving-messages/"),
+    id_names: IdNames::Event(
+        "https://developers.line.biz/en/docs/messaging-api/receiving-messages/",
+    ),
     event_type: &[Json("/type")],
-    ordering_key: &[Json("/source/groupId"), Json("/source/roomId"), Json("/source/userId")],
+    ordering_key: &[
+        Json("/source/groupId"),
+        Json("/source/roomId"),
+        Json("/source/userId"),
+    ],
     version: &[Json("/timestamp")],
     events: Events::Each("/events"),
     volatile: &["/deliveryContext/isRedelivery"],
     ack_deadline: Duration::from_secs(2),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The Verify button in LINE's console sends a request without events. LINE retries only if you turn on \
              redelivery in the console. Redelivered events can arrive out of order.",
     samples: &[

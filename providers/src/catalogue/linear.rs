@@ -23,10 +23,20 @@ pub(super) const PROVIDER: Provider = Provider {
     id_names: IdNames::Event("https://linear.app/developers/webhooks"),
     volatile: &["/webhookTimestamp"],
     event_type: &[Join(".", &[Json("/type"), Json("/action")]), Json("/type")],
-    ordering_key: &[Json("/data/id"), Json("/agentSession/id"), Json("/notification/issueId"), Json("/issueData/id")],
+    ordering_key: &[
+        Json("/data/id"),
+        Json("/agentSession/id"),
+        Json("/notification/issueId"),
+        Json("/issueData/id"),
+    ],
     version: &[Json("/data/updatedAt")],
     ack_deadline: Duration::from_secs(5),
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "hookgate rejects requests that are more than a minute old, so keep your server's clock accurate. Linear \
              retries three times: after a minute, an hour and six hours. Each retry has a new timestamp, so hookgate \
              does not reject it as too old.",
@@ -54,5 +64,9 @@ pub(super) const PROVIDER: Provider = Provider {
 };
 
 const fn headers(event: &'static str) -> [(&'static str, &'static str); 3] {
-    [("content-type", "application/json; charset=utf-8"), ("linear-event", event), ("user-agent", "Linear-Webhook")]
+    [
+        ("content-type", "application/json; charset=utf-8"),
+        ("linear-event", event),
+        ("user-agent", "Linear-Webhook"),
+    ]
 }

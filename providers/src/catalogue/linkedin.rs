@@ -31,14 +31,22 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Object(&[
             ("challengeCode", Member::Echo(Query("challengeCode"))),
-            ("challengeResponse", Member::Mac("", Encoding::Hex, Query("challengeCode"))),
+            (
+                "challengeResponse",
+                Member::Mac("", Encoding::Hex, Query("challengeCode")),
+            ),
         ]),
     }],
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(8 * 3_600),
     // <https://learn.microsoft.com/en-us/linkedin/shared/api-guide/webhook-validation>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Every 2 hours, LinkedIn checks your endpoint with a handshake request and expects a response within 3 \
              seconds. After 3 failed checks, it blocks the endpoint. LinkedIn retries events every 5 minutes for 8 \
              hours.",

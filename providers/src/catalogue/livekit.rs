@@ -24,9 +24,18 @@ pub(super) const PROVIDER: Provider = Provider {
     }),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/event")],
-    ordering_key: &[Json("/room/sid"), Json("/egressInfo/egressId"), Json("/ingressInfo/ingressId")],
+    ordering_key: &[
+        Json("/room/sid"),
+        Json("/egressInfo/egressId"),
+        Json("/ingressInfo/ingressId"),
+    ],
     version: &[Json("/createdAt")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "If your endpoint responds slowly, LiveKit may drop events. In the events that do arrive, the JSON field \
              `numDropped` counts the dropped events.",
     samples: &[Sample {

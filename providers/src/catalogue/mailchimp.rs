@@ -33,10 +33,37 @@ pub(super) const PROVIDER: Provider = Provider {
         ),
     ]),
     delivery_id: &[
-        Join("/", &[Form("type"), Form("data[list_id]"), Form("data[id]"), Form("fired_at")]),
-        Join("/", &[Form("type"), Form("data[list_id]"), Form("data[new_id]"), Form("fired_at")]),
-        Join("/", &[Form("type"), Form("data[list_id]"), Form("data[email]"), Form("fired_at")]),
-        Join("/", &[Form("type"), Form("data[list_id]"), Form("fired_at")]),
+        Join(
+            "/",
+            &[
+                Form("type"),
+                Form("data[list_id]"),
+                Form("data[id]"),
+                Form("fired_at"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Form("type"),
+                Form("data[list_id]"),
+                Form("data[new_id]"),
+                Form("fired_at"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Form("type"),
+                Form("data[list_id]"),
+                Form("data[email]"),
+                Form("fired_at"),
+            ],
+        ),
+        Join(
+            "/",
+            &[Form("type"), Form("data[list_id]"), Form("fired_at")],
+        ),
     ],
     event_type: &[Form("type")],
     ordering_key: &[
@@ -46,7 +73,11 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Form("fired_at")],
     handshake: &[
-        Handshake { when: &[When::Method("GET")], proof: Proof::Signature, answer: Answer::Empty },
+        Handshake {
+            when: &[When::Method("GET")],
+            proof: Proof::Signature,
+            answer: Answer::Empty,
+        },
         Handshake {
             when: &[When::Method("GET"), When::Absent(Query("token"))],
             proof: Proof::Nothing,
@@ -54,7 +85,12 @@ pub(super) const PROVIDER: Provider = Provider {
         },
     ],
     retry_horizon: Duration::from_secs(75 * 60),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are authenticated by a token in the URL (`?token=…`) or by a signature. If the URL has a token, \
              hookgate checks no signature, so anyone who knows the URL can send any event. To check signatures \
              instead, remove the token from the URL. Then set the source's secret to the signing secret that Mailchimp \

@@ -24,7 +24,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature header is named just `Signature`, with no `X-` or product name in front.",
     samples: &[Sample {
         event: "activity.sent",

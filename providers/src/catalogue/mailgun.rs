@@ -34,12 +34,19 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://documentation.mailgun.com/docs/mailgun/user-manual/webhooks/securing-webhooks",
     scheme: Scheme::FirstCarried(&[Scheme::Signed(JSON), Scheme::Signed(FORM)]),
     delivery_id: &[Json("/signature/token"), Form("token")],
-    id_names: IdNames::Event("https://documentation.mailgun.com/docs/mailgun/user-manual/webhooks/securing-webhooks"),
+    id_names: IdNames::Event(
+        "https://documentation.mailgun.com/docs/mailgun/user-manual/webhooks/securing-webhooks",
+    ),
     event_type: &[Json("/event-data/event")],
     ordering_key: &[Json("/event-data/message/headers/message-id")],
     version: &[Json("/event-data/timestamp")],
     retry_horizon: Duration::from_secs(8 * 3_600),
-    covers: Coverage { body: false, id: true, event_type: false, time: true },
+    covers: Coverage {
+        body: false,
+        id: true,
+        event_type: false,
+        time: true,
+    },
     quirks: "Mailgun signs only a timestamp and a token, which are both in the body. The event data is not signed. \
              Only a 200 response counts as success. A 406 response stops the retries. Events of the type `delivered` \
              are never retried. Other events are retried for up to 8 hours. Third parties report that a retry keeps \

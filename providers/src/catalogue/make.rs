@@ -15,11 +15,19 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "make",
     title: "Make",
     docs: "https://apps.make.com/http",
-    scheme: Scheme::FirstCarried(&[Scheme::Basic, Scheme::Token(Token::at(Header("x-webhook-secret")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Basic,
+        Scheme::Token(Token::at(Header("x-webhook-secret"))),
+    ]),
     delivery_id: &[If(&Differs(Json("/object_id"), Json("/id")), &Json("/id"))],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/object_id")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. In Make's HTTP module, set HTTP Basic credentials or put a secret in the header \
              `X-Webhook-Secret`. Anyone who captures one request sees these credentials and can send any event. You \
              also define the JSON body in that module. Include the fields `id` (the delivery id, new for each event), \

@@ -21,13 +21,18 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Mailchimp Transactional",
     docs: "https://mailchimp.com/developer/transactional/guides/track-respond-activity-webhooks/",
     scheme: Scheme::Signed(
-        Signed::base64(Header("x-mandrill-signature")).hash(Hash::Sha1).signs(&[Part::Url, Part::FormPairs("")]),
+        Signed::base64(Header("x-mandrill-signature"))
+            .hash(Hash::Sha1)
+            .signs(&[Part::Url, Part::FormPairs("")]),
     ),
     form_payload: Some("mandrill_events"),
     delivery_id: &[
         Join("/", &[Json("/_id"), Json("/event"), Json("/ts")]),
         Join("/", &[Json("/type"), Json("/action"), Json("/ts")]),
-        Join("/", &[Json("/msg/headers/Message-Id"), Json("/event"), Json("/ts")]),
+        Join(
+            "/",
+            &[Json("/msg/headers/Message-Id"), Json("/event"), Json("/ts")],
+        ),
     ],
     test_ids: &["exampleaaaaaaaaaaaa", "<999.20130510192820.aaaa"],
     event_type: &[Json("/event"), Json("/type")],
@@ -35,14 +40,26 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/ts")],
     events: Events::Each(""),
     handshake: &[
-        Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty },
         Handshake {
-            when: &[When::Method("POST"), When::Is(Form("mandrill_events"), "[]")],
+            when: &[When::Method("HEAD")],
+            proof: Proof::Nothing,
+            answer: Answer::Empty,
+        },
+        Handshake {
+            when: &[
+                When::Method("POST"),
+                When::Is(Form("mandrill_events"), "[]"),
+            ],
             proof: Proof::Nothing,
             answer: Answer::Empty,
         },
     ],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature covers the request's URL. So the URL that you register with Mailchimp must exactly match \
              the source's public URL. A request can contain many events.",
     samples: &[Sample {

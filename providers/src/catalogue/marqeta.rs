@@ -16,7 +16,8 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Marqeta",
     docs: "https://www.marqeta.com/docs/developer-guides/signature-verification",
     scheme: Scheme::Signed(
-        Signed::hex(Header("x-marqeta-signature")).algorithm(Algorithm::HmacOf(&[Hash::Sha1, Hash::Sha256])),
+        Signed::hex(Header("x-marqeta-signature"))
+            .algorithm(Algorithm::HmacOf(&[Hash::Sha1, Hash::Sha256])),
     ),
     event_type: &[Json("/transactions/0/type")],
     ordering_key: &[Json("/transactions/0/token")],
@@ -26,7 +27,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "A request can contain many transactions, but hookgate treats it as one event. In Marqeta, turn on signing \
              in the webhook's settings.",
     samples: &[Sample {

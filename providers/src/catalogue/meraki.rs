@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/alertTypeId")],
     ordering_key: &[Json("/deviceSerial"), Json("/networkId")],
     version: &[Json("/occurredAt")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed.",
     samples: &[Sample {
         event: "sensor_alert",

@@ -18,7 +18,11 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://developers.messagebird.com/api/#verifying-http-requests",
     scheme: Scheme::FirstCarried(&[
         Scheme::Jwt(Jwt {
-            algorithms: &[JwtAlgorithm::Hs256, JwtAlgorithm::Hs384, JwtAlgorithm::Hs512],
+            algorithms: &[
+                JwtAlgorithm::Hs256,
+                JwtAlgorithm::Hs384,
+                JwtAlgorithm::Hs512,
+            ],
             issuer: Issuer::Is("MessageBird"),
             body_hash: Some(("payload_hash", Encoding::Hex)),
             url: Some(("url_hash", UrlClaim::Sha256)),
@@ -48,7 +52,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/conversation/id"), Json("/message/id")],
     version: &[Json("/message/updatedDatetime")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "MessageBird signs with a JSON Web Token, which covers the body and the whole URL. Each token is valid for \
              one minute. Older webhooks and the Bird platform use an HMAC signature instead.",
     samples: &[Sample {

@@ -23,19 +23,64 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature-256")).prefix("sha256=")),
     delivery_id: &[
         Json("/changes/0/value/messages/0/id"),
-        Join("/", &[Json("/changes/0/value/statuses/0/status"), Json("/changes/0/value/statuses/0/id")]),
+        Join(
+            "/",
+            &[
+                Json("/changes/0/value/statuses/0/status"),
+                Json("/changes/0/value/statuses/0/id"),
+            ],
+        ),
         Json("/messaging/0/message/mid"),
     ],
-    event_type: &[Json("/changes/0/field"), IfPresent("/messaging", "messaging")],
+    event_type: &[
+        Json("/changes/0/field"),
+        IfPresent("/messaging", "messaging"),
+    ],
     ordering_key: &[
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/messages/0/group_id")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/statuses/0/group_id")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/groups/0/group_id")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/contacts/0/wa_id")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/messages/0/from")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/statuses/0/recipient_id")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/message_echoes/0/to")]),
-        Join("/", &[BUSINESS_NUMBER, Json("/changes/0/value/contacts/0/user_id")]),
+        Join(
+            "/",
+            &[
+                BUSINESS_NUMBER,
+                Json("/changes/0/value/messages/0/group_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                BUSINESS_NUMBER,
+                Json("/changes/0/value/statuses/0/group_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[BUSINESS_NUMBER, Json("/changes/0/value/groups/0/group_id")],
+        ),
+        Join(
+            "/",
+            &[BUSINESS_NUMBER, Json("/changes/0/value/contacts/0/wa_id")],
+        ),
+        Join(
+            "/",
+            &[BUSINESS_NUMBER, Json("/changes/0/value/messages/0/from")],
+        ),
+        Join(
+            "/",
+            &[
+                BUSINESS_NUMBER,
+                Json("/changes/0/value/statuses/0/recipient_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                BUSINESS_NUMBER,
+                Json("/changes/0/value/message_echoes/0/to"),
+            ],
+        ),
+        Join(
+            "/",
+            &[BUSINESS_NUMBER, Json("/changes/0/value/contacts/0/user_id")],
+        ),
         // An echo is a message that the page has sent.
         If(
             &OneOf(Json("/messaging/0/message/is_echo"), &["true"]),
@@ -48,13 +93,21 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/time")],
     events: Events::Each("/entry"),
     handshake: &[Handshake {
-        when: &[When::Method("GET"), When::Is(Query("hub.mode"), "subscribe")],
+        when: &[
+            When::Method("GET"),
+            When::Is(Query("hub.mode"), "subscribe"),
+        ],
         proof: Proof::Token(Query("hub.verify_token")),
         answer: Answer::Text(Query("hub.challenge")),
     }],
     retry_horizon: Duration::from_secs(7 * 86_400),
     max_body: Some(3 * 1024 * 1024),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "A request contains up to 1000 events, in the JSON array `entry`. Most of these events have no id of their \
              own. Meta retries for 36 hours, or for 7 days in the case of WhatsApp.",
     samples: &[

@@ -13,13 +13,22 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "meta-sha1",
     title: "Meta (older signature)",
     docs: "https://developers.facebook.com/docs/graph-api/webhooks/getting-started",
-    scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature")).hash(Hash::Sha1).prefix("sha1=")),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-hub-signature"))
+            .hash(Hash::Sha1)
+            .prefix("sha1="),
+    ),
     event_type: &[Json("/changes/0/field")],
     ordering_key: &[Json("/id")],
     version: &[Json("/time")],
     events: Events::Each("/entry"),
     handshake: super::meta::PROVIDER.handshake,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Use `meta-sha1` only for other senders that copied Meta's older SHA-1 signature. For Meta itself, use \
              `meta`, which checks the SHA-256 signature.",
     samples: &[Sample {

@@ -18,7 +18,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Json("challenge", Json("/challenge")),
     }],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Instead, you add a secret to the webhook's URL, as `?token=…`. Anyone who knows \
              that URL can send any event.",
     samples: &[Sample {

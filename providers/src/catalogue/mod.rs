@@ -249,7 +249,13 @@ pub use all::ALL;
 
 /// The defaults of a built-in provider. It gets 200, because many providers count no other status as success, and send
 /// the event again and again.
-const BUILT_IN: Provider = Provider { reply: Acknowledgement { status: 200, body: None }, ..Provider::DEFAULT };
+const BUILT_IN: Provider = Provider {
+    reply: Acknowledgement {
+        status: 200,
+        body: None,
+    },
+    ..Provider::DEFAULT
+};
 
 /// The defaults of a built-in provider that follows the Standard Webhooks specification.
 const STANDARD_WEBHOOKS: Provider = Provider {
@@ -260,12 +266,20 @@ const STANDARD_WEBHOOKS: Provider = Provider {
         "https://github.com/standard-webhooks/standard-webhooks/blob/main/spec/standard-webhooks.md",
     ),
     ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     ..BUILT_IN
 };
 
 /// The answer for a provider which documents that any 2xx counts as success. Link to that page where you use this.
-const ANY_2XX: Acknowledgement = Acknowledgement { status: 202, body: None };
+const ANY_2XX: Acknowledgement = Acknowledgement {
+    status: 202,
+    body: None,
+};
 
 /// Finds a provider by its name.
 pub fn find(name: &str) -> Option<&'static Provider> {

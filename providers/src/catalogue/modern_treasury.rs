@@ -13,7 +13,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id.",
     samples: &[Sample {
         event: "completed",

@@ -15,14 +15,21 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Mollie",
     docs: "https://docs.mollie.com/reference/webhooks-new",
     scheme: Scheme::Signed(
-        Signed::hex(Header("x-mollie-signature")).optional_prefix("sha256=").listing(Listing::Repeated),
+        Signed::hex(Header("x-mollie-signature"))
+            .optional_prefix("sha256=")
+            .listing(Listing::Repeated),
     ),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/type"), Json("/event_type")],
     ordering_key: &[Json("/entityId")],
     version: &[Json("/createdAt")],
     ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Mollie signs only its \"next-generation\" webhooks. Its classic webhooks are unsigned forms that contain \
              only an id. hookgate rejects classic webhooks.",
     samples: &[Sample {

@@ -17,20 +17,31 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "monday",
     title: "monday.com",
     docs: "https://developer.monday.com/api-reference/reference/webhooks",
-    scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::HeaderOptional("authorization", "Bearer "))),
+    scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::HeaderOptional(
+        "authorization",
+        "Bearer ",
+    ))),
     delivery_id: &[Json("/event/triggerUuid")],
     id_names: IdNames::Event("https://developer.monday.com/api-reference/reference/webhooks"),
     event_type: &[Json("/event/type")],
     ordering_key: &[Json("/event/pulseId")],
     version: &[Json("/event/triggerTime")],
     handshake: &[Handshake {
-        when: &[When::Present(Json("/challenge")), When::Absent(Json("/event/type"))],
+        when: &[
+            When::Present(Json("/challenge")),
+            When::Absent(Json("/event/type")),
+        ],
         proof: Proof::Nothing,
         answer: Answer::Json("challenge", Json("/challenge")),
     }],
     ack_deadline: Duration::from_secs(3 * 60),
     retry_horizon: Duration::from_secs(3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body is not signed. Only a 200 response counts as success. monday.com retries every minute for half \
              an hour.",
     samples: &[

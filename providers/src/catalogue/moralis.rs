@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/tag")],
     ordering_key: &[Json("/streamId")],
     version: &[Json("/block/number")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Moralis sends each blockchain block twice: once unconfirmed and once confirmed.",
     samples: &[Sample {
         event: "transfers",

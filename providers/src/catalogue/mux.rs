@@ -22,7 +22,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/object/id")],
     version: &[Json("/created_at")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Events may come in any order.",
     samples: &[Sample {
         event: "video.asset.ready",

@@ -27,11 +27,19 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Join("/", &[Json("/site_id"), Json("/id")])],
     version: &[Json("/updated_at")],
     resends_automatically: false,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The event type is in the header `X-Netlify-Event`, which is not signed.",
     samples: &[Sample {
         event: "deploy_created",
-        headers: &[("content-type", "application/json"), ("x-netlify-event", "deploy_created")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("x-netlify-event", "deploy_created"),
+        ],
         body: include_str!("../samples/netlify_deploy_created.json"),
         object: "5ebc34bf4fea0b01f02efa3a",
     }],

@@ -12,7 +12,11 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "notion",
     title: "Notion",
     docs: "https://developers.notion.com/reference/webhooks",
-    scheme: Scheme::Signed(Signed::hex(Header("x-notion-signature")).prefix("sha256=").encoding(Encoding::HexAnyCase)),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-notion-signature"))
+            .prefix("sha256=")
+            .encoding(Encoding::HexAnyCase),
+    ),
     delivery_id: &[Json("/id")],
     id_names: IdNames::Event("https://developers.notion.com/reference/webhooks"),
     event_type: &[Json("/type")],
@@ -20,11 +24,20 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestamp")],
     volatile: &["/attempt_number"],
     handshake: &[Handshake {
-        when: &[When::Method("POST"), When::Present(Json("/verification_token")), When::Absent(Json("/type"))],
+        when: &[
+            When::Method("POST"),
+            When::Present(Json("/verification_token")),
+            When::Absent(Json("/type")),
+        ],
         proof: Proof::Offered(Json("/verification_token")),
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Notion makes up to 8 delivery attempts and counts them in the JSON field `attempt_number`. To put events \
              in order, use the JSON field `timestamp`.",
     samples: &[

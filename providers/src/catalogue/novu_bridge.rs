@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
             .timestamp(Timestamp::milliseconds(Pair("novu-signature", "t"))),
     ),
     ordering_key: &[Json("/subscriber/subscriberId")],
-    covers: Coverage { body: true, id: false, event_type: false, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: true,
+    },
     quirks: "Novu expects the HTTP response to contain the result of each request. To supply that response, use a \
              hookgate handler with the option `respond`.",
     samples: &[Sample {

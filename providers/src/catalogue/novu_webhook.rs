@@ -11,7 +11,12 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://docs.novu.co/platform/integrations/push/push-webhook",
     scheme: Scheme::Signed(Signed::hex(Header("x-novu-signature"))),
     event_type: &[Json("/payload/type")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Use this provider for the signed requests that Novu sends to your own email or push service.",
     samples: &[Sample {
         event: "push",

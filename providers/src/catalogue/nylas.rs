@@ -29,7 +29,12 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Text(Query("challenge")),
     }],
     retry_horizon: Duration::from_secs(24 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Nylas makes up to 3 delivery attempts. It retries only after 408, 429 and some 5xx responses. If a \
              request's body is compressed, the signature covers the compressed bytes.",
     samples: &[Sample {

@@ -24,10 +24,18 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Json("verification", Header("x-okta-verification-challenge")),
     }],
-    reply: Acknowledgement { status: 204, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 204,
+        body: Some(("text/plain", "")),
+    },
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(60),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Okta expects an empty 200 or 204 response within 3 seconds. It retries at most once, and never after a \
              4xx response. Requests are not signed.",
     samples: &[

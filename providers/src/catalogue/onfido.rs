@@ -13,7 +13,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/payload/action")],
     ordering_key: &[Json("/payload/object/id")],
     version: &[Json("/payload/object/completed_at_iso8601")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id.",
     samples: &[Sample {
         event: "check.completed",

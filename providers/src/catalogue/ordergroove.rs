@@ -19,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/object/public_id")],
     version: &[Json("/created")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "By default, the body has few details about the object that the event is about, such as a subscription. \
              Fetch that object from Ordergroove's API, or configure Ordergroove to include a snapshot of the object in \
              the body.",

@@ -19,7 +19,10 @@ pub(super) const PROVIDER: Provider = Provider {
             .signs(&[Part::Timestamp, Part::Body])
             .timestamp(Timestamp::seconds(Header("x-oura-timestamp"))),
     ),
-    delivery_id: &[Join("/", &[Json("/event_type"), Json("/object_id"), Json("/event_time")])],
+    delivery_id: &[Join(
+        "/",
+        &[Json("/event_type"), Json("/object_id"), Json("/event_time")],
+    )],
     event_type: &[Join(".", &[Json("/data_type"), Json("/event_type")])],
     ordering_key: &[Json("/object_id")],
     version: &[Json("/event_time")],
@@ -28,7 +31,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Token(Query("verification_token")),
         answer: Answer::Json("challenge", Query("challenge")),
     }],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Oura retries ten times. A 410 response cancels the subscription.",
     samples: &[Sample {
         event: "sleep.update",

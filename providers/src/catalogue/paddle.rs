@@ -34,7 +34,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/occurred_at")],
     volatile: &["/notification_id"],
     ack_deadline: Duration::from_secs(5),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Only a 200 response within 5 seconds counts as success. Paddle makes up to 60 delivery attempts in about \
              2 days. In its sandbox environment, Paddle makes 3 attempts in 2 minutes.",
     samples: &[

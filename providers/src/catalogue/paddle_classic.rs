@@ -25,7 +25,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Form("alert_name")],
     ordering_key: &[Form("subscription_id"), Form("order_id")],
     version: &[Form("event_time")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Paddle Classic is Paddle's older product. For Paddle Billing, use the provider `paddle`.",
     samples: &[Sample {
         event: "subscription_created",

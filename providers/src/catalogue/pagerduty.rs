@@ -20,10 +20,14 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "PagerDuty",
     docs: "https://developer.pagerduty.com/docs/verifying-webhook-signatures",
     scheme: Scheme::Signed(
-        Signed::hex(Pair("x-pagerduty-signature", "v1")).encoding(Encoding::HexAnyCase).refuse_empty_body(),
+        Signed::hex(Pair("x-pagerduty-signature", "v1"))
+            .encoding(Encoding::HexAnyCase)
+            .refuse_empty_body(),
     ),
     delivery_id: &[Header("x-webhook-id"), Json("/event/id")],
-    id_names: IdNames::Event("https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/02-Behavior.md"),
+    id_names: IdNames::Event(
+        "https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/02-Behavior.md",
+    ),
     event_type: &[Json("/event/event_type")],
     ordering_key: &[Json("/event/data/incident/id"), Json("/event/data/id")],
     version: &[Json("/event/occurred_at")],
@@ -32,7 +36,12 @@ pub(super) const PROVIDER: Provider = Provider {
     max_body: Some(256 * 1024),
     // <https://developer.pagerduty.com/docs/webhook-behavior>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "PagerDuty does not retry after a 4xx response, and three such responses disable the webhook for a day. \
              The events of each incident arrive in order.",
     samples: &[Sample {

@@ -21,13 +21,21 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/date_modified")],
     events: Events::Each(""),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     ack_deadline: Duration::from_secs(20),
     quirks: "A request can contain many events, which all share one delivery id. The signature is in the URL's query \
              string.",
     samples: &[Sample {
         event: "document_state_changed",
-        headers: &[("content-type", "application/json"), ("x-pandadoc-webhook-event-id", "{{id}}")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("x-pandadoc-webhook-event-id", "{{id}}"),
+        ],
         body: include_str!("../samples/pandadoc_document_state_changed.json"),
         object: "obj_7Yk2Nn5",
     }],

@@ -25,7 +25,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(259200),
     // <https://developer.paypal.com/api/rest/webhooks/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: false, id: false, event_type: false, time: true },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: true,
+    },
     quirks: "The body itself is not signed. PayPal signs only a CRC-32 checksum of the body. An attacker can craft \
              another body with the same checksum, so fetch the event from PayPal by its id before you act on it. \
              PayPal makes up to 25 delivery attempts in 3 days. hookgate cannot verify events from PayPal's webhook \
@@ -67,5 +72,8 @@ pub(super) const PROVIDER: Provider = Provider {
 
 const HEADERS: &[(&str, &str)] = &[
     ("content-type", "application/json"),
-    ("paypal-cert-url", "https://api.sandbox.paypal.com/v1/notifications/certs/CERT-hookgate"),
+    (
+        "paypal-cert-url",
+        "https://api.sandbox.paypal.com/v1/notifications/certs/CERT-hookgate",
+    ),
 ];

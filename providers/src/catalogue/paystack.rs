@@ -21,7 +21,14 @@ pub(super) const PROVIDER: Provider = Provider {
     docs: "https://paystack.com/docs/payments/webhooks/",
     scheme: Scheme::Signed(Signed::hex(Header("x-paystack-signature")).hash(Hash::Sha512)),
     delivery_id: &[
-        Join("/", &[Json("/event"), Json("/data/reference"), Json("/data/paid_at")]),
+        Join(
+            "/",
+            &[
+                Json("/event"),
+                Json("/data/reference"),
+                Json("/data/paid_at"),
+            ],
+        ),
         Join("/", &[Json("/event"), Json("/data/transfer_code")]),
     ],
     event_type: &[Json("/event")],
@@ -34,7 +41,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/data/paid_at")],
     ack_deadline: Duration::from_secs(30),
     retry_horizon: Duration::from_secs(73 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id of their own. For payments and transfers, hookgate builds an id from fields of the \
              body. Other events have no suitable fields, so hookgate handles their retries as new events. Only a 200 \
              response counts as success.",

@@ -23,7 +23,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/attributes/payload/data/id")],
     version: &[Json("/data/attributes/created-at")],
     ack_deadline: Duration::from_secs(5),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Persona retries up to 7 times.",
     samples: &[Sample {
         event: "inquiry.completed",

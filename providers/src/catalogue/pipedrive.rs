@@ -19,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/meta/timestamp")],
     volatile: &["/meta/attempt", "/retry"],
     retry_horizon: Duration::from_secs(60 * 60),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Each request contains your HTTP Basic credentials, so anyone who captures one \
              request can send any event. Pipedrive retries after 3, 30 and 150 seconds. Once ten events have failed on \
              their first attempt, Pipedrive pauses the webhook for 30 minutes. After three days without a successful \

@@ -29,7 +29,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Join(".", &[Json("/webhook_type"), Json("/webhook_code")])],
     ordering_key: &[Json("/item_id")],
     retry_horizon: Duration::from_secs(86400),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id. Plaid retries for 24 hours. It stops retrying if your endpoint has rejected most \
              earlier requests.",
     samples: &[Sample {

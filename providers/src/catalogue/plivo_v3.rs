@@ -20,21 +20,33 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "plivo-v3",
     title: "Plivo (voice)",
     docs: "https://www.plivo.com/docs/voice/concepts/signature-validation",
-    scheme: Scheme::Signed(Signed::base64(Header("x-plivo-signature-v3")).listing(Listing::Separated(",")).signs(&[
-        Part::UrlAndFormSorted,
-        Part::Lit("."),
-        Part::Header("x-plivo-signature-v3-nonce"),
-    ])),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-plivo-signature-v3"))
+            .listing(Listing::Separated(","))
+            .signs(&[
+                Part::UrlAndFormSorted,
+                Part::Lit("."),
+                Part::Header("x-plivo-signature-v3-nonce"),
+            ]),
+    ),
     methods: &["POST", "GET"],
     delivery_id: &[
         If(&OneOf(Form("Event"), ONCE), &WITH_STATUS),
         If(&OneOf(Form("Event"), ONCE), &IN_FORM),
         If(&OneOf(Query("Event"), ONCE), &IN_QUERY),
-        Occasion("x-plivo-signature-v3-nonce", &[WITH_STATUS, IN_FORM, IN_QUERY]),
+        Occasion(
+            "x-plivo-signature-v3-nonce",
+            &[WITH_STATUS, IN_FORM, IN_QUERY],
+        ),
     ],
     event_type: &[Form("Event"), Query("Event")],
     ordering_key: &[Form("CallUUID"), Query("CallUUID")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Use this provider only for events about calls. If a request controls a call, Plivo expects XML in the \
              HTTP response. To supply that response, use a hookgate handler with the option `respond`. The body is a \
              form. To compute the signature, Plivo joins the form's field names and values without separators.",

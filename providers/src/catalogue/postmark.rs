@@ -31,7 +31,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/RecordType"), INBOUND],
     ordering_key: &[Json("/MessageID"), Json("/Email")],
     retry_horizon: Duration::from_secs(11 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Only a 200 response counts as success. Postmark retries up to 10 times in 11 hours, but a 403 response \
              stops the retries at once. Requests are not signed. For incoming email, Postmark sends no event type, so \
              hookgate uses the type `Inbound`.",

@@ -15,7 +15,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/domain")],
     retry_horizon: Duration::from_secs(2 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Only a 200 response counts as success. Prismic retries 5 times, 10 minutes \
              apart, and then disables the webhook. Events have no id.",
     samples: &[Sample {

@@ -15,7 +15,9 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Pusher Channels",
     docs: "https://pusher.com/docs/channels/server_api/webhooks/",
     scheme: Scheme::Signed(
-        Signed::hex(Header("x-pusher-signature")).key(KeyForm::Named).named_in(Header("x-pusher-key")),
+        Signed::hex(Header("x-pusher-signature"))
+            .key(KeyForm::Named)
+            .named_in(Header("x-pusher-key")),
     ),
     event_type: &[Json("/name")],
     ordering_key: &[Json("/channel")],
@@ -25,7 +27,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(300),
     // <https://pusher.com/docs/channels/server_api/webhooks/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Pusher expects a response within 4 seconds and retries for 5 minutes.",
     samples: &[Sample {
         event: "channel_occupied",

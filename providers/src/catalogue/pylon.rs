@@ -19,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ),
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/data/id"), Json("/issue_id")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "You define the JSON body with a template in Pylon. Put the event type in the field `event_type`. If the \
              event is about a Pylon issue, put that issue's id in the field `issue_id`. Pylon makes five delivery \
              attempts. It deactivates a webhook after 7 days without a successful delivery.",

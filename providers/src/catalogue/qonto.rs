@@ -22,7 +22,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/id"), Json("/id")],
     ack_deadline: Duration::from_secs(1),
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Qonto waits only one second for a response. The JSON field names that hookgate uses for Qonto have not \
              been verified. By default, hookgate reads no delivery id. Find the event's id in a real request, and put \
              its location in the source's setting `delivery_id`.",

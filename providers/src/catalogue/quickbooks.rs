@@ -39,10 +39,18 @@ pub(super) const PROVIDER: Provider = Provider {
             ],
         ),
     ],
-    version: &[Json("/time"), Json("/eventNotifications/0/dataChangeEvent/entities/0/lastUpdated")],
+    version: &[
+        Json("/time"),
+        Json("/eventNotifications/0/dataChangeEvent/entities/0/lastUpdated"),
+    ],
     events: Events::Each(""),
     ack_deadline: Duration::from_secs(3),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "QuickBooks expects a response within 3 seconds. It keeps retrying a failed request every 6 hours, and \
              holds back later requests in the meantime. QuickBooks collects changes for up to 5 minutes before it \
              sends them.",

@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
             .timestamp(Timestamp::seconds(Header("x-qn-timestamp"))),
     ),
     signed: SignedForm::Decoded,
-    covers: Coverage { body: true, id: false, event_type: false, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: true,
+    },
     quirks: "If a body is compressed, the signature covers the uncompressed bytes.",
     samples: &[Sample {
         event: "",

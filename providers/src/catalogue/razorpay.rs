@@ -30,26 +30,40 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(15 * 86_400),
     // <https://razorpay.com/docs/webhooks/best-practices/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Razorpay retries for 24 hours and then disables the webhook. You can ask Razorpay to resend an event for \
              up to 15 days. A resent event is signed with the secret that was valid when the event happened. This \
              provider does not verify callbacks from Razorpay Checkout, which use a different signature scheme.",
     samples: &[
         Sample {
             event: "payment.captured",
-            headers: &[("content-type", "application/json"), ("x-razorpay-event-id", "{{id}}")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-razorpay-event-id", "{{id}}"),
+            ],
             body: include_str!("../samples/razorpay_payment_captured.json"),
             object: "pay_7Yk2Nn5",
         },
         Sample {
             event: "refund.processed",
-            headers: &[("content-type", "application/json"), ("x-razorpay-event-id", "{{id}}")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-razorpay-event-id", "{{id}}"),
+            ],
             body: include_str!("../samples/razorpay_refund_processed.json"),
             object: "rfnd_7Yk2Nn5",
         },
         Sample {
             event: "subscription.activated",
-            headers: &[("content-type", "application/json"), ("x-razorpay-event-id", "{{id}}")],
+            headers: &[
+                ("content-type", "application/json"),
+                ("x-razorpay-event-id", "{{id}}"),
+            ],
             body: include_str!("../samples/razorpay_subscription_activated.json"),
             object: "sub_7Yk2Nn5",
         },

@@ -24,12 +24,25 @@ pub(super) const PROVIDER: Provider = Provider {
             .signs(&[Part::Timestamp, Part::Lit("."), Part::Body])
             .timestamp(MILLISECONDS),
     ),
-    delivery_id: &[Join("/", &[Json("/object_type"), Json("/id"), Json("/event_type"), Json("/event_time")])],
+    delivery_id: &[Join(
+        "/",
+        &[
+            Json("/object_type"),
+            Json("/id"),
+            Json("/event_type"),
+            Json("/event_time"),
+        ],
+    )],
     event_type: &[Join(".", &[Json("/object_type"), Json("/event_type")])],
     ordering_key: &[Join("/", &[Json("/object_type"), Json("/id")])],
     version: &[Json("/event_time")],
     retry_horizon: Duration::from_secs(75 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Events have no id, so hookgate builds one from the event's type, its time and the object that it is \
              about. Recurly retries ten times with increasing delays. Recurly sends retries in the order in which the \
              events happened.",

@@ -18,7 +18,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/call/call_id")],
     version: &[Json("/call/end_timestamp")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Retell retries three times.",
     samples: &[Sample {
         event: "call_ended",

@@ -20,14 +20,26 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "revenuecat",
     title: "RevenueCat",
     docs: "https://www.revenuecat.com/docs/integrations/webhooks",
-    scheme: Scheme::FirstCarried(&[Scheme::Signed(SIGNATURE), Scheme::Token(Token::at(Header("authorization")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Signed(SIGNATURE),
+        Scheme::Token(Token::at(Header("authorization"))),
+    ]),
     delivery_id: &[Json("/event/id")],
     id_names: IdNames::Event("https://www.revenuecat.com/docs/integrations/webhooks"),
     event_type: &[Json("/event/type")],
-    ordering_key: &[Json("/event/original_app_user_id"), Json("/event/app_user_id"), Json("/event/transferred_to/0")],
+    ordering_key: &[
+        Json("/event/original_app_user_id"),
+        Json("/event/app_user_id"),
+        Json("/event/transferred_to/0"),
+    ],
     version: &[Json("/event/event_timestamp_ms")],
     ack_deadline: Duration::from_secs(60),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "If HMAC signing is enabled for the integration, use its signing secret. Otherwise requests are not \
              signed, and the secret is the whole value of the `Authorization` header, including any `Bearer `. \
              RevenueCat retries five times in 155 minutes. After that, you can resend an event from its dashboard.",

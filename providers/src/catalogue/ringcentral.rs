@@ -23,7 +23,12 @@ pub(super) const PROVIDER: Provider = Provider {
         answer: Answer::Header("validation-token"),
     }],
     ack_deadline: Duration::from_secs(3),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. When you create a subscription, RingCentral sends a `Validation-Token` header, \
              which hookgate copies to its response. That response must arrive within 3 seconds and have at most 1024 \
              bytes.",

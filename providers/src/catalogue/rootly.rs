@@ -19,7 +19,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event/type")],
     ordering_key: &[Json("/data/id")],
     version: &[Json("/data/updated_at"), Json("/event/issued_at")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Rootly signs a timestamp followed by the body, with no separator between them. If a body began with a \
              digit, an attacker could move that digit to the end of the timestamp without changing the signature. This \
              is harmless, because the body is a JSON object, which never begins with a digit.",

@@ -23,11 +23,19 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/timestampUTC")],
     events: Events::Each(""),
     handshake: &[Handshake {
-        when: &[When::Present(Json("/callbackId")), When::Present(Json("/verificationKey"))],
+        when: &[
+            When::Present(Json("/callbackId")),
+            When::Present(Json("/verificationKey")),
+        ],
         proof: Proof::Nothing,
         answer: Answer::Kept,
     }],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The source's secret is the key that Salesforce signs with. Salesforce shows that key only once. A request \
              can contain many events. To set up a callback, start with any long random secret, and create the \
              callback. Replace the secret with the `signatureKey` that Salesforce returns. Then find Salesforce's \

@@ -18,7 +18,10 @@ pub(super) const PROVIDER: Provider = Provider {
         Signed::hex(Pair("sanity-webhook-signature", "v1"))
             .encoding(Encoding::Base64UrlUnpadded)
             .signs(&[Part::Timestamp, Part::Lit("."), Part::Body])
-            .timestamp(Timestamp::milliseconds(Pair("sanity-webhook-signature", "t")))
+            .timestamp(Timestamp::milliseconds(Pair(
+                "sanity-webhook-signature",
+                "t",
+            )))
             .refuse_empty_body(),
     ),
     methods: &["POST", "PUT", "PATCH", "DELETE", "GET"],
@@ -27,7 +30,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/_id")],
     version: &[Json("/_updatedAt")],
     retry_horizon: Duration::from_secs(10 * 60),
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "Sanity retries twice within a minute and then gives up. In Sanity, you define the JSON body with a \
              projection, which is a query that selects fields. Include the fields `_id`, `_type` and `_updatedAt`.",
     samples: &[Sample {

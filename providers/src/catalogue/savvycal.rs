@@ -12,13 +12,20 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "SavvyCal",
     docs: "https://developers.savvycal.com/webhooks",
     scheme: Scheme::Signed(
-        Signed::hex(Header("x-savvycal-signature")).prefix("sha256=").encoding(Encoding::HexAnyCase),
+        Signed::hex(Header("x-savvycal-signature"))
+            .prefix("sha256=")
+            .encoding(Encoding::HexAnyCase),
     ),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/payload/id")],
     version: &[Json("/occurred_at")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "SavvyCal expects a quick 200 response and retries with increasing delays. It does not document whether a \
              retry keeps the same id.",
     samples: &[

@@ -12,11 +12,18 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "scrapfly",
     title: "Scrapfly",
     docs: "https://scrapfly.io/docs/scrape-api/webhook",
-    scheme: Scheme::Signed(Signed::hex(Header("x-scrapfly-webhook-signature")).encoding(Encoding::HexUpper)),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-scrapfly-webhook-signature")).encoding(Encoding::HexUpper),
+    ),
     delivery_id: &[Header("x-scrapfly-webhook-id")],
     event_type: &[Json("/event"), Header("x-scrapfly-webhook-resource-type")],
     ordering_key: &[Header("x-scrapfly-webhook-job-id")],
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The delivery id, the Scrapfly job id and the event type are in headers that are not signed. When you \
              create a webhook, Scrapfly sends an unsigned ping, which hookgate rejects.",
     samples: &[

@@ -16,7 +16,11 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "segment",
     title: "Segment",
     docs: "https://www.twilio.com/docs/segment/connections/destinations/catalog/webhooks",
-    scheme: Scheme::Signed(Signed::hex(Header("x-signature")).hash(Hash::Sha1).signs(&[Part::FirstElement])),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-signature"))
+            .hash(Hash::Sha1)
+            .signs(&[Part::FirstElement]),
+    ),
     delivery_id: &[Json("/messageId")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/userId"), Json("/anonymousId")],
@@ -24,7 +28,12 @@ pub(super) const PROVIDER: Provider = Provider {
     events: Events::Each(""),
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(4 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "A request contains up to 4000 events. The signature covers only the first event. The other events are not \
              signed. Segment retries for 4 hours. If you give Segment several URLs, it keeps sending to all of them \
              until one succeeds.",

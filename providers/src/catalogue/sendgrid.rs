@@ -27,10 +27,14 @@ pub(super) const PROVIDER: Provider = Provider {
         Signed::base64(Header("x-twilio-email-event-webhook-signature"))
             .public_key(PublicKey::EcdsaP256)
             .signs(&[Part::Timestamp, Part::Body])
-            .timestamp(Timestamp::seconds(Header("x-twilio-email-event-webhook-timestamp"))),
+            .timestamp(Timestamp::seconds(Header(
+                "x-twilio-email-event-webhook-timestamp",
+            ))),
     ),
     delivery_id: &[Json("/sg_event_id")],
-    id_names: IdNames::Event("https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/event"),
+    id_names: IdNames::Event(
+        "https://www.twilio.com/docs/sendgrid/for-developers/tracking-events/event",
+    ),
     event_type: &[Json("/event")],
     ordering_key: &[Json("/sg_message_id")],
     version: &[Json("/timestamp")],
@@ -38,7 +42,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(86_400),
     // <https://docs.sendgrid.com/for-developers/tracking-events/troubleshooting>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "A request can contain many events. The body ends with a line break, which the signature also covers. \
              Inbound Parse (incoming email) posts a multipart form without an id or type. It signs only if the \
              webhook has a security policy; without one, use the provider `token`. SendGrid retries events for 24 hours. \

@@ -15,16 +15,28 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Sentry",
     docs: "https://docs.sentry.io/organization/integrations/integration-platform/webhooks/",
     scheme: Scheme::Signed(Signed::hex(Header("sentry-hook-signature"))),
-    event_type: &[Join(".", &[Header("sentry-hook-resource"), Json("/action")]), Header("sentry-hook-resource")],
+    event_type: &[
+        Join(".", &[Header("sentry-hook-resource"), Json("/action")]),
+        Header("sentry-hook-resource"),
+    ],
     type_signs: &[
         TypeSign::member("/data/issue", &["issue"]),
         TypeSign::member("/data/error", &["error"]),
         TypeSign::member("/data/installation", &["installation"]),
     ],
-    ordering_key: &[Json("/data/issue/id"), Json("/data/error/event_id"), Json("/installation/uuid")],
+    ordering_key: &[
+        Json("/data/issue/id"),
+        Json("/data/error/event_id"),
+        Json("/installation/uuid"),
+    ],
     version: &[Header("sentry-hook-timestamp")],
     ack_deadline: Duration::from_secs(1),
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Sentry expects a response within one second. After 1000 timeouts in a day, Sentry unsubscribes the \
              webhook from its events.",
     samples: &[Sample {

@@ -19,13 +19,21 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Join("/", &[Json("/webId"), Json("/resource")])],
     events: Events::Each("/value"),
     handshake: &[Handshake {
-        when: &[When::Method("POST"), When::Present(Query("validationtoken"))],
+        when: &[
+            When::Method("POST"),
+            When::Present(Query("validationtoken")),
+        ],
         proof: Proof::Nothing,
         answer: Answer::Text(Query("validationtoken")),
     }],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(60 * 60),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Each request contains your secret in the JSON field `clientState`, so anyone who \
              captures one request can send any event. An event says only that a SharePoint list changed, so fetch the \
              changes from SharePoint's API. SharePoint waits 5 seconds for a response. It retries 5 times, 5 minutes \

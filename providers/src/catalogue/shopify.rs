@@ -28,7 +28,14 @@ macro_rules! by_id {
     ($topic:literal, $kind:literal) => {
         If(
             &Begins(Family("topic"), $topic),
-            &Join("", &[Family("shop-domain"), Lit(concat!("|gid://shopify/", $kind, "/")), Json("/id")]),
+            &Join(
+                "",
+                &[
+                    Family("shop-domain"),
+                    Lit(concat!("|gid://shopify/", $kind, "/")),
+                    Json("/id"),
+                ],
+            ),
         )
     };
 }
@@ -44,9 +51,21 @@ pub(super) const PROVIDER: Provider = Provider {
     id_names: IdNames::Event("https://shopify.dev/docs/apps/build/webhooks/verify-deliveries"),
     event_type: &[Family("topic")],
     type_signs: &[
-        TypeSign::text("/admin_graphql_api_id", "gid://shopify/Order/", &["orders/"]),
-        TypeSign::text("/admin_graphql_api_id", "gid://shopify/Product/", &["products/"]),
-        TypeSign::text("/admin_graphql_api_id", "gid://shopify/Refund/", &["refunds/"]),
+        TypeSign::text(
+            "/admin_graphql_api_id",
+            "gid://shopify/Order/",
+            &["orders/"],
+        ),
+        TypeSign::text(
+            "/admin_graphql_api_id",
+            "gid://shopify/Product/",
+            &["products/"],
+        ),
+        TypeSign::text(
+            "/admin_graphql_api_id",
+            "gid://shopify/Refund/",
+            &["refunds/"],
+        ),
     ],
     ordering_key: &[
         Join("|", &[Family("shop-domain"), Family("resource-id")]),
@@ -63,7 +82,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(4 * 3_600),
     // <https://shopify.dev/docs/apps/build/webhooks/subscribe/https>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Shopify retries 8 times in 4 hours. If all retries fail and the webhook subscription was created through \
              Shopify's API, Shopify deletes the subscription. Shopify expects a response within 5 seconds, including 1 \
              second to connect. It signs with your app's client secret. After you rotate that secret, Shopify may sign \
@@ -176,15 +200,28 @@ mod tests {
     #[test]
     fn a_deletion_has_the_key_of_its_object() {
         let whole = r#"{"id": 7, "admin_graphql_api_id": "gid://shopify/Product/7"}"#;
-        for (topic, body) in
-            [("products/update", whole), ("products/update", r#"{"id": 7}"#), ("products/delete", r#"{"id": 7}"#)]
-        {
-            let headers =
-                [("x-shopify-hmac-sha256", "x"), ("x-shopify-shop-domain", "shop"), ("x-shopify-topic", topic)];
+        for (topic, body) in [
+            ("products/update", whole),
+            ("products/update", r#"{"id": 7}"#),
+            ("products/delete", r#"{"id": 7}"#),
+        ] {
+            let headers = [
+                ("x-shopify-hmac-sha256", "x"),
+                ("x-shopify-shop-domain", "shop"),
+                ("x-shopify-topic", topic),
+            ];
             let headers: Headers = headers.into_iter().collect();
-            let request = Request { method: "POST", url: "/", headers: &headers, body: body.as_bytes() };
+            let request = Request {
+                method: "POST",
+                url: "/",
+                headers: &headers,
+                body: body.as_bytes(),
+            };
             let events = super::PROVIDER.claimed_events(&request);
-            assert_eq!(events[0].ordering_key.as_deref(), Some("shop|gid://shopify/Product/7"));
+            assert_eq!(
+                events[0].ordering_key.as_deref(),
+                Some("shop|gid://shopify/Product/7")
+            );
         }
     }
 }

@@ -18,12 +18,19 @@ pub(super) const PROVIDER: Provider = Provider {
                 Part::Lit("."),
                 Part::Timestamp,
             ])
-            .timestamp(Timestamp::seconds(Header("x-sinch-webhook-signature-timestamp")))
+            .timestamp(Timestamp::seconds(Header(
+                "x-sinch-webhook-signature-timestamp",
+            )))
             .only_if(&[("x-sinch-webhook-signature-algorithm", "HmacSHA256")]),
     ),
     ordering_key: &[Json("/message/conversation_id"), Json("/project_id")],
     version: &[Json("/event_time")],
-    covers: Coverage { body: true, id: false, event_type: false, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: true,
+    },
     quirks: "Use this provider for Sinch's Conversation API and SMS API. Some other Sinch products use different \
              signature schemes. Use the provider `sinch-application` for Voice and Verification, and `sinch-numbers` \
              for Numbers.",
@@ -31,7 +38,10 @@ pub(super) const PROVIDER: Provider = Provider {
         event: "",
         headers: &[
             ("content-type", "application/json"),
-            ("x-sinch-webhook-signature-nonce", "01FJA8B4A7BM43YGWSG9GBV067"),
+            (
+                "x-sinch-webhook-signature-nonce",
+                "01FJA8B4A7BM43YGWSG9GBV067",
+            ),
         ],
         body: r#"{"event_time":"{{now_rfc3339}}","message":{"conversation_id":"{{object}}"}}"#,
         object: "obj_7Yk2Nn5",

@@ -33,17 +33,28 @@ pub(super) const PROVIDER: Provider = Provider {
             .listing(Listing::NamedBehind("Application ", ":"))
             .signs(SIGNS),
     ),
-    delivery_id: &[Join("/", &[Json("/event"), Json("/callid")]), Join("/", &[Json("/event"), Json("/id")])],
+    delivery_id: &[
+        Join("/", &[Json("/event"), Json("/callid")]),
+        Join("/", &[Json("/event"), Json("/id")]),
+    ],
     event_type: &[Json("/event")],
     ordering_key: &[Json("/callid"), Json("/id")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature covers the URL path, but not the host or the query string. For events about calls, Sinch \
              expects instructions in the HTTP response. To supply that response, use a hookgate handler with the \
              option `respond`.",
     samples: &[Sample {
         event: "dice",
-        headers: &[("content-type", "application/json; charset=utf-8"), ("x-timestamp", "{{now_rfc3339}}")],
+        headers: &[
+            ("content-type", "application/json; charset=utf-8"),
+            ("x-timestamp", "{{now_rfc3339}}"),
+        ],
         body: r#"{"event":"dice","callid":"{{object}}-{{id}}","timestamp":"{{now_rfc3339}}","reason":"HANGUP","result":"ANSWERED"}"#,
         object: "call",
     }],

@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/eventType")],
     ordering_key: &[Json("/resourceId")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Use this provider only for Sinch Numbers. Other Sinch products use different signature schemes: see the \
              providers `sinch` and `sinch-application`.",
     samples: &[Sample {

@@ -29,7 +29,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::hex(Header("x-slack-signature"))
             .prefix("v0=")
-            .signs(&[Part::Lit("v0:"), Part::Timestamp, Part::Lit(":"), Part::Body])
+            .signs(&[
+                Part::Lit("v0:"),
+                Part::Timestamp,
+                Part::Lit(":"),
+                Part::Body,
+            ])
             .timestamp(Timestamp::seconds(Header("x-slack-request-timestamp"))),
     ),
     form_payload: Some("payload"),
@@ -37,7 +42,14 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/event_id"),
         Json("/trigger_id"),
         Form("trigger_id"),
-        Join("/", &[Json("/type"), Json("/team_id"), Json("/minute_rate_limited")]),
+        Join(
+            "/",
+            &[
+                Json("/type"),
+                Json("/team_id"),
+                Json("/minute_rate_limited"),
+            ],
+        ),
     ],
     id_names: IdNames::Event("https://docs.slack.dev/apis/events-api/"),
     event_type: &[Json("/event/type"), Json("/type"), Form("command")],
@@ -52,7 +64,11 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/event/event_ts"), Json("/action_ts")],
     handshake: &[
-        Handshake { when: &[When::Is(Form("ssl_check"), "1")], proof: Proof::Nothing, answer: Answer::Empty },
+        Handshake {
+            when: &[When::Is(Form("ssl_check"), "1")],
+            proof: Proof::Nothing,
+            answer: Answer::Empty,
+        },
         Handshake {
             when: &[When::Is(Json("/type"), "url_verification")],
             proof: Proof::Signature,
@@ -61,11 +77,19 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     // For a slash command, Slack shows the response body to the person who typed the command. So the body must be
     // empty.
-    reply: Acknowledgement { status: 200, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 200,
+        body: Some(("text/plain", "")),
+    },
     ack_deadline: Duration::from_secs(3),
     // With its Delayed Events option, Slack makes three quick retries and then retries hourly for 24 hours.
     retry_horizon: Duration::from_secs(25 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Slack expects a response within 3 seconds. It retries three times in six minutes. If your Slack app has \
              the option Delayed Events turned on, Slack then retries hourly for a day. Slash commands and interactions \
              are not retried. Slack also sends unsigned requests with the form field `ssl_check=1`. hookgate responds \
@@ -117,8 +141,10 @@ pub(super) const PROVIDER: Provider = Provider {
     ..super::BUILT_IN
 };
 
-const JSON: &[(&str, &str)] =
-    &[("content-type", "application/json"), ("user-agent", "Slackbot 1.0 (+https://api.slack.com/robots)")];
+const JSON: &[(&str, &str)] = &[
+    ("content-type", "application/json"),
+    ("user-agent", "Slackbot 1.0 (+https://api.slack.com/robots)"),
+];
 const FORM: &[(&str, &str)] = &[
     ("content-type", "application/x-www-form-urlencoded"),
     ("user-agent", "Slackbot 1.0 (+https://api.slack.com/robots)"),

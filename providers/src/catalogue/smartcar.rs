@@ -25,10 +25,18 @@ pub(super) const PROVIDER: Provider = Provider {
     handshake: &[Handshake {
         when: &[When::Is(Json("/eventType"), "VERIFY")],
         proof: Proof::Nothing,
-        answer: Answer::Object(&[("challenge", Member::Mac("", Encoding::Hex, Json("/data/challenge")))]),
+        answer: Answer::Object(&[(
+            "challenge",
+            Member::Mac("", Encoding::Hex, Json("/data/challenge")),
+        )]),
     }],
     ack_deadline: Duration::from_secs(15),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Smartcar checks a webhook's endpoint with a handshake request of the type `VERIFY`, which hookgate \
              responds to. Smartcar activates the webhook only if the response arrives within 15 seconds.",
     samples: &[Sample {

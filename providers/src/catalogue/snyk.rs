@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The event type includes a version number, as in `project_snapshot/v0`.",
     samples: &[Sample {
         event: "project_snapshot/v0",

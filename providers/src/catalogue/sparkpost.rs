@@ -41,7 +41,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     events: Events::Each(""),
     retry_horizon: Duration::from_secs(8 * 3_600),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Each request contains your HTTP Basic credentials or a shared token, so anyone \
              who captures one request can send any event. A request can contain many events. A retry repeats all of \
              them, with the same value in the header `X-MessageSystems-Batch-ID`. Only a 200 response within 10 \

@@ -17,20 +17,51 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "square",
     title: "Square",
     docs: "https://developer.squareup.com/docs/webhooks/step3validate",
-    scheme: Scheme::Signed(Signed::base64(Header("x-square-hmacsha256-signature")).signs(&[Part::Url, Part::Body])),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-square-hmacsha256-signature")).signs(&[Part::Url, Part::Body]),
+    ),
     delivery_id: &[Json("/event_id")],
     id_names: IdNames::Event("https://developer.squareup.com/docs/webhooks/step4manage"),
     event_type: &[Json("/type")],
     ordering_key: &[
-        Join("/", &[Json("/merchant_id"), Lit("order"), Json("/data/object/order_created/order_id")]),
-        Join("/", &[Json("/merchant_id"), Lit("order"), Json("/data/object/order_updated/order_id")]),
-        Join("/", &[Json("/merchant_id"), Lit("order"), Json("/data/object/order_fulfillment_updated/order_id")]),
-        Join("/", &[Json("/merchant_id"), Json("/data/type"), Json("/data/id")]),
+        Join(
+            "/",
+            &[
+                Json("/merchant_id"),
+                Lit("order"),
+                Json("/data/object/order_created/order_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Json("/merchant_id"),
+                Lit("order"),
+                Json("/data/object/order_updated/order_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Json("/merchant_id"),
+                Lit("order"),
+                Json("/data/object/order_fulfillment_updated/order_id"),
+            ],
+        ),
+        Join(
+            "/",
+            &[Json("/merchant_id"), Json("/data/type"), Json("/data/id")],
+        ),
     ],
     version: &[Json("/created_at")],
     // <https://developer.squareup.com/docs/webhooks/troubleshooting>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature covers the request's URL. So the URL that you register with Square must exactly match the \
              source's public URL. Square retries for up to three days. A retry has the same value in the JSON field \
              `event_id`.",

@@ -14,7 +14,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/topic")],
     ordering_key: &[Json("/data/orderId")],
     version: &[Json("/createdOn")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The secret is a hex string, which hookgate decodes before use.",
     samples: &[Sample {
         event: "order.create",

@@ -17,10 +17,20 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::hex(Header("x-statsig-signature"))
             .prefix("v0=")
-            .signs(&[Part::Lit("v0:"), Part::Timestamp, Part::Lit(":"), Part::Body])
-            .timestamp(Timestamp::milliseconds(Header("x-statsig-request-timestamp"))),
+            .signs(&[
+                Part::Lit("v0:"),
+                Part::Timestamp,
+                Part::Lit(":"),
+                Part::Body,
+            ])
+            .timestamp(Timestamp::milliseconds(Header(
+                "x-statsig-request-timestamp",
+            ))),
     ),
-    event_type: &[Join(".", &[Json("/metadata/type"), Json("/metadata/action")]), Json("/eventName")],
+    event_type: &[
+        Join(".", &[Json("/metadata/type"), Json("/metadata/action")]),
+        Json("/eventName"),
+    ],
     ordering_key: &[Json("/metadata/name"), Json("/user/userID")],
     version: &[Json("/timestamp")],
     events: Events::Each("/data"),
@@ -29,7 +39,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Nothing,
         answer: Answer::Json("verification_code", Json("/data/verification_code")),
     }],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "A request can report many changes to your Statsig configuration. Each change is one event and has no id. \
              Statsig sends its exposure events in a different format: the whole body is a JSON array. hookgate treats \
              that array as one event.",

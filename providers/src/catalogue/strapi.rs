@@ -22,7 +22,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/createdAt"), Json("/entry/updatedAt")],
     resends_automatically: false,
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Strapi never retries.",
     samples: &[Sample {
         event: "entry.update",

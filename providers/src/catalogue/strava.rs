@@ -15,17 +15,32 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Strava",
     docs: "https://developers.strava.com/docs/webhooks/",
     scheme: Scheme::Token(Token::at(Query("token"))),
-    delivery_id: &[Join("/", &[Json("/object_id"), Json("/aspect_type"), Json("/event_time")])],
+    delivery_id: &[Join(
+        "/",
+        &[
+            Json("/object_id"),
+            Json("/aspect_type"),
+            Json("/event_time"),
+        ],
+    )],
     event_type: &[Join(".", &[Json("/object_type"), Json("/aspect_type")])],
     ordering_key: &[Json("/owner_id")],
     version: &[Json("/event_time")],
     handshake: &[Handshake {
-        when: &[When::Method("GET"), When::Is(Query("hub.mode"), "subscribe")],
+        when: &[
+            When::Method("GET"),
+            When::Is(Query("hub.mode"), "subscribe"),
+        ],
         proof: Proof::Token(Query("hub.verify_token")),
         answer: Answer::Json("hub.challenge", Query("hub.challenge")),
     }],
     ack_deadline: Duration::from_secs(2),
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Strava expects a response within 2 seconds and makes at most 3 delivery attempts. Requests are not \
              signed.",
     samples: &[Sample {

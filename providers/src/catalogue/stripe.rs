@@ -49,7 +49,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(30 * 86_400),
     // <https://docs.stripe.com/webhooks>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Events may arrive out of order, so an event may show an outdated state of its object, such as an invoice. \
              Fetch the current state from Stripe's API. The JSON field `created` gives an event's time in whole \
              seconds, which is too coarse to order events. Two events may describe the same change. A resent event \
@@ -169,5 +174,8 @@ pub(super) const PROVIDER: Provider = Provider {
 
 const HEADERS: &[(&str, &str)] = &[
     ("content-type", "application/json; charset=utf-8"),
-    ("user-agent", "Stripe/1.0 (+https://stripe.com/docs/webhooks)"),
+    (
+        "user-agent",
+        "Stripe/1.0 (+https://stripe.com/docs/webhooks)",
+    ),
 ];

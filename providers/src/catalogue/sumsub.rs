@@ -8,20 +8,29 @@ use crate::locate::Locate::{Header, Json};
 use crate::scheme::{Algorithm, Hash, Scheme, Signed};
 use crate::{Coverage, Provider, Sample};
 
-const HASHES: &[(&str, Hash)] = &[("HMAC_SHA256_HEX", Hash::Sha256), ("HMAC_SHA512_HEX", Hash::Sha512)];
+const HASHES: &[(&str, Hash)] = &[
+    ("HMAC_SHA256_HEX", Hash::Sha256),
+    ("HMAC_SHA512_HEX", Hash::Sha512),
+];
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "sumsub",
     title: "Sumsub",
     docs: "https://docs.sumsub.com/docs/webhook-manager",
     scheme: Scheme::Signed(
-        Signed::hex(Header("x-payload-digest")).algorithm(Algorithm::HmacNamedIn("x-payload-digest-alg", HASHES)),
+        Signed::hex(Header("x-payload-digest"))
+            .algorithm(Algorithm::HmacNamedIn("x-payload-digest-alg", HASHES)),
     ),
     delivery_id: &[Json("/correlationId")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/applicantId")],
     version: &[Json("/createdAtMs")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "hookgate rejects SHA-1 signatures. In Sumsub, choose SHA-256 or SHA-512 in the webhook's settings.",
     samples: &[Sample {
         event: "applicantReviewed",

@@ -26,7 +26,9 @@ pub(super) const PROVIDER: Provider = Provider {
     ]),
     families: &["webhook-"],
     delivery_id: &[Json("/metadata/uuid"), Family("id")],
-    id_names: IdNames::Event("https://supabase.com/docs/guides/auth/auth-hooks/before-user-created-hook"),
+    id_names: IdNames::Event(
+        "https://supabase.com/docs/guides/auth/auth-hooks/before-user-created-hook",
+    ),
     event_type: &[Json("/metadata/name"), Json("/type")],
     ordering_key: &[
         Join("/", &[Json("/table"), Json("/record/id")]),
@@ -38,7 +40,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(60),
     resends_automatically: false,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Supabase sends two kinds of request: auth hooks and database webhooks. For an auth hook, the HTTP \
              response decides what happens to the user who is being authenticated. A handler that runs after the \
              response cannot make that decision. Supabase retries an auth hook only after a 429 or 503 response with \

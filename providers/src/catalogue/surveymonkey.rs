@@ -14,14 +14,26 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "SurveyMonkey",
     docs: "https://developer.surveymonkey.com/api/v3/#webhooks",
     scheme: Scheme::Signed(
-        Signed::base64(Header("sm-signature")).hash(Hash::Sha1).key(KeyForm::Joined("&")).named_in(Header("sm-apikey")),
+        Signed::base64(Header("sm-signature"))
+            .hash(Hash::Sha1)
+            .key(KeyForm::Joined("&"))
+            .named_in(Header("sm-apikey")),
     ),
     delivery_id: &[Json("/event_id")],
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/object_id")],
     version: &[Json("/event_datetime")],
-    handshake: &[Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty }],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    handshake: &[Handshake {
+        when: &[When::Method("HEAD")],
+        proof: Proof::Nothing,
+        answer: Answer::Empty,
+    }],
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "hookgate's support for this provider is based on third-party implementations. Send a test event to \
              confirm that it works.",
     samples: &[Sample {

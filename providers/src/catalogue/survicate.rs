@@ -16,7 +16,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(Signed::hex(Header("hmac"))),
     event_type: &[Json("/event/type"), Json("/event")],
     ordering_key: &[Json("/data/survey/id"), Json("/survey/id")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature is assumed to be hex-encoded, but this has not been verified. Confirm it with a test event \
              before you rely on it.",
     samples: &[Sample {

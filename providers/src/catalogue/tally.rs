@@ -17,7 +17,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/data/formId")],
     version: &[Json("/createdAt")],
     retry_horizon: Duration::from_secs(2 * 86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Signing is optional in Tally, so make sure to set a secret for the webhook there. Tally retries for about \
              a day.",
     samples: &[Sample {

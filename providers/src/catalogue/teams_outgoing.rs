@@ -12,14 +12,23 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "teams-outgoing",
     title: "Microsoft Teams (outgoing webhook)",
     docs: "https://learn.microsoft.com/en-us/microsoftteams/platform/webhooks-and-connectors/how-to/add-outgoing-webhook",
-    scheme: Scheme::Signed(Signed::base64(Header("authorization")).prefix("HMAC ").key(KeyForm::Base64)),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("authorization"))
+            .prefix("HMAC ")
+            .key(KeyForm::Base64),
+    ),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/conversation/id")],
     version: &[Json("/timestamp")],
     ack_deadline: Duration::from_secs(5),
     resends_automatically: false,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Teams expects a chat message as the response, within 5 seconds. It never retries.",
     samples: &[Sample {
         event: "message",

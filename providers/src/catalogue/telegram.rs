@@ -61,7 +61,12 @@ pub(super) const PROVIDER: Provider = Provider {
         Json("/my_chat_member/date"),
         Json("/chat_member/date"),
     ],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Each request contains your secret token in a header, so anyone who captures one \
              request can send any event. The JSON body has two fields. One is `update_id`. The name of the other, such \
              as `message`, is used as the event type. A retry keeps its `update_id`.",

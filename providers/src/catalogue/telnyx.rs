@@ -26,13 +26,20 @@ pub(super) const PROVIDER: Provider = Provider {
             .timestamp(Timestamp::seconds(Header("telnyx-timestamp"))),
     ),
     delivery_id: &[Json("/data/id")],
-    id_names: IdNames::Event("https://developers.telnyx.com/docs/messaging/messages/receiving-webhooks"),
+    id_names: IdNames::Event(
+        "https://developers.telnyx.com/docs/messaging/messages/receiving-webhooks",
+    ),
     event_type: &[Json("/data/event_type")],
     ordering_key: &[Json("/data/payload/call_leg_id"), Json("/data/payload/id")],
     version: &[Json("/data/occurred_at")],
     volatile: &["/meta/attempt", "/meta/delivered_to"],
     ack_deadline: Duration::from_secs(2),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Telnyx expects a response within 2 seconds. It makes up to three delivery attempts per URL. If they fail \
              and you have given Telnyx a failover URL, it switches to that URL. Telnyx does not document whether a \
              retry keeps the same id.",

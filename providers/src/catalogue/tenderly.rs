@@ -12,17 +12,24 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Tenderly",
     docs: "https://docs.tenderly.co/alerts/webhooks",
     scheme: Scheme::Signed(
-        Signed::hex(Header("x-tenderly-signature")).signs(&[Part::Body, Part::Timestamp]).timestamp(Timestamp {
-            at: Header("date"),
-            unit: Unit::Rfc2822,
-            tolerance_s: 300,
-            ahead_s: 0,
-        }),
+        Signed::hex(Header("x-tenderly-signature"))
+            .signs(&[Part::Body, Part::Timestamp])
+            .timestamp(Timestamp {
+                at: Header("date"),
+                unit: Unit::Rfc2822,
+                tolerance_s: 300,
+                ahead_s: 0,
+            }),
     ),
     delivery_id: &[Json("/id")],
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/transaction/hash")],
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "The signature covers the body and the standard HTTP header `Date`. Some proxies replace that header, \
              which makes the signature invalid.",
     samples: &[Sample {

@@ -21,7 +21,12 @@ pub(super) const PROVIDER: Provider = Provider {
     }],
     // <https://developer.hashicorp.com/terraform/cloud-docs/api-docs/notification-configurations>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "When you enable a webhook (a \"notification configuration\" in Terraform), Terraform sends a request to \
              check the endpoint. It expects a success response.",
     samples: &[Sample {

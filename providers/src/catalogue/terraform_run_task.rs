@@ -25,7 +25,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Terraform expects a 200 response at once. Send the task's result later, to the URL in the request's JSON \
              field `task_result_callback_url`. Terraform's notifications use a different signature scheme than its run \
              tasks. For notifications, use the provider `terraform`.",

@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event")],
     ordering_key: &[Json("/user_openid")],
     version: &[Json("/create_time")],
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "The body's JSON field `content` is a string that itself contains JSON. TikTok retries for 72 hours.",
     samples: &[Sample {
         event: "authorization.removed",

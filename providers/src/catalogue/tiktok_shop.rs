@@ -13,16 +13,26 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "TikTok Shop",
     docs: "https://partner.tiktokshop.com/docv2/page/tts-webhooks-overview",
     scheme: Scheme::Signed(
-        Signed::hex(Header("authorization")).key(KeyForm::Named).signs(&[Part::KeyName, Part::Body]),
+        Signed::hex(Header("authorization"))
+            .key(KeyForm::Named)
+            .signs(&[Part::KeyName, Part::Body]),
     ),
     delivery_id: &[Json("/tts_notification_id")],
     event_type: &[Json("/type")],
     ordering_key: &[Json("/data/order_id"), Json("/shop_id")],
     version: &[Json("/timestamp")],
-    reply: Acknowledgement { status: 200, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 200,
+        body: Some(("text/plain", "")),
+    },
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(16 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "TikTok Shop expects an empty 200 response within 3 seconds. Event types are numbers.",
     samples: &[Sample {
         event: "1",

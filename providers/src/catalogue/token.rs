@@ -8,25 +8,35 @@ use crate::locate::Locate::{self, Form, Header, Json, Query};
 use crate::scheme::{Scheme, Token};
 use crate::{Coverage, IdNames, Provider, Sample};
 
-const DOCS: &str =
-    "https://github.com/hookgate/hookgate/blob/main/docs/receive/custom-senders.md#authenticate-with-a-token";
+const DOCS: &str = "https://github.com/hookgate/hookgate/blob/main/docs/receive/custom-senders.md#authenticate-with-a-token";
 const BEARER: Token = Token::at(Header("authorization")).prefix("Bearer ");
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "token",
     title: "A plain token",
     docs: DOCS,
-    scheme: Scheme::FirstCarried(&[Scheme::Token(BEARER), Scheme::Token(Token::at(Query("token")))]),
+    scheme: Scheme::FirstCarried(&[
+        Scheme::Token(BEARER),
+        Scheme::Token(Token::at(Query("token"))),
+    ]),
     delivery_id: &[Header("idempotency-key")],
     id_names: IdNames::Event(DOCS),
     event_type: &[Json("/type"), Form("type")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "For scripts, jobs in CI and senders that cannot sign. Requests are not signed: anyone who has the token \
              can send any event. The token goes into `Authorization: Bearer` or `?token=`, unless the source's \
              `token_in` names another header or parameter. Without the header `Idempotency-Key`, every request runs.",
     samples: &[Sample {
         event: "deploy",
-        headers: &[("content-type", "application/json"), ("idempotency-key", "{{id}}")],
+        headers: &[
+            ("content-type", "application/json"),
+            ("idempotency-key", "{{id}}"),
+        ],
         body: r#"{"type":"deploy","ref":"{{object}}"}"#,
         object: "main",
     }],
@@ -47,6 +57,9 @@ impl Provider {
             Header(_) | Query(_) => Token::at(place),
             _ => return None,
         };
-        Some(Self { scheme: Scheme::Token(token), ..PROVIDER })
+        Some(Self {
+            scheme: Scheme::Token(token),
+            ..PROVIDER
+        })
     }
 }

@@ -13,14 +13,21 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Travis CI",
     docs: "https://docs.travis-ci.com/user/notifications/#configuring-webhook-notifications",
     scheme: Scheme::Signed(
-        Signed::base64(Header("signature")).public_key(PublicKey::Rsa(Hash::Sha1)).signs(&[Part::At(Form("payload"))]),
+        Signed::base64(Header("signature"))
+            .public_key(PublicKey::Rsa(Hash::Sha1))
+            .signs(&[Part::At(Form("payload"))]),
     ),
     form_payload: Some("payload"),
     event_type: &[Json("/type")],
     ordering_key: &[Json("/id")],
     version: &[Json("/finished_at")],
     resends_automatically: false,
-    covers: Coverage { body: false, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "The body is a form, and only its field `payload` is signed. The other fields are not signed. Travis CI \
              does not document any retries. Download Travis CI's public key over HTTPS, and configure it as the \
              source's secret.",

@@ -13,15 +13,30 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "trello",
     title: "Trello",
     docs: "https://developer.atlassian.com/cloud/trello/guides/rest-api/webhooks/",
-    scheme: Scheme::Signed(Signed::base64(Header("x-trello-webhook")).hash(Hash::Sha1).signs(&[Part::Body, Part::Url])),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-trello-webhook"))
+            .hash(Hash::Sha1)
+            .signs(&[Part::Body, Part::Url]),
+    ),
     delivery_id: &[Json("/action/id")],
-    id_names: IdNames::Event("https://developer.atlassian.com/cloud/trello/guides/rest-api/webhooks/"),
+    id_names: IdNames::Event(
+        "https://developer.atlassian.com/cloud/trello/guides/rest-api/webhooks/",
+    ),
     event_type: &[Json("/action/type")],
     ordering_key: &[Json("/action/data/card/id"), Json("/action/data/board/id")],
     version: &[Json("/action/date")],
-    handshake: &[Handshake { when: &[When::Method("HEAD")], proof: Proof::Nothing, answer: Answer::Empty }],
+    handshake: &[Handshake {
+        when: &[When::Method("HEAD")],
+        proof: Proof::Nothing,
+        answer: Answer::Empty,
+    }],
     retry_horizon: Duration::from_secs(3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The signature covers the body and the callback URL that you register with Trello. Trello retries after \
              30, 60 and 120 seconds. After a 410 response, Trello deletes the webhook.",
     samples: &[

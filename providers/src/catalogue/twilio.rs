@@ -34,12 +34,24 @@ pub(super) const PROVIDER: Provider = Provider {
         Header("i-twilio-idempotency-token"),
         // A call ends once, and its status callbacks are numbered. Other requests during a call may be alike, as when
         // the caller presses the same key twice.
-        If(&OneOf(Form("CallStatus"), &["completed", "busy", "failed", "no-answer", "canceled"]), &CALL_STATUS),
+        If(
+            &OneOf(
+                Form("CallStatus"),
+                &["completed", "busy", "failed", "no-answer", "canceled"],
+            ),
+            &CALL_STATUS,
+        ),
         If(&Has(Form("SequenceNumber")), &CALL_STATUS),
         Join("/", &[Form("MessageStatus"), Form("MessageSid")]),
         Join("/", &[Form("SmsStatus"), Form("MessageSid")]),
     ],
-    event_type: &[Form("MessageStatus"), Form("CallStatus"), Form("SmsStatus"), Form("EventType"), Json("/type")],
+    event_type: &[
+        Form("MessageStatus"),
+        Form("CallStatus"),
+        Form("SmsStatus"),
+        Form("EventType"),
+        Json("/type"),
+    ],
     ordering_key: &[
         Form("MessageSid"),
         Form("CallSid"),
@@ -49,10 +61,18 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Form("SequenceNumber"), Json("/time")],
     events: Events::Each(""),
-    reply: Acknowledgement { status: 200, body: Some(("text/xml", "<Response/>")) },
+    reply: Acknowledgement {
+        status: 200,
+        body: Some(("text/xml", "<Response/>")),
+    },
     ack_deadline: Duration::from_secs(15),
     retry_horizon: Duration::from_secs(4 * 3_600),
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Twilio's Event Streams product retries after an error response, for up to 4 hours. By default, other \
              Twilio products do not retry after an error response. Requests have no timestamp. The signature covers \
              the request's URL. So the URL that you register with Twilio must exactly match the source's public URL. \

@@ -21,21 +21,42 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::hex(Header("twitch-eventsub-message-signature"))
             .prefix("sha256=")
-            .signs(&[Part::Header("twitch-eventsub-message-id"), Part::Timestamp, Part::Body])
+            .signs(&[
+                Part::Header("twitch-eventsub-message-id"),
+                Part::Timestamp,
+                Part::Body,
+            ])
             .timestamp(Timestamp::rfc3339(Header("twitch-eventsub-message-timestamp")).within(600)),
     ),
     delivery_id: &[Header("twitch-eventsub-message-id")],
     id_names: IdNames::Event("https://dev.twitch.tv/docs/eventsub/handling-webhook-events/"),
-    event_type: &[If(&IsNot(Json("/subscription/status"), "enabled"), &Lit("revocation")), Json("/subscription/type")],
-    ordering_key: &[Json("/subscription/condition/broadcaster_user_id"), Json("/subscription/id")],
+    event_type: &[
+        If(
+            &IsNot(Json("/subscription/status"), "enabled"),
+            &Lit("revocation"),
+        ),
+        Json("/subscription/type"),
+    ],
+    ordering_key: &[
+        Json("/subscription/condition/broadcaster_user_id"),
+        Json("/subscription/id"),
+    ],
     handshake: &[Handshake {
-        when: &[When::Is(Json("/subscription/status"), "webhook_callback_verification_pending")],
+        when: &[When::Is(
+            Json("/subscription/status"),
+            "webhook_callback_verification_pending",
+        )],
         proof: Proof::Signature,
         answer: Answer::Text(Json("/challenge")),
     }],
     // <https://dev.twitch.tv/docs/eventsub/handling-webhook-events/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Twitch revokes a subscription if deliveries fail or responses are too slow. hookgate gives the message \
              that announces this the event type `revocation`.",
     samples: &[Sample {

@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ordering_key: &[Json("/form_response/token")],
     version: &[Json("/form_response/submitted_at")],
     retry_horizon: Duration::from_secs(10 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "A 404 or 410 response disables the webhook at once. After a 408, 423, 429 or 503 response, Typeform \
              retries for 10 hours. After other errors, it retries about 5 times.",
     samples: &[

@@ -17,9 +17,17 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/event_type")],
     ordering_key: &[Json("/meta/resource_id"), Json("/resource_href")],
     version: &[Json("/event_time")],
-    reply: Acknowledgement { status: 200, body: Some(("text/plain", "")) },
+    reply: Acknowledgement {
+        status: 200,
+        body: Some(("text/plain", "")),
+    },
     retry_horizon: Duration::from_secs(60 * 60),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Uber expects an empty 200 response. It makes seven delivery attempts and doubles the delay each time. If \
              an event announces a new order, a 200 response does not accept that order. You must accept it through \
              Uber's API within 11.5 minutes.",

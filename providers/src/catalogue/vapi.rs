@@ -20,7 +20,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/message/type")],
     ordering_key: &[Json("/message/call/id")],
     version: &[Json("/message/timestamp")],
-    covers: Coverage { body: false, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: false,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Requests are not signed. Each request contains your secret in a header, so anyone who captures one \
              request can send any event. For the event types `assistant-request`, `tool-calls` and \
              `transfer-destination-request`, Vapi expects a result in the HTTP response. To supply that response, use \

@@ -25,7 +25,12 @@ pub(super) const PROVIDER: Provider = Provider {
     retry_horizon: Duration::from_secs(24 * 3_600),
     // <https://vercel.com/docs/webhooks/webhooks-api>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The webhooks of a Vercel integration are signed with the integration's client secret. The webhooks of an \
              account use a different secret. hookgate checks no timestamp, so it can detect a replayed request only by \
              its delivery id. Vercel retries for up to 24 hours.",

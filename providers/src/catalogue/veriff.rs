@@ -13,7 +13,12 @@ pub(super) const PROVIDER: Provider = Provider {
     event_type: &[Json("/action"), Json("/status")],
     ordering_key: &[Json("/id"), Json("/verification/id")],
     version: &[Json("/verification/decisionTime")],
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Events have no id, so hookgate handles a retry as a new event.",
     samples: &[Sample {
         event: "submitted",

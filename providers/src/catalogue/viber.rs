@@ -24,7 +24,12 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The delivery id is the JSON field `message_token`, a number larger than 2^53. A floating-point value \
              could round such a number, so hookgate reads it as text.",
     samples: &[Sample {

@@ -20,11 +20,20 @@ pub(super) const PROVIDER: Provider = Provider {
         issued_within_s: Some(300),
         ..Jwt::hs256(TokenPlace::Header("authorization", "Bearer "))
     }),
-    delivery_id: &[Join("/", &[Json("/status"), Json("/message_uuid")]), Json("/message_uuid"), Json("/uuid")],
+    delivery_id: &[
+        Join("/", &[Json("/status"), Json("/message_uuid")]),
+        Json("/message_uuid"),
+        Json("/uuid"),
+    ],
     event_type: &[Json("/status"), Json("/message_type")],
     ordering_key: &[Json("/message_uuid"), Json("/conversation_uuid")],
     version: &[Json("/timestamp")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Vonage's older signed SMS webhooks use a different signature scheme. Use the provider `vonage-sms` for \
              them.",
     samples: &[Sample {

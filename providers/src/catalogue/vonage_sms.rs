@@ -25,11 +25,23 @@ pub(super) const PROVIDER: Provider = Provider {
         Join("/", &[Query("messageId"), Query("status")]),
         Query("messageId"),
     ],
-    event_type: &[Form("status"), Form("type"), Json("/status"), Json("/type"), Query("status"), Query("type")],
+    event_type: &[
+        Form("status"),
+        Form("type"),
+        Json("/status"),
+        Json("/type"),
+        Query("status"),
+        Query("type"),
+    ],
     ordering_key: &[Form("messageId"), Json("/messageId"), Query("messageId")],
     version: &[Form("timestamp"), Json("/timestamp"), Query("timestamp")],
     retry_horizon: Duration::from_secs(86400),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "The signature uses MD5 unless you choose another signature method in your Vonage account's settings. The \
              parts of a long SMS arrive in separate requests.",
     samples: &[Sample {

@@ -25,7 +25,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     event_type: &[Join(".", &[Json("/resource"), Json("/event")])],
     ordering_key: &[Json("/data/roomId")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The top-level JSON field `id` identifies the webhook, not the event. An event such as \
              `memberships.updated` can have the same body as an earlier one, and nothing shows whether it is a retry. \
              So hookgate handles each such request.",

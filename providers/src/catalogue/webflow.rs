@@ -33,7 +33,14 @@ pub(super) const PROVIDER: Provider = Provider {
     delivery_id: &[
         If(&Has(Json("/payload/lastUpdated")), &ID),
         If(
-            &OneOf(Json("/triggerType"), &["form_submission", "collection_item_created", "collection_item_deleted"]),
+            &OneOf(
+                Json("/triggerType"),
+                &[
+                    "form_submission",
+                    "collection_item_created",
+                    "collection_item_deleted",
+                ],
+            ),
             &ID,
         ),
         If(&OneOf(Json("/triggerType"), &["ecomm_new_order"]), &ORDER),
@@ -48,7 +55,12 @@ pub(super) const PROVIDER: Provider = Provider {
     ],
     version: &[Json("/payload/submittedAt"), Json("/payload/lastUpdated")],
     retry_horizon: Duration::from_secs(3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Webhooks created in Webflow's dashboard are not signed, so create your webhooks through Webflow's API. \
              Some events, such as `ecomm_inventory_changed` and `ecomm_order_changed`, can have the same body as an \
              earlier one. hookgate treats such a request as a duplicate only if its signed time is the same too, so it \

@@ -10,23 +10,37 @@ use crate::locate::Locate::{Header, Query};
 use crate::scheme::{Algorithm, Hash, Scheme, Signed};
 use crate::{Acknowledgement, Coverage, Provider, Sample};
 
-const HASHES: &[(&str, Hash)] =
-    &[("sha256", Hash::Sha256), ("sha1", Hash::Sha1), ("sha384", Hash::Sha384), ("sha512", Hash::Sha512)];
+const HASHES: &[(&str, Hash)] = &[
+    ("sha256", Hash::Sha256),
+    ("sha1", Hash::Sha1),
+    ("sha384", Hash::Sha384),
+    ("sha512", Hash::Sha512),
+];
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "websub",
     title: "WebSub (YouTube and other feeds)",
     docs: "https://www.w3.org/TR/websub/",
-    scheme: Scheme::Signed(Signed::hex(Header("x-hub-signature")).algorithm(Algorithm::HmacLabelled(HASHES))),
+    scheme: Scheme::Signed(
+        Signed::hex(Header("x-hub-signature")).algorithm(Algorithm::HmacLabelled(HASHES)),
+    ),
     handshake: &[Handshake {
         when: &[When::Method("GET"), When::Present(Query("hub.challenge"))],
         proof: Proof::Token(Query("hub.topic")),
         answer: Answer::Text(Query("hub.challenge")),
     }],
-    refusal: Acknowledgement { status: 404, body: None },
+    refusal: Acknowledgement {
+        status: 404,
+        body: None,
+    },
     // <https://www.w3.org/TR/websub/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "The body is XML, which hookgate does not parse. So events have no id, and a duplicate is handled again. \
              Your handler can detect duplicates only by comparing whole bodies. Add each topic (a feed that you \
              subscribe to) to the source's secrets as `verify:TOPIC`. A handshake for any other topic gets a 404 \

@@ -12,17 +12,27 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "wise",
     title: "Wise",
     docs: "https://docs.wise.com/guides/developer/webhooks/event-handling",
-    scheme: Scheme::Signed(Signed::base64(Header("x-signature-sha256")).public_key(PublicKey::Rsa(Hash::Sha256))),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-signature-sha256")).public_key(PublicKey::Rsa(Hash::Sha256)),
+    ),
     delivery_id: &[Header("x-delivery-id")],
     id_names: IdNames::Event("https://docs.wise.com/guides/developer/webhooks/event-handling"),
     event_type: &[Json("/event_type")],
-    ordering_key: &[Join("/", &[Json("/data/resource/type"), Json("/data/resource/id")])],
+    ordering_key: &[Join(
+        "/",
+        &[Json("/data/resource/type"), Json("/data/resource/id")],
+    )],
     version: &[Json("/data/occurred_at")],
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(14 * 86_400),
     // <https://docs.wise.com/guides/developer/webhooks/event-handling>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: false,
+    },
     quirks: "Wise makes at most 25 delivery attempts in two weeks. After some response statuses, such as 400, it makes \
              only 3 attempts. The source's secret is Wise's public key. Wise's sandbox and production environments \
              have different keys. A retry is assumed to keep the same delivery id, but this has not been verified.",

@@ -18,7 +18,12 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Jwt(Jwt::rs256(TokenPlace::Body)),
     ack_deadline: Duration::from_secs(1),
     retry_horizon: Duration::from_secs(2 * 86_400),
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "Wix expects a 200 response within 1.25 seconds. It retries 12 times over two days.",
     samples: &[Sample {
         event: "",

@@ -18,10 +18,19 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "woocommerce",
     title: "WooCommerce",
     docs: "https://woocommerce.com/document/webhooks/",
-    scheme: Scheme::Signed(Signed::base64(Header("x-wc-webhook-signature")).key(KeyForm::HtmlEscaped)),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-wc-webhook-signature")).key(KeyForm::HtmlEscaped),
+    ),
     event_type: &[Header("x-wc-webhook-topic")],
     ordering_key: &[
-        Join("/", &[Header("x-wc-webhook-source"), Header("x-wc-webhook-resource"), Json("/id")]),
+        Join(
+            "/",
+            &[
+                Header("x-wc-webhook-source"),
+                Header("x-wc-webhook-resource"),
+                Json("/id"),
+            ],
+        ),
         Join("/", &[Header("x-wc-webhook-resource"), Json("/id")]),
     ],
     version: &[Json("/date_modified_gmt")],
@@ -38,7 +47,12 @@ pub(super) const PROVIDER: Provider = Provider {
     resends_automatically: false,
     // <https://woocommerce.com/document/webhooks/>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: false, event_type: false, time: false },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: false,
+        time: false,
+    },
     quirks: "WooCommerce does not retry, and it disables the webhook after 5 failures in a row. Events have no usable \
              id, so your handler must detect duplicates itself, by comparing the JSON field `date_modified_gmt`. \
              Response statuses from 200 to 302 count as success.",

@@ -23,7 +23,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/data/updated_at")],
     // <https://workos.com/docs/events/data-syncing/webhooks>
     reply: super::ANY_2XX,
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Events may arrive out of order. To find which of two events is newer, compare their JSON field \
              `/data/updated_at`.",
     samples: &[Sample {

@@ -16,13 +16,21 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Worldpay (Access)",
     docs: "https://developer.worldpay.com/products/events/signature",
     scheme: Scheme::Signed(
-        Signed::hex(Header("event-signature")).key(KeyForm::Named).listing(Listing::Named(",", "/")).prefix("SHA256/"),
+        Signed::hex(Header("event-signature"))
+            .key(KeyForm::Named)
+            .listing(Listing::Named(",", "/"))
+            .prefix("SHA256/"),
     ),
     delivery_id: &[Json("/eventId")],
     event_type: &[Json("/eventDetails/type")],
     ordering_key: &[Json("/eventDetails/transactionReference")],
     version: &[Json("/eventTimestamp")],
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "Ask your Worldpay implementation manager to turn on signing and to give you the signing key. The header \
              `Event-Signature` can contain signatures from several keys, in any order.",
     samples: &[

@@ -19,7 +19,9 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "x-twitter",
     title: "X",
     docs: "https://docs.x.com/x-api/webhooks/introduction",
-    scheme: Scheme::Signed(Signed::base64(Header("x-twitter-webhooks-signature")).prefix("sha256=")),
+    scheme: Scheme::Signed(
+        Signed::base64(Header("x-twitter-webhooks-signature")).prefix("sha256="),
+    ),
     delivery_id: &[
         Json("/tweet_create_events/0/id_str"),
         Json("/direct_message_events/0/id"),
@@ -36,10 +38,18 @@ pub(super) const PROVIDER: Provider = Provider {
     handshake: &[Handshake {
         when: &[When::Method("GET"), When::Present(Query("crc_token"))],
         proof: Proof::Nothing,
-        answer: Answer::Object(&[("response_token", Member::Mac("sha256=", Encoding::Base64, Query("crc_token")))]),
+        answer: Answer::Object(&[(
+            "response_token",
+            Member::Mac("sha256=", Encoding::Base64, Query("crc_token")),
+        )]),
     }],
     ack_deadline: Duration::from_secs(3),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "X expects a 200 response within 3 seconds. Every 30 to 60 minutes, X checks the endpoint with a \
              handshake, which it calls a challenge-response check (CRC). The endpoint's URL must use HTTPS and must \
              not include a port.",

@@ -16,7 +16,15 @@ pub(super) const PROVIDER: Provider = Provider {
     title: "Xero",
     docs: "https://developer.xero.com/documentation/guides/webhooks/overview/",
     scheme: Scheme::Signed(Signed::base64(Header("x-xero-signature"))),
-    delivery_id: &[Join("/", &[Json("/tenantId"), Json("/resourceId"), Json("/eventType"), Json("/eventDateUtc")])],
+    delivery_id: &[Join(
+        "/",
+        &[
+            Json("/tenantId"),
+            Json("/resourceId"),
+            Json("/eventType"),
+            Json("/eventDateUtc"),
+        ],
+    )],
     event_type: &[Join(".", &[Json("/eventCategory"), Json("/eventType")])],
     ordering_key: &[Join("/", &[Json("/tenantId"), Json("/resourceId")])],
     version: &[Root("/lastEventSequence")],
@@ -30,11 +38,22 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Empty,
     }],
-    reply: Acknowledgement { status: 200, body: Some(("text/plain", "")) },
-    refusal: Acknowledgement { status: 401, body: Some(("", "")) },
+    reply: Acknowledgement {
+        status: 200,
+        body: Some(("text/plain", "")),
+    },
+    refusal: Acknowledgement {
+        status: 401,
+        body: Some(("", "")),
+    },
     ack_deadline: Duration::from_secs(5),
     retry_horizon: Duration::from_secs(86_400),
-    covers: Coverage { body: true, id: true, event_type: true, time: false },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: false,
+    },
     quirks: "The source's secret is Xero's webhook key. It looks like base64, but hookgate uses it as plain text. All \
              responses, including rejections, must have no body and no cookies. Xero deactivates a webhook after 24 \
              hours of failures. Events have no id, so hookgate builds one from the event's type, its time and the \

@@ -24,7 +24,9 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::base64(Header("x-zendesk-webhook-signature"))
             .signs(&[Part::Timestamp, Part::Body])
-            .timestamp(Timestamp::rfc3339(Header("x-zendesk-webhook-signature-timestamp"))),
+            .timestamp(Timestamp::rfc3339(Header(
+                "x-zendesk-webhook-signature-timestamp",
+            ))),
     ),
     methods: &["POST", "PUT", "PATCH", "DELETE", "GET"],
     delivery_id: &[
@@ -37,7 +39,12 @@ pub(super) const PROVIDER: Provider = Provider {
     version: &[Json("/detail/updated_at")],
     ack_deadline: Duration::from_secs(12),
     retry_horizon: Duration::from_secs(3_600),
-    covers: Coverage { body: true, id: false, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: false,
+        event_type: true,
+        time: true,
+    },
     quirks: "If a Zendesk trigger sends the webhook, you define the body yourself. hookgate tells the events of a \
              trigger apart by the header `x-zendesk-webhook-invocation-id`, which is not signed. Two of them may have \
              the same body, so leave `replay_guard` at `flag`. Some requests have no body. Zendesk retries up to 3 \

@@ -20,13 +20,39 @@ pub(super) const PROVIDER: Provider = Provider {
     scheme: Scheme::Signed(
         Signed::hex(Header("x-zm-signature"))
             .prefix("v0=")
-            .signs(&[Part::Lit("v0:"), Part::Timestamp, Part::Lit(":"), Part::Body])
+            .signs(&[
+                Part::Lit("v0:"),
+                Part::Timestamp,
+                Part::Lit(":"),
+                Part::Body,
+            ])
             .timestamp(Timestamp::seconds(Header("x-zm-request-timestamp"))),
     ),
     delivery_id: &[
-        Join("/", &[Json("/event"), Json("/payload/object/uuid"), Json("/event_ts")]),
-        Join("/", &[Json("/event"), Json("/payload/object/call_id"), Json("/event_ts")]),
-        Join("/", &[Json("/event"), Json("/payload/object/id"), Json("/event_ts")]),
+        Join(
+            "/",
+            &[
+                Json("/event"),
+                Json("/payload/object/uuid"),
+                Json("/event_ts"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Json("/event"),
+                Json("/payload/object/call_id"),
+                Json("/event_ts"),
+            ],
+        ),
+        Join(
+            "/",
+            &[
+                Json("/event"),
+                Json("/payload/object/id"),
+                Json("/event_ts"),
+            ],
+        ),
     ],
     event_type: &[Json("/event")],
     ordering_key: &[
@@ -41,12 +67,20 @@ pub(super) const PROVIDER: Provider = Provider {
         proof: Proof::Signature,
         answer: Answer::Object(&[
             ("plainToken", Member::Echo(Json("/payload/plainToken"))),
-            ("encryptedToken", Member::Mac("", Encoding::Hex, Json("/payload/plainToken"))),
+            (
+                "encryptedToken",
+                Member::Mac("", Encoding::Hex, Json("/payload/plainToken")),
+            ),
         ]),
     }],
     ack_deadline: Duration::from_secs(3),
     retry_horizon: Duration::from_secs(2 * 3_600),
-    covers: Coverage { body: true, id: true, event_type: true, time: true },
+    covers: Coverage {
+        body: true,
+        id: true,
+        event_type: true,
+        time: true,
+    },
     quirks: "Zoom checks the endpoint with a handshake every 72 hours. Only a 200 or 204 response within 3 seconds \
              counts as success. Zoom retries after 5, 20 and 60 minutes.",
     samples: &[

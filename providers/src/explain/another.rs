@@ -8,8 +8,14 @@ use crate::Provider;
 /// The maximum number of providers named in a finding.
 const MOST: usize = 5;
 /// Header names that are too common to identify a provider.
-pub(super) const COMMON: [&str; 6] =
-    ["authorization", "signature", "x-signature", "x-webhook-signature", "webhook-signature", "x-timestamp"];
+pub(super) const COMMON: [&str; 6] = [
+    "authorization",
+    "signature",
+    "x-signature",
+    "x-webhook-signature",
+    "webhook-signature",
+    "x-timestamp",
+];
 
 /// Finds other providers that would accept the request if they were configured with this source's secrets.
 pub(super) fn signed(trial: &Trial<'_>) -> Option<Finding> {
@@ -27,20 +33,31 @@ pub(super) fn carried(refused: &Refused<'_>) -> Option<Finding> {
     let own = signature_fields::of(refused.provider, request);
     let is_own = |name: &String| own.iter().any(|places| places.headers.contains(name));
     let is_carried = |provider: &Provider| {
-        signature_fields::of(provider, request).iter().any(|places| {
-            let is_distinctive = |name: &String| {
-                !COMMON.contains(&name.as_str()) && !is_own(name) && signature_fields::carries(request, name)
-            };
-            !places.headers.is_empty()
-                && places.missing(request).next().is_none()
-                && places.headers.iter().any(is_distinctive)
-        })
+        signature_fields::of(provider, request)
+            .iter()
+            .any(|places| {
+                let is_distinctive = |name: &String| {
+                    !COMMON.contains(&name.as_str())
+                        && !is_own(name)
+                        && signature_fields::carries(request, name)
+                };
+                !places.headers.is_empty()
+                    && places.missing(request).next().is_none()
+                    && places.headers.iter().any(is_distinctive)
+            })
     };
     let names = named(refused, is_carried);
     (!names.is_empty()).then_some(Finding::HeadersOfAnother { names })
 }
 
 fn named(refused: &Refused<'_>, is_it: impl Fn(&Provider) -> bool) -> Vec<&'static str> {
-    let others = refused.others.iter().filter(|other| other.name != refused.provider.name);
-    others.filter(|other| is_it(other)).map(|other| other.name).take(MOST).collect()
+    let others = refused
+        .others
+        .iter()
+        .filter(|other| other.name != refused.provider.name);
+    others
+        .filter(|other| is_it(other))
+        .map(|other| other.name)
+        .take(MOST)
+        .collect()
 }

@@ -48,13 +48,18 @@ pub enum BodyChange {
 /// Tries undoing common changes to the body, and reports the first change that explains the signature mismatch.
 pub(super) fn changed(trial: &Trial<'_>) -> Option<Finding> {
     let body = trial.refused.request.body;
-    let plain = plain(body).into_iter().chain(encoded(trial)).find(|(_, body)| trial.proves_body(body));
+    let plain = plain(body)
+        .into_iter()
+        .chain(encoded(trial))
+        .find(|(_, body)| trial.proves_body(body));
     let change = plain.map(|(change, _)| change).or_else(|| {
         let style = rewrite::styles(body, |body| trial.proves_body(body))?;
         Some(BodyChange::Rewritten(style))
     });
     let change = change.or_else(|| {
-        unpack::unpacked(&trial.refused.request).filter(|body| trial.proves_body(body)).map(|_| BodyChange::Compressed)
+        unpack::unpacked(&trial.refused.request)
+            .filter(|body| trial.proves_body(body))
+            .map(|_| BodyChange::Compressed)
     });
     change.map(Finding::Body)
 }
@@ -67,18 +72,34 @@ fn plain(body: &[u8]) -> Vec<(BodyChange, Vec<u8>)> {
     let mut signed = vec![
         (BodyChange::NewlineRemoved, joined(b"\n")),
         (BodyChange::NewlineRemoved, joined(b"\r\n")),
-        (BodyChange::NewlineAdded, body.strip_suffix(b"\n").unwrap_or(body).to_vec()),
-        (BodyChange::NewlineAdded, body.strip_suffix(b"\r\n").unwrap_or(body).to_vec()),
+        (
+            BodyChange::NewlineAdded,
+            body.strip_suffix(b"\n").unwrap_or(body).to_vec(),
+        ),
+        (
+            BodyChange::NewlineAdded,
+            body.strip_suffix(b"\r\n").unwrap_or(body).to_vec(),
+        ),
         (BodyChange::WhiteSpaceAdded, body.trim_ascii().to_vec()),
         (BodyChange::ByteOrderMark, [MARK, body].concat()),
-        (BodyChange::ByteOrderMark, body.strip_prefix(MARK).unwrap_or(body).to_vec()),
+        (
+            BodyChange::ByteOrderMark,
+            body.strip_prefix(MARK).unwrap_or(body).to_vec(),
+        ),
     ];
     if let Ok(text) = std::str::from_utf8(body) {
         let unix = text.replace("\r\n", "\n");
-        signed.push((BodyChange::LineBreaks, unix.replace('\n', "\r\n").into_bytes()));
+        signed.push((
+            BodyChange::LineBreaks,
+            unix.replace('\n', "\r\n").into_bytes(),
+        ));
         signed.push((BodyChange::LineBreaks, unix.into_bytes()));
         // Undo a conversion from Latin-1 to UTF-8.
-        if let Some(bytes) = text.chars().map(|letter| u8::try_from(letter).ok()).collect() {
+        if let Some(bytes) = text
+            .chars()
+            .map(|letter| u8::try_from(letter).ok())
+            .collect()
+        {
             signed.push((BodyChange::Charset, bytes));
         }
         if let Ok(inner) = serde_json::from_str::<String>(text) {
@@ -88,7 +109,13 @@ fn plain(body: &[u8]) -> Vec<(BodyChange, Vec<u8>)> {
             signed.push((BodyChange::Base64, bytes));
         }
     }
-    signed.push((BodyChange::Charset, body.iter().map(|byte| char::from(*byte)).collect::<String>().into_bytes()));
+    signed.push((
+        BodyChange::Charset,
+        body.iter()
+            .map(|byte| char::from(*byte))
+            .collect::<String>()
+            .into_bytes(),
+    ));
     signed.retain(|(_, changed)| changed != body);
     signed
 }
@@ -99,17 +126,27 @@ fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
     let encode = |text: &[u8]| form_urlencoded::byte_serialize(text).collect::<String>();
     let mut signed = Vec::new();
     if let Some(field) = trial.refused.provider.form_payload {
-        signed.push((BodyChange::TakenOutOfForm, format!("{field}={}", encode(body)).into_bytes()));
+        signed.push((
+            BodyChange::TakenOutOfForm,
+            format!("{field}={}", encode(body)).into_bytes(),
+        ));
     }
     let percents = body.contains(&b'%');
     if percents {
-        let decoded = form_urlencoded::parse(&[b"=", body].concat()).next().map(|(_, text)| text.into_owned());
+        let decoded = form_urlencoded::parse(&[b"=", body].concat())
+            .next()
+            .map(|(_, text)| text.into_owned());
         signed.extend(decoded.map(|text| (BodyChange::PercentEncoded, text.into_bytes())));
     }
     if is_form(trial) {
-        let again: String =
-            form_urlencoded::Serializer::new(String::new()).extend_pairs(form_urlencoded::parse(body)).finish();
-        let change = if percents { BodyChange::FormRewritten } else { BodyChange::FormDecoded };
+        let again: String = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(form_urlencoded::parse(body))
+            .finish();
+        let change = if percents {
+            BodyChange::FormRewritten
+        } else {
+            BodyChange::FormDecoded
+        };
         for text in [again.replace('+', "%20"), again] {
             signed.push((change, text.into_bytes()));
         }
@@ -118,8 +155,14 @@ fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
         if let Some(equals) = body.iter().position(|byte| *byte == b'=') {
             let name = String::from_utf8_lossy(&body[..equals]).into_owned();
             let value = encode(&body[equals + 1..]);
-            signed.push((BodyChange::FormDecoded, format!("{name}={}", value.replace('+', "%20")).into_bytes()));
-            signed.push((BodyChange::FormDecoded, format!("{name}={value}").into_bytes()));
+            signed.push((
+                BodyChange::FormDecoded,
+                format!("{name}={}", value.replace('+', "%20")).into_bytes(),
+            ));
+            signed.push((
+                BodyChange::FormDecoded,
+                format!("{name}={value}").into_bytes(),
+            ));
         }
     }
     signed.retain(|(_, changed)| changed != body);
@@ -130,7 +173,9 @@ fn encoded(trial: &Trial<'_>) -> Vec<(BodyChange, Vec<u8>)> {
 fn is_form(trial: &Trial<'_>) -> bool {
     let request = trial.refused.request;
     let says_so = form::is_form(request.headers);
-    says_so || (request.body.contains(&b'=') && !matches!(request.body.first(), Some(b'{' | b'[' | b'<' | b'"')))
+    says_so
+        || (request.body.contains(&b'=')
+            && !matches!(request.body.first(), Some(b'{' | b'[' | b'<' | b'"')))
 }
 
 impl fmt::Display for BodyChange {
@@ -140,7 +185,9 @@ impl fmt::Display for BodyChange {
             Self::NewlineRemoved => "the line break at its end was removed: pass it on untrimmed",
             Self::WhiteSpaceAdded => "white space was added around it: pass it on as received",
             Self::LineBreaks => "its line breaks were converted: pass it on as binary data",
-            Self::ByteOrderMark => "a byte order mark was added or removed: pass it on as binary data",
+            Self::ByteOrderMark => {
+                "a byte order mark was added or removed: pass it on as binary data"
+            }
             Self::Rewritten(style) => {
                 return write!(
                     f,
@@ -148,16 +195,22 @@ impl fmt::Display for BodyChange {
                      JSON middleware"
                 );
             }
-            Self::FormDecoded => "the form was decoded: pass on the raw bytes, before any form middleware",
+            Self::FormDecoded => {
+                "the form was decoded: pass on the raw bytes, before any form middleware"
+            }
             Self::FormRewritten => {
                 "the form was parsed and written again: pass on the raw bytes, before any form middleware"
             }
-            Self::TakenOutOfForm => "the JSON was taken out of its form field: pass on the whole form as received",
+            Self::TakenOutOfForm => {
+                "the JSON was taken out of its form field: pass on the whole form as received"
+            }
             Self::PercentEncoded => "it was percent-encoded: pass it on as received",
             Self::Compressed => {
                 "it is compressed and the sender signed it as it was before: set `signed = \"decoded\"` for the source"
             }
-            Self::Charset => "it was converted to another character encoding: pass it on as binary data",
+            Self::Charset => {
+                "it was converted to another character encoding: pass it on as binary data"
+            }
             Self::Base64 => {
                 "it was encoded in base64: decode it before it gets here (API gateways do this to binary bodies)"
             }

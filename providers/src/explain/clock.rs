@@ -12,9 +12,18 @@ const LAST: i64 = 1 << 44;
 /// request is "too old" as soon as the clock is past its timestamp. A binary search for that moment therefore finds the
 /// timestamp.
 pub(super) fn finding(refused: &Refused<'_>) -> Finding {
-    let provider = Provider { tolerance_s: Some(0), ..*refused.provider };
+    let provider = Provider {
+        tolerance_s: Some(0),
+        ..*refused.provider
+    };
     let is_old = |now: i64| {
-        authenticate(&provider, &refused.request, refused.secrets, refused.keys, now) == Err(Reject::TimestampTooOld)
+        authenticate(
+            &provider,
+            &refused.request,
+            refused.secrets,
+            refused.keys,
+            now,
+        ) == Err(Reject::TimestampTooOld)
     };
     let mut not_old = -1;
     let mut old = LAST;
@@ -26,5 +35,7 @@ pub(super) fn finding(refused: &Refused<'_>) -> Finding {
             not_old = middle;
         }
     }
-    Finding::Clock { age_s: refused.now.saturating_sub(not_old) }
+    Finding::Clock {
+        age_s: refused.now.saturating_sub(not_old),
+    }
 }

@@ -10,18 +10,37 @@ pub(super) fn visible(refused: &Refused<'_>) -> Option<Finding> {
     if !refused.provider.covers.body {
         return None;
     }
-    let header = |wanted: &str| request.headers.iter().find(|(name, _)| *name == wanted).map(|(_, value)| value);
-    let claimed =
-        header("content-length").and_then(|value| std::str::from_utf8(value).ok()?.trim().parse::<usize>().ok());
+    let header = |wanted: &str| {
+        request
+            .headers
+            .iter()
+            .find(|(name, _)| *name == wanted)
+            .map(|(_, value)| value)
+    };
+    let claimed = header("content-length").and_then(|value| {
+        std::str::from_utf8(value)
+            .ok()?
+            .trim()
+            .parse::<usize>()
+            .ok()
+    });
     let coding = Coding::of(request.headers).filter(|coding| *coding != Coding::Identity);
-    let was_packed = coding.is_some_and(|coding| coding.decode(request.body, MAX_DECODED).is_none());
+    let was_packed =
+        coding.is_some_and(|coding| coding.decode(request.body, MAX_DECODED).is_none());
     if request.body.is_empty() {
         Some(Finding::EmptyBody)
     } else if let Some(claimed) = claimed.filter(|claimed| *claimed != request.body.len()) {
-        Some(Finding::Length { claimed, received: request.body.len() })
+        Some(Finding::Length {
+            claimed,
+            received: request.body.len(),
+        })
     } else if was_packed {
         Some(Finding::Decompressed)
-    } else if request.body.windows(3).any(|bytes| bytes == "\u{fffd}".as_bytes()) {
+    } else if request
+        .body
+        .windows(3)
+        .any(|bytes| bytes == "\u{fffd}".as_bytes())
+    {
         Some(Finding::LostCharacters)
     } else {
         None
@@ -34,7 +53,10 @@ pub(super) fn live_mode(refused: &Refused<'_>) -> Option<bool> {
     const LIVE: [&str; 4] = ["/livemode", "/live_mode", "/liveMode", "/live"];
     const TEST: [&str; 4] = ["/testmode", "/test_mode", "/meta/test_mode", "/test"];
     let is = |pointers: &[&str], value: &str| {
-        json::scan(refused.request.body, pointers).into_iter().flatten().any(|found| found.trim_matches('"') == value)
+        json::scan(refused.request.body, pointers)
+            .into_iter()
+            .flatten()
+            .any(|found| found.trim_matches('"') == value)
     };
     if is(&LIVE, "true") || is(&TEST, "false") {
         Some(true)

@@ -6,8 +6,7 @@ use super::{BodyChange, SecretReading, UrlPart};
 use crate::{Reject, SecretError};
 
 /// The gateway appends the request's path, so the whole URL would be wrong.
-const PUBLIC_URL: &str =
-    "set the source's public_url to the part of the sender's URL before /in/, such as https://hooks.example.com";
+const PUBLIC_URL: &str = "set the source's public_url to the part of the sender's URL before /in/, such as https://hooks.example.com";
 
 /// A reason why a request was refused. `Display` says what to change.
 ///

@@ -31,7 +31,9 @@ pub use url::UrlPart;
 
 use trial::Trial;
 
-use crate::{Keys, Provider, Reject, Request, Secret, SignedForm, Verdict, decoded, verify_with_keys};
+use crate::{
+    Keys, Provider, Reject, Request, Secret, SignedForm, Verdict, decoded, verify_with_keys,
+};
 
 /// A refused request, with the configuration that is needed to verify it again.
 #[derive(Clone, Copy)]
@@ -68,8 +70,13 @@ impl std::fmt::Debug for Refused<'_> {
 
 /// Returns the possible reasons why the request was refused, most likely first. The list is never empty.
 pub fn explain(refused: &Refused<'_>) -> Vec<Finding> {
-    let reject = match verify_with_keys(refused.provider, &refused.request, refused.secrets, refused.keys, refused.now)
-    {
+    let reject = match verify_with_keys(
+        refused.provider,
+        &refused.request,
+        refused.secrets,
+        refused.keys,
+        refused.now,
+    ) {
         Ok(Verdict::Delivery(_) | Verdict::Handshake(_)) => return vec![Finding::Accepted],
         Ok(Verdict::NeedKey(_)) => return vec![Finding::KeyNotFetched],
         Err(reject) => reject,
@@ -79,10 +86,29 @@ pub fn explain(refused: &Refused<'_>) -> Vec<Finding> {
         // The signature covers the uncompressed body. Decompress it once here, instead of in every verification
         // attempt.
         SignedForm::Decoded => {
-            let provider = Provider { signed: SignedForm::Received, ..*refused.provider };
-            let headers = refused.request.headers.iter().filter(|(name, _)| *name != "content-encoding").collect();
-            let request = Request { headers: &headers, body: &decoded(&refused.request), ..refused.request };
-            findings(&Refused { provider: &provider, request, ..*refused }, reject)
+            let provider = Provider {
+                signed: SignedForm::Received,
+                ..*refused.provider
+            };
+            let headers = refused
+                .request
+                .headers
+                .iter()
+                .filter(|(name, _)| *name != "content-encoding")
+                .collect();
+            let request = Request {
+                headers: &headers,
+                body: &decoded(&refused.request),
+                ..refused.request
+            };
+            findings(
+                &Refused {
+                    provider: &provider,
+                    request,
+                    ..*refused
+                },
+                reject,
+            )
         }
     }
 }
@@ -92,7 +118,9 @@ fn findings(refused: &Refused<'_>, reject: Reject) -> Vec<Finding> {
     match reject {
         Reject::NoSecret => return vec![Finding::NoSecret],
         Reject::TooManySecrets => return vec![Finding::TooManySecrets],
-        Reject::TimestampTooOld | Reject::TimestampInFuture => return vec![clock::finding(refused)],
+        Reject::TimestampTooOld | Reject::TimestampInFuture => {
+            return vec![clock::finding(refused)];
+        }
         Reject::HandshakeRefused => return vec![Finding::HandshakeRefused],
         Reject::HandshakeIncomplete => return vec![Finding::HandshakeIncomplete],
         Reject::BodyUndecodable => return vec![Finding::Undecodable],
@@ -134,8 +162,15 @@ fn rest(refused: &Refused<'_>, reject: Reject) -> Vec<Finding> {
             unusable.collect()
         }
         Reject::SignatureMismatch => {
-            let url = refused.provider.scheme.signs_url().then_some(Finding::UrlMayDiffer);
-            let secrets = Finding::WrongSecret { tried: refused.secrets.len(), live: damage::live_mode(refused) };
+            let url = refused
+                .provider
+                .scheme
+                .signs_url()
+                .then_some(Finding::UrlMayDiffer);
+            let secrets = Finding::WrongSecret {
+                tried: refused.secrets.len(),
+                live: damage::live_mode(refused),
+            };
             std::iter::once(secrets).chain(url).collect()
         }
         // Google's token names the URL as its audience.

@@ -37,10 +37,21 @@ enum Strings {
     Html,
 }
 
-const LAYOUTS: [Layout; 5] =
-    [Layout::Compact, Layout::Spaced, Layout::Indented("  "), Layout::Indented("    "), Layout::Indented("\t")];
-const STRINGS: [Strings; 6] =
-    [Strings::AsWritten, Strings::Plain, Strings::Ascii, Strings::Slashes, Strings::SlashesAndAscii, Strings::Html];
+const LAYOUTS: [Layout; 5] = [
+    Layout::Compact,
+    Layout::Spaced,
+    Layout::Indented("  "),
+    Layout::Indented("    "),
+    Layout::Indented("\t"),
+];
+const STRINGS: [Strings; 6] = [
+    Strings::AsWritten,
+    Strings::Plain,
+    Strings::Ascii,
+    Strings::Slashes,
+    Strings::SlashesAndAscii,
+    Strings::Html,
+];
 
 /// Serializes the JSON body again in each style, and passes each output to `is_it`. Returns the first style for which
 /// `is_it` returns true.
@@ -50,10 +61,16 @@ pub(super) fn styles(body: &[u8], is_it: impl Fn(&[u8]) -> bool) -> Option<Style
         let document = Document::read(text, keys, &[])?;
         for strings in STRINGS {
             for layout in LAYOUTS {
-                let style = Style { layout, keys, strings };
+                let style = Style {
+                    layout,
+                    keys,
+                    strings,
+                };
                 // Limit the output size. Each nesting level adds lines and indents them further, so a deeply nested
                 // body could produce a huge output. Ordinary documents stay below the limit.
-                let Some(mut written) = style.write(&document, body.len() * 4 + 4096) else { continue };
+                let Some(mut written) = style.write(&document, body.len() * 4 + 4096) else {
+                    continue;
+                };
                 if written != body && is_it(&written) {
                     return Some(style);
                 }
@@ -69,7 +86,11 @@ pub(super) fn styles(body: &[u8], is_it: impl Fn(&[u8]) -> bool) -> Option<Style
 
 /// The document without white space. Its strings stay as written.
 pub(crate) fn compact(document: &Document<'_>) -> Option<Vec<u8>> {
-    let style = Style { layout: Layout::Compact, keys: Keys::AsWritten, strings: Strings::AsWritten };
+    let style = Style {
+        layout: Layout::Compact,
+        keys: Keys::AsWritten,
+        strings: Strings::AsWritten,
+    };
     style.write(document, usize::MAX)
 }
 
@@ -93,7 +114,11 @@ impl Style {
             if !closes && after_value {
                 written.extend_from_slice(comma.as_bytes());
             }
-            let breaks = if closes { after_value } else { depth > 0 && !after_key };
+            let breaks = if closes {
+                after_value
+            } else {
+                depth > 0 && !after_key
+            };
             if let (Layout::Indented(indent), true) = (self.layout, breaks) {
                 written.push(b'\n');
                 (0..depth).for_each(|_| written.extend_from_slice(indent.as_bytes()));
@@ -120,7 +145,9 @@ impl Style {
 
     fn string(self, quoted: &str, written: &mut Vec<u8>) {
         let text = unescaped(quoted);
-        let text = std::str::from_utf8(&text).ok().filter(|_| self.strings != Strings::AsWritten);
+        let text = std::str::from_utf8(&text)
+            .ok()
+            .filter(|_| self.strings != Strings::AsWritten);
         let Some(Ok(plain)) = text.map(serde_json::to_string) else {
             return written.extend_from_slice(quoted.as_bytes());
         };
@@ -189,7 +216,10 @@ mod tests {
         for original in written {
             for arrived in [written[0], written[1], written[2], written[4]] {
                 if original != arrived {
-                    assert!(styles(arrived.as_bytes(), |text| text == original.as_bytes()).is_some(), "{original}");
+                    assert!(
+                        styles(arrived.as_bytes(), |text| text == original.as_bytes()).is_some(),
+                        "{original}"
+                    );
                 }
             }
         }
@@ -198,6 +228,9 @@ mod tests {
     #[test]
     fn deep_documents_are_not_blown_up() {
         let deep = format!("{}{}", "[".repeat(50_000), "]".repeat(50_000));
-        assert_eq!(styles(deep.as_bytes(), |text| text.len() > deep.len() * 4 + 5_000), None);
+        assert_eq!(
+            styles(deep.as_bytes(), |text| text.len() > deep.len() * 4 + 5_000),
+            None
+        );
     }
 }

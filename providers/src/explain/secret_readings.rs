@@ -48,7 +48,11 @@ type Key = Zeroizing<Vec<u8>>;
 
 /// Finds a retired secret that makes the signature valid.
 pub(super) fn retired(trial: &Trial<'_>) -> Option<Finding> {
-    let index = trial.refused.retired.iter().position(|secret| trial.proves_secret(secret))?;
+    let index = trial
+        .refused
+        .retired
+        .iter()
+        .position(|secret| trial.proves_secret(secret))?;
     Some(Finding::RetiredSecret { index })
 }
 
@@ -58,11 +62,15 @@ pub(super) fn readings(trial: &Trial<'_>) -> Option<Finding> {
     for (index, secret) in trial.refused.secrets.iter().enumerate() {
         let text = secret.bytes();
         // For a secret written NAME:SECRET, the part after the colon is also tried alone.
-        let colon = text.iter().position(|byte| *byte == b':').map_or(0, |colon| colon + 1);
+        let colon = text
+            .iter()
+            .position(|byte| *byte == b':')
+            .map_or(0, |colon| colon + 1);
         for start in if colon == 0 { vec![0] } else { vec![0, colon] } {
             let (name, text) = text.split_at(start);
-            let found =
-                keys(text).into_iter().find(|(_, key)| written(name, key).any(|secret| trial.proves_secret(&secret)));
+            let found = keys(text)
+                .into_iter()
+                .find(|(_, key)| written(name, key).any(|secret| trial.proves_secret(&secret)));
             if let Some((reading, _)) = found {
                 return Some(Finding::Secret { index, reading });
             }
@@ -74,40 +82,60 @@ pub(super) fn readings(trial: &Trial<'_>) -> Option<Finding> {
 /// Returns the keys that a sender might derive from a secret's text.
 fn keys(text: &[u8]) -> Vec<(SecretReading, Key)> {
     let trimmed = text.trim_ascii();
-    let end = text.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r')).map_or(0, |last| last + 1);
+    let end = text
+        .iter()
+        .rposition(|byte| !matches!(byte, b'\n' | b'\r'))
+        .map_or(0, |last| last + 1);
     let quote = |quote: &[u8]| trimmed.strip_prefix(quote)?.strip_suffix(quote);
     let bare = trimmed.strip_prefix(b"whsec_");
     let kept = |bytes: &[u8]| Some(bytes.to_vec());
     let base64 = |text: &[u8]| {
         let engine = |alphabet: &Alphabet| {
-            let config = GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+            let config = GeneralPurposeConfig::new()
+                .with_decode_padding_mode(DecodePaddingMode::Indifferent);
             GeneralPurpose::new(alphabet, config.with_decode_allow_trailing_bits(true))
         };
-        [STANDARD, URL_SAFE].iter().find_map(|alphabet| engine(alphabet).decode(text).ok())
+        [STANDARD, URL_SAFE]
+            .iter()
+            .find_map(|alphabet| engine(alphabet).decode(text).ok())
     };
     let readings = [
         (SecretReading::WithoutNewline, kept(&text[..end])),
         (SecretReading::Trimmed, kept(trimmed)),
-        (SecretReading::Unquoted, quote(b"\"").or(quote(b"'")).and_then(kept)),
+        (
+            SecretReading::Unquoted,
+            quote(b"\"").or(quote(b"'")).and_then(kept),
+        ),
         (SecretReading::AsText, kept(text)),
         (SecretReading::WithoutPrefix, bare.and_then(kept)),
-        (SecretReading::WithPrefix, Some([b"whsec_", trimmed].concat()).filter(|_| bare.is_none())),
+        (
+            SecretReading::WithPrefix,
+            Some([b"whsec_", trimmed].concat()).filter(|_| bare.is_none()),
+        ),
         (SecretReading::Hex, hex::decode(trimmed).ok()),
         (SecretReading::Base64, base64(bare.unwrap_or(trimmed))),
         (SecretReading::WithNewline, Some([text, b"\n"].concat())),
         (SecretReading::WithNewline, Some([text, b"\r\n"].concat())),
-        (SecretReading::WithoutName, trimmed.split(|byte| *byte == b':').nth(1).and_then(kept)),
+        (
+            SecretReading::WithoutName,
+            trimmed.split(|byte| *byte == b':').nth(1).and_then(kept),
+        ),
         (SecretReading::LowerCase, kept(&text.to_ascii_lowercase())),
         (SecretReading::UpperCase, kept(&text.to_ascii_uppercase())),
         (SecretReading::LineBreaks, real_line_breaks(text)),
     ];
-    let found = readings.into_iter().filter_map(|(reading, key)| Some((reading, Zeroizing::new(key?))));
-    found.filter(|(reading, key)| *reading == SecretReading::AsText || **key != text).collect()
+    let found = readings
+        .into_iter()
+        .filter_map(|(reading, key)| Some((reading, Zeroizing::new(key?))));
+    found
+        .filter(|(reading, key)| *reading == SecretReading::AsText || **key != text)
+        .collect()
 }
 
 fn real_line_breaks(text: &[u8]) -> Option<Vec<u8>> {
     let text = std::str::from_utf8(text).ok()?;
-    text.contains("\\n").then(|| text.replace("\\n", "\n").into_bytes())
+    text.contains("\\n")
+        .then(|| text.replace("\\n", "\n").into_bytes())
 }
 
 /// Returns `key` written as a secret in four forms: raw bytes, hex, base64, and base64 after `whsec_`. Verification
@@ -117,9 +145,14 @@ fn written<'k>(name: &'k [u8], key: &'k [u8]) -> impl Iterator<Item = Secret> + 
     let secret = |text: &[u8]| Secret::new([name, text].concat()).ok();
     let base64 = Zeroizing::new(BASE64_STANDARD.encode(key));
     let hex = Zeroizing::new(hex::encode(key));
-    [secret(key), secret(hex.as_bytes()), secret(base64.as_bytes()), secret(&[b"whsec_", base64.as_bytes()].concat())]
-        .into_iter()
-        .flatten()
+    [
+        secret(key),
+        secret(hex.as_bytes()),
+        secret(base64.as_bytes()),
+        secret(&[b"whsec_", base64.as_bytes()].concat()),
+    ]
+    .into_iter()
+    .flatten()
 }
 
 impl fmt::Display for SecretReading {

@@ -20,48 +20,86 @@ impl Places {
 }
 
 pub(super) fn carries(request: &Request<'_>, name: &str) -> bool {
-    request.headers.iter().any(|(header, value)| header == name && !value.is_empty())
+    request
+        .headers
+        .iter()
+        .any(|(header, value)| header == name && !value.is_empty())
 }
 
 /// Returns the required headers and fields for each of the provider's signature schemes. Schemes with the fewest
 /// headers missing from `request` come first.
 pub(super) fn of(provider: &Provider, request: &Request<'_>) -> Vec<Places> {
-    let families = if provider.families.is_empty() { &[""][..] } else { provider.families };
-    let mut places: Vec<_> = families.iter().flat_map(|family| of_scheme(&provider.scheme, family)).collect();
+    let families = if provider.families.is_empty() {
+        &[""][..]
+    } else {
+        provider.families
+    };
+    let mut places: Vec<_> = families
+        .iter()
+        .flat_map(|family| of_scheme(&provider.scheme, family))
+        .collect();
     places.sort_by_key(|places| places.missing(request).count());
     places
 }
 
 fn of_scheme(scheme: &Scheme, family: &str) -> Vec<Places> {
-    let header = |name: &str| vec![Places { headers: vec![name.to_owned()], ..Places::default() }];
+    let header = |name: &str| {
+        vec![Places {
+            headers: vec![name.to_owned()],
+            ..Places::default()
+        }]
+    };
     match scheme {
         Scheme::Signed(signed) => vec![of_signed(signed, family)],
         Scheme::StandardWebhooks(_) => {
             let headers = ["id", "timestamp", "signature"].map(|name| format!("{family}{name}"));
-            vec![Places { headers: headers.into(), ..Places::default() }]
+            vec![Places {
+                headers: headers.into(),
+                ..Places::default()
+            }]
         }
-        Scheme::Jwt(Jwt { at: TokenPlace::Header(name, _) | TokenPlace::HeaderOptional(name, _), .. }) => header(name),
+        Scheme::Jwt(Jwt {
+            at: TokenPlace::Header(name, _) | TokenPlace::HeaderOptional(name, _),
+            ..
+        }) => header(name),
         Scheme::Token(token) => vec![Places::default().with(&token.at, family)],
         Scheme::Basic => header("authorization"),
         Scheme::Twilio => header("x-twilio-signature"),
         Scheme::Ebay => header("x-ebay-signature"),
         Scheme::PayPal => {
-            let headers = ["transmission-sig", "transmission-id", "transmission-time", "cert-url", "auth-algo"];
-            vec![Places { headers: headers.map(|name| format!("paypal-{name}")).into(), ..Places::default() }]
+            let headers = [
+                "transmission-sig",
+                "transmission-id",
+                "transmission-time",
+                "cert-url",
+                "auth-algo",
+            ];
+            vec![Places {
+                headers: headers.map(|name| format!("paypal-{name}")).into(),
+                ..Places::default()
+            }]
         }
-        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => {
-            schemes.iter().flat_map(|scheme| of_scheme(scheme, family)).collect()
-        }
+        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes
+            .iter()
+            .flat_map(|scheme| of_scheme(scheme, family))
+            .collect(),
         _ => Vec::new(),
     }
 }
 
 fn of_signed(signed: &Signed, family: &str) -> Places {
     let mut places = match (signed.signature, signed.listing) {
-        (Locate::Header(name), Listing::Numbered) => Places::default().with_header(&format!("{name}1")),
+        (Locate::Header(name), Listing::Numbered) => {
+            Places::default().with_header(&format!("{name}1"))
+        }
         (elsewhere, _) => Places::default().with(&elsewhere, family),
     };
-    for locate in signed.timestamp.iter().map(|timestamp| &timestamp.at).chain(&signed.key_name) {
+    for locate in signed
+        .timestamp
+        .iter()
+        .map(|timestamp| &timestamp.at)
+        .chain(&signed.key_name)
+    {
         places = places.with(locate, family);
     }
     if let Algorithm::HmacNamedIn(name, _) = signed.algorithm {
@@ -74,7 +112,10 @@ fn of_signed(signed: &Signed, family: &str) -> Places {
             _ => places,
         };
     }
-    signed.only_with.iter().fold(places, |places, (name, _)| places.with_header(name))
+    signed
+        .only_with
+        .iter()
+        .fold(places, |places, (name, _)| places.with_header(name))
 }
 
 impl Places {

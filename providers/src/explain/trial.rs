@@ -19,7 +19,11 @@ pub(super) struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     pub(super) fn new(refused: &'a Refused<'a>) -> Self {
-        Self { refused, left: Cell::new(MOST), left_bytes: Cell::new(MOST_BYTES) }
+        Self {
+            refused,
+            left: Cell::new(MOST),
+            left_bytes: Cell::new(MOST_BYTES),
+        }
     }
 
     /// Whether the modified request has a valid signature under any active secret.
@@ -28,17 +32,30 @@ impl<'a> Trial<'a> {
     }
 
     pub(super) fn proves_body(&self, body: &[u8]) -> bool {
-        self.proves(&Request { body, ..self.refused.request })
+        self.proves(&Request {
+            body,
+            ..self.refused.request
+        })
     }
 
     pub(super) fn proves_headers(&self, headers: &Headers) -> bool {
-        let Request { method, url, body, .. } = self.refused.request;
-        self.proves(&Request { method, url, headers, body })
+        let Request {
+            method, url, body, ..
+        } = self.refused.request;
+        self.proves(&Request {
+            method,
+            url,
+            headers,
+            body,
+        })
     }
 
     /// Whether the request has a valid signature under the scheme of `provider`.
     pub(super) fn proves_of(&self, provider: &Provider, request: &Request<'_>) -> bool {
-        self.refused.secrets.iter().any(|secret| self.is_signed_with(provider, request, secret))
+        self.refused
+            .secrets
+            .iter()
+            .any(|secret| self.is_signed_with(provider, request, secret))
     }
 
     pub(super) fn proves_secret(&self, secret: &Secret) -> bool {
@@ -48,15 +65,24 @@ impl<'a> Trial<'a> {
     /// Whether `secret` signed the request. The result is also true if the request is refused for its timestamp's age.
     /// Verification checks the age only after it has found the signature valid.
     fn is_signed_with(&self, provider: &Provider, request: &Request<'_>, secret: &Secret) -> bool {
-        let (Some(left), Some(bytes)) =
-            (self.left.get().checked_sub(1), self.left_bytes.get().checked_sub(request.body.len()))
-        else {
+        let (Some(left), Some(bytes)) = (
+            self.left.get().checked_sub(1),
+            self.left_bytes.get().checked_sub(request.body.len()),
+        ) else {
             return false;
         };
         self.left.set(left);
         self.left_bytes.set(bytes);
-        let verdict =
-            authenticate(provider, request, std::slice::from_ref(secret), self.refused.keys, self.refused.now);
-        matches!(verdict, Ok(_) | Err(Reject::TimestampTooOld | Reject::TimestampInFuture))
+        let verdict = authenticate(
+            provider,
+            request,
+            std::slice::from_ref(secret),
+            self.refused.keys,
+            self.refused.now,
+        );
+        matches!(
+            verdict,
+            Ok(_) | Err(Reject::TimestampTooOld | Reject::TimestampInFuture)
+        )
     }
 }

@@ -13,5 +13,8 @@ pub(super) fn unpacked(request: &Request<'_>) -> Option<Vec<u8>> {
         [0x78, ..] => Coding::Deflate,
         _ => Coding::of(request.headers).filter(|coding| *coding != Coding::Identity)?,
     };
-    coding.decode(request.body, LARGEST).filter(|plain| !plain.is_empty()).map(Vec::from)
+    coding
+        .decode(request.body, LARGEST)
+        .filter(|plain| !plain.is_empty())
+        .map(Vec::from)
 }

@@ -17,7 +17,10 @@ pub(crate) fn decode<'a>(bytes: Cow<'a, [u8]>, label: Option<&[u8]>) -> Text<'a>
     let (text, _, is_damaged) = match &bytes {
         Cow::Borrowed(bytes) if encoding == UTF_8 => {
             let text = String::from_utf8_lossy(bytes);
-            return Text { is_damaged: matches!(text, Cow::Owned(_)), text };
+            return Text {
+                is_damaged: matches!(text, Cow::Owned(_)),
+                text,
+            };
         }
         bytes if encoding == UTF_8 => {
             let (text, is_damaged) = encoding.decode_without_bom_handling(bytes);
@@ -25,12 +28,17 @@ pub(crate) fn decode<'a>(bytes: Cow<'a, [u8]>, label: Option<&[u8]>) -> Text<'a>
         }
         bytes => encoding.decode(bytes),
     };
-    Text { text: Cow::Owned(text.into_owned()), is_damaged }
+    Text {
+        text: Cow::Owned(text.into_owned()),
+        is_damaged,
+    }
 }
 
 /// The character set `label`, or else UTF-8.
 fn named(label: Option<&[u8]>) -> &'static Encoding {
-    label.and_then(Encoding::for_label_no_replacement).unwrap_or(UTF_8)
+    label
+        .and_then(Encoding::for_label_no_replacement)
+        .unwrap_or(UTF_8)
 }
 
 /// The character set of a document. `None` if it is valid UTF-8, whatever `label` says: many senders declare their
@@ -47,8 +55,14 @@ pub fn of_document(bytes: &[u8], label: Option<&[u8]>) -> Option<&'static Encodi
 
 /// Converts a JSON document to UTF-8. `None` if it is that already.
 pub(crate) fn document(bytes: &[u8], label: Option<&[u8]>) -> Option<Text<'static>> {
-    let Text { text, is_damaged } = decode(bytes.into(), Some(of_document(bytes, label)?.name().as_bytes()));
-    Some(Text { text: Cow::Owned(text.into_owned()), is_damaged })
+    let Text { text, is_damaged } = decode(
+        bytes.into(),
+        Some(of_document(bytes, label)?.name().as_bytes()),
+    );
+    Some(Text {
+        text: Cow::Owned(text.into_owned()),
+        is_damaged,
+    })
 }
 
 /// The bytes of a text, without a copy.

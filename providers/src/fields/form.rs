@@ -46,7 +46,11 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     pub(super) fn bytes(&self) -> Cow<'a, [u8]> {
-        if self.part.is_some() { Cow::Borrowed(self.written) } else { unescaped(self.written) }
+        if self.part.is_some() {
+            Cow::Borrowed(self.written)
+        } else {
+            unescaped(self.written)
+        }
     }
 
     fn lossy(&self) -> Cow<'a, str> {
@@ -58,13 +62,20 @@ fn unescaped(written: &[u8]) -> Cow<'_, [u8]> {
     if !written.contains(&b'+') {
         return percent_decode(written).into();
     }
-    let spaced: Vec<u8> = written.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+    let spaced: Vec<u8> = written
+        .iter()
+        .map(|byte| if *byte == b'+' { b' ' } else { *byte })
+        .collect();
     Cow::Owned(percent_decode(&spaced).collect())
 }
 
 impl<'a> Form<'a> {
     pub(crate) fn encoded(bytes: &'a [u8]) -> Self {
-        Self { bytes, boundary: None, charset: None }
+        Self {
+            bytes,
+            boundary: None,
+            charset: None,
+        }
     }
 
     pub(crate) fn query(url: &'a str) -> Self {
@@ -74,12 +85,21 @@ impl<'a> Form<'a> {
     /// The body, if the request says that it is a form.
     pub(crate) fn of(headers: &'a Headers, body: &'a [u8]) -> Option<Self> {
         if is_form(headers) {
-            return Some(Self { charset: media::charset(headers), ..Self::encoded(body) });
+            return Some(Self {
+                charset: media::charset(headers),
+                ..Self::encoded(body)
+            });
         }
-        let mut boundaries = media::parameters(media::declared(headers, "multipart/form-data")?, "boundary");
-        let boundary =
-            boundaries.next().filter(|_| boundaries.next().is_none() && headers.single("content-type").is_ok());
-        Some(Self { bytes: body, boundary: Some(boundary.unwrap_or_default()), charset: media::charset(headers) })
+        let mut boundaries =
+            media::parameters(media::declared(headers, "multipart/form-data")?, "boundary");
+        let boundary = boundaries
+            .next()
+            .filter(|_| boundaries.next().is_none() && headers.single("content-type").is_ok());
+        Some(Self {
+            bytes: body,
+            boundary: Some(boundary.unwrap_or_default()),
+            charset: media::charset(headers),
+        })
     }
 
     pub(crate) fn is_multipart(&self) -> bool {
@@ -89,16 +109,33 @@ impl<'a> Form<'a> {
     /// Calls `visit` with each field. After an error, what it was given can't be trusted.
     pub(super) fn each(self, mut visit: impl FnMut(Entry<'a>)) -> Result<(), Malformed> {
         let Some(boundary) = self.boundary else {
-            for pair in self.bytes.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()) {
+            for pair in self
+                .bytes
+                .split(|byte| *byte == b'&')
+                .filter(|pair| !pair.is_empty())
+            {
                 let mut halves = pair.splitn(2, |byte| *byte == b'=');
-                let (head, written) = (halves.next().unwrap_or(pair), halves.next().unwrap_or(&pair[pair.len()..]));
-                visit(Entry { head, name: unescaped(head), written, part: None });
+                let (head, written) = (
+                    halves.next().unwrap_or(pair),
+                    halves.next().unwrap_or(&pair[pair.len()..]),
+                );
+                visit(Entry {
+                    head,
+                    name: unescaped(head),
+                    written,
+                    part: None,
+                });
             }
             return Ok(());
         };
         multipart::parts(boundary, self.bytes).try_for_each(|part| {
             part.map(|part| {
-                visit(Entry { head: part.head, name: part.name.into(), written: part.content, part: Some(part) })
+                visit(Entry {
+                    head: part.head,
+                    name: part.name.into(),
+                    written: part.content,
+                    part: Some(part),
+                })
             })
         })
     }
@@ -121,7 +158,10 @@ impl<'a> Form<'a> {
         match entry.part {
             None => Some(entry.lossy()),
             Some(part) => {
-                let text = charset::decode(entry.bytes(), part.charset().or(self.charset_of(name).as_deref()));
+                let text = charset::decode(
+                    entry.bytes(),
+                    part.charset().or(self.charset_of(name).as_deref()),
+                );
                 (!text.is_damaged).then_some(text.text)
             }
         }
@@ -130,7 +170,9 @@ impl<'a> Form<'a> {
     /// The value for a signature. A repeated field is an error. Otherwise hookgate could authenticate one of the
     /// values, while a handler's parser reads the other.
     pub(crate) fn only(self, name: &str) -> Result<Option<Cow<'a, str>>, Repeated> {
-        Ok(self.only_bytes(name)?.map(|bytes| charset::decode(bytes, None).text))
+        Ok(self
+            .only_bytes(name)?
+            .map(|bytes| charset::decode(bytes, None).text))
     }
 
     pub(crate) fn only_bytes(self, name: &str) -> Result<Option<Cow<'a, [u8]>>, Repeated> {
@@ -159,14 +201,23 @@ impl<'a> Form<'a> {
                 // Many senders declare their library's default, and another character set is hardly ever valid UTF-8.
                 None => text(entry.bytes()).into(),
                 Some(part) if !part.is_text() => Reading::Unreadable,
-                Some(part) if part.charset().is_some_and(|label| label.eq_ignore_ascii_case(b"us-ascii")) => {
+                Some(part)
+                    if part
+                        .charset()
+                        .is_some_and(|label| label.eq_ignore_ascii_case(b"us-ascii")) =>
+                {
                     text(entry.bytes()).into()
                 }
-                Some(part) => charset::decode(entry.bytes(), part.charset().or(declared.as_deref())).into(),
+                Some(part) => {
+                    charset::decode(entry.bytes(), part.charset().or(declared.as_deref())).into()
+                }
             };
             all.add(*entry.name == *name.as_bytes(), reading);
         });
-        read.map_or_else(|Malformed| Found::unknown(Cause::Malformed), |()| all.judge())
+        read.map_or_else(
+            |Malformed| Found::unknown(Cause::Malformed),
+            |()| all.judge(),
+        )
     }
 
     /// The character set that the form declares for a field: in SendGrid's field `charsets`
@@ -178,13 +229,21 @@ impl<'a> Form<'a> {
 
     /// [`Self::charset_of`] for many fields, without reading the form for each.
     pub(super) fn charsets(self) -> impl Fn(&str) -> Option<Cow<'a, [u8]>> {
-        let [list, common] = ["charsets", "_charset_"].map(|name| self.named(name).0.map(|entry| entry.bytes()));
+        let [list, common] =
+            ["charsets", "_charset_"].map(|name| self.named(name).0.map(|entry| entry.bytes()));
         move |name| {
             let listed = list.as_ref().and_then(|list| {
                 let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
-                Some(json::scalar(json::at(list, &pointer)?)?.into_owned().into_bytes().into())
+                Some(
+                    json::scalar(json::at(list, &pointer)?)?
+                        .into_owned()
+                        .into_bytes()
+                        .into(),
+                )
             });
-            listed.or_else(|| common.clone()).or(self.charset.map(Cow::Borrowed))
+            listed
+                .or_else(|| common.clone())
+                .or(self.charset.map(Cow::Borrowed))
         }
     }
 

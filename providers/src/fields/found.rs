@@ -77,7 +77,11 @@ pub enum Cause {
 /// Leaves out the content, which may be confidential.
 impl fmt::Debug for Value<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if matches!(self, Self::Json(_)) { "Json(..)" } else { "Text(..)" })
+        f.write_str(if matches!(self, Self::Json(_)) {
+            "Json(..)"
+        } else {
+            "Text(..)"
+        })
     }
 }
 
@@ -92,12 +96,20 @@ impl Value<'_> {
 }
 
 fn content(json: &str) -> Option<Cow<'_, str>> {
-    if json.starts_with('"') { json::scalar(json) } else { Some(Cow::Borrowed(json)) }
+    if json.starts_with('"') {
+        json::scalar(json)
+    } else {
+        Some(Cow::Borrowed(json))
+    }
 }
 
 impl<'a> From<Text<'a>> for Reading<'a> {
     fn from(Text { text, is_damaged }: Text<'a>) -> Self {
-        if is_damaged { Self::Unreadable } else { Self::Value(Value::Text(text)) }
+        if is_damaged {
+            Self::Unreadable
+        } else {
+            Self::Value(Value::Text(text))
+        }
     }
 }
 
@@ -112,18 +124,27 @@ impl<'a> Occurrences<'a> {
     /// `is_exact` says that the name is spelt exactly as wanted.
     pub(super) fn add(&mut self, is_exact: bool, reading: Reading<'a>) {
         self.has_exact |= is_exact;
-        let reading = if self.readings.len() < MOST_READINGS { reading } else { Reading::Unreadable };
+        let reading = if self.readings.len() < MOST_READINGS {
+            reading
+        } else {
+            Reading::Unreadable
+        };
         if !self.readings.contains(&reading) {
             self.readings.push(reading);
         }
     }
 
     pub(super) fn judge(self) -> Found<'a> {
-        let Self { mut readings, has_exact } = self;
+        let Self {
+            mut readings,
+            has_exact,
+        } = self;
         let cause = match &mut readings[..] {
             [] => return Found::Absent,
             _ if !has_exact => Cause::OtherCase,
-            [Reading::Value(value)] => return Found::Value(std::mem::replace(value, Value::Json(""))),
+            [Reading::Value(value)] => {
+                return Found::Value(std::mem::replace(value, Value::Json("")));
+            }
             [_] => Cause::NoText,
             _ => Cause::Repeated,
         };
@@ -146,8 +167,15 @@ impl<'a> Found<'a> {
     pub(super) fn json(found: Option<&'a str>, is_damaged: bool) -> Self {
         match found {
             None => Self::Absent,
-            Some(json) if is_damaged && json.starts_with('"') && json.contains(char::REPLACEMENT_CHARACTER) => {
-                Self::Unclear(Doubt { cause: Cause::NoText, readings: vec![Reading::Unreadable] })
+            Some(json)
+                if is_damaged
+                    && json.starts_with('"')
+                    && json.contains(char::REPLACEMENT_CHARACTER) =>
+            {
+                Self::Unclear(Doubt {
+                    cause: Cause::NoText,
+                    readings: vec![Reading::Unreadable],
+                })
             }
             Some(json) => Self::Value(Value::Json(json)),
         }
@@ -155,11 +183,17 @@ impl<'a> Found<'a> {
 
     /// The field may be anything, or absent.
     pub(super) fn unknown(cause: Cause) -> Self {
-        Self::Unclear(Doubt { cause, readings: vec![Reading::Absent, Reading::Unreadable] })
+        Self::Unclear(Doubt {
+            cause,
+            readings: vec![Reading::Absent, Reading::Unreadable],
+        })
     }
 
     /// A parser of the wanted format finds nothing, though one of the body's own format might.
     pub(super) fn in_other_format() -> Self {
-        Self::Unclear(Doubt { cause: Cause::OtherFormat, readings: vec![Reading::Absent] })
+        Self::Unclear(Doubt {
+            cause: Cause::OtherFormat,
+            readings: vec![Reading::Absent],
+        })
     }
 }

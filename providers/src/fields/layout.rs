@@ -50,20 +50,31 @@ impl Layout {
         let mut slots = Vec::new();
         let read = form.each(|entry| {
             let header = |name| entry.part?.headers(name).next();
-            let own = entry.part.and_then(|part| part.charset()).map(Cow::Borrowed);
+            let own = entry
+                .part
+                .and_then(|part| part.charset())
+                .map(Cow::Borrowed);
             slots.push(Slot {
                 head: range(body, entry.head),
                 written: range(body, entry.written),
                 name: entry.name.to_vec(),
                 value: entry.bytes().into_owned(),
-                charset: own.or_else(|| charset_of(&String::from_utf8_lossy(&entry.name))).map(Cow::into_owned),
+                charset: own
+                    .or_else(|| charset_of(&String::from_utf8_lossy(&entry.name)))
+                    .map(Cow::into_owned),
                 is_file: entry.part.is_some_and(|part| !part.is_text()),
-                filename: header("content-disposition").and_then(|it| parameter(it, "filename")).map(Vec::from),
+                filename: header("content-disposition")
+                    .and_then(|it| parameter(it, "filename"))
+                    .map(Vec::from),
                 content_type: header("content-type").map(Vec::from),
             });
         });
         read.ok()?;
-        Some(Self { boundary: form.boundary.map(Vec::from), charset: charset_of("").map(Cow::into_owned), slots })
+        Some(Self {
+            boundary: form.boundary.map(Vec::from),
+            charset: charset_of("").map(Cow::into_owned),
+            slots,
+        })
     }
 }
 
@@ -80,5 +91,7 @@ pub fn parameter<'v>(value: &'v [u8], name: &str) -> Option<&'v [u8]> {
 
 /// The field of a form in which this provider sends its JSON.
 pub fn document_field(provider: &Provider) -> Option<&'static str> {
-    provider.form_payload.or(matches!(provider.scheme, Scheme::DropboxSign).then_some(dropbox_sign::FIELD))
+    provider
+        .form_payload
+        .or(matches!(provider.scheme, Scheme::DropboxSign).then_some(dropbox_sign::FIELD))
 }

@@ -5,12 +5,20 @@ use crate::Headers;
 
 /// Whether the value, without its parameters, is `kind` in any case.
 pub(crate) fn is(value: &[u8], kind: &str) -> bool {
-    value.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii().eq_ignore_ascii_case(kind.as_bytes())
+    value
+        .split(|byte| *byte == b';')
+        .next()
+        .unwrap_or_default()
+        .trim_ascii()
+        .eq_ignore_ascii_case(kind.as_bytes())
 }
 
 /// The first `Content-Type` of the request that is `kind`.
 pub(crate) fn declared<'h>(headers: &'h Headers, kind: &str) -> Option<&'h [u8]> {
-    headers.iter().find(|(name, value)| *name == "content-type" && is(value, kind)).map(|(_, value)| value)
+    headers
+        .iter()
+        .find(|(name, value)| *name == "content-type" && is(value, kind))
+        .map(|(_, value)| value)
 }
 
 /// The character set that a request declares for its body.
@@ -29,7 +37,12 @@ pub(super) fn parameters<'v>(value: &'v [u8], name: &str) -> impl Iterator<Item 
     pieces.skip(1).filter_map(move |piece| {
         let (known, value) = piece.split_at(piece.iter().position(|byte| *byte == b'=')?);
         let value = value[1..].trim_ascii();
-        let unquoted = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\""));
-        known.trim_ascii().eq_ignore_ascii_case(name.as_bytes()).then_some(unquoted.unwrap_or(value))
+        let unquoted = value
+            .strip_prefix(b"\"")
+            .and_then(|value| value.strip_suffix(b"\""));
+        known
+            .trim_ascii()
+            .eq_ignore_ascii_case(name.as_bytes())
+            .then_some(unquoted.unwrap_or(value))
     })
 }

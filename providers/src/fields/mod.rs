@@ -85,8 +85,15 @@ impl fmt::Debug for Fields<'_> {
 impl<'a> Fields<'a> {
     /// The fields of a webhook. If it came by GET, its query is its form too.
     pub fn of(request: &Request<'a>) -> Self {
-        let fields = Self::new(Cow::Borrowed(request.headers), form::whole_query(request.url), request.body);
-        Self { is_get: request.method == "GET" && request.body.is_empty(), ..fields }
+        let fields = Self::new(
+            Cow::Borrowed(request.headers),
+            form::whole_query(request.url),
+            request.body,
+        );
+        Self {
+            is_get: request.method == "GET" && request.body.is_empty(),
+            ..fields
+        }
     }
 
     /// `query` is without its `?`. `body` is as it was received, and so may be compressed.
@@ -116,13 +123,25 @@ impl<'a> Fields<'a> {
 
     /// The JSON that `provider` has put into the request, like [`crate::document`].
     pub fn document(&self, provider: &Provider) -> Cow<'_, [u8]> {
-        let request = Request { method: "POST", url: "", headers: &self.headers, body: self.body() };
+        let request = Request {
+            method: "POST",
+            url: "",
+            headers: &self.headers,
+            body: self.body(),
+        };
         if !self.is_get {
             return view::document(provider, &request);
         }
-        view::document(provider, &Request { method: "GET", url: &format!("?{}", self.query), ..request })
-            .into_owned()
-            .into()
+        view::document(
+            provider,
+            &Request {
+                method: "GET",
+                url: &format!("?{}", self.query),
+                ..request
+            },
+        )
+        .into_owned()
+        .into()
     }
 
     fn body(&self) -> &[u8] {
@@ -130,8 +149,12 @@ impl<'a> Fields<'a> {
     }
 
     fn unpacked(&self) -> Option<&[u8]> {
-        let unpack = || match decoded(&Request { method: "POST", url: "", headers: &self.headers, body: self.received })
-        {
+        let unpack = || match decoded(&Request {
+            method: "POST",
+            url: "",
+            headers: &self.headers,
+            body: self.received,
+        }) {
             Cow::Owned(plain) => Some(plain),
             Cow::Borrowed(_) => None,
         };
@@ -146,18 +169,29 @@ impl<'a> Fields<'a> {
         let found = self.find_in_place(field);
         let (name, form) = match field {
             Field::Form(name) => (name.as_str(), None),
-            Field::Json(pointer) => match pointer.strip_prefix('/').filter(|name| !name.contains('/')) {
-                Some(name) => (name, self.form().filter(|form| !form.is_multipart())),
-                None => return found,
-            },
+            Field::Json(pointer) => {
+                match pointer.strip_prefix('/').filter(|name| !name.contains('/')) {
+                    Some(name) => (name, self.form().filter(|form| !form.is_multipart())),
+                    None => return found,
+                }
+            }
             _ => return found,
         };
         let agrees = |other: Form<'_>| match other.find(name) {
             Found::Absent => true,
-            other => other.into_text().is_some_and(|text| found.clone().into_text().is_some_and(|own| own == text)),
+            other => other
+                .into_text()
+                .is_some_and(|text| found.clone().into_text().is_some_and(|own| own == text)),
         };
-        let is_agreed = [Some(Form::encoded(self.query.as_bytes())), form].into_iter().flatten().all(agrees);
-        if is_agreed || matches!(found, Found::Unclear(_)) { found } else { Found::unknown(Cause::Contradicted) }
+        let is_agreed = [Some(Form::encoded(self.query.as_bytes())), form]
+            .into_iter()
+            .flatten()
+            .all(agrees);
+        if is_agreed || matches!(found, Found::Unclear(_)) {
+            found
+        } else {
+            Found::unknown(Cause::Contradicted)
+        }
     }
 
     /// Like [`Self::find`], but a namesake in the query raises no doubt about a field of the body.
@@ -172,7 +206,9 @@ impl<'a> Fields<'a> {
             }
             Field::Query(name) => Form::encoded(self.query.as_bytes()).find(name),
             Field::Form(name) => match self.form() {
-                Some(_) if self.is_packed() && std::str::from_utf8(self.body()).is_err() => self.in_other_format(),
+                Some(_) if self.is_packed() && std::str::from_utf8(self.body()).is_err() => {
+                    self.in_other_format()
+                }
                 Some(form) => form.find(name),
                 None if self.body().is_empty() => Found::Absent,
                 None => self.in_other_format(),
@@ -197,19 +233,29 @@ impl<'a> Fields<'a> {
         }
         let (document, is_damaged) = self.json();
         match json::Wanted::texts(pointers).read(document) {
-            Some(found) => found.into_iter().map(|found| Found::json(found, is_damaged)).collect(),
+            Some(found) => found
+                .into_iter()
+                .map(|found| Found::json(found, is_damaged))
+                .collect(),
             None => vec![self.in_unparsed(document); pointers.len()],
         }
     }
 
     fn form(&self) -> Option<Form<'_>> {
-        if self.is_get { Some(Form::encoded(self.query.as_bytes())) } else { Form::of(&self.headers, self.body()) }
+        if self.is_get {
+            Some(Form::encoded(self.query.as_bytes()))
+        } else {
+            Form::of(&self.headers, self.body())
+        }
     }
 
     /// The JSON in UTF-8, and whether characters of it were lost.
     fn json(&self) -> (&[u8], bool) {
         let document = self.document.unwrap_or_else(|| self.body());
-        match self.converted.get_or_init(|| charset::document(document, media::charset(&self.headers))) {
+        match self
+            .converted
+            .get_or_init(|| charset::document(document, media::charset(&self.headers)))
+        {
             Some(converted) => (converted.text.as_bytes(), converted.is_damaged),
             None => (document, false),
         }
@@ -217,21 +263,29 @@ impl<'a> Fields<'a> {
 
     /// Whether the body is said to be compressed, and could not be unpacked.
     fn is_packed(&self) -> bool {
-        !self.is_unpacked && self.unpacked().is_none() && Coding::of(&self.headers) != Some(Coding::Identity)
+        !self.is_unpacked
+            && self.unpacked().is_none()
+            && Coding::of(&self.headers) != Some(Coding::Identity)
     }
 
     /// Other parsers take more, such as `NaN` or a line break in a string. So what begins as JSON or is declared
     /// so, and has an object, may have any field.
     fn in_unparsed(&self, document: &[u8]) -> Found<'static> {
         let begins_so = matches!(document.trim_ascii_start().first(), Some(b'{' | b'['));
-        match (begins_so || media::declared(&self.headers, "application/json").is_some()) && document.contains(&b'{') {
+        match (begins_so || media::declared(&self.headers, "application/json").is_some())
+            && document.contains(&b'{')
+        {
             true => Found::unknown(Cause::Malformed),
             false => self.in_other_format(),
         }
     }
 
     fn in_other_format(&self) -> Found<'static> {
-        if self.is_packed() { Found::unknown(Cause::Malformed) } else { Found::in_other_format() }
+        if self.is_packed() {
+            Found::unknown(Cause::Malformed)
+        } else {
+            Found::in_other_format()
+        }
     }
 }
 

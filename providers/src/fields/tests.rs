@@ -23,7 +23,9 @@ fn form(content_type: &str, body: &[u8], name: &str) -> String {
 
 /// Each part is what follows `form-data; `.
 fn parts(parts: &[&[u8]]) -> Vec<u8> {
-    let each = parts.iter().flat_map(|part| [b"--b\r\nContent-Disposition: form-data; ", *part, b"\r\n"].concat());
+    let each = parts
+        .iter()
+        .flat_map(|part| [b"--b\r\nContent-Disposition: form-data; ", *part, b"\r\n"].concat());
     each.chain(*b"--b--\r\n").collect()
 }
 
@@ -42,7 +44,14 @@ fn a_form_has_a_value_if_all_its_namesakes_agree() {
         assert_eq!(form(FORM, body.as_bytes(), "a"), expected, "{body}");
     }
     assert_eq!(form(FORM, b"q=2", "q"), "Contradicted");
-    assert_eq!(form("Application/X-WWW-Form-Urlencoded ; charset=utf-8", b"a=1", "a"), "1");
+    assert_eq!(
+        form(
+            "Application/X-WWW-Form-Urlencoded ; charset=utf-8",
+            b"a=1",
+            "a"
+        ),
+        "1"
+    );
     assert_eq!(form(&format!("{FORM}2"), b"a=1", "a"), "OtherFormat");
 }
 
@@ -58,32 +67,68 @@ fn json_has_a_value_if_all_its_namesakes_agree() {
         (r#"{"a":{"b":1},"x":NaN}"#, "Malformed"),
         ("a=1", "OtherFormat"),
     ] {
-        assert_eq!(read("application/json", body.as_bytes(), Field::Json("/a/b".into())), expected, "{body}");
+        assert_eq!(
+            read(
+                "application/json",
+                body.as_bytes(),
+                Field::Json("/a/b".into())
+            ),
+            expected,
+            "{body}"
+        );
     }
-    for declared in ["application/cloudevents+json", "text/json", "application/x-www-form-urlencoded"] {
-        assert_eq!(read(declared, br#" {"a":1,"x":NaN}"#, Field::Json("/a".into())), "Malformed", "{declared}");
+    for declared in [
+        "application/cloudevents+json",
+        "text/json",
+        "application/x-www-form-urlencoded",
+    ] {
+        assert_eq!(
+            read(declared, br#" {"a":1,"x":NaN}"#, Field::Json("/a".into())),
+            "Malformed",
+            "{declared}"
+        );
     }
 }
 
 #[test]
 fn a_part_is_what_stands_between_its_headers_and_the_next_boundary() {
     let table: [(&[&[u8]], &str); 10] = [
-        (&[b"name=\"a\"\r\n\r\n1\r\n--bb\r\n+%41"], "1\r\n--bb\r\n+%41"),
+        (
+            &[b"name=\"a\"\r\n\r\n1\r\n--bb\r\n+%41"],
+            "1\r\n--bb\r\n+%41",
+        ),
         (&[b"name=a\r\n\r\n"], ""),
         (&[b"\r\n\tNAME=\"a\"\r\n\r\n1", b"name=\"A\"\r\n\r\n1"], "1"),
-        (&[b"filename=\"\xe9\\\"; name=a\"; name=\"f\"\r\n\r\n\xff\0"], "absent"),
+        (
+            &[b"filename=\"\xe9\\\"; name=a\"; name=\"f\"\r\n\r\n\xff\0"],
+            "absent",
+        ),
         (&[b"name=a\r\n\r\n1", b"name=a\r\n\r\n2"], "Repeated"),
         (&[b"name=a; filename=\"a.txt\"\r\n\r\n1"], "NoText"),
-        (&[b"name=a\r\nContent-Transfer-Encoding: base64\r\n\r\nMQ=="], "NoText"),
+        (
+            &[b"name=a\r\nContent-Transfer-Encoding: base64\r\n\r\nMQ=="],
+            "NoText",
+        ),
         (&[b"name=x; name=a\r\n\r\n1"], "Malformed"),
         (&[b"name=x; name*=utf-8''a\r\n\r\n1"], "Malformed"),
-        (&[b"name=a\r\n\r\n1\r\n--b--", b"name=a\r\n\r\n2"], "Malformed"),
+        (
+            &[b"name=a\r\n\r\n1\r\n--b--", b"name=a\r\n\r\n2"],
+            "Malformed",
+        ),
     ];
     for (each, expected) in table {
-        assert_eq!(form(PARTS, &parts(each), "a"), expected, "{}", parts(each).escape_ascii());
+        assert_eq!(
+            form(PARTS, &parts(each), "a"),
+            expected,
+            "{}",
+            parts(each).escape_ascii()
+        );
     }
     let whole = parts(&[b"name=a\r\n\r\n1"]);
-    assert_eq!(form(PARTS, &[b"a preamble\r\n", &whole[..]].concat(), "a"), "1");
+    assert_eq!(
+        form(PARTS, &[b"a preamble\r\n", &whole[..]].concat(), "a"),
+        "1"
+    );
     assert_eq!(form("multipart/form-data", &whole, "a"), "Malformed");
     for end in 1..whole.len() - 2 {
         assert_eq!(form(PARTS, &whole[..end], "a"), "Malformed", "{end}");
@@ -94,18 +139,39 @@ fn a_part_is_what_stands_between_its_headers_and_the_next_boundary() {
 fn text_is_read_in_the_declared_character_set() {
     let latin = format!("{FORM}; charset=ISO-8859-1");
     assert_eq!(form(&latin, b"gr%F6%DFe=K%F6ln", "größe"), "Köln");
-    assert_eq!(form(&latin, b"a=K%C3%B6ln", "a"), "Köln", "as senders mislabel it");
+    assert_eq!(
+        form(&latin, b"a=K%C3%B6ln", "a"),
+        "Köln",
+        "as senders mislabel it"
+    );
     assert_eq!(form(FORM, b"a=%E4%E0&_charset_=windows-1251", "a"), "да");
     let own = parts(&[b"name=a\r\nContent-Type: text/plain; charset=shift_jis\r\n\r\n\x93\xfa"]);
     assert_eq!(form(PARTS, &own, "a"), "日");
-    let listed = parts(&[b"name=a\r\n\r\n\x1b$BF|\x1b(B", b"name=charsets\r\n\r\n{\"a\":\"iso-2022-jp\"}"]);
+    let listed = parts(&[
+        b"name=a\r\n\r\n\x1b$BF|\x1b(B",
+        b"name=charsets\r\n\r\n{\"a\":\"iso-2022-jp\"}",
+    ]);
     assert_eq!(form(PARTS, &listed, "a"), "日");
 
-    let json = |content_type, body: &[u8], pointer: &str| read(content_type, body, Field::Json(pointer.into()));
+    let json = |content_type, body: &[u8], pointer: &str| {
+        read(content_type, body, Field::Json(pointer.into()))
+    };
     let body = b"{\"a\":\"K\xf6ln\",\"n\":1}";
-    assert_eq!(json("application/json; charset=\"latin1\"", body, "/a"), "Köln");
-    assert_eq!([json("application/json", body, "/a"), json("application/json", body, "/n")], ["NoText", "1"]);
-    let wide: Vec<u8> = "{\"a\":\"日\"}".encode_utf16().flat_map(u16::to_be_bytes).collect();
+    assert_eq!(
+        json("application/json; charset=\"latin1\"", body, "/a"),
+        "Köln"
+    );
+    assert_eq!(
+        [
+            json("application/json", body, "/a"),
+            json("application/json", body, "/n")
+        ],
+        ["NoText", "1"]
+    );
+    let wide: Vec<u8> = "{\"a\":\"日\"}"
+        .encode_utf16()
+        .flat_map(u16::to_be_bytes)
+        .collect();
     assert_eq!(json("application/json; charset=utf-16", &wide, "/a"), "日");
 }
 

@@ -72,8 +72,16 @@ impl<'t> Document<'t> {
         serde_json::from_str::<IgnoredAny>(text).ok()?;
         let start = text.as_ptr() as usize;
         let found = scan(text.as_bytes(), without);
-        let left_out: Vec<_> = found.into_iter().flatten().map(|value| value.as_ptr() as usize - start).collect();
-        let mut document = Self { text, objects: Vec::new(), members: Vec::new() };
+        let left_out: Vec<_> = found
+            .into_iter()
+            .flatten()
+            .map(|value| value.as_ptr() as usize - start)
+            .collect();
+        let mut document = Self {
+            text,
+            objects: Vec::new(),
+            members: Vec::new(),
+        };
         // `pending` is a stack of the members of all unclosed objects. `open` records where each object's members begin
         // on that stack. When an object closes, its members are at the top.
         let mut pending = Vec::<Member>::new();
@@ -83,7 +91,11 @@ impl<'t> Document<'t> {
             match byte {
                 b'{' => {
                     open.push((document.objects.len(), pending.len()));
-                    document.objects.push(Object { open: short(at), close: 0, members: 0..0 });
+                    document.objects.push(Object {
+                        open: short(at),
+                        close: 0,
+                        members: 0..0,
+                    });
                 }
                 b'}' => {
                     let (object, first) = open.pop()?;
@@ -95,7 +107,10 @@ impl<'t> Document<'t> {
                     let end = scalar_end(text, at);
                     let after = skip_blank(text, end);
                     if text.as_bytes().get(after) == Some(&b':') {
-                        pending.push(Member { key: short(at), value: short(skip_blank(text, after + 1)) });
+                        pending.push(Member {
+                            key: short(at),
+                            value: short(skip_blank(text, after + 1)),
+                        });
                         at = after;
                     } else {
                         at = end - 1;
@@ -186,10 +201,15 @@ impl<'t> Document<'t> {
                     (Token::Close(byte), at + 1)
                 }
                 b'{' => {
-                    let found = self.objects.binary_search_by_key(&short(at), |object| object.open);
+                    let found = self
+                        .objects
+                        .binary_search_by_key(&short(at), |object| object.open);
                     if let Some(object) = found.ok().and_then(|index| self.objects.get(index)) {
                         if depth > 0 {
-                            todo.push(Todo::Rest { at: object.close as usize + 1, depth });
+                            todo.push(Todo::Rest {
+                                at: object.close as usize + 1,
+                                depth,
+                            });
                         }
                         todo.push(Todo::Members(object.members.clone()));
                     }
@@ -198,7 +218,14 @@ impl<'t> Document<'t> {
                 _ => {
                     let end = scalar_end(self.text, at);
                     let text = &self.text[at..end];
-                    (if byte == b'"' { Token::Text(text) } else { Token::Plain(text) }, end)
+                    (
+                        if byte == b'"' {
+                            Token::Text(text)
+                        } else {
+                            Token::Plain(text)
+                        },
+                        end,
+                    )
                 }
             };
             at = end;
@@ -225,7 +252,9 @@ fn scalar_end(text: &str, start: usize) -> usize {
         };
         bytes.iter().position(is_end).map(|index| index + 1)
     } else {
-        bytes.iter().position(|byte| matches!(byte, b',' | b']' | b'}' | b' ' | b'\t' | b'\n' | b'\r'))
+        bytes
+            .iter()
+            .position(|byte| matches!(byte, b',' | b']' | b'}' | b' ' | b'\t' | b'\n' | b'\r'))
     };
     length.map_or(text.len(), |length| start + length)
 }
@@ -237,8 +266,14 @@ fn skip_blank(text: &str, start: usize) -> usize {
 
 /// The unescaped text of a quoted string. A string that is not valid Unicode is returned as written.
 pub(crate) fn unescaped(quoted: &str) -> Cow<'_, [u8]> {
-    let written = quoted.as_bytes().get(1..quoted.len() - 1).unwrap_or_default();
-    match written.contains(&b'\\').then(|| serde_json::from_str::<String>(quoted)) {
+    let written = quoted
+        .as_bytes()
+        .get(1..quoted.len() - 1)
+        .unwrap_or_default();
+    match written
+        .contains(&b'\\')
+        .then(|| serde_json::from_str::<String>(quoted))
+    {
         Some(Ok(text)) => Cow::Owned(text.into_bytes()),
         Some(Err(_)) => Cow::Borrowed(quoted.as_bytes()),
         None => Cow::Borrowed(written),

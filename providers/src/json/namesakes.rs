@@ -17,7 +17,13 @@ struct Step<'de> {
 
 impl<'de> Namesakes<'de> {
     /// Notes a member of an object in which `wanted` is looked for. Returns whether it has exactly that name.
-    pub(super) fn note(&mut self, depth: usize, wanted: &str, name: &[u8], value: &'de str) -> bool {
+    pub(super) fn note(
+        &mut self,
+        depth: usize,
+        wanted: &str,
+        name: &[u8],
+        value: &'de str,
+    ) -> bool {
         let folded = |name: &str| name.to_uppercase().to_lowercase();
         let is_namesake = match wanted.is_ascii() && name.is_ascii() {
             true => name.eq_ignore_ascii_case(wanted.as_bytes()),
@@ -30,7 +36,12 @@ impl<'de> Namesakes<'de> {
                 step.differs |= step.first != value;
                 step.exact += usize::from(is_exact);
             }
-            None => self.0.push(Step { depth, first: value, differs: false, exact: usize::from(is_exact) }),
+            None => self.0.push(Step {
+                depth,
+                first: value,
+                differs: false,
+                exact: usize::from(is_exact),
+            }),
         }
         is_exact
     }

@@ -11,7 +11,16 @@ fn values_are_found_where_the_pointer_says() {
     assert_eq!(text(document, "/a/b/1/c").as_deref(), Some("two"));
     assert_eq!(text(document, "/a/d~1e/~0").as_deref(), Some("true"));
     assert_eq!(text(document, "/").as_deref(), Some("empty"));
-    for absent in ["/z", "/a", "/a/b", "/a/b/2/c", "/a/b/c", "/x", "/a/b/0/c/d", ""] {
+    for absent in [
+        "/z",
+        "/a",
+        "/a/b",
+        "/a/b/2/c",
+        "/a/b/c",
+        "/x",
+        "/a/b/0/c/d",
+        "",
+    ] {
         assert_eq!(text(document, absent), None, "{absent}");
     }
     assert_eq!(text(b"\"top\"", "").as_deref(), Some("top"));
@@ -20,7 +29,10 @@ fn values_are_found_where_the_pointer_says() {
 #[test]
 fn a_value_and_something_inside_it_are_both_found() {
     let found = scan(br#"{"a":{"b":{"c":1}}}"#, &["/a", "/a/b/c", "/a/b"]);
-    assert_eq!(found, [Some(r#"{"b":{"c":1}}"#), Some("1"), Some(r#"{"c":1}"#)]);
+    assert_eq!(
+        found,
+        [Some(r#"{"b":{"c":1}}"#), Some("1"), Some(r#"{"c":1}"#)]
+    );
 }
 
 #[test]
@@ -28,15 +40,29 @@ fn of_a_repeated_key_the_last_counts_and_takes_nothing_from_the_first() {
     assert_eq!(text(br#"{"id":1,"id":2}"#, "/id").as_deref(), Some("2"));
     assert_eq!(text(br#"{"a":{"id":1},"a":{"x":2}}"#, "/a/id"), None);
     assert_eq!(text(br#"{"a":{"id":1},"a":3}"#, "/a/id"), None);
-    assert_eq!(text(br#"{"id":1,"\u0069d":2}"#, "/id").as_deref(), Some("2"));
+    assert_eq!(
+        text(br#"{"id":1,"\u0069d":2}"#, "/id").as_deref(),
+        Some("2")
+    );
 }
 
 #[test]
 fn a_repeated_key_is_seen_anywhere_on_the_way_and_nowhere_else() {
-    for document in [r#"{"a":{"b":1,"\u0062":2}}"#, r#"{"a":{"b":1},"a":{"b":1}}"#, r#"{"a":1,"a":{"b":1}}"#] {
+    for document in [
+        r#"{"a":{"b":1,"\u0062":2}}"#,
+        r#"{"a":{"b":1},"a":{"b":1}}"#,
+        r#"{"a":1,"a":{"b":1}}"#,
+    ] {
         assert!(repeats(document.as_bytes(), "/a/b"), "{document}");
     }
-    for document in [r#"{"a":{"b":1},"c":1,"c":2}"#, r#"{"a":{"c":1,"c":2}}"#, "{}", "[]", "", r#"{"a":[{"b":1}]}"#] {
+    for document in [
+        r#"{"a":{"b":1},"c":1,"c":2}"#,
+        r#"{"a":{"c":1,"c":2}}"#,
+        "{}",
+        "[]",
+        "",
+        r#"{"a":[{"b":1}]}"#,
+    ] {
         assert!(!repeats(document.as_bytes(), "/a/b"), "{document}");
     }
 }
@@ -44,17 +70,29 @@ fn a_repeated_key_is_seen_anywhere_on_the_way_and_nowhere_else() {
 #[test]
 fn numbers_keep_every_digit() {
     let document = br#"{"big":123456789012345678901234567890,"exact":0.10,"huge":1e999}"#;
-    assert_eq!(text(document, "/big").as_deref(), Some("123456789012345678901234567890"));
+    assert_eq!(
+        text(document, "/big").as_deref(),
+        Some("123456789012345678901234567890")
+    );
     assert_eq!(text(document, "/exact").as_deref(), Some("0.10"));
     assert_eq!(text(document, "/huge").as_deref(), Some("1e999"));
 }
 
 #[test]
 fn strings_are_exact_and_those_no_text_can_hold_are_absent() {
-    assert_eq!(text(br#"{"id":"a\u0000b"}"#, "/id").as_deref(), Some("a\0b"));
-    assert_eq!(text(br#"{"id":"\ud83d\ude80"}"#, "/id").as_deref(), Some("🚀"));
+    assert_eq!(
+        text(br#"{"id":"a\u0000b"}"#, "/id").as_deref(),
+        Some("a\0b")
+    );
+    assert_eq!(
+        text(br#"{"id":"\ud83d\ude80"}"#, "/id").as_deref(),
+        Some("🚀")
+    );
     assert_eq!(text(br#"{"id":"\ud83d","other":"kept"}"#, "/id"), None);
-    assert_eq!(text(br#"{"id":"\ud83d","other":"kept"}"#, "/other").as_deref(), Some("kept"));
+    assert_eq!(
+        text(br#"{"id":"\ud83d","other":"kept"}"#, "/other").as_deref(),
+        Some("kept")
+    );
 }
 
 #[test]
@@ -68,7 +106,12 @@ fn a_key_or_a_value_that_is_no_valid_text_hides_nothing_beside_it() {
     ];
     for document in beside {
         let found = scan(document, &["/id", "/a/id", "/b/c", "/a/b/c/d"]);
-        assert_eq!(found, [Some("7"), Some("8"), None, None], "{}", String::from_utf8_lossy(document));
+        assert_eq!(
+            found,
+            [Some("7"), Some("8"), None, None],
+            "{}",
+            String::from_utf8_lossy(document)
+        );
     }
     // A duplicate key is detected even if another key contains a lone surrogate.
     assert!(repeats(br#"{"\ud83d":0,"id":1,"id":2}"#, "/id"));
@@ -81,15 +124,31 @@ fn a_byte_order_mark_is_not_part_of_the_document() {
 
 #[test]
 fn what_is_not_json_to_its_end_yields_nothing() {
-    let broken: [&[u8]; 6] = [b"{\"id\":1", b"{\"id\":1}}", b"{\"id\":1} x", b"", b"{\"id\":1,}", b"id=1"];
+    let broken: [&[u8]; 6] = [
+        b"{\"id\":1",
+        b"{\"id\":1}}",
+        b"{\"id\":1} x",
+        b"",
+        b"{\"id\":1,}",
+        b"id=1",
+    ];
     for document in broken {
-        assert_eq!(text(document, "/id"), None, "{}", String::from_utf8_lossy(document));
+        assert_eq!(
+            text(document, "/id"),
+            None,
+            "{}",
+            String::from_utf8_lossy(document)
+        );
     }
 }
 
 #[test]
 fn a_hundred_thousand_brackets_neither_overflow_the_stack_nor_hide_what_stands_beside_them() {
-    let deep = format!("{{\"x\":{}{},\"id\":7}}", "[".repeat(100_000), "]".repeat(100_000));
+    let deep = format!(
+        "{{\"x\":{}{},\"id\":7}}",
+        "[".repeat(100_000),
+        "]".repeat(100_000)
+    );
     assert_eq!(text(deep.as_bytes(), "/id").as_deref(), Some("7"));
     assert_eq!(text("[".repeat(100_000).as_bytes(), "/id"), None);
     let along = format!("{}1{}", "{\"a\":".repeat(100_000), "}".repeat(100_000));
@@ -102,7 +161,10 @@ fn elements_of_an_array_are_its_texts() {
     assert_eq!(elements("[]"), Some(vec![]));
     assert_eq!(elements("{}"), None);
     assert_eq!(elements("[1] 2"), None);
-    assert_eq!((elements_up_to("[1,2]", 2), elements_up_to("[1,2,3]", 2)), (Some(vec!["1", "2"]), None));
+    assert_eq!(
+        (elements_up_to("[1,2]", 2), elements_up_to("[1,2,3]", 2)),
+        (Some(vec!["1", "2"]), None)
+    );
 }
 
 #[test]
@@ -121,9 +183,24 @@ fn asking_only_for_presence_finds_the_same() {
         b"{\"id\":7",
     ];
     let pointers = ["/a", "/a/id", "/a/0", "/b"];
-    let wanted = Wanted::new(pointers.into_iter().zip([Need::Presence, Need::Text, Need::Text, Need::Text]));
-    for (first, last) in values.iter().flat_map(|first| values.map(|last| (*first, last))) {
-        let document = [&b"{\"a\":"[..], first, &b",\"b\":1,\"a\":"[..], last, &b"}"[..]].concat();
+    let wanted =
+        Wanted::new(
+            pointers
+                .into_iter()
+                .zip([Need::Presence, Need::Text, Need::Text, Need::Text]),
+        );
+    for (first, last) in values
+        .iter()
+        .flat_map(|first| values.map(|last| (*first, last)))
+    {
+        let document = [
+            &b"{\"a\":"[..],
+            first,
+            &b",\"b\":1,\"a\":"[..],
+            last,
+            &b"}"[..],
+        ]
+        .concat();
         let [found, expected] = [wanted.scan(&document), scan(&document, &pointers)]
             .map(|found| (found[0].map(|json| json == "null"), found[1..].to_vec()));
         assert_eq!(found, expected, "{}", String::from_utf8_lossy(&document));

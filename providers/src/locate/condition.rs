@@ -27,7 +27,11 @@ impl Condition {
     /// The location of the value that is tested.
     fn subject(&self) -> &Locate {
         match self {
-            Self::Has(at) | Self::OneOf(at, _) | Self::IsNot(at, _) | Self::Begins(at, _) | Self::Differs(at, _) => at,
+            Self::Has(at)
+            | Self::OneOf(at, _)
+            | Self::IsNot(at, _)
+            | Self::Begins(at, _)
+            | Self::Differs(at, _) => at,
         }
     }
 
@@ -39,7 +43,9 @@ impl Condition {
     }
 
     pub(crate) fn holds(&self, values: &Values<'_>) -> Result<bool, Repeated> {
-        let Some(value) = values.text(self.subject())? else { return Ok(false) };
+        let Some(value) = values.text(self.subject())? else {
+            return Ok(false);
+        };
         Ok(match self {
             Self::Has(_) => true,
             Self::OneOf(_, texts) => texts.contains(&value.as_str()),

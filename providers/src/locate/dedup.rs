@@ -61,10 +61,35 @@ const REQUEST_IDS: &[&str] = &[
     "via",
     "x-forwarded-for",
 ];
-const CONSTANTS: &[&str] = &["host", "content-type", "user-agent", "accept", "content-length", "authorization"];
-const ATTEMPTS: &[&str] =
-    &["attempt", "attempts", "retry", "retries", "retried", "redelivery", "redelivered", "tries", "try"];
-const TIMES: &[&str] = &["timestamp", "time", "ts", "date", "datetime", "created", "updated", "at"];
+const CONSTANTS: &[&str] = &[
+    "host",
+    "content-type",
+    "user-agent",
+    "accept",
+    "content-length",
+    "authorization",
+];
+const ATTEMPTS: &[&str] = &[
+    "attempt",
+    "attempts",
+    "retry",
+    "retries",
+    "retried",
+    "redelivery",
+    "redelivered",
+    "tries",
+    "try",
+];
+const TIMES: &[&str] = &[
+    "timestamp",
+    "time",
+    "ts",
+    "date",
+    "datetime",
+    "created",
+    "updated",
+    "at",
+];
 
 /// Returns the reason why the value at `locate` can't be a dedup key, or `None` if it is suitable.
 ///
@@ -74,7 +99,9 @@ pub fn refuse_as_dedup_key(locate: &Locate) -> Option<Reason> {
     match *locate {
         Locate::Header(name) | Locate::Family(name) => header(name),
         Locate::Pair(_, key) => words(key),
-        Locate::Json(pointer) | Locate::Root(pointer) => words(pointer.rsplit('/').next().unwrap_or(pointer)),
+        Locate::Json(pointer) | Locate::Root(pointer) => {
+            words(pointer.rsplit('/').next().unwrap_or(pointer))
+        }
         Locate::Form(name) | Locate::Query(name) => words(name),
         Locate::Lit(_) | Locate::IfPresent(..) => Some(Reason::Constant),
         Locate::Join(_, parts) => composite(parts),
@@ -87,10 +114,13 @@ pub fn refuse_as_dedup_key(locate: &Locate) -> Option<Reason> {
 
 fn composite(parts: &[Locate]) -> Option<Reason> {
     let reasons = || parts.iter().map(refuse_as_dedup_key);
-    reasons().flatten().find(|reason| matches!(reason, Reason::RequestId | Reason::Attempt)).or_else(|| {
-        let nothing_identifies = reasons().all(|reason| reason.is_some());
-        nothing_identifies.then(|| reasons().flatten().next().unwrap_or(Reason::Constant))
-    })
+    reasons()
+        .flatten()
+        .find(|reason| matches!(reason, Reason::RequestId | Reason::Attempt))
+        .or_else(|| {
+            let nothing_identifies = reasons().all(|reason| reason.is_some());
+            nothing_identifies.then(|| reasons().flatten().next().unwrap_or(Reason::Constant))
+        })
 }
 
 fn header(name: &str) -> Option<Reason> {
@@ -109,7 +139,11 @@ fn header(name: &str) -> Option<Reason> {
 fn words(name: &str) -> Option<Reason> {
     let words = split(name);
     let is = |list: &[&str]| words.iter().any(|word| list.contains(&word.as_str()));
-    let ends_in = |list: &[&str]| words.last().is_some_and(|word| list.contains(&word.as_str()));
+    let ends_in = |list: &[&str]| {
+        words
+            .last()
+            .is_some_and(|word| list.contains(&word.as_str()))
+    };
     if is(ATTEMPTS) {
         Some(Reason::Attempt)
     } else if is(&["traceparent", "trace"]) {
@@ -125,7 +159,8 @@ fn split(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut previous_lower = false;
     for letter in name.chars() {
-        let boundary = !letter.is_ascii_alphanumeric() || (previous_lower && letter.is_ascii_uppercase());
+        let boundary =
+            !letter.is_ascii_alphanumeric() || (previous_lower && letter.is_ascii_uppercase());
         if boundary {
             words.push(String::new());
         }
@@ -155,36 +190,89 @@ mod tests {
             "x-amzn-trace-id",
             "cf-ray",
         ] {
-            assert_eq!(refuse_as_dedup_key(&Locate::Header(header)), Some(Reason::RequestId), "{header}");
+            assert_eq!(
+                refuse_as_dedup_key(&Locate::Header(header)),
+                Some(Reason::RequestId),
+                "{header}"
+            );
         }
-        for header in ["x-slack-retry-num", "attempt", "x-attempt-number", "x-webhook-attempt", "webhook-retry-count"] {
-            assert_eq!(refuse_as_dedup_key(&Locate::Header(header)), Some(Reason::Attempt), "{header}");
+        for header in [
+            "x-slack-retry-num",
+            "attempt",
+            "x-attempt-number",
+            "x-webhook-attempt",
+            "webhook-retry-count",
+        ] {
+            assert_eq!(
+                refuse_as_dedup_key(&Locate::Header(header)),
+                Some(Reason::Attempt),
+                "{header}"
+            );
         }
-        assert_eq!(refuse_as_dedup_key(&Locate::Json("/deliveryAttempt")), Some(Reason::Attempt));
+        assert_eq!(
+            refuse_as_dedup_key(&Locate::Json("/deliveryAttempt")),
+            Some(Reason::Attempt)
+        );
     }
 
     #[test]
     fn times_are_refused_alone_but_may_complete_a_composite() {
-        for pointer in ["/timestamp", "/data/createdAt", "/created_at", "/event/event_ts", "/created"] {
-            assert_eq!(refuse_as_dedup_key(&Locate::Json(pointer)), Some(Reason::Timestamp), "{pointer}");
+        for pointer in [
+            "/timestamp",
+            "/data/createdAt",
+            "/created_at",
+            "/event/event_ts",
+            "/created",
+        ] {
+            assert_eq!(
+                refuse_as_dedup_key(&Locate::Json(pointer)),
+                Some(Reason::Timestamp),
+                "{pointer}"
+            );
         }
         assert_eq!(
-            refuse_as_dedup_key(&Locate::Join("|", &[Locate::Json("/object_id"), Locate::Json("/event_time")])),
+            refuse_as_dedup_key(&Locate::Join(
+                "|",
+                &[Locate::Json("/object_id"), Locate::Json("/event_time")]
+            )),
             None
         );
         let with_attempt = &[Locate::Json("/id"), Locate::Header("x-attempt-number")];
-        assert_eq!(refuse_as_dedup_key(&Locate::Join("|", with_attempt)), Some(Reason::Attempt));
+        assert_eq!(
+            refuse_as_dedup_key(&Locate::Join("|", with_attempt)),
+            Some(Reason::Attempt)
+        );
     }
 
     #[test]
     fn event_ids_are_accepted() {
-        for header in
-            ["x-github-delivery", "webhook-id", "x-shopify-event-id", "x-event-id", "x-message-id", "idempotency-key"]
-        {
-            assert_eq!(refuse_as_dedup_key(&Locate::Header(header)), None, "{header}");
+        for header in [
+            "x-github-delivery",
+            "webhook-id",
+            "x-shopify-event-id",
+            "x-event-id",
+            "x-message-id",
+            "idempotency-key",
+        ] {
+            assert_eq!(
+                refuse_as_dedup_key(&Locate::Header(header)),
+                None,
+                "{header}"
+            );
         }
-        for pointer in ["/id", "/event_id", "/data/object/id", "/uuid", "/updates/id", "/country"] {
-            assert_eq!(refuse_as_dedup_key(&Locate::Json(pointer)), None, "{pointer}");
+        for pointer in [
+            "/id",
+            "/event_id",
+            "/data/object/id",
+            "/uuid",
+            "/updates/id",
+            "/country",
+        ] {
+            assert_eq!(
+                refuse_as_dedup_key(&Locate::Json(pointer)),
+                None,
+                "{pointer}"
+            );
         }
     }
 }

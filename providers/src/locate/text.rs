@@ -12,12 +12,22 @@ const PLUS: &str = " + ";
 /// locations are stored as text, which has no syntax for conditions.
 /// <https://github.com/slackapi/bolt-python/blob/main/slack_bolt/request/internals.py>
 const SLACK_ORGANIZATION: Locate = First(&[
-    If(&OneOf(Json("/authorizations/0/is_enterprise_install"), &["true"]), &Json("/authorizations/0/enterprise_id")),
+    If(
+        &OneOf(Json("/authorizations/0/is_enterprise_install"), &["true"]),
+        &Json("/authorizations/0/enterprise_id"),
+    ),
     If(
         &OneOf(Json("/is_enterprise_install"), &["true"]),
-        &First(&[Json("/enterprise/id"), Json("/enterprise_id"), Json("/team/enterprise_id")]),
+        &First(&[
+            Json("/enterprise/id"),
+            Json("/enterprise_id"),
+            Json("/team/enterprise_id"),
+        ]),
     ),
-    If(&OneOf(Form("is_enterprise_install"), &["true"]), &Form("enterprise_id")),
+    If(
+        &OneOf(Form("is_enterprise_install"), &["true"]),
+        &Form("enterprise_id"),
+    ),
 ]);
 
 /// An invalid location. The message says what to write.
@@ -25,7 +35,9 @@ const SLACK_ORGANIZATION: Locate = First(&[
 #[non_exhaustive]
 pub enum LocateError {
     /// The location does not start with a known prefix, such as `header:` or `json:`.
-    #[error("{0:?} does not say where the value is: write header:NAME, json:/pointer, form:FIELD or query:NAME")]
+    #[error(
+        "{0:?} does not say where the value is: write header:NAME, json:/pointer, form:FIELD or query:NAME"
+    )]
     UnknownKind(String),
     /// The location has no name after its prefix, as in `header:`.
     #[error("{0:?} names nothing: write what to read after the colon")]
@@ -39,7 +51,10 @@ pub enum LocateError {
 }
 
 pub(super) fn parse(text: &str) -> Result<Locate, LocateError> {
-    let parts = text.split(PLUS).map(|part| one(part.trim())).collect::<Result<Vec<_>, _>>()?;
+    let parts = text
+        .split(PLUS)
+        .map(|part| one(part.trim()))
+        .collect::<Result<Vec<_>, _>>()?;
     Ok(match parts[..] {
         [only] => only,
         _ => Locate::Join("|", intern::locations(&parts)),
@@ -47,7 +62,9 @@ pub(super) fn parse(text: &str) -> Result<Locate, LocateError> {
 }
 
 fn one(text: &str) -> Result<Locate, LocateError> {
-    let (kind, name) = text.split_once(':').ok_or_else(|| LocateError::UnknownKind(text.into()))?;
+    let (kind, name) = text
+        .split_once(':')
+        .ok_or_else(|| LocateError::UnknownKind(text.into()))?;
     let name = name.trim();
     if name.is_empty() {
         return Err(LocateError::NoName(text.into()));
@@ -111,18 +128,39 @@ mod tests {
 
     #[test]
     fn what_is_written_is_what_is_shown() {
-        for text in ["header:x-event-id", "json:/data/id", "form:id", "query:token", "json:/account + header:x-topic"] {
-            assert_eq!(parse(text).map(|locate| locate.to_string()), Ok(text.to_owned()));
+        for text in [
+            "header:x-event-id",
+            "json:/data/id",
+            "form:id",
+            "query:token",
+            "json:/account + header:x-topic",
+        ] {
+            assert_eq!(
+                parse(text).map(|locate| locate.to_string()),
+                Ok(text.to_owned())
+            );
         }
     }
 
     #[test]
     fn nonsense_is_refused_with_what_to_write_instead() {
-        assert!(matches!(parse("x-event-id"), Err(LocateError::UnknownKind(_))));
-        assert!(matches!(parse("cookie:a"), Err(LocateError::UnknownKind(_))));
+        assert!(matches!(
+            parse("x-event-id"),
+            Err(LocateError::UnknownKind(_))
+        ));
+        assert!(matches!(
+            parse("cookie:a"),
+            Err(LocateError::UnknownKind(_))
+        ));
         assert!(matches!(parse("header: "), Err(LocateError::NoName(_))));
         assert!(matches!(parse("json:id"), Err(LocateError::NotAPointer(_))));
-        assert!(matches!(parse("header:x event"), Err(LocateError::NotAHeader(_))));
-        assert!(matches!(parse("json:/a + "), Err(LocateError::UnknownKind(_))));
+        assert!(matches!(
+            parse("header:x event"),
+            Err(LocateError::NotAHeader(_))
+        ));
+        assert!(matches!(
+            parse("json:/a + "),
+            Err(LocateError::UnknownKind(_))
+        ));
     }
 }

@@ -4,27 +4,41 @@ use crate::event::elements_of;
 use crate::view::View;
 use crate::{Provider, Request, decoded, elements, json};
 
-const SECOND_ITEMS: &[&str] =
-    &["/changes/1", "/changes/0/value/statuses/1", "/changes/0/value/messages/1", "/messaging/1"];
+const SECOND_ITEMS: &[&str] = &[
+    "/changes/1",
+    "/changes/0/value/statuses/1",
+    "/changes/0/value/messages/1",
+    "/messaging/1",
+];
 
 /// Each part of an entry repeats its metadata. This limits the size of all parts, relative to that of the entry.
 const MAX_GROWTH: usize = 16;
 
 /// See [`crate::Event::is_compound`].
 pub(crate) fn is_compound(provider: &Provider, event: &str) -> bool {
-    provider.name == "meta" && json::scan(event.as_bytes(), SECOND_ITEMS).iter().any(Option::is_some)
+    provider.name == "meta"
+        && json::scan(event.as_bytes(), SECOND_ITEMS)
+            .iter()
+            .any(Option::is_some)
 }
 
 impl Provider {
     /// Builds a request body with the events at `pointers`, in which a compound event is replaced by one event for each
     /// of its statuses. Returns `None` if no event is compound. The body is only for reading keys and versions.
     #[doc(hidden)]
-    pub fn split_compound_events(&self, request: &Request<'_>, pointers: &[Option<&str>]) -> Option<String> {
+    pub fn split_compound_events(
+        &self,
+        request: &Request<'_>,
+        pointers: &[Option<&str>],
+    ) -> Option<String> {
         if self.name != "meta" {
             return None;
         }
 
-        let plain = Request { body: &decoded(request), ..*request };
+        let plain = Request {
+            body: &decoded(request),
+            ..*request
+        };
         let view = View::new(self, &plain, "").for_events(self);
         let mut has_compound = false;
         let mut entries = Vec::new();
@@ -51,7 +65,9 @@ fn entry_for_each_status(entry: &str) -> Vec<String> {
 
         for status in elements(change.as_bytes(), "/value/statuses").unwrap_or_default() {
             let value = format!(r#"{{"metadata":{metadata},"statuses":[{status}]}}"#);
-            let part = format!(r#"{{"id":{id},"time":{time},"changes":[{{"field":{field},"value":{value}}}]}}"#);
+            let part = format!(
+                r#"{{"id":{id},"time":{time},"changes":[{{"field":{field},"value":{value}}}]}}"#
+            );
             size += part.len();
             if size > MAX_GROWTH * entry.len() {
                 return parts;

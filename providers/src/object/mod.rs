@@ -45,23 +45,41 @@ impl Object {
             return self.id.clone();
         }
 
-        let parts = [self.account.as_deref(), Some(self.kind.as_str()), Some(self.id.as_str())];
-        let escaped: Vec<String> =
-            parts.into_iter().flatten().map(|part| part.replace('%', "%25").replace('/', "%2F")).collect();
+        let parts = [
+            self.account.as_deref(),
+            Some(self.kind.as_str()),
+            Some(self.id.as_str()),
+        ];
+        let escaped: Vec<String> = parts
+            .into_iter()
+            .flatten()
+            .map(|part| part.replace('%', "%25").replace('/', "%2F"))
+            .collect();
         escaped.join("/")
     }
 
     /// The object of a whole request, as its newest event describes it. A batch has an object only if all its events
     /// have the same one, and a version only if all have one.
     pub fn of_request(events: &[Event]) -> Option<Self> {
-        let objects: Vec<&Self> = events.iter().map(|event| event.object.as_deref()).collect::<Option<_>>()?;
-        let newest = *objects.iter().max_by_key(|object| (object.version, object.rank))?;
-        if objects.iter().any(|object| object.identity() != newest.identity()) {
+        let objects: Vec<&Self> = events
+            .iter()
+            .map(|event| event.object.as_deref())
+            .collect::<Option<_>>()?;
+        let newest = *objects
+            .iter()
+            .max_by_key(|object| (object.version, object.rank))?;
+        if objects
+            .iter()
+            .any(|object| object.identity() != newest.identity())
+        {
             return None;
         }
 
         let all_have_versions = objects.iter().all(|object| object.version.is_some());
-        Some(Self { version: newest.version.filter(|_| all_have_versions), ..newest.clone() })
+        Some(Self {
+            version: newest.version.filter(|_| all_have_versions),
+            ..newest.clone()
+        })
     }
 
     /// The first part of the id, which is what a user's ordering key for this object would contain.
@@ -74,7 +92,8 @@ impl Object {
     /// objects, whose versions may not be comparable.
     #[doc(hidden)]
     pub fn version_under(&self, ordering_key: &str) -> Option<i64> {
-        self.version.filter(|_| ordering_key.split('|').any(|part| part == self.short_id()))
+        self.version
+            .filter(|_| ordering_key.split('|').any(|part| part == self.short_id()))
     }
 
     fn identity(&self) -> (Option<&str>, &str, &str) {
@@ -109,13 +128,25 @@ impl Provider {
 
     /// Reads the objects of a stored request again, without verifying or hashing it. Returns one entry for each of
     /// `pointers`, which locate the events as in [`Event::pointer`].
-    pub fn objects_at(&self, request: &Request<'_>, pointers: &[Option<&str>]) -> Vec<Option<Object>> {
+    pub fn objects_at(
+        &self,
+        request: &Request<'_>,
+        pointers: &[Option<&str>],
+    ) -> Vec<Option<Object>> {
         if Pointers::of_events(self, false).objects.objects() == Objects::Unknown {
             return vec![None; pointers.len()];
         }
 
-        let plain = Request { body: &decoded(request), ..*request };
-        let view = View::new(self, &plain, self.scheme.family(self.families, request.headers)).for_events(self);
+        let plain = Request {
+            body: &decoded(request),
+            ..*request
+        };
+        let view = View::new(
+            self,
+            &plain,
+            self.scheme.family(self.families, request.headers),
+        )
+        .for_events(self);
         event::objects_at(self, &view, pointers)
     }
 

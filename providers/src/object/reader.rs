@@ -23,10 +23,15 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn new(provider: &Provider) -> Self {
         let built_in = find(provider.name);
-        let with_default_key = built_in.filter(|it| is_default(provider.ordering_key, it.ordering_key));
+        let with_default_key =
+            built_in.filter(|it| is_default(provider.ordering_key, it.ordering_key));
         let with_default_version = built_in.filter(|it| is_default(provider.version, it.version));
         let has_own_key = with_default_key.is_none() && !provider.ordering_key.is_empty();
-        let with_rules = if has_own_key { built_in } else { with_default_key };
+        let with_rules = if has_own_key {
+            built_in
+        } else {
+            with_default_key
+        };
         Self {
             rules: with_rules.map_or(&[], |it| catalogue::rules(it.name)),
             has_own_key,
@@ -68,8 +73,16 @@ impl Reader {
     }
 
     /// The object of `event`, whose other fields have been read from `values`.
-    pub(crate) fn read(&self, event: &Event, values: &Values<'_>) -> Result<Option<Object>, Repeated> {
-        if self.has_own_key { Ok(self.of_ordering_key(event, values)) } else { self.by_rules(event, values) }
+    pub(crate) fn read(
+        &self,
+        event: &Event,
+        values: &Values<'_>,
+    ) -> Result<Option<Object>, Repeated> {
+        if self.has_own_key {
+            Ok(self.of_ordering_key(event, values))
+        } else {
+            self.by_rules(event, values)
+        }
     }
 
     fn by_rules(&self, event: &Event, values: &Values<'_>) -> Result<Option<Object>, Repeated> {
@@ -78,9 +91,17 @@ impl Reader {
         }
 
         let event_type = values.first(self.event_type)?.unwrap_or_default();
-        for rule in self.rules.iter().filter(|rule| rule.applies_to(&event_type)) {
-            let Some(id) = values.text(&rule.id)? else { continue };
-            let Some(kind) = values.text(&rule.kind)? else { continue };
+        for rule in self
+            .rules
+            .iter()
+            .filter(|rule| rule.applies_to(&event_type))
+        {
+            let Some(id) = values.text(&rule.id)? else {
+                continue;
+            };
+            let Some(kind) = values.text(&rule.kind)? else {
+                continue;
+            };
             if values.first(rule.unless)?.is_some() {
                 continue;
             }
@@ -110,7 +131,10 @@ impl Reader {
         let key = event.ordering_key.clone()?;
         let version = match event.version {
             Some(version) => Some(self.comparable(version)),
-            None => self.by_rules(event, values).unwrap_or_default().and_then(|object| object.version_under(&key)),
+            None => self
+                .by_rules(event, values)
+                .unwrap_or_default()
+                .and_then(|object| object.version_under(&key)),
         };
 
         Some(Object {

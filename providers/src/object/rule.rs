@@ -93,15 +93,24 @@ impl Rule {
     }
 
     pub(super) const fn version(self, locations: &'static [Locate]) -> Self {
-        Self { version: Version::At(locations), ..self }
+        Self {
+            version: Version::At(locations),
+            ..self
+        }
     }
 
     pub(super) const fn latest_of(self, locations: &'static [Locate]) -> Self {
-        Self { version: Version::Latest(locations), ..self }
+        Self {
+            version: Version::Latest(locations),
+            ..self
+        }
     }
 
     pub(super) const fn versioned_by_rank(self) -> Self {
-        Self { version: Version::Rank, ..self }
+        Self {
+            version: Version::Rank,
+            ..self
+        }
     }
 
     pub(super) const fn state(self, state: &'static str) -> Self {
@@ -110,12 +119,19 @@ impl Rule {
 
     /// The ordering key names a parent, which this object shares with others.
     pub(super) const fn child(self) -> Self {
-        Self { owns_ordering_key: false, ..self }
+        Self {
+            owns_ordering_key: false,
+            ..self
+        }
     }
 
     /// The event types that begin and end the object's life.
     pub(super) const fn life(self, created: Types, deleted: Types) -> Self {
-        Self { created, deleted, ..self }
+        Self {
+            created,
+            deleted,
+            ..self
+        }
     }
 
     /// The event types whose position in the lifecycle is unknown.
@@ -124,14 +140,21 @@ impl Rule {
     }
 
     pub(super) const fn statuses(self, at: Locate, statuses: Statuses) -> Self {
-        Self { lifecycle: Some((at, statuses)), ..self }
+        Self {
+            lifecycle: Some((at, statuses)),
+            ..self
+        }
     }
 
     pub(super) fn applies_to(&self, event_type: &str) -> bool {
         matches(self.types, event_type) && !matches(self.except, event_type)
     }
 
-    pub(super) fn rank(&self, event_type: &str, values: &Values<'_>) -> Result<Option<u8>, Repeated> {
+    pub(super) fn rank(
+        &self,
+        event_type: &str,
+        values: &Values<'_>,
+    ) -> Result<Option<u8>, Repeated> {
         if matches(self.unranked, event_type) {
             return Ok(None);
         }
@@ -142,13 +165,17 @@ impl Rule {
             return Ok(Some(RANK_DELETED));
         }
 
-        let Some((at, statuses)) = &self.lifecycle else { return Ok(Some(RANK_FIRST_STATUS)) };
+        let Some((at, statuses)) = &self.lifecycle else {
+            return Ok(Some(RANK_FIRST_STATUS));
+        };
         let Some(status) = values.text(at)? else {
             // A version must not be made up, but a rank only has to lie between creation and deletion.
             return Ok((!matches!(self.version, Version::Rank)).then_some(RANK_FIRST_STATUS));
         };
         let mut ranked = statuses.iter().zip(RANK_FIRST_STATUS..);
-        Ok(ranked.find(|(group, _)| group.contains(&status.as_str())).map(|(_, rank)| rank))
+        Ok(ranked
+            .find(|(group, _)| group.contains(&status.as_str()))
+            .map(|(_, rank)| rank))
     }
 
     /// Every location that the rule reads.
@@ -165,11 +192,13 @@ impl Rule {
 }
 
 fn matches(patterns: Types, event_type: &str) -> bool {
-    patterns.iter().any(|pattern| match (pattern.strip_suffix('*'), pattern.strip_prefix('*')) {
-        (Some(start), _) => event_type.starts_with(start),
-        (_, Some(end)) => event_type.ends_with(end),
-        _ => event_type == *pattern,
-    })
+    patterns.iter().any(
+        |pattern| match (pattern.strip_suffix('*'), pattern.strip_prefix('*')) {
+            (Some(start), _) => event_type.starts_with(start),
+            (_, Some(end)) => event_type.ends_with(end),
+            _ => event_type == *pattern,
+        },
+    )
 }
 
 impl fmt::Display for Rule {

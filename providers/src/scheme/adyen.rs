@@ -59,17 +59,21 @@ struct Signature {
 
 /// The index of the secret that verifies every item.
 pub(super) fn check(request: &Request<'_>, secrets: &[Secret]) -> Result<usize, Reject> {
-    let document: Document =
-        serde_json::from_slice(crate::json::without_bom(request.body)).map_err(|_| Reject::SignatureMissing)?;
+    let document: Document = serde_json::from_slice(crate::json::without_bom(request.body))
+        .map_err(|_| Reject::SignatureMissing)?;
     if document.notification_items.is_empty() {
         return Err(Reject::SignatureMissing);
     }
-    let items =
-        document.notification_items.iter().map(|wrapped| Ok((wrapped.item.message()?, wrapped.item.signature()?)));
+    let items = document
+        .notification_items
+        .iter()
+        .map(|wrapped| Ok((wrapped.item.message()?, wrapped.item.signature()?)));
     let items: Vec<(String, Bytes)> = items.collect::<Result<_, Reject>>()?;
     let mut refused = Reject::SecretUnusable;
     for (index, secret) in secrets.iter().enumerate() {
-        let Ok(Key { bytes, .. }) = KeyForm::Hex.of(secret) else { continue };
+        let Ok(Key { bytes, .. }) = KeyForm::Hex.of(secret) else {
+            continue;
+        };
         let is_right = |(message, signature): &(String, Bytes)| {
             bool::from(signature.ct_eq(&Hash::Sha256.hmac(&bytes, &[message.as_bytes().into()])))
         };
@@ -94,11 +98,20 @@ impl Item {
             &self.event_code,
             &self.success,
         ];
-        let is_ambiguous = fields.iter().enumerate().any(|(index, field)| index != 3 && field.contains(':'));
-        if is_ambiguous { Err(Reject::SignatureMalformed) } else { Ok(fields.map(String::as_str).join(":")) }
+        let is_ambiguous = fields
+            .iter()
+            .enumerate()
+            .any(|(index, field)| index != 3 && field.contains(':'));
+        if is_ambiguous {
+            Err(Reject::SignatureMalformed)
+        } else {
+            Ok(fields.map(String::as_str).join(":"))
+        }
     }
 
     fn signature(&self) -> Result<Bytes, Reject> {
-        Encoding::Base64.decode(&self.additional_data.hmac).ok_or(Reject::SignatureMalformed)
+        Encoding::Base64
+            .decode(&self.additional_data.hmac)
+            .ok_or(Reject::SignatureMalformed)
     }
 }

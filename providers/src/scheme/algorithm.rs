@@ -38,16 +38,26 @@ pub(super) struct Candidate {
 impl Algorithm {
     /// For `HmacNamedIn`, reads the hash function from the request's header. Returns `None` for other algorithms.
     pub(super) fn named(self, headers: &Headers) -> Result<Option<Hash>, Reject> {
-        let Self::HmacNamedIn(header, hashes) = self else { return Ok(None) };
+        let Self::HmacNamedIn(header, hashes) = self else {
+            return Ok(None);
+        };
         let name = text(headers.single(header)?)?.ok_or(Reject::SignatureMissing)?;
-        let hash = hashes.iter().find(|(known, _)| *known == name).ok_or(Reject::SignatureMalformed)?;
+        let hash = hashes
+            .iter()
+            .find(|(known, _)| *known == name)
+            .ok_or(Reject::SignatureMalformed)?;
         Ok(Some(hash.1))
     }
 
     /// Selects the hash function with which to check a signature. Returns `None` if no accepted function fits the
     /// signature. Returns `Some(None)` for Keccak-256, because `Hash` has no variant for that function.
     pub(super) fn hash_of(self, candidate: &Candidate) -> Option<Option<Hash>> {
-        let sized = |hashes: &[Hash]| hashes.iter().find(|hash| hash.size() == candidate.bytes.len()).copied();
+        let sized = |hashes: &[Hash]| {
+            hashes
+                .iter()
+                .find(|hash| hash.size() == candidate.bytes.len())
+                .copied()
+        };
         match self {
             Self::Hmac(hash) => Some(Some(hash)),
             Self::HmacOf(hashes) | Self::Plain(hashes) => sized(hashes).map(Some),
@@ -58,7 +68,12 @@ impl Algorithm {
     }
 
     /// The correct signature for this message.
-    pub(super) fn expected(self, hash: Option<Hash>, key: &Key, message: &[Cow<'_, [u8]>]) -> Bytes {
+    pub(super) fn expected(
+        self,
+        hash: Option<Hash>,
+        key: &Key,
+        message: &[Cow<'_, [u8]>],
+    ) -> Bytes {
         match (self, hash) {
             (Self::Plain(_), Some(hash)) => hash.digest(message),
             (_, Some(hash)) => key.mac(hash, message),
@@ -76,14 +91,21 @@ impl Algorithm {
         let unlabelled = |bytes| Ok((String::new(), bytes));
         match self {
             Self::Hmac(hash) => unlabelled(hash.hmac(key, message)),
-            Self::HmacOf([hash, ..]) | Self::HmacNamedIn(_, [(_, hash), ..]) => unlabelled(hash.hmac(key, message)),
-            Self::HmacLabelled([(label, hash), ..]) => Ok((format!("{label}="), hash.hmac(key, message))),
+            Self::HmacOf([hash, ..]) | Self::HmacNamedIn(_, [(_, hash), ..]) => {
+                unlabelled(hash.hmac(key, message))
+            }
+            Self::HmacLabelled([(label, hash), ..]) => {
+                Ok((format!("{label}="), hash.hmac(key, message)))
+            }
             Self::Plain([hash, ..]) => unlabelled(hash.digest(message)),
             Self::PlainKeccak256 => unlabelled(keccak256(message)),
-            Self::PublicKey(kind) => unlabelled(Bytes::from_vec(kind.sign(secret, &message.concat())?)),
-            Self::HmacOf([]) | Self::HmacNamedIn(_, []) | Self::HmacLabelled([]) | Self::Plain([]) => {
-                Err(SignError::NotSignable)
+            Self::PublicKey(kind) => {
+                unlabelled(Bytes::from_vec(kind.sign(secret, &message.concat())?))
             }
+            Self::HmacOf([])
+            | Self::HmacNamedIn(_, [])
+            | Self::HmacLabelled([])
+            | Self::Plain([]) => Err(SignError::NotSignable),
         }
     }
 }

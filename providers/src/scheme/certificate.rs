@@ -22,7 +22,8 @@ impl Certificate {
     pub(super) fn read(der: &[u8]) -> Option<Self> {
         let leaf = Leaf::from_der(der).ok()?;
         let leaf = leaf.tbs_certificate();
-        let seconds = |time: x509_cert::time::Time| i64::try_from(time.to_unix_duration().as_secs()).ok();
+        let seconds =
+            |time: x509_cert::time::Time| i64::try_from(time.to_unix_duration().as_secs()).ok();
         let validity = leaf.validity();
         Some(Self {
             key: leaf.subject_public_key_info().to_der().ok()?,
@@ -34,14 +35,19 @@ impl Certificate {
     /// Checks that the certificate is for one of `domains` or a subdomain, and is valid at `now` (Unix seconds).
     pub(super) fn check(&self, domains: &[&str], now: i64) -> Result<(), Reject> {
         let is_of = |domain: &&str| {
-            self.names
-                .iter()
-                .any(|name| name.strip_suffix(*domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+            self.names.iter().any(|name| {
+                name.strip_suffix(*domain)
+                    .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+            })
         };
         if !domains.is_empty() && !domains.iter().any(is_of) {
             return Err(Reject::KeyUnusable);
         }
-        if self.valid.contains(&now) { Ok(()) } else { Err(Reject::KeyExpired) }
+        if self.valid.contains(&now) {
+            Ok(())
+        } else {
+            Err(Reject::KeyExpired)
+        }
     }
 }
 
@@ -49,14 +55,20 @@ impl Certificate {
 /// alternative names.
 fn names(leaf: &x509_cert::TbsCertificate) -> Vec<String> {
     let listed = leaf.get_extension::<SubjectAltName>().ok().flatten();
-    let listed = listed.into_iter().flat_map(|(_, names)| names.0).filter_map(|name| match name {
-        GeneralName::DnsName(name) => Some(name.as_str().to_ascii_lowercase()),
-        _ => None,
-    });
+    let listed = listed
+        .into_iter()
+        .flat_map(|(_, names)| names.0)
+        .filter_map(|name| match name {
+            GeneralName::DnsName(name) => Some(name.as_str().to_ascii_lowercase()),
+            _ => None,
+        });
     let listed: Vec<String> = listed.collect();
     if !listed.is_empty() {
         return listed;
     }
     let subject = leaf.subject().common_name().ok().flatten();
-    subject.map(|name| name.value().to_ascii_lowercase()).into_iter().collect()
+    subject
+        .map(|name| name.value().to_ascii_lowercase())
+        .into_iter()
+        .collect()
 }

@@ -37,7 +37,10 @@ mod tests {
                 for bit in 0..8 {
                     let mut other = one.to_vec();
                     other[changed] ^= 1 << bit;
-                    assert!(!same(one, &other), "{length} bytes, bit {bit} of byte {changed}");
+                    assert!(
+                        !same(one, &other),
+                        "{length} bytes, bit {bit} of byte {changed}"
+                    );
                 }
             }
         }

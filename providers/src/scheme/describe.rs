@@ -10,7 +10,10 @@ impl fmt::Display for Scheme {
             Self::Undeclared => f.write_str("none"),
             Self::Signed(signed) => write!(f, "{} in {}", signed.algorithm, signed.signature),
             Self::StandardWebhooks(_) => f.write_str("Standard Webhooks"),
-            Self::Jwt(Jwt { at: TokenPlace::Header(name, _) | TokenPlace::HeaderOptional(name, _), .. }) => {
+            Self::Jwt(Jwt {
+                at: TokenPlace::Header(name, _) | TokenPlace::HeaderOptional(name, _),
+                ..
+            }) => {
                 write!(f, "JSON Web Token in header:{name}")
             }
             Self::Jwt(_) => f.write_str("JSON Web Token as the body"),
@@ -41,9 +44,9 @@ impl fmt::Display for Algorithm {
             Self::HmacOf(_) | Self::HmacLabelled(_) | Self::HmacNamedIn(..) => f.write_str("HMAC"),
             Self::Plain(_) | Self::PlainKeccak256 => f.write_str("hash with the secret"),
             Self::PublicKey(PublicKey::Ed25519) => f.write_str("Ed25519"),
-            Self::PublicKey(PublicKey::EcdsaP256 | PublicKey::EcdsaP256Jose | PublicKey::EcdsaP256Sha1) => {
-                f.write_str("ECDSA P-256")
-            }
+            Self::PublicKey(
+                PublicKey::EcdsaP256 | PublicKey::EcdsaP256Jose | PublicKey::EcdsaP256Sha1,
+            ) => f.write_str("ECDSA P-256"),
             Self::PublicKey(PublicKey::Rsa(hash)) => write!(f, "RSA-{hash}"),
             Self::PublicKey(PublicKey::RsaPss(hash)) => write!(f, "RSA-PSS-{hash}"),
         }

@@ -38,16 +38,31 @@ struct Token {
 
 /// Verifies the body and returns the index of the matching secret. A secret contains either the public key or the
 /// credentials to fetch it.
-pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, keys: &Keys) -> Result<usize, Stop> {
+pub(super) fn check(
+    request: &Request<'_>,
+    secrets: &[Secret],
+    clock: Clock,
+    keys: &Keys,
+) -> Result<usize, Stop> {
     let header = text(request.headers.single(HEADER)?)?.ok_or(Reject::SignatureMissing)?;
-    let header = BASE64_STANDARD.decode(header).map_err(|_| Reject::SignatureMalformed)?;
-    let signed: Signature = serde_json::from_slice(&header).map_err(|_| Reject::SignatureMalformed)?;
+    let header = BASE64_STANDARD
+        .decode(header)
+        .map_err(|_| Reject::SignatureMalformed)?;
+    let signed: Signature =
+        serde_json::from_slice(&header).map_err(|_| Reject::SignatureMalformed)?;
     let is_ecdsa = signed.alg == "ecdsa" && signed.digest == "SHA1" && is_plain_kid(&signed.kid);
     if !is_ecdsa {
         return Err(Reject::SignatureMalformed.into());
     }
-    let signature = Encoding::Base64.decode(&signed.signature).ok_or(Reject::SignatureMalformed)?;
-    let usage = Use { kind: KIND, algorithm: None, domains: &[], now: clock.now };
+    let signature = Encoding::Base64
+        .decode(&signed.signature)
+        .ok_or(Reject::SignatureMalformed)?;
+    let usage = Use {
+        kind: KIND,
+        algorithm: None,
+        domains: &[],
+        now: clock.now,
+    };
     matching(
         secrets,
         |_| true,
@@ -64,29 +79,54 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, key
 /// make.
 fn fetched(client: &str, kid: &str, keys: &Keys) -> Result<KeySet, Stop> {
     let (id, secret) = credentials(client).ok_or(Reject::SecretUnusable)?;
-    let host = if id.contains("-SBX-") { "api.sandbox.ebay.com" } else { "api.ebay.com" };
+    let host = if id.contains("-SBX-") {
+        "api.sandbox.ebay.com"
+    } else {
+        "api.ebay.com"
+    };
     let basic = Zeroizing::new(BASE64_STANDARD.encode(format!("{id}:{secret}")));
     let form = "grant_type=client_credentials&scope=https%3A%2F%2Fapi.ebay.com%2Foauth%2Fapi_scope";
     let url = format!("https://{host}/identity/v1/oauth2/token");
     // An eBay access token is valid for two hours, so it is safe to cache for one hour.
     let token = KeyRequest::post(url, "application/x-www-form-urlencoded", form.to_owned())
-        .with("authorization", Zeroizing::new(format!("Basic {}", basic.as_str())))
+        .with(
+            "authorization",
+            Zeroizing::new(format!("Basic {}", basic.as_str())),
+        )
         .keep(HOUR);
-    let Some(answer) = keys.get(&token) else { return Err(Stop::NeedKey(Box::new(token))) };
+    let Some(answer) = keys.get(&token) else {
+        return Err(Stop::NeedKey(Box::new(token)));
+    };
     let Token { access_token } = serde_json::from_slice(answer).map_err(|_| Reject::KeyUnusable)?;
     let access_token = Zeroizing::new(access_token);
     let url = format!("https://{host}/commerce/notification/v1/public_key/{kid}");
     let bearer = Zeroizing::new(format!("Bearer {}", access_token.as_str()));
-    Ok(keys_at(KeyRequest::get(url).with("authorization", bearer).keep(HOUR), keys)?.called(kid))
+    Ok(keys_at(
+        KeyRequest::get(url)
+            .with("authorization", bearer)
+            .keep(HOUR),
+        keys,
+    )?
+    .called(kid))
 }
 
 pub(super) fn sign(unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
     let held = Held::of(secret)?;
-    let kid = if held.meant.is_empty() { KID } else { held.meant };
-    let signature = held.keys.ok_or(SignError::NotSignable)?.sign(KIND, unsigned.body)?;
+    let kid = if held.meant.is_empty() {
+        KID
+    } else {
+        held.meant
+    };
+    let signature = held
+        .keys
+        .ok_or(SignError::NotSignable)?
+        .sign(KIND, unsigned.body)?;
     let signature = Encoding::Base64.encode(&signature);
-    let header = json!({"alg": "ecdsa", "kid": kid, "signature": signature, "digest": "SHA1"}).to_string();
-    Ok([(HEADER, BASE64_STANDARD.encode(header))].into_iter().collect())
+    let header =
+        json!({"alg": "ecdsa", "kid": kid, "signature": signature, "digest": "SHA1"}).to_string();
+    Ok([(HEADER, BASE64_STANDARD.encode(header))]
+        .into_iter()
+        .collect())
 }
 
 pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
@@ -94,5 +134,9 @@ pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
         return Ok(());
     }
     let held = Held::of(secret)?;
-    if held.keys.is_some() || credentials(held.meant).is_some() { Ok(()) } else { Err(SecretError::NotCredentials) }
+    if held.keys.is_some() || credentials(held.meant).is_some() {
+        Ok(())
+    } else {
+        Err(SecretError::NotCredentials)
+    }
 }

@@ -39,10 +39,15 @@ impl Encoding {
             Self::HexUpper => hex(|text, bytes| base16ct::upper::decode(text, bytes).is_ok()),
             Self::HexAnyCase => hex(|text, bytes| base16ct::mixed::decode(text, bytes).is_ok()),
             Self::Base64 => BASE64_STANDARD.decode(text).ok().map(Bytes::from_vec),
-            Self::Base64Url => {
-                BASE64_URL_SAFE.decode(text).or_else(|_| BASE64_URL_SAFE_NO_PAD.decode(text)).ok().map(Bytes::from_vec)
-            }
-            Self::Base64UrlUnpadded => BASE64_URL_SAFE_NO_PAD.decode(text).ok().map(Bytes::from_vec),
+            Self::Base64Url => BASE64_URL_SAFE
+                .decode(text)
+                .or_else(|_| BASE64_URL_SAFE_NO_PAD.decode(text))
+                .ok()
+                .map(Bytes::from_vec),
+            Self::Base64UrlUnpadded => BASE64_URL_SAFE_NO_PAD
+                .decode(text)
+                .ok()
+                .map(Bytes::from_vec),
         };
         decoded.filter(|bytes| !bytes.is_empty())
     }

@@ -45,7 +45,9 @@ impl Hash {
     /// The HMAC of one message. For several messages with one key, [`Keyed`] is faster.
     pub(crate) fn hmac(self, key: &[u8], message: &[Cow<'_, [u8]>]) -> Bytes {
         let any = || Keyed::new(self, key).map(|keyed| keyed.mac(message));
-        self.long_hmac(key, message).or_else(any).unwrap_or_default()
+        self.long_hmac(key, message)
+            .or_else(any)
+            .unwrap_or_default()
     }
 
     /// The HMAC of a long message, if there is a faster way to it than [`Keyed`].

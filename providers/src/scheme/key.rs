@@ -74,14 +74,20 @@ impl KeyForm {
     pub(crate) fn held<'s>(self, secret: &'s Secret, time: &str) -> Result<Held<'s>, SecretError> {
         if self == Self::AfterTimestamp {
             let key = self.of(secret)?;
-            return Ok(Held::Made(Key::new([time.as_bytes(), &key.bytes].concat(), None).into()));
+            return Ok(Held::Made(
+                Key::new([time.as_bytes(), &key.bytes].concat(), None).into(),
+            ));
         }
         match secret.kept_key() {
             Some((form, key)) if *form == self => Ok(Held::Kept(key)),
             Some(_) => self.of(secret).map(|key| Held::Made(key.into())),
             None => {
                 let (form, key) = secret.keep_key(self, self.of(secret)?);
-                if *form == self { Ok(Held::Kept(key)) } else { self.of(secret).map(|key| Held::Made(key.into())) }
+                if *form == self {
+                    Ok(Held::Kept(key))
+                } else {
+                    self.of(secret).map(|key| Held::Made(key.into()))
+                }
             }
         }
     }
@@ -112,9 +118,16 @@ impl KeyForm {
                     b'_' => b'/',
                     byte => *byte,
                 };
-                let standard: Zeroizing<Vec<u8>> = Zeroizing::new(bytes.iter().map(standard).collect());
-                let bytes = LENIENT.decode(&*standard).map_err(|_| SecretError::NotBase64)?;
-                if bytes.is_empty() { Err(SecretError::NoKey) } else { Ok(Key::new(bytes, name)) }
+                let standard: Zeroizing<Vec<u8>> =
+                    Zeroizing::new(bytes.iter().map(standard).collect());
+                let bytes = LENIENT
+                    .decode(&*standard)
+                    .map_err(|_| SecretError::NotBase64)?;
+                if bytes.is_empty() {
+                    Err(SecretError::NoKey)
+                } else {
+                    Ok(Key::new(bytes, name))
+                }
             }
             Self::Joined(joint) => named(text, |name, key| [name, joint.as_bytes(), key].concat()),
             Self::NamedSha1 => named(text, |_, key| Hash::Sha1.digest(&[key.into()]).into_vec()),
@@ -125,7 +138,11 @@ impl KeyForm {
 
 impl Key {
     fn new(bytes: Vec<u8>, name: Option<String>) -> Self {
-        Self { bytes: Zeroizing::new(bytes), name, prepared: OnceLock::new() }
+        Self {
+            bytes: Zeroizing::new(bytes),
+            name,
+            prepared: OnceLock::new(),
+        }
     }
 
     /// Computes the HMAC of a message. The prepared HMAC state ([`Keyed`]) is cached, but only for the first hash
@@ -158,21 +175,36 @@ impl Deref for Held<'_> {
 }
 
 fn named(text: &[u8], key: impl FnOnce(&[u8], &[u8]) -> Vec<u8>) -> Result<Key, SecretError> {
-    let colon = text.iter().position(|byte| *byte == b':').ok_or(SecretError::NotNamed)?;
+    let colon = text
+        .iter()
+        .position(|byte| *byte == b':')
+        .ok_or(SecretError::NotNamed)?;
     let name = &text[..colon];
     let secret = &text[colon + 1..];
     if name.is_empty() || secret.is_empty() {
         return Err(SecretError::NotNamed);
     }
-    let called = std::str::from_utf8(name).map_err(|_| SecretError::NotNamed)?.to_owned();
+    let called = std::str::from_utf8(name)
+        .map_err(|_| SecretError::NotNamed)?
+        .to_owned();
     Ok(Key::new(key(name, secret), Some(called)))
 }
 
 fn unescaped(text: &[u8]) -> Vec<u8> {
-    const ENTITIES: [(&str, &str); 5] =
-        [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#039;", "'"), ("&amp;", "&")];
+    const ENTITIES: [(&str, &str); 5] = [
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&quot;", "\""),
+        ("&#039;", "'"),
+        ("&amp;", "&"),
+    ];
     match std::str::from_utf8(text) {
-        Ok(text) => ENTITIES.iter().fold(text.to_owned(), |text, (entity, means)| text.replace(entity, means)).into(),
+        Ok(text) => ENTITIES
+            .iter()
+            .fold(text.to_owned(), |text, (entity, means)| {
+                text.replace(entity, means)
+            })
+            .into(),
         Err(_) => text.to_vec(),
     }
 }
@@ -199,8 +231,19 @@ mod tests {
     fn a_key_prepared_for_one_hash_function_is_still_right_for_another() {
         let key = Key::new(b"key".to_vec(), None);
         let message = [b"message"[..].into()];
-        for hash in [Hash::Sha256, Hash::Sha1, Hash::Sha512, Hash::Sha256, Hash::Md5, Hash::Sha384] {
-            assert_eq!(key.mac(hash, &message), hash.hmac(b"key", &message), "{hash:?}");
+        for hash in [
+            Hash::Sha256,
+            Hash::Sha1,
+            Hash::Sha512,
+            Hash::Sha256,
+            Hash::Md5,
+            Hash::Sha384,
+        ] {
+            assert_eq!(
+                key.mac(hash, &message),
+                hash.hmac(b"key", &message),
+                "{hash:?}"
+            );
         }
     }
 

@@ -77,17 +77,29 @@ enum Document {
 impl KeySet {
     /// Parses a document. `None` if it has no usable keys.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
-        let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= LARGEST)?.trim();
+        let text = std::str::from_utf8(text)
+            .ok()
+            .filter(|text| text.len() <= LARGEST)?
+            .trim();
         if text.starts_with(pem::BEGIN) {
-            return Self::bounded(Material::of_pem(text)?.into_iter().map(|key| (None, key)).collect());
+            return Self::bounded(
+                Material::of_pem(text)?
+                    .into_iter()
+                    .map(|key| (None, key))
+                    .collect(),
+            );
         }
         let keys: Vec<_> = match serde_json::from_str(text).ok()? {
             // A set may contain keys of unknown kinds. They are ignored.
-            Document::Set { keys } => {
-                keys.into_iter().filter_map(|key| Some(named(serde_json::from_value(key).ok()?))).collect()
-            }
+            Document::Set { keys } => keys
+                .into_iter()
+                .filter_map(|key| Some(named(serde_json::from_value(key).ok()?)))
+                .collect(),
             Document::Wrapped { key } | Document::One(key) => vec![named(key)],
-            Document::WrappedPem { key } => Material::of_pem(&key)?.into_iter().map(|key| (None, key)).collect(),
+            Document::WrappedPem { key } => Material::of_pem(&key)?
+                .into_iter()
+                .map(|key| (None, key))
+                .collect(),
             Document::Named(keys) => {
                 let of = |(kid, pem): (String, String)| {
                     Material::of_pem(&pem)
@@ -108,7 +120,12 @@ impl KeySet {
 
     /// Assigns the id `kid` to every key in the set.
     pub(super) fn called(self, kid: &str) -> Self {
-        Self(self.0.into_iter().map(|(_, key)| (Some(kid.to_owned()), key)).collect())
+        Self(
+            self.0
+                .into_iter()
+                .map(|(_, key)| (Some(kid.to_owned()), key))
+                .collect(),
+        )
     }
 
     /// Whether a key in this set verifies the signature. These keys are tried:
@@ -140,7 +157,11 @@ impl KeySet {
                 Err(_) => {}
             }
         }
-        if refused == Reject::SignatureMismatch { Ok(false) } else { Err(refused) }
+        if refused == Reject::SignatureMismatch {
+            Ok(false)
+        } else {
+            Err(refused)
+        }
     }
 
     /// Signs with the first key in the set. This works only if a private key was configured instead of a public key.
@@ -172,7 +193,10 @@ impl Material {
             Self::Der(der) => usage.kind.key(der).map_err(|_| Reject::KeyUnusable),
             Self::Certificate(certificate) => {
                 certificate.check(usage.domains, usage.now)?;
-                usage.kind.key(&certificate.key).map_err(|_| Reject::KeyUnusable)
+                usage
+                    .kind
+                    .key(&certificate.key)
+                    .map_err(|_| Reject::KeyUnusable)
             }
             Self::Jwk(jwk) => jwk.key(usage),
         }
@@ -197,14 +221,22 @@ impl Jwk {
         let number = |text: &str| Some(rsa::BoxedUint::from_be_slice_vartime(&padded(text)?));
         match (self.kty.as_str(), self.crv.as_deref(), kind) {
             ("RSA", None, PublicKey::Rsa(_) | PublicKey::RsaPss(_)) => {
-                rsa::PublicKey::new(number(&self.n)?, number(&self.e)?).ok().map(Key::Rsa)
+                rsa::PublicKey::new(number(&self.n)?, number(&self.e)?)
+                    .ok()
+                    .map(Key::Rsa)
             }
-            ("EC", Some("P-256"), PublicKey::EcdsaP256 | PublicKey::EcdsaP256Jose | PublicKey::EcdsaP256Sha1) => {
+            (
+                "EC",
+                Some("P-256"),
+                PublicKey::EcdsaP256 | PublicKey::EcdsaP256Jose | PublicKey::EcdsaP256Sha1,
+            ) => {
                 let (x, y) = (padded(&self.x)?, padded(&self.y)?);
                 if (x.len(), y.len()) != (32, 32) {
                     return None;
                 }
-                p256::ecdsa::VerifyingKey::from_sec1_bytes(&[&[4], &x[..], &y[..]].concat()).ok().map(Key::P256)
+                p256::ecdsa::VerifyingKey::from_sec1_bytes(&[&[4], &x[..], &y[..]].concat())
+                    .ok()
+                    .map(Key::P256)
             }
             ("OKP", Some("Ed25519"), PublicKey::Ed25519) => kind.key(&padded(&self.x)?).ok(),
             _ => None,
@@ -228,7 +260,12 @@ mod tests {
     const PSS_SHORT_SALT: &str = "uTlXi5KQ1F6oMkvVfMeeK/xMbTv+tTT3t3aa4l5fZ+TMZqbYcAmxVGvUBJ7HU2XrJxYZnhsJ0GwaNuov7yqH6c3uVB8ZJ67wONaEOyZNGjR2ED/y0L9Hvn+z5GUwRfml6ITBuaRTbij9s6McLgU30eadDzEVmQlbIgXk9zCbnAnzPZsOAj0DLi0Gcvb5JXnk7sv3WsQJmd0T4diIsljIMYfPdppjK78XiNZanWcWoa2ud3tGd5kZ8Rgiutelk608PrXESQWoHn5nthLTPBG2a4OhgWBtgZmPLCpTm6X3icZxN/oXnyHBLC+PjgNZmeekR5D7U33WJhAom/5+e3smBA==";
 
     fn usage(kind: PublicKey, algorithm: JwtAlgorithm) -> Use<'static> {
-        Use { kind, algorithm: Some(algorithm), domains: &[], now: 0 }
+        Use {
+            kind,
+            algorithm: Some(algorithm),
+            domains: &[],
+            now: 0,
+        }
     }
 
     #[test]
@@ -239,25 +276,41 @@ mod tests {
             keys.verifies(None, &usage(kind, JwtAlgorithm::Ps256), MESSAGE, &signature)
         };
         assert_eq!(verifies(PublicKey::RsaPss(Hash::Sha256), PSS), Ok(true));
-        assert_eq!(verifies(PublicKey::RsaPss(Hash::Sha256), PSS_SHORT_SALT), Ok(false));
+        assert_eq!(
+            verifies(PublicKey::RsaPss(Hash::Sha256), PSS_SHORT_SALT),
+            Ok(false)
+        );
         assert_eq!(verifies(PublicKey::Rsa(Hash::Sha256), PSS), Ok(false));
         let older = keys.sign(PublicKey::Rsa(Hash::Sha256), MESSAGE).unwrap();
-        assert_eq!(verifies(PublicKey::RsaPss(Hash::Sha256), &BASE64_STANDARD.encode(older)), Ok(false));
+        assert_eq!(
+            verifies(
+                PublicKey::RsaPss(Hash::Sha256),
+                &BASE64_STANDARD.encode(older)
+            ),
+            Ok(false)
+        );
     }
 
     /// Uses the test vector from RFC 8037, appendix A.4.
     #[test]
     fn an_eddsa_signature_is_verified_with_its_jwk() {
-        let jwk = br#"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#;
+        let jwk =
+            br#"{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}"#;
         let signature = "hgyY0il_MGCjP0JzlnLWG1PPOt7-09PGcvMg3AIbQR6dWbhijcNR4ki4iylGjg5BhVsPt9g7sVvpAr_MuM0KAg";
         let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).unwrap();
         let message = b"eyJhbGciOiJFZERTQSJ9.RXhhbXBsZSBvZiBFZDI1NTE5IHNpZ25pbmc";
         let keys = KeySet::parse(jwk).unwrap();
         let eddsa = usage(PublicKey::Ed25519, JwtAlgorithm::EdDsa);
         assert_eq!(keys.verifies(None, &eddsa, message, &signature), Ok(true));
-        assert_eq!(keys.verifies(None, &eddsa, b"another", &signature), Ok(false));
+        assert_eq!(
+            keys.verifies(None, &eddsa, b"another", &signature),
+            Ok(false)
+        );
         let es256 = usage(PublicKey::EcdsaP256Jose, JwtAlgorithm::Es256);
-        assert_eq!(keys.verifies(None, &es256, message, &signature), Err(Reject::KeyUnusable));
+        assert_eq!(
+            keys.verifies(None, &es256, message, &signature),
+            Err(Reject::KeyUnusable)
+        );
     }
 
     #[test]
@@ -266,17 +319,36 @@ mod tests {
         let two = one.replace("\"a\"", "\"b\"");
         let verifies = |set: String, kid| {
             let keys = KeySet::parse(set.as_bytes()).unwrap();
-            keys.verifies(kid, &usage(PublicKey::Ed25519, JwtAlgorithm::EdDsa), b"", &[0; 64])
+            keys.verifies(
+                kid,
+                &usage(PublicKey::Ed25519, JwtAlgorithm::EdDsa),
+                b"",
+                &[0; 64],
+            )
         };
         assert_eq!(verifies(format!(r#"{{"keys":[{one}]}}"#), None), Ok(false));
-        assert_eq!(verifies(format!(r#"{{"keys":[{one},{two}]}}"#), None), Err(Reject::KeyUnknown));
-        assert_eq!(verifies(format!(r#"{{"keys":[{one},{two}]}}"#), Some("b")), Ok(false));
-        assert_eq!(verifies(format!(r#"{{"keys":[{one},{two}]}}"#), Some("c")), Err(Reject::KeyUnknown));
+        assert_eq!(
+            verifies(format!(r#"{{"keys":[{one},{two}]}}"#), None),
+            Err(Reject::KeyUnknown)
+        );
+        assert_eq!(
+            verifies(format!(r#"{{"keys":[{one},{two}]}}"#), Some("b")),
+            Ok(false)
+        );
+        assert_eq!(
+            verifies(format!(r#"{{"keys":[{one},{two}]}}"#), Some("c")),
+            Err(Reject::KeyUnknown)
+        );
     }
 
     #[test]
     fn more_keys_than_anybody_has_are_none() {
-        let set = |count| format!(r#"{{"keys":[{}]}}"#, vec![r#"{"kty":"RSA"}"#; count].join(","));
+        let set = |count| {
+            format!(
+                r#"{{"keys":[{}]}}"#,
+                vec![r#"{"kty":"RSA"}"#; count].join(",")
+            )
+        };
         assert!(KeySet::parse(set(MOST_KEYS).as_bytes()).is_some());
         assert!(KeySet::parse(set(MOST_KEYS + 1).as_bytes()).is_none());
         assert!(KeySet::parse(format!("{}{}", " ".repeat(LARGEST), set(1)).as_bytes()).is_none());

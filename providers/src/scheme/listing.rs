@@ -63,13 +63,21 @@ impl Signed {
         for line in lines {
             match self.listing {
                 Listing::Groups => {
-                    for pairs in line.split(' ').filter(|pairs| !pairs.is_empty()).take(MAX_SIGNATURES + 1) {
+                    for pairs in line
+                        .split(' ')
+                        .filter(|pairs| !pairs.is_empty())
+                        .take(MAX_SIGNATURES + 1)
+                    {
                         groups.push(self.group(pairs, request)?);
                     }
                 }
                 Listing::AfterTimestamp => {
-                    let (time, signatures) = line.split_once(',').ok_or(Reject::SignatureMalformed)?;
-                    groups.push(Group { timestamp: Some(time.into()), signatures: split(signatures, ",") });
+                    let (time, signatures) =
+                        line.split_once(',').ok_or(Reject::SignatureMalformed)?;
+                    groups.push(Group {
+                        timestamp: Some(time.into()),
+                        signatures: split(signatures, ","),
+                    });
                 }
                 _ => groups.push(self.group(line, request)?),
             }
@@ -93,7 +101,8 @@ impl Signed {
             Locate::Header(name) | Locate::Pair(name, _) => name,
             Locate::Family(name) => {
                 return Ok(smallvec![
-                    text(family_header(request.headers, family, name)?)?.ok_or(Reject::SignatureMissing)?
+                    text(family_header(request.headers, family, name)?)?
+                        .ok_or(Reject::SignatureMissing)?
                 ]);
             }
             ref elsewhere => {
@@ -104,15 +113,27 @@ impl Signed {
         let lines = match self.listing {
             Listing::Repeated => all(request.headers, |header| header == name)?,
             Listing::Numbered => all(request.headers, |header| {
-                header.strip_prefix(name).is_some_and(|number| number.parse::<u16>().is_ok())
+                header
+                    .strip_prefix(name)
+                    .is_some_and(|number| number.parse::<u16>().is_ok())
             })?,
             Listing::AlsoIn(other) => {
-                let values = [request.headers.single(name)?, request.headers.single(other)?];
-                values.into_iter().filter_map(|value| text(value).transpose()).collect::<Result<_, _>>()?
+                let values = [
+                    request.headers.single(name)?,
+                    request.headers.single(other)?,
+                ];
+                values
+                    .into_iter()
+                    .filter_map(|value| text(value).transpose())
+                    .collect::<Result<_, _>>()?
             }
             _ => text(request.headers.single(name)?)?.into_iter().collect(),
         };
-        if lines.is_empty() { Err(Reject::SignatureMissing) } else { Ok(lines) }
+        if lines.is_empty() {
+            Err(Reject::SignatureMissing)
+        } else {
+            Ok(lines)
+        }
     }
 
     fn group<'r>(&self, line: &'r str, request: &Request<'r>) -> Result<Group<'r>, Reject> {
@@ -123,7 +144,9 @@ impl Signed {
         }
         let signatures = match (self.signature, self.listing) {
             (Locate::Pair(_, key), _) => self.pairs(line, key).take(MAX_SIGNATURES + 1).collect(),
-            (_, Listing::Separated(separator) | Listing::Named(separator, _)) => split(line, separator),
+            (_, Listing::Separated(separator) | Listing::Named(separator, _)) => {
+                split(line, separator)
+            }
             _ => smallvec![line],
         };
         let timestamp = match self.timestamp.map(|timestamp| timestamp.at) {
@@ -134,12 +157,23 @@ impl Signed {
                 other => other,
             })?,
         };
-        Ok(Group { timestamp, signatures })
+        Ok(Group {
+            timestamp,
+            signatures,
+        })
     }
 
     /// Reads the signatures and their timestamp from one line of `key=value` pairs, in one pass.
-    fn group_of_pairs<'r>(&self, line: &'r str, key: &str, time: &str) -> Result<Group<'r>, Reject> {
-        let mut group = Group { timestamp: None, signatures: Few::new() };
+    fn group_of_pairs<'r>(
+        &self,
+        line: &'r str,
+        key: &str,
+        time: &str,
+    ) -> Result<Group<'r>, Reject> {
+        let mut group = Group {
+            timestamp: None,
+            signatures: Few::new(),
+        };
         for (name, value) in self.all_pairs(line) {
             if name == key && group.signatures.len() <= MAX_SIGNATURES {
                 group.signatures.push(value);
@@ -152,7 +186,9 @@ impl Signed {
 
     /// Returns the value of each `key=value` pair in `line` that has the given key.
     fn pairs<'p>(&self, line: &'p str, key: &'static str) -> impl Iterator<Item = &'p str> {
-        self.all_pairs(line).filter(move |(name, _)| *name == key).map(|(_, value)| value)
+        self.all_pairs(line)
+            .filter(move |(name, _)| *name == key)
+            .map(|(_, value)| value)
     }
 
     /// Splits a line into `key=value` pairs. White space is trimmed only if the provider's own library trims it. For
@@ -170,7 +206,12 @@ impl Signed {
 
     /// Builds the headers that carry the signature and timestamp. Returns `None` if the signature does not go in a
     /// header, or if the timestamp goes in a form field or the query.
-    pub(super) fn write(&self, family: &str, signature: String, time: Option<String>) -> Option<Headers> {
+    pub(super) fn write(
+        &self,
+        family: &str,
+        signature: String,
+        time: Option<String>,
+    ) -> Option<Headers> {
         let mut headers = Headers::new();
         let mut shared = String::new();
         match (self.timestamp.map(|timestamp| timestamp.at), time) {
@@ -187,8 +228,12 @@ impl Signed {
         };
         let joint = if shared.is_empty() { "" } else { separator };
         match self.signature {
-            Locate::Pair(name, key) => headers.push(name, format!("{shared}{joint}{key}={signature}")),
-            Locate::Header(name) if self.listing == Listing::Numbered => headers.push(&format!("{name}1"), signature),
+            Locate::Pair(name, key) => {
+                headers.push(name, format!("{shared}{joint}{key}={signature}"))
+            }
+            Locate::Header(name) if self.listing == Listing::Numbered => {
+                headers.push(&format!("{name}1"), signature)
+            }
             Locate::Header(name) => headers.push(name, format!("{shared}{joint}{signature}")),
             Locate::Family(name) => headers.push(&format!("{family}{name}"), signature),
             _ => return None,
@@ -217,6 +262,12 @@ fn pieces<'t>(text: &'t str, separator: &'static str) -> impl Iterator<Item = &'
 }
 
 fn all(headers: &Headers, is: impl Fn(&str) -> bool) -> Result<Few<&str>, Reject> {
-    let values = headers.iter().filter(|(name, _)| is(name)).map(|(_, value)| value);
-    values.filter_map(|value| text(Some(value)).transpose()).take(MAX_SIGNATURES + 1).collect()
+    let values = headers
+        .iter()
+        .filter(|(name, _)| is(name))
+        .map(|(_, value)| value);
+    values
+        .filter_map(|value| text(Some(value)).transpose())
+        .take(MAX_SIGNATURES + 1)
+        .collect()
 }

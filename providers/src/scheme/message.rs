@@ -90,32 +90,56 @@ pub(crate) fn message<'m>(
     let part = |part: &'m Part| match part {
         Part::Timestamp => borrowed(timestamp),
         Part::Body => Ok(Cow::Borrowed(request.body)),
-        Part::BodyHash(hash, encoding) => {
-            Ok(Cow::Owned(encoding.encode(&hash.digest(&[Cow::Borrowed(request.body)])).into_bytes()))
-        }
+        Part::BodyHash(hash, encoding) => Ok(Cow::Owned(
+            encoding
+                .encode(&hash.digest(&[Cow::Borrowed(request.body)]))
+                .into_bytes(),
+        )),
         Part::FirstElement => first_element(request.body).map(Cow::Borrowed),
         Part::Document(field) => document(request, field),
         Part::FormPairs(except) => Ok(Cow::Owned(form_pairs(form_body(request)?, except))),
         Part::FormAsPhp(except) => Ok(Cow::Owned(form_as_php(request, except))),
         Part::Lit(text) => borrowed(text),
-        Part::At(locate) => at(locate, request)?.map(into_bytes).ok_or(Reject::SignedHeaderMissing),
+        Part::At(locate) => at(locate, request)?
+            .map(into_bytes)
+            .ok_or(Reject::SignedHeaderMissing),
         Part::RawJson(pointer) => raw_json(request.body, pointer).map(Cow::Borrowed),
-        Part::Header(name) => Ok(Cow::Borrowed(request.headers.single(name)?.ok_or(Reject::SignedHeaderMissing)?)),
+        Part::Header(name) => Ok(Cow::Borrowed(
+            request
+                .headers
+                .single(name)?
+                .ok_or(Reject::SignedHeaderMissing)?,
+        )),
         Part::ValuesNamedIn(header, key) => values_named_in(request, header, key).map(Cow::Owned),
-        Part::HeadersListedIn(header, time) => listed_in(request, header, time, timestamp).map(Cow::Owned),
+        Part::HeadersListedIn(header, time) => {
+            listed_in(request, header, time, timestamp).map(Cow::Owned)
+        }
         Part::TargetEscapedTwice => Ok(Cow::Owned(escaped_twice(request.url).into_bytes())),
         Part::Method => borrowed(request.method),
         Part::Url => borrowed(request.url),
-        Part::UrlUnescaped(characters) => Ok(Cow::Owned(unescaped(request.url, characters).into_bytes())),
-        Part::UrlWithoutQuery => borrowed(request.url.split(['?', '#']).next().unwrap_or_default()),
-        Part::BodyDigest(hash) => Ok(Cow::Owned(hash.digest(&[Cow::Borrowed(request.body)]).into_vec())),
-        Part::BodyHashIfAny(_) if request.body.is_empty() => borrowed(""),
-        Part::BodyHashIfAny(hash) => {
-            Ok(Cow::Owned(Encoding::Base64.encode(&hash.digest(&[Cow::Borrowed(request.body)])).into_bytes()))
+        Part::UrlUnescaped(characters) => {
+            Ok(Cow::Owned(unescaped(request.url, characters).into_bytes()))
         }
-        Part::Path => borrowed(target(request.url).split(['?', '#']).next().unwrap_or_default()),
+        Part::UrlWithoutQuery => borrowed(request.url.split(['?', '#']).next().unwrap_or_default()),
+        Part::BodyDigest(hash) => Ok(Cow::Owned(
+            hash.digest(&[Cow::Borrowed(request.body)]).into_vec(),
+        )),
+        Part::BodyHashIfAny(_) if request.body.is_empty() => borrowed(""),
+        Part::BodyHashIfAny(hash) => Ok(Cow::Owned(
+            Encoding::Base64
+                .encode(&hash.digest(&[Cow::Borrowed(request.body)]))
+                .into_bytes(),
+        )),
+        Part::Path => borrowed(
+            target(request.url)
+                .split(['?', '#'])
+                .next()
+                .unwrap_or_default(),
+        ),
         Part::QuerySorted => Ok(Cow::Owned(query_sorted(request.url).into_bytes())),
-        Part::UrlAndFormSorted => Ok(Cow::Owned(super::plivo::url_and_form(request)?.into_bytes())),
+        Part::UrlAndFormSorted => Ok(Cow::Owned(
+            super::plivo::url_and_form(request)?.into_bytes(),
+        )),
         Part::Key => Ok(Cow::Borrowed(&key.bytes[..])),
         Part::KeyName => borrowed(key.name.as_deref().unwrap_or_default()),
     };
@@ -124,19 +148,26 @@ pub(crate) fn message<'m>(
 
 /// Reads the value at `locate` from an unverified request. A repeated value is an error, and an empty value gives
 /// `None`.
-pub(crate) fn at<'r>(locate: &Locate, request: &Request<'r>) -> Result<Option<Cow<'r, str>>, Reject> {
+pub(crate) fn at<'r>(
+    locate: &Locate,
+    request: &Request<'r>,
+) -> Result<Option<Cow<'r, str>>, Reject> {
     let found = match *locate {
         Locate::Header(name) => text(request.headers.single(name)?)?.map(Cow::Borrowed),
         Locate::Pair(name, key) => match text(request.headers.single(name)?)? {
             Some(pairs) => one_pair(pairs, key)?.map(Cow::Borrowed),
             None => None,
         },
-        Locate::Form(name) => Form::of(request.headers, request.body).map_or(Ok(None), |form| form.only(name))?,
+        Locate::Form(name) => {
+            Form::of(request.headers, request.body).map_or(Ok(None), |form| form.only(name))?
+        }
         Locate::Query(name) => Form::query(request.url).only(name)?,
         Locate::Json(pointer) | Locate::Root(pointer) if json::repeats(request.body, pointer) => {
             return Err(Reject::SignatureMalformed);
         }
-        Locate::Json(pointer) | Locate::Root(pointer) => json::at(request.body, pointer).and_then(json::scalar),
+        Locate::Json(pointer) | Locate::Root(pointer) => {
+            json::at(request.body, pointer).and_then(json::scalar)
+        }
         _ => None,
     };
     Ok(found.filter(|text| !text.is_empty()))
@@ -146,14 +177,21 @@ pub(crate) fn at<'r>(locate: &Locate, request: &Request<'r>) -> Result<Option<Co
 pub(crate) fn text(value: Option<&[u8]>) -> Result<Option<&str>, Reject> {
     match value {
         None | Some(b"") => Ok(None),
-        Some(value) => std::str::from_utf8(value).map(Some).map_err(|_| Reject::SignatureMalformed),
+        Some(value) => std::str::from_utf8(value)
+            .map(Some)
+            .map_err(|_| Reject::SignatureMalformed),
     }
 }
 
 fn first_element(body: &[u8]) -> Result<&[u8], Reject> {
-    let Ok(text) = std::str::from_utf8(body) else { return Ok(body) };
+    let Ok(text) = std::str::from_utf8(body) else {
+        return Ok(body);
+    };
     match json::elements(text) {
-        Some(elements) => elements.first().map(|element| element.as_bytes()).ok_or(Reject::EmptyBody),
+        Some(elements) => elements
+            .first()
+            .map(|element| element.as_bytes())
+            .ok_or(Reject::EmptyBody),
         None => Ok(body),
     }
 }
@@ -162,13 +200,21 @@ fn first_element(body: &[u8]) -> Result<&[u8], Reject> {
 /// value from the one that was signed.
 fn raw_json<'r>(body: &'r [u8], pointer: &str) -> Result<&'r [u8], Reject> {
     let found = json::at(body, pointer).ok_or(Reject::SignedHeaderMissing)?;
-    if json::repeats(body, pointer) { Err(Reject::SignatureMalformed) } else { Ok(found.as_bytes()) }
+    if json::repeats(body, pointer) {
+        Err(Reject::SignatureMalformed)
+    } else {
+        Ok(found.as_bytes())
+    }
 }
 
 /// Refuses the request if it has a body. Call this when the signature does not cover the body. Without this check, an
 /// attacker could add any body to a captured request.
 pub(super) fn require_empty_body(request: &Request<'_>) -> Result<(), Reject> {
-    if request.body.is_empty() { Ok(()) } else { Err(Reject::SignatureMismatch) }
+    if request.body.is_empty() {
+        Ok(())
+    } else {
+        Err(Reject::SignatureMismatch)
+    }
 }
 
 /// Returns the body, for a scheme that signs form fields. The body must be a form or empty, because the signature would
@@ -200,42 +246,74 @@ fn document<'r>(request: &Request<'r>, field: &str) -> Result<Cow<'r, [u8]>, Rej
 }
 
 fn form_pairs(form: &[u8], except: &str) -> Vec<u8> {
-    let mut pairs: Vec<_> =
-        form_urlencoded::parse(form).filter(|(name, _)| except.is_empty() || name != except).collect();
+    let mut pairs: Vec<_> = form_urlencoded::parse(form)
+        .filter(|(name, _)| except.is_empty() || name != except)
+        .collect();
     pairs.sort_unstable();
     pairs.dedup();
-    pairs.into_iter().flat_map(|(name, value)| [name, value]).flat_map(|text| text.into_owned().into_bytes()).collect()
+    pairs
+        .into_iter()
+        .flat_map(|(name, value)| [name, value])
+        .flat_map(|text| text.into_owned().into_bytes())
+        .collect()
 }
 
 fn unescaped(url: &str, characters: &str) -> String {
     characters.bytes().fold(url.to_owned(), |url, byte| {
         let plain = char::from(byte).to_string();
-        url.replace(&format!("%{byte:02X}"), &plain).replace(&format!("%{byte:02x}"), &plain)
+        url.replace(&format!("%{byte:02X}"), &plain)
+            .replace(&format!("%{byte:02x}"), &plain)
     })
 }
 
 fn form_as_php(request: &Request<'_>, except: &str) -> Vec<u8> {
-    let mut fields: Vec<_> = form_urlencoded::parse(request.body).filter(|(name, _)| name != except).collect();
+    let mut fields: Vec<_> = form_urlencoded::parse(request.body)
+        .filter(|(name, _)| name != except)
+        .collect();
     fields.sort_unstable();
     let text = |text: &str| format!("s:{}:\"{text}\";", text.len());
-    let items: String = fields.iter().map(|(name, value)| text(name) + &text(value)).collect();
+    let items: String = fields
+        .iter()
+        .map(|(name, value)| text(name) + &text(value))
+        .collect();
     format!("a:{}:{{{items}}}", fields.len()).into_bytes()
 }
 
 /// Joins the values of the headers that the request lists as signed. If a listed header is missing, the request is
 /// refused.
-fn values_named_in(request: &Request<'_>, header: &'static str, key: &'static str) -> Result<Vec<u8>, Reject> {
+fn values_named_in(
+    request: &Request<'_>,
+    header: &'static str,
+    key: &'static str,
+) -> Result<Vec<u8>, Reject> {
     let names = at(&Locate::Pair(header, key), request)?.ok_or(Reject::SignedHeaderMissing)?;
     let value = |name: &str| {
-        request.headers.single(&name.to_ascii_lowercase())?.ok_or(Reject::SignedHeaderMissing).map(<[u8]>::to_vec)
+        request
+            .headers
+            .single(&name.to_ascii_lowercase())?
+            .ok_or(Reject::SignedHeaderMissing)
+            .map(<[u8]>::to_vec)
     };
-    let values = names.split(' ').take(MAX_NAMES).map(value).collect::<Result<Vec<_>, _>>()?;
+    let values = names
+        .split(' ')
+        .take(MAX_NAMES)
+        .map(value)
+        .collect::<Result<Vec<_>, _>>()?;
     Ok(values.join(&b'.'))
 }
 
-fn listed_in(request: &Request<'_>, header: &str, time: &str, timestamp: &str) -> Result<Vec<u8>, Reject> {
+fn listed_in(
+    request: &Request<'_>,
+    header: &str,
+    time: &str,
+    timestamp: &str,
+) -> Result<Vec<u8>, Reject> {
     let listed = text(request.headers.single(header)?)?.ok_or(Reject::SignedHeaderMissing)?;
-    let mut names: Vec<_> = listed.split(',').take(MAX_NAMES).map(|name| name.trim().to_ascii_lowercase()).collect();
+    let mut names: Vec<_> = listed
+        .split(',')
+        .take(MAX_NAMES)
+        .map(|name| name.trim().to_ascii_lowercase())
+        .collect();
     names.sort_unstable();
     let line = |name: &String| {
         let value = match request.headers.single(name)? {
@@ -245,7 +323,11 @@ fn listed_in(request: &Request<'_>, header: &str, time: &str, timestamp: &str) -
         };
         Ok([name.as_bytes(), b":", value.trim_ascii()].concat())
     };
-    Ok(names.iter().map(line).collect::<Result<Vec<_>, _>>()?.join(&b';'))
+    Ok(names
+        .iter()
+        .map(line)
+        .collect::<Result<Vec<_>, _>>()?
+        .join(&b';'))
 }
 
 /// The maximum number of headers that a signature may list.
@@ -290,12 +372,21 @@ mod tests {
     fn every_character_of_a_target_is_escaped_as_in_javascript() {
         for character in '\0'..='\u{7ff}' {
             let escaped = |kept: &str, sign: &str| match character {
-                _ if character.is_ascii_alphanumeric() || kept.contains(character) => character.to_string(),
-                _ => character.to_string().bytes().map(|byte| format!("{sign}{byte:02X}")).collect(),
+                _ if character.is_ascii_alphanumeric() || kept.contains(character) => {
+                    character.to_string()
+                }
+                _ => character
+                    .to_string()
+                    .bytes()
+                    .map(|byte| format!("{sign}{byte:02X}"))
+                    .collect(),
             };
             let path = escaped("-_.!~*'();,/?:@&=+$#", "%");
             assert_eq!(escaped_twice(&format!("/{character}")), format!("/{path}"));
-            assert_eq!(escaped_twice(&format!("/?{character}")), format!("/?{}", escaped("-_.!~*'()", "%25")));
+            assert_eq!(
+                escaped_twice(&format!("/?{character}")),
+                format!("/?{}", escaped("-_.!~*'()", "%25"))
+            );
         }
     }
 }

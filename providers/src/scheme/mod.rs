@@ -122,25 +122,42 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn at(now: i64) -> Self {
-        Self { now, tolerance_s: None }
+        Self {
+            now,
+            tolerance_s: None,
+        }
     }
 }
 
 impl Scheme {
     /// Returns the header name prefix, out of `families`, that the request's signature header uses.
-    pub(crate) fn family(&self, families: &'static [&'static str], headers: &Headers) -> &'static str {
+    pub(crate) fn family(
+        &self,
+        families: &'static [&'static str],
+        headers: &Headers,
+    ) -> &'static str {
         let signed_in = |family: &&&str| match self.family_signature() {
             Some(name) => !matches!(family_header(headers, family, name), Ok(None)),
             None => false,
         };
-        families.iter().find(signed_in).or(families.last()).copied().unwrap_or_default()
+        families
+            .iter()
+            .find(signed_in)
+            .or(families.last())
+            .copied()
+            .unwrap_or_default()
     }
 
     fn family_signature(&self) -> Option<&'static str> {
         match self {
-            Self::Signed(Signed { signature: Locate::Family(name), .. }) => Some(name),
+            Self::Signed(Signed {
+                signature: Locate::Family(name),
+                ..
+            }) => Some(name),
             Self::StandardWebhooks(_) => Some("signature"),
-            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => schemes.iter().find_map(Self::family_signature),
+            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
+                schemes.iter().find_map(Self::family_signature)
+            }
             _ => None,
         }
     }
@@ -150,14 +167,20 @@ impl Scheme {
         let has = |name: &str| request.headers.iter().any(|(header, _)| header == name);
         match self {
             Self::Undeclared => false,
-            Self::StandardWebhooks(_) => !matches!(family_header(request.headers, family, "signature"), Ok(None)),
+            Self::StandardWebhooks(_) => !matches!(
+                family_header(request.headers, family, "signature"),
+                Ok(None)
+            ),
             Self::Signed(signed) => {
                 let time = match signed.timestamp.map(|timestamp| timestamp.at) {
                     Some(Locate::Header(name)) => has(name),
                     _ => true,
                 };
                 let is = |(name, value): &(&str, &str)| {
-                    request.headers.iter().any(|header| header == (*name, value.as_bytes()))
+                    request
+                        .headers
+                        .iter()
+                        .any(|header| header == (*name, value.as_bytes()))
                 };
                 time && signed.only_with.iter().all(is)
                     && match (signed.signature, signed.listing) {
@@ -168,29 +191,40 @@ impl Scheme {
                             !matches!(message::at(&signed.signature, request), Ok(None))
                         }
                         (Locate::Header(name) | Locate::Pair(name, _), _) => has(name),
-                        (Locate::Family(name), _) => !matches!(family_header(request.headers, family, name), Ok(None)),
+                        (Locate::Family(name), _) => {
+                            !matches!(family_header(request.headers, family, name), Ok(None))
+                        }
                         (elsewhere, _) => !matches!(message::at(&elsewhere, request), Ok(None)),
                     }
             }
             Self::Jwt(Jwt {
-                at: jwt::TokenPlace::Header(name, _) | jwt::TokenPlace::HeaderOptional(name, _), ..
+                at: jwt::TokenPlace::Header(name, _) | jwt::TokenPlace::HeaderOptional(name, _),
+                ..
             }) => has(name),
             Self::Jwt(_) => true,
             Self::Token(token) => !matches!(message::at(&token.at, request), Ok(None)),
             Self::Basic => token::carries_basic(request.headers),
             Self::Twilio => has("x-twilio-signature"),
-            Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => true,
+            Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => {
+                true
+            }
             Self::PayPal => has("paypal-transmission-sig"),
             Self::Ebay => has("x-ebay-signature"),
-            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                schemes.iter().any(|scheme| scheme.is_carried(request, family))
-            }
+            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => schemes
+                .iter()
+                .any(|scheme| scheme.is_carried(request, family)),
         }
     }
 
     /// Whether this scheme needs a public key, and none of the secrets is one of the right kind.
     fn lacks_public_key(&self, secrets: &[Secret]) -> bool {
-        let Self::Signed(Signed { algorithm: Algorithm::PublicKey(kind), .. }) = self else { return false };
+        let Self::Signed(Signed {
+            algorithm: Algorithm::PublicKey(kind),
+            ..
+        }) = self
+        else {
+            return false;
+        };
         secrets.iter().all(|secret| kind.check(secret).is_err())
     }
 
@@ -219,23 +253,37 @@ impl Scheme {
             Self::DropboxSign => dropbox_sign::check(request, secrets),
             Self::VonageSms => vonage_sms::check(request, secrets, clock),
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                let mut carried = schemes.iter().filter(|scheme| scheme.is_carried(request, family));
+                let mut carried = schemes
+                    .iter()
+                    .filter(|scheme| scheme.is_carried(request, family));
                 let first = carried.next().ok_or(Reject::SignatureMissing)?;
                 if matches!(self, Self::OnlyCarried(_)) && carried.next().is_some() {
                     return Err(Reject::SignatureMalformed.into());
                 }
-                let chosen = if first.lacks_public_key(secrets) { carried.next().unwrap_or(first) } else { first };
+                let chosen = if first.lacks_public_key(secrets) {
+                    carried.next().unwrap_or(first)
+                } else {
+                    first
+                };
                 return chosen.check(request, family, secrets, clock, keys);
             }
         }?)
     }
 
     /// Signs a request and returns the headers to add to it.
-    pub(crate) fn sign(&self, unsigned: &Unsigned<'_>, family: &str, secret: &Secret) -> Result<Headers, SignError> {
+    pub(crate) fn sign(
+        &self,
+        unsigned: &Unsigned<'_>,
+        family: &str,
+        secret: &Secret,
+    ) -> Result<Headers, SignError> {
         match self {
-            Self::Undeclared | Self::AdyenItems | Self::Sns | Self::AppStore | Self::DropboxSign | Self::VonageSms => {
-                Err(SignError::NotSignable)
-            }
+            Self::Undeclared
+            | Self::AdyenItems
+            | Self::Sns
+            | Self::AppStore
+            | Self::DropboxSign
+            | Self::VonageSms => Err(SignError::NotSignable),
             Self::PayPal => paypal::sign(unsigned, secret),
             Self::Ebay => ebay::sign(unsigned, secret),
             Self::Twilio => twilio::sign(unsigned, secret),
@@ -246,7 +294,9 @@ impl Scheme {
             Self::Basic => token::sign_basic(secret),
             // The schemes take different kinds of secrets, so use the first scheme that can sign with this secret.
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
-                let mut signed = schemes.iter().map(|scheme| scheme.sign(unsigned, family, secret));
+                let mut signed = schemes
+                    .iter()
+                    .map(|scheme| scheme.sign(unsigned, family, secret));
                 let first = signed.next().unwrap_or(Err(SignError::NotSignable));
                 first.or_else(|refused| signed.find(Result::is_ok).unwrap_or(Err(refused)))
             }
@@ -255,12 +305,22 @@ impl Scheme {
 
     /// Whether this scheme accepts secrets with a version prefix, as in `v1,whsec_BASE64`.
     pub(crate) fn takes_versioned_secrets(&self) -> bool {
-        matches!(self, Self::StandardWebhooks(StandardWebhooks { shared: SharedSecret::VersionedList, .. }))
+        matches!(
+            self,
+            Self::StandardWebhooks(StandardWebhooks {
+                shared: SharedSecret::VersionedList,
+                ..
+            })
+        )
     }
 
     pub(crate) fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
         match self {
-            Self::Undeclared | Self::Token(_) | Self::Twilio | Self::DropboxSign | Self::VonageSms => Ok(()),
+            Self::Undeclared
+            | Self::Token(_)
+            | Self::Twilio
+            | Self::DropboxSign
+            | Self::VonageSms => Ok(()),
             Self::AppStore => app_store::check_secret(secret),
             Self::Sns => sns::check_secret(secret),
             Self::PayPal => paypal::check_secret(secret),
@@ -273,7 +333,11 @@ impl Scheme {
             Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
                 let mut checked = schemes.iter().map(|scheme| scheme.check_secret(secret));
                 let first = checked.next().unwrap_or(Ok(()));
-                if first.is_ok() || checked.any(|other| other.is_ok()) { Ok(()) } else { first }
+                if first.is_ok() || checked.any(|other| other.is_ok()) {
+                    Ok(())
+                } else {
+                    first
+                }
             }
         }
     }

@@ -22,7 +22,15 @@ pub(super) fn blocks(text: &str) -> Option<Vec<Block<'_>>> {
 
 fn block(text: &str) -> Option<Block<'_>> {
     let (label, rest) = text.split_once(DASHES)?;
-    let base64: Zeroizing<String> =
-        Zeroizing::new(rest.split_once(DASHES)?.0.chars().filter(|character| !character.is_whitespace()).collect());
-    Some(Block { label, bytes: Zeroizing::new(KEYS.decode(base64.as_str()).ok()?) })
+    let base64: Zeroizing<String> = Zeroizing::new(
+        rest.split_once(DASHES)?
+            .0
+            .chars()
+            .filter(|character| !character.is_whitespace())
+            .collect(),
+    );
+    Some(Block {
+        label,
+        bytes: Zeroizing::new(KEYS.decode(base64.as_str()).ok()?),
+    })
 }

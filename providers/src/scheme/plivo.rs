@@ -10,7 +10,10 @@ pub(super) fn url_and_form(request: &Request<'_>) -> Result<String, Reject> {
     let (base, query) = request.url.split_once('?').unwrap_or((request.url, ""));
     let query = sorted(query.split('#').next().unwrap_or_default().as_bytes());
     let fields = sorted(form_body(request)?);
-    let pairs: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let pairs: Vec<String> = query
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
     let mut signed = base.split('#').next().unwrap_or_default().to_owned();
     if !pairs.is_empty() || !fields.is_empty() {
         signed.push('?');
@@ -19,7 +22,11 @@ pub(super) fn url_and_form(request: &Request<'_>) -> Result<String, Reject> {
     if !pairs.is_empty() && !fields.is_empty() {
         signed.push('.');
     }
-    signed.extend(fields.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]));
+    signed.extend(
+        fields
+            .iter()
+            .flat_map(|(name, value)| [name.as_str(), value.as_str()]),
+    );
     Ok(signed)
 }
 

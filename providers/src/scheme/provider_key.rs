@@ -41,13 +41,19 @@ impl<'s> Held<'s> {
             return Err(SecretError::VerifyToken);
         }
         let text = std::str::from_utf8(secret.bytes()).map_err(|_| SecretError::NotPublicKey)?;
-        let start = [text.find(pem::BEGIN), text.find('{')].into_iter().flatten().min();
+        let start = [text.find(pem::BEGIN), text.find('{')]
+            .into_iter()
+            .flatten()
+            .min();
         let (meant, key) = text.split_at(start.unwrap_or(text.len()));
         let keys = match start {
             Some(_) => Some(KeySet::parse(key.as_bytes()).ok_or(SecretError::NotPublicKey)?),
             None => None,
         };
-        Ok(Self { meant: meant.trim(), keys })
+        Ok(Self {
+            meant: meant.trim(),
+            keys,
+        })
     }
 }
 
@@ -61,11 +67,22 @@ pub(super) fn matching(
     is_fresh: Result<(), Reject>,
 ) -> Result<usize, Stop> {
     let held: Vec<_> = secrets.iter().map(|secret| Held::of(secret).ok()).collect();
-    let shared = || held.iter().flatten().filter(|held| held.meant.is_empty()).filter_map(|held| held.keys.as_ref());
-    let mut refused = if held.iter().all(Option::is_none) { Reject::SecretUnusable } else { Reject::NotForThisSource };
+    let shared = || {
+        held.iter()
+            .flatten()
+            .filter(|held| held.meant.is_empty())
+            .filter_map(|held| held.keys.as_ref())
+    };
+    let mut refused = if held.iter().all(Option::is_none) {
+        Reject::SecretUnusable
+    } else {
+        Reject::NotForThisSource
+    };
     let mut needed = None;
     for (index, held) in held.iter().enumerate() {
-        let Some(held) = held.as_ref().filter(|held| means(held.meant)) else { continue };
+        let Some(held) = held.as_ref().filter(|held| means(held.meant)) else {
+            continue;
+        };
         let verifies = |keys: &KeySet| verifies(held.meant, keys);
         let verdict = match &held.keys {
             Some(keys) => verifies(keys),

@@ -18,10 +18,13 @@ use super::key::KEYS;
 use crate::{Secret, SecretError, SignError};
 
 /// The DER bytes before the 32 bytes of an Ed25519 public key (RFC 8410, section 10.1).
-const ED25519_PUBLIC: &[u8] = &[0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
+const ED25519_PUBLIC: &[u8] = &[
+    0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00,
+];
 /// The DER bytes before the 32 bytes of an Ed25519 seed (RFC 8410, section 10.3).
-const ED25519_PRIVATE: &[u8] =
-    &[0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
+const ED25519_PRIVATE: &[u8] = &[
+    0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
+];
 
 /// A kind of public-key signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,17 +74,25 @@ impl PublicKey {
         match (key, self) {
             (Key::Ed25519(key), Self::Ed25519) => ed25519_dalek::Signature::from_slice(signature)
                 .is_ok_and(|signature| key.verify_strict(message, &signature).is_ok()),
-            (Key::P256(key), Self::EcdsaP256Jose) => {
-                Signature::from_slice(signature).is_ok_and(|signature| key.verify(message, &signature).is_ok())
+            (Key::P256(key), Self::EcdsaP256Jose) => Signature::from_slice(signature)
+                .is_ok_and(|signature| key.verify(message, &signature).is_ok()),
+            (Key::P256(key), Self::EcdsaP256) => Signature::from_der(signature)
+                .is_ok_and(|signature| key.verify(message, &signature).is_ok()),
+            (Key::P256(key), Self::EcdsaP256Sha1) => {
+                Signature::from_der(signature).is_ok_and(|signature| {
+                    key.verify_prehash(&Sha1::digest(message), &signature)
+                        .is_ok()
+                })
             }
-            (Key::P256(key), Self::EcdsaP256) => {
-                Signature::from_der(signature).is_ok_and(|signature| key.verify(message, &signature).is_ok())
+            (Key::Rsa(key), Self::Rsa(Hash::Sha1)) => {
+                key.pkcs1v15_verify::<Sha1>(message, signature).is_ok()
             }
-            (Key::P256(key), Self::EcdsaP256Sha1) => Signature::from_der(signature)
-                .is_ok_and(|signature| key.verify_prehash(&Sha1::digest(message), &signature).is_ok()),
-            (Key::Rsa(key), Self::Rsa(Hash::Sha1)) => key.pkcs1v15_verify::<Sha1>(message, signature).is_ok(),
-            (Key::Rsa(key), Self::Rsa(Hash::Sha256)) => key.pkcs1v15_verify::<Sha256>(message, signature).is_ok(),
-            (Key::Rsa(key), Self::RsaPss(Hash::Sha256)) => key.pss_verify::<Sha256>(message, signature).is_ok(),
+            (Key::Rsa(key), Self::Rsa(Hash::Sha256)) => {
+                key.pkcs1v15_verify::<Sha256>(message, signature).is_ok()
+            }
+            (Key::Rsa(key), Self::RsaPss(Hash::Sha256)) => {
+                key.pss_verify::<Sha256>(message, signature).is_ok()
+            }
             _ => false,
         }
     }
@@ -110,7 +121,9 @@ impl PublicKey {
             }
             Self::Rsa(_) | Self::RsaPss(_) => match rsa::PrivateKey::from_pkcs8_der(der) {
                 Ok(key) => Ok(Key::Rsa(key.to_public_key())),
-                Err(_) => rsa::PublicKey::from_public_key_der(der).map(Key::Rsa).map_err(|_| SecretError::NotPublicKey),
+                Err(_) => rsa::PublicKey::from_public_key_der(der)
+                    .map(Key::Rsa)
+                    .map_err(|_| SecretError::NotPublicKey),
             },
         }
     }
@@ -123,18 +136,24 @@ impl PublicKey {
     /// source of randomness.
     pub(crate) fn sign_with(self, der: &[u8], message: &[u8]) -> Result<Vec<u8>, SignError> {
         let rsa = || rsa::PrivateKey::from_pkcs8_der(der).map_err(|_| SignError::NotSignable);
-        let p256 = || p256::ecdsa::SigningKey::from_pkcs8_der(der).map_err(|_| SignError::NotSignable);
+        let p256 =
+            || p256::ecdsa::SigningKey::from_pkcs8_der(der).map_err(|_| SignError::NotSignable);
         let ecdsa = |signature: p256::ecdsa::Signature| signature.to_der().as_bytes().to_vec();
         match self {
-            Self::Ed25519 => Ok(ed25519_signing(der).ok_or(SignError::NotSignable)?.sign(message).to_bytes().to_vec()),
+            Self::Ed25519 => Ok(ed25519_signing(der)
+                .ok_or(SignError::NotSignable)?
+                .sign(message)
+                .to_bytes()
+                .to_vec()),
             Self::EcdsaP256 => Ok(ecdsa(p256()?.sign(message))),
             Self::EcdsaP256Jose => {
                 let signature: p256::ecdsa::Signature = p256()?.sign(message);
                 Ok(signature.to_bytes().to_vec())
             }
-            Self::EcdsaP256Sha1 => {
-                p256()?.sign_prehash(&Sha1::digest(message)).map(ecdsa).map_err(|_| SignError::NotSignable)
-            }
+            Self::EcdsaP256Sha1 => p256()?
+                .sign_prehash(&Sha1::digest(message))
+                .map(ecdsa)
+                .map_err(|_| SignError::NotSignable),
             Self::Rsa(Hash::Sha1) => rsa_sign::<Sha1>(&rsa()?, message),
             Self::Rsa(Hash::Sha256) => rsa_sign::<Sha256>(&rsa()?, message),
             Self::Rsa(_) | Self::RsaPss(_) => Err(SignError::NotSignable),
@@ -148,10 +167,18 @@ fn der(secret: &Secret) -> Result<Zeroizing<Vec<u8>>, SecretError> {
         return Err(SecretError::VerifyToken);
     }
     let text = std::str::from_utf8(secret.bytes()).map_err(|_| SecretError::NotPublicKey)?;
-    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with("-----"));
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with("-----"));
     // Accept both base64 alphabets: JWK sets use the URL-safe alphabet, while providers' dashboards use the standard
     // one.
-    let text = Zeroizing::new(lines.collect::<String>().replace('-', "+").replace('_', "/"));
+    let text = Zeroizing::new(
+        lines
+            .collect::<String>()
+            .replace('-', "+")
+            .replace('_', "/"),
+    );
     // Treat 64 hex digits as hex. They are also valid base64, but would then decode to 48 bytes, which is not a valid
     // public key length.
     if text.len() == 64
@@ -159,13 +186,22 @@ fn der(secret: &Secret) -> Result<Zeroizing<Vec<u8>>, SecretError> {
     {
         return Ok(Zeroizing::new(bytes));
     }
-    KEYS.decode(text.as_str()).map(Zeroizing::new).map_err(|_| SecretError::NotPublicKey)
+    KEYS.decode(text.as_str())
+        .map(Zeroizing::new)
+        .map_err(|_| SecretError::NotPublicKey)
 }
 
 fn ed25519_signing(der: &[u8]) -> Option<SigningKey> {
-    der.strip_prefix(ED25519_PRIVATE)?.try_into().ok().map(SigningKey::from_bytes)
+    der.strip_prefix(ED25519_PRIVATE)?
+        .try_into()
+        .ok()
+        .map(SigningKey::from_bytes)
 }
 
-fn rsa_sign<D: Digest + AssociatedOid>(key: &rsa::PrivateKey, message: &[u8]) -> Result<Vec<u8>, SignError> {
-    key.pkcs1v15_sign::<D>(message).map_err(|_| SignError::NotSignable)
+fn rsa_sign<D: Digest + AssociatedOid>(
+    key: &rsa::PrivateKey,
+    message: &[u8],
+) -> Result<Vec<u8>, SignError> {
+    key.pkcs1v15_sign::<D>(message)
+        .map_err(|_| SignError::NotSignable)
 }

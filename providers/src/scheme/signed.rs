@@ -90,7 +90,10 @@ impl Signed {
 
     /// Uses an HMAC with this hash function.
     pub const fn hash(self, hash: Hash) -> Self {
-        Self { algorithm: Algorithm::Hmac(hash), ..self }
+        Self {
+            algorithm: Algorithm::Hmac(hash),
+            ..self
+        }
     }
 
     /// Uses this algorithm.
@@ -100,7 +103,10 @@ impl Signed {
 
     /// Uses a public-key signature.
     pub const fn public_key(self, kind: PublicKey) -> Self {
-        Self { algorithm: Algorithm::PublicKey(kind), ..self }
+        Self {
+            algorithm: Algorithm::PublicKey(kind),
+            ..self
+        }
     }
 
     /// Derives the key from the secret in this way.
@@ -110,7 +116,10 @@ impl Signed {
 
     /// Requires the request to contain the name of its signing key at this location.
     pub const fn named_in(self, name: Locate) -> Self {
-        Self { key_name: Some(name), ..self }
+        Self {
+            key_name: Some(name),
+            ..self
+        }
     }
 
     /// Sets how multiple signatures, or a signature and its timestamp, are laid out in the headers.
@@ -125,7 +134,11 @@ impl Signed {
 
     /// Allows an optional prefix before the signature.
     pub const fn optional_prefix(self, prefix: &'static str) -> Self {
-        Self { prefix, prefix_optional: true, ..self }
+        Self {
+            prefix,
+            prefix_optional: true,
+            ..self
+        }
     }
 
     /// Sets the parts of the request that the signature covers.
@@ -135,27 +148,42 @@ impl Signed {
 
     /// Also accepts a signature over `parts`, for providers that do not always sign the same parts.
     pub const fn or_signs(self, parts: &'static [Part]) -> Self {
-        Self { or_signs: parts, ..self }
+        Self {
+            or_signs: parts,
+            ..self
+        }
     }
 
     /// Requires a signed timestamp with the given location and format.
     pub const fn timestamp(self, timestamp: Timestamp) -> Self {
-        Self { timestamp: Some(timestamp), ..self }
+        Self {
+            timestamp: Some(timestamp),
+            ..self
+        }
     }
 
     /// Requires each of these headers to have the given value if the request includes it.
     pub const fn only_if(self, headers: &'static [(&'static str, &'static str)]) -> Self {
-        Self { only_if: headers, ..self }
+        Self {
+            only_if: headers,
+            ..self
+        }
     }
 
     /// Requires these headers.
     pub const fn only_with(self, headers: &'static [(&'static str, &'static str)]) -> Self {
-        Self { only_with: headers, ..self }
+        Self {
+            only_with: headers,
+            ..self
+        }
     }
 
     /// Refuses empty bodies, which this provider never sends.
     pub const fn refuse_empty_body(self) -> Self {
-        Self { empty_body: EmptyBody::Refused, ..self }
+        Self {
+            empty_body: EmptyBody::Refused,
+            ..self
+        }
     }
 
     pub(super) fn check(
@@ -171,7 +199,11 @@ impl Signed {
             return Err(Reject::EmptyBody);
         }
         for (name, value) in self.only_if {
-            if request.headers.single(name)?.is_some_and(|found| found != value.as_bytes()) {
+            if request
+                .headers
+                .single(name)?
+                .is_some_and(|found| found != value.as_bytes())
+            {
                 return Err(Reject::SignatureMalformed);
             }
         }
@@ -184,7 +216,11 @@ impl Signed {
         let mut refused = Reject::SignatureMalformed;
         for group in &groups {
             let (time, sent) = self.time(group.timestamp.as_deref())?;
-            let candidates: Few<_> = group.signatures.iter().filter_map(|text| self.decode(text, named)).collect();
+            let candidates: Few<_> = group
+                .signatures
+                .iter()
+                .filter_map(|text| self.decode(text, named))
+                .collect();
             if candidates.is_empty() {
                 continue;
             }
@@ -207,9 +243,11 @@ impl Signed {
         match (self.timestamp, text) {
             (None, _) => Ok(("", 0)),
             (Some(_), None) => Err(Reject::TimestampMissing),
-            (Some(timestamp), Some(text)) => {
-                timestamp.unit.microseconds(text).map(|sent| (text, sent)).ok_or(Reject::TimestampMalformed)
-            }
+            (Some(timestamp), Some(text)) => timestamp
+                .unit
+                .microseconds(text)
+                .map(|sent| (text, sent))
+                .ok_or(Reject::TimestampMalformed),
         }
     }
 
@@ -230,7 +268,10 @@ impl Signed {
         let (hash, text) = match self.algorithm {
             Algorithm::HmacLabelled(hashes) => {
                 let (label, text) = text.split_once('=')?;
-                (Some(hashes.iter().find(|(name, _)| *name == label)?.1), text)
+                (
+                    Some(hashes.iter().find(|(name, _)| *name == label)?.1),
+                    text,
+                )
             }
             _ => (named, text),
         };
@@ -239,7 +280,11 @@ impl Signed {
             None if self.prefix_optional => text,
             None => return None,
         };
-        Some(Candidate { key_name, hash, bytes: self.encoding.decode(text)? })
+        Some(Candidate {
+            key_name,
+            hash,
+            bytes: self.encoding.decode(text)?,
+        })
     }
 
     fn matching(
@@ -250,19 +295,27 @@ impl Signed {
         secrets: &[Secret],
     ) -> Result<usize, Reject> {
         let called = match &self.key_name {
-            Some(locate) => Some(super::message::at(locate, request)?.ok_or(Reject::SignatureMissing)?),
+            Some(locate) => {
+                Some(super::message::at(locate, request)?.ok_or(Reject::SignatureMissing)?)
+            }
             None => None,
         };
         let mut refused = Reject::SecretUnusable;
         for (index, secret) in secrets.iter().enumerate() {
-            let Ok(key) = self.key.held(secret, time) else { continue };
+            let Ok(key) = self.key.held(secret, time) else {
+                continue;
+            };
             let mut matches = self.matches(self.signs, request, time, candidates, secret, &key)?;
             if matches == Some(false) && !self.or_signs.is_empty() {
                 matches = self.matches(self.or_signs, request, time, candidates, secret, &key)?;
             }
             let Some(matches) = matches else { continue };
             refused = Reject::SignatureMismatch;
-            if matches && called.as_deref().is_none_or(|called| Some(called) == key.name.as_deref()) {
+            if matches
+                && called
+                    .as_deref()
+                    .is_none_or(|called| Some(called) == key.name.as_deref())
+            {
                 return Ok(index);
             }
         }
@@ -291,11 +344,16 @@ impl Signed {
                 let mut made: SmallVec<[(Option<Hash>, Bytes); 1]> = SmallVec::new();
                 let matches = candidates.iter().any(|candidate| {
                     let is_of_key = candidate.key_name.is_none() || candidate.key_name == key.name;
-                    let Some(hash) = algorithm.hash_of(candidate).filter(|_| is_of_key) else { return false };
-                    let index = made.iter().position(|(known, _)| *known == hash).unwrap_or_else(|| {
-                        made.push((hash, algorithm.expected(hash, key, &message)));
-                        made.len() - 1
-                    });
+                    let Some(hash) = algorithm.hash_of(candidate).filter(|_| is_of_key) else {
+                        return false;
+                    };
+                    let index = made
+                        .iter()
+                        .position(|(known, _)| *known == hash)
+                        .unwrap_or_else(|| {
+                            made.push((hash, algorithm.expected(hash, key, &message)));
+                            made.len() - 1
+                        });
                     same(&candidate.bytes, &made[index].1)
                 });
                 Some(matches)
@@ -303,21 +361,41 @@ impl Signed {
         })
     }
 
-    pub(super) fn sign(&self, unsigned: &Unsigned<'_>, family: &str, secret: &Secret) -> Result<Headers, SignError> {
-        let time = self.timestamp.map(|timestamp| timestamp.unit.write(unsigned.now));
+    pub(super) fn sign(
+        &self,
+        unsigned: &Unsigned<'_>,
+        family: &str,
+        secret: &Secret,
+    ) -> Result<Headers, SignError> {
+        let time = self
+            .timestamp
+            .map(|timestamp| timestamp.unit.write(unsigned.now));
         let key = self.key.held(secret, time.as_deref().unwrap_or_default())?;
         let request = unsigned.request();
-        let message = message(self.signs, &request, time.as_deref().unwrap_or_default(), &key)
-            .map_err(|_| SignError::SignedHeaderMissing)?;
+        let message = message(
+            self.signs,
+            &request,
+            time.as_deref().unwrap_or_default(),
+            &key,
+        )
+        .map_err(|_| SignError::SignedHeaderMissing)?;
         let (label, bytes) = self.algorithm.sign(secret, &key.bytes, &message)?;
         drop(message);
         let name = match (self.listing, &key.name) {
             (Listing::Named(_, separator), Some(name)) => format!("{name}{separator}"),
-            (Listing::NamedBehind(before, separator), Some(name)) => format!("{before}{name}{separator}"),
+            (Listing::NamedBehind(before, separator), Some(name)) => {
+                format!("{before}{name}{separator}")
+            }
             _ => String::new(),
         };
-        let signature = format!("{name}{label}{}{}", self.prefix, self.encoding.encode(&bytes));
-        let mut headers = self.write(family, signature, time).ok_or(SignError::NotSignable)?;
+        let signature = format!(
+            "{name}{label}{}{}",
+            self.prefix,
+            self.encoding.encode(&bytes)
+        );
+        let mut headers = self
+            .write(family, signature, time)
+            .ok_or(SignError::NotSignable)?;
         headers.extend(self.only_with.iter().copied());
         if let (Some(Locate::Header(header)), Some(name)) = (self.key_name, &key.name) {
             headers.push(header, name.as_str());

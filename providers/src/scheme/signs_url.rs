@@ -7,14 +7,29 @@ impl Scheme {
     /// Whether the signature covers the public URL or a part of it, which a proxy could change.
     pub fn signs_url(&self) -> bool {
         match self {
-            Self::Signed(signed) => signed.signs.iter().chain(signed.or_signs).any(Part::is_of_the_url),
+            Self::Signed(signed) => signed
+                .signs
+                .iter()
+                .chain(signed.or_signs)
+                .any(Part::is_of_the_url),
             // Google's tokens contain the URL as their audience claim, unless the secret configures a different
             // audience.
             Self::Jwt(jwt) => jwt.url.is_some() || jwt.signer == Signer::Google,
             Self::Twilio => true,
-            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => schemes.iter().any(Self::signs_url),
-            Self::Undeclared | Self::StandardWebhooks(_) | Self::Token(_) | Self::Basic | Self::AdyenItems => false,
-            Self::Sns | Self::AppStore | Self::PayPal | Self::Ebay | Self::DropboxSign | Self::VonageSms => false,
+            Self::FirstCarried(schemes) | Self::OnlyCarried(schemes) => {
+                schemes.iter().any(Self::signs_url)
+            }
+            Self::Undeclared
+            | Self::StandardWebhooks(_)
+            | Self::Token(_)
+            | Self::Basic
+            | Self::AdyenItems => false,
+            Self::Sns
+            | Self::AppStore
+            | Self::PayPal
+            | Self::Ebay
+            | Self::DropboxSign
+            | Self::VonageSms => false,
         }
     }
 }
@@ -49,13 +64,34 @@ mod tests {
 
     #[test]
     fn schemes_over_the_url_say_so_and_others_do_not() {
-        for name in
-            ["twilio", "square", "trello", "hubspot", "mandrill", "plivo-v2", "plivo-v3", "contentful", "google-pubsub"]
-        {
-            assert!(find(name).is_some_and(|provider| provider.scheme.signs_url()), "{name}");
+        for name in [
+            "twilio",
+            "square",
+            "trello",
+            "hubspot",
+            "mandrill",
+            "plivo-v2",
+            "plivo-v3",
+            "contentful",
+            "google-pubsub",
+        ] {
+            assert!(
+                find(name).is_some_and(|provider| provider.scheme.signs_url()),
+                "{name}"
+            );
         }
-        for name in ["github", "stripe", "standard-webhooks", "strava", "adyen", "okta"] {
-            assert!(find(name).is_some_and(|provider| !provider.scheme.signs_url()), "{name}");
+        for name in [
+            "github",
+            "stripe",
+            "standard-webhooks",
+            "strava",
+            "adyen",
+            "okta",
+        ] {
+            assert!(
+                find(name).is_some_and(|provider| !provider.scheme.signs_url()),
+                "{name}"
+            );
         }
     }
 }

@@ -32,16 +32,25 @@ struct Message {
 }
 
 /// Verifies an SNS message, and returns the index of the secret that contains the message's topic ARN.
-pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, keys: &Keys) -> Result<usize, Stop> {
-    let message: Message =
-        serde_json::from_slice(crate::json::without_bom(request.body)).map_err(|_| Reject::SignatureMissing)?;
+pub(super) fn check(
+    request: &Request<'_>,
+    secrets: &[Secret],
+    clock: Clock,
+    keys: &Keys,
+) -> Result<usize, Stop> {
+    let message: Message = serde_json::from_slice(crate::json::without_bom(request.body))
+        .map_err(|_| Reject::SignatureMissing)?;
     let said = [
         ("x-amz-sns-message-type", &message.r#type),
         ("x-amz-sns-message-id", &message.message_id),
         ("x-amz-sns-topic-arn", &message.topic_arn),
     ];
     for (header, value) in said {
-        if request.headers.single(header)?.is_some_and(|found| found != value.as_bytes()) {
+        if request
+            .headers
+            .single(header)?
+            .is_some_and(|found| found != value.as_bytes())
+        {
             return Err(Reject::SignatureMalformed.into());
         }
     }
@@ -50,14 +59,28 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock, key
         "2" => PublicKey::Rsa(Hash::Sha256),
         _ => return Err(Reject::SignatureMalformed.into()),
     };
-    let signature = Encoding::Base64.decode(&message.signature).ok_or(Reject::SignatureMalformed)?;
+    let signature = Encoding::Base64
+        .decode(&message.signature)
+        .ok_or(Reject::SignatureMalformed)?;
     let signed = message.signed()?;
     let is_certificate = |path: &str| {
-        let name = path.strip_prefix("/SimpleNotificationService-").and_then(|path| path.strip_suffix(".pem"));
-        name.is_some_and(|name| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+        let name = path
+            .strip_prefix("/SimpleNotificationService-")
+            .and_then(|path| path.strip_suffix(".pem"));
+        name.is_some_and(|name| {
+            !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric())
+        })
     };
-    Hosts::Sns.target(&message.signing_cert_url).filter(|path| is_certificate(path)).ok_or(Reject::KeyUrlRefused)?;
-    let usage = Use { kind, algorithm: None, domains: AWS_DOMAINS, now: clock.now };
+    Hosts::Sns
+        .target(&message.signing_cert_url)
+        .filter(|path| is_certificate(path))
+        .ok_or(Reject::KeyUrlRefused)?;
+    let usage = Use {
+        kind,
+        algorithm: None,
+        domains: AWS_DOMAINS,
+        now: clock.now,
+    };
     matching(
         secrets,
         |topic| topic == message.topic_arn,
@@ -82,7 +105,10 @@ impl Message {
             "SubscriptionConfirmation" | "UnsubscribeConfirmation" => vec![
                 ("Message", Some(&self.message)),
                 ("MessageId", Some(&self.message_id)),
-                ("SubscribeURL", Some(self.subscribe_url.as_ref().ok_or(missing)?)),
+                (
+                    "SubscribeURL",
+                    Some(self.subscribe_url.as_ref().ok_or(missing)?),
+                ),
                 ("Timestamp", Some(&self.timestamp)),
                 ("Token", Some(self.token.as_ref().ok_or(missing)?)),
                 ("TopicArn", Some(&self.topic_arn)),
@@ -90,12 +116,19 @@ impl Message {
             ],
             _ => return Err(Reject::SignatureMalformed),
         };
-        Ok(fields.into_iter().filter_map(|(name, value)| Some(format!("{name}\n{}\n", value?))).collect())
+        Ok(fields
+            .into_iter()
+            .filter_map(|(name, value)| Some(format!("{name}\n{}\n", value?)))
+            .collect())
     }
 }
 
 pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
     let held = Held::of(secret)?;
     let is_topic = held.meant.starts_with("arn:aws") && held.meant.contains(":sns:");
-    if is_topic || (held.meant.is_empty() && held.keys.is_some()) { Ok(()) } else { Err(SecretError::NotTopic) }
+    if is_topic || (held.meant.is_empty() && held.keys.is_some()) {
+        Ok(())
+    } else {
+        Err(SecretError::NotTopic)
+    }
 }

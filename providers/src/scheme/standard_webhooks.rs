@@ -61,13 +61,19 @@ impl SharedKey {
     /// Decodes a base64 secret. The prefix `whsec_` and the padding are optional.
     pub fn parse(secret: &[u8]) -> Result<Self, SecretError> {
         let key = decode(secret.strip_prefix(b"whsec_").unwrap_or(secret))?;
-        if key.is_empty() { Err(SecretError::NoKey) } else { Ok(Self(key)) }
+        if key.is_empty() {
+            Err(SecretError::NoKey)
+        } else {
+            Ok(Self(key))
+        }
     }
 
     /// Whether a secret is exactly as the specification asks, so that every receiver's library takes it: `whsec_` and
     /// the padded base64 of 24 to 64 bytes.
     pub fn is_standard(secret: &[u8]) -> bool {
-        let is_padded = secret.strip_prefix(b"whsec_").is_some_and(|text| text.len().is_multiple_of(4));
+        let is_padded = secret
+            .strip_prefix(b"whsec_")
+            .is_some_and(|text| text.len().is_multiple_of(4));
         is_padded && Self::parse(secret).is_ok_and(|key| Self::LENGTHS.contains(&key.0.len()))
     }
 
@@ -78,7 +84,10 @@ impl SharedKey {
 
     /// The value of `webhook-signature` for the time `now`, in Unix seconds. `id` must not contain a dot.
     pub fn sign(&self, id: &str, now: i64, body: &[u8]) -> String {
-        format!("v1,{}", BASE64_STANDARD.encode(self.hmac(&message(id, &now.to_string(), body))))
+        format!(
+            "v1,{}",
+            BASE64_STANDARD.encode(self.hmac(&message(id, &now.to_string(), body)))
+        )
     }
 
     fn hmac(&self, message: &[&[u8]]) -> Vec<u8> {
@@ -94,7 +103,9 @@ impl std::fmt::Debug for SharedKey {
 }
 
 fn decode(text: &[u8]) -> Result<Zeroizing<Vec<u8>>, SecretError> {
-    KEYS.decode(text).map(Zeroizing::new).map_err(|_| SecretError::NotBase64)
+    KEYS.decode(text)
+        .map(Zeroizing::new)
+        .map_err(|_| SecretError::NotBase64)
 }
 
 /// The parts that a signature covers.
@@ -113,13 +124,18 @@ impl Key {
     pub(crate) fn of(secret: &Secret) -> Result<Self, SecretError> {
         let text = secret.bytes();
         if let Some(text) = text.strip_prefix(b"whpk_") {
-            let bytes: [u8; 32] = decode(text)?.as_slice().try_into().map_err(|_| SecretError::NotEd25519)?;
+            let bytes: [u8; 32] = decode(text)?
+                .as_slice()
+                .try_into()
+                .map_err(|_| SecretError::NotEd25519)?;
             return VerifyingKey::from_bytes(&bytes)
                 .map(|key| Self::Public(Box::new(key)))
                 .map_err(|_| SecretError::NotEd25519);
         }
         if let Some(text) = text.strip_prefix(b"whsk_") {
-            return signing_key(&decode(text)?).map(|key| Self::Signing(Box::new(key))).ok_or(SecretError::NotEd25519);
+            return signing_key(&decode(text)?)
+                .map(|key| Self::Signing(Box::new(key)))
+                .ok_or(SecretError::NotEd25519);
         }
         SharedKey::parse(text).map(Self::Shared)
     }
@@ -133,12 +149,20 @@ impl Key {
             SharedSecret::Text => Ok(vec![undecoded()]),
             SharedSecret::Base64IfPrefixed if !text.starts_with(b"whsec_") => Ok(vec![undecoded()]),
             SharedSecret::TextOrBase64 => {
-                let decoded = Self::of(secret).ok().filter(|key| matches!(key, Self::Shared(_)));
+                let decoded = Self::of(secret)
+                    .ok()
+                    .filter(|key| matches!(key, Self::Shared(_)));
                 Ok([undecoded()].into_iter().chain(decoded).collect())
             }
             SharedSecret::VersionedList => {
-                let listed = text.split(|byte| *byte == b'|').filter(|entry| !entry.is_empty());
-                listed.map(|entry| Self::of(&Secret::new(entry.strip_prefix(b"v1,").unwrap_or(entry))?)).collect()
+                let listed = text
+                    .split(|byte| *byte == b'|')
+                    .filter(|entry| !entry.is_empty());
+                listed
+                    .map(|entry| {
+                        Self::of(&Secret::new(entry.strip_prefix(b"v1,").unwrap_or(entry))?)
+                    })
+                    .collect()
             }
             SharedSecret::Base64 | SharedSecret::Base64IfPrefixed => Ok(vec![Self::of(secret)?]),
         }
@@ -156,7 +180,9 @@ impl Key {
         let public = match self {
             Self::Shared(key) => {
                 let expected = key.hmac(message);
-                return signatures.iter().any(|signature| bool::from(signature.ct_eq(&expected)));
+                return signatures
+                    .iter()
+                    .any(|signature| bool::from(signature.ct_eq(&expected)));
             }
             Self::Public(key) => **key,
             Self::Signing(key) => key.verifying_key(),
@@ -164,7 +190,8 @@ impl Key {
         let message = message.concat();
         let verifies = |signature: &Vec<u8>| {
             // `verify_strict` also rejects weak (small-order) keys and malleable signatures.
-            Signature::from_slice(signature).is_ok_and(|signature| public.verify_strict(&message, &signature).is_ok())
+            Signature::from_slice(signature)
+                .is_ok_and(|signature| public.verify_strict(&message, &signature).is_ok())
         };
         signatures.iter().any(verifies)
     }
@@ -181,11 +208,17 @@ fn signing_key(bytes: &[u8]) -> Option<SigningKey> {
 
 impl StandardWebhooks {
     /// The settings in the specification, with its suggested tolerance.
-    pub const DEFAULT: Self = Self { tolerance_s: 300, shared: SharedSecret::Base64 };
+    pub const DEFAULT: Self = Self {
+        tolerance_s: 300,
+        shared: SharedSecret::Base64,
+    };
 
     /// Returns the default settings with the given format for shared secrets.
     pub const fn shared(shared: SharedSecret) -> Self {
-        Self { shared, ..Self::DEFAULT }
+        Self {
+            shared,
+            ..Self::DEFAULT
+        }
     }
 
     pub(super) fn check_secret(&self, secret: &Secret) -> Result<(), SecretError> {
@@ -199,14 +232,26 @@ impl StandardWebhooks {
         secrets: &[Secret],
         clock: Clock,
     ) -> Result<usize, Reject> {
-        let header = |name, missing, malformed| match family_header(request.headers, family, name)? {
+        let header = |name, missing, malformed| match family_header(request.headers, family, name)?
+        {
             None | Some(b"") => Err(missing),
             Some(value) => std::str::from_utf8(value).map_err(|_| malformed),
         };
-        let listed = header("signature", Reject::SignatureMissing, Reject::SignatureMalformed)?;
+        let listed = header(
+            "signature",
+            Reject::SignatureMissing,
+            Reject::SignatureMalformed,
+        )?;
         let id = header("id", Reject::IdMissing, Reject::IdMalformed)?;
-        let time = header("timestamp", Reject::TimestampMissing, Reject::TimestampMalformed)?;
-        let timestamp = Timestamp { tolerance_s: self.tolerance_s, ..Timestamp::seconds(Locate::Family("timestamp")) };
+        let time = header(
+            "timestamp",
+            Reject::TimestampMissing,
+            Reject::TimestampMalformed,
+        )?;
+        let timestamp = Timestamp {
+            tolerance_s: self.tolerance_s,
+            ..Timestamp::seconds(Locate::Family("timestamp"))
+        };
         if id.contains('.') {
             return Err(Reject::IdMalformed);
         }
@@ -218,14 +263,24 @@ impl StandardWebhooks {
         timestamp.check(time, clock).map(|()| secret)
     }
 
-    fn matching(&self, signatures: &[(&str, Vec<u8>)], message: &[&[u8]], secrets: &[Secret]) -> Result<usize, Reject> {
+    fn matching(
+        &self,
+        signatures: &[(&str, Vec<u8>)],
+        message: &[&[u8]],
+        secrets: &[Secret],
+    ) -> Result<usize, Reject> {
         let mut reason = Reject::SecretUnusable;
         for (index, secret) in secrets.iter().enumerate() {
-            let Ok(keys) = Key::all(secret, self.shared) else { continue };
+            let Ok(keys) = Key::all(secret, self.shared) else {
+                continue;
+            };
             reason = Reject::SignatureMismatch;
             for key in keys {
-                let of_version = signatures.iter().filter(|(version, _)| *version == key.version());
-                let candidates: Vec<Vec<u8>> = of_version.map(|(_, signature)| signature.clone()).collect();
+                let of_version = signatures
+                    .iter()
+                    .filter(|(version, _)| *version == key.version());
+                let candidates: Vec<Vec<u8>> =
+                    of_version.map(|(_, signature)| signature.clone()).collect();
                 if !candidates.is_empty() && key.verifies(message, &candidates) {
                     return Ok(index);
                 }
@@ -234,7 +289,12 @@ impl StandardWebhooks {
         Err(reason)
     }
 
-    pub(super) fn sign(&self, unsigned: &Unsigned<'_>, family: &str, secret: &Secret) -> Result<Headers, SignError> {
+    pub(super) fn sign(
+        &self,
+        unsigned: &Unsigned<'_>,
+        family: &str,
+        secret: &Secret,
+    ) -> Result<Headers, SignError> {
         // If the request already has an id, it is kept.
         let id = match family_header(unsigned.headers, family, "id") {
             Ok(Some(id)) => std::str::from_utf8(id).map_err(|_| SignError::UnusableId)?,
@@ -243,7 +303,10 @@ impl StandardWebhooks {
         if id.is_empty() || id.contains('.') {
             return Err(SignError::UnusableId);
         }
-        let key = Key::all(secret, self.shared)?.into_iter().next().ok_or(SecretError::NoKey)?;
+        let key = Key::all(secret, self.shared)?
+            .into_iter()
+            .next()
+            .ok_or(SecretError::NoKey)?;
         let time = unsigned.now.to_string();
         let signature = match &key {
             Key::Shared(key) => key.sign(id, unsigned.now, unsigned.body),
@@ -253,8 +316,15 @@ impl StandardWebhooks {
             }
             Key::Public(_) => return Err(SignError::PublicKey),
         };
-        let lines = [("id", id.to_owned()), ("timestamp", time), ("signature", signature)];
-        Ok(lines.into_iter().map(|(name, value)| (format!("{family}{name}"), value)).collect())
+        let lines = [
+            ("id", id.to_owned()),
+            ("timestamp", time),
+            ("signature", signature),
+        ];
+        Ok(lines
+            .into_iter()
+            .map(|(name, value)| (format!("{family}{name}"), value))
+            .collect())
     }
 }
 
@@ -263,14 +333,25 @@ impl StandardWebhooks {
 ///
 /// The specification separates entries by a space, Supabase by a comma and a space: <https://github.com/supabase/auth>
 fn signatures(listed: &str) -> Result<Vec<(&str, Vec<u8>)>, Reject> {
-    let entries: Vec<&str> = listed.split(' ').filter(|entry| !entry.is_empty()).take(MAX_SIGNATURES + 1).collect();
+    let entries: Vec<&str> = listed
+        .split(' ')
+        .filter(|entry| !entry.is_empty())
+        .take(MAX_SIGNATURES + 1)
+        .collect();
     if entries.len() > MAX_SIGNATURES {
         return Err(Reject::TooManySignatures);
     }
-    let versioned = entries.into_iter().filter_map(|entry| entry.trim_end_matches(',').split_once(','));
-    let signatures: Vec<_> =
-        versioned.filter_map(|(version, text)| Some((version, BASE64_STANDARD.decode(text).ok()?))).collect();
-    if signatures.is_empty() { Err(Reject::SignatureMalformed) } else { Ok(signatures) }
+    let versioned = entries
+        .into_iter()
+        .filter_map(|entry| entry.trim_end_matches(',').split_once(','));
+    let signatures: Vec<_> = versioned
+        .filter_map(|(version, text)| Some((version, BASE64_STANDARD.decode(text).ok()?)))
+        .collect();
+    if signatures.is_empty() {
+        Err(Reject::SignatureMalformed)
+    } else {
+        Ok(signatures)
+    }
 }
 
 #[cfg(test)]
@@ -297,10 +378,15 @@ mod tests {
             ),
         ];
         for (secret, id, timestamp, body, expected) in vectors {
-            let signed =
-                |secret: &str| SharedKey::parse(secret.as_bytes()).map(|key| key.sign(id, timestamp, body.as_bytes()));
+            let signed = |secret: &str| {
+                SharedKey::parse(secret.as_bytes())
+                    .map(|key| key.sign(id, timestamp, body.as_bytes()))
+            };
             assert_eq!(signed(secret).as_deref(), Ok(expected));
-            assert_eq!(signed(secret.trim_start_matches("whsec_")).as_deref(), Ok(expected));
+            assert_eq!(
+                signed(secret.trim_start_matches("whsec_")).as_deref(),
+                Ok(expected)
+            );
         }
     }
 
@@ -312,10 +398,18 @@ mod tests {
             [0, 23, 24, 32, 64, 65].map(|length| is_standard(&secret(length))),
             [false, false, true, true, true, false]
         );
-        for other in [secret(32).trim_end_matches('='), secret(32).trim_start_matches("whsec_"), "whsec_not base64!!"] {
+        for other in [
+            secret(32).trim_end_matches('='),
+            secret(32).trim_start_matches("whsec_"),
+            "whsec_not base64!!",
+        ] {
             assert!(!is_standard(other), "{other}");
         }
-        let is_short = |length| SharedKey::parse(secret(length).as_bytes()).map(|key| key.is_short());
-        assert_eq!([0, 23, 24, 65].map(is_short), [Err(SecretError::NoKey), Ok(true), Ok(false), Ok(false)]);
+        let is_short =
+            |length| SharedKey::parse(secret(length).as_bytes()).map(|key| key.is_short());
+        assert_eq!(
+            [0, 23, 24, 65].map(is_short),
+            [Err(SecretError::NoKey), Ok(true), Ok(false), Ok(false)]
+        );
     }
 }

@@ -44,22 +44,36 @@ pub enum Unit {
 impl Timestamp {
     /// A timestamp in Unix seconds that must be within five minutes of the current time. Most senders use this form.
     pub const fn seconds(at: Locate) -> Self {
-        Self { at, unit: Unit::Seconds, tolerance_s: 300, ahead_s: 0 }
+        Self {
+            at,
+            unit: Unit::Seconds,
+            tolerance_s: 300,
+            ahead_s: 0,
+        }
     }
 
     /// A timestamp in Unix milliseconds that must be within five minutes of the current time.
     pub const fn milliseconds(at: Locate) -> Self {
-        Self { unit: Unit::Milliseconds, ..Self::seconds(at) }
+        Self {
+            unit: Unit::Milliseconds,
+            ..Self::seconds(at)
+        }
     }
 
     /// An RFC 3339 timestamp that must be within five minutes of the current time.
     pub const fn rfc3339(at: Locate) -> Self {
-        Self { unit: Unit::Rfc3339, ..Self::seconds(at) }
+        Self {
+            unit: Unit::Rfc3339,
+            ..Self::seconds(at)
+        }
     }
 
     /// Sets how many seconds the timestamp may differ from the current time.
     pub const fn within(self, tolerance_s: u32) -> Self {
-        Self { tolerance_s, ..self }
+        Self {
+            tolerance_s,
+            ..self
+        }
     }
 
     /// Accepts times up to this many seconds in the future. Use it for providers whose own library accepts any future
@@ -70,7 +84,12 @@ impl Timestamp {
 
     /// Parses the timestamp `text` and checks that it is neither too old nor too far in the future.
     pub(crate) fn check(&self, text: &str, clock: Clock) -> Result<(), Reject> {
-        self.fresh(self.unit.microseconds(text).ok_or(Reject::TimestampMalformed)?, clock)
+        self.fresh(
+            self.unit
+                .microseconds(text)
+                .ok_or(Reject::TimestampMalformed)?,
+            clock,
+        )
     }
 
     /// Checks that `sent` is neither too old nor too far in the future.
@@ -98,9 +117,15 @@ impl Unit {
         match self {
             Self::Seconds => digits(text).map(|seconds| seconds * 1_000_000),
             Self::Milliseconds => digits(text).map(|milliseconds| milliseconds * 1_000),
-            Self::Rfc3339 => DateTime::parse_from_rfc3339(text).ok().map(|time| time.timestamp_micros().into()),
-            Self::Rfc2822 => DateTime::parse_from_rfc2822(text).ok().map(|time| time.timestamp_micros().into()),
-            Self::Rfc2822OrSeconds => Self::Seconds.microseconds(text).or_else(|| Self::Rfc2822.microseconds(text)),
+            Self::Rfc3339 => DateTime::parse_from_rfc3339(text)
+                .ok()
+                .map(|time| time.timestamp_micros().into()),
+            Self::Rfc2822 => DateTime::parse_from_rfc2822(text)
+                .ok()
+                .map(|time| time.timestamp_micros().into()),
+            Self::Rfc2822OrSeconds => Self::Seconds
+                .microseconds(text)
+                .or_else(|| Self::Rfc2822.microseconds(text)),
         }
     }
 
@@ -110,16 +135,19 @@ impl Unit {
             Self::Seconds => now.to_string(),
             Self::Milliseconds => (i128::from(now) * 1_000).to_string(),
             Self::Rfc3339 => rfc3339(now),
-            Self::Rfc2822 | Self::Rfc2822OrSeconds => {
-                DateTime::from_timestamp(now, 0).unwrap_or_default().format("%a, %d %b %Y %H:%M:%S GMT").to_string()
-            }
+            Self::Rfc2822 | Self::Rfc2822OrSeconds => DateTime::from_timestamp(now, 0)
+                .unwrap_or_default()
+                .format("%a, %d %b %Y %H:%M:%S GMT")
+                .to_string(),
         }
     }
 }
 
 /// A time (Unix seconds) as RFC 3339 in UTC.
 pub(crate) fn rfc3339(now: i64) -> String {
-    DateTime::from_timestamp(now, 0).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
+    DateTime::from_timestamp(now, 0)
+        .unwrap_or_default()
+        .to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 fn digits(text: &str) -> Option<i128> {
@@ -156,19 +184,36 @@ fn date(text: &str) -> Option<i64> {
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Some(time.timestamp_micros());
     }
-    let text = ["UTC", "GMT", "Z"].iter().find_map(|zone| text.strip_suffix(zone)).unwrap_or(text).trim_end();
-    let zoned = ["%Y-%m-%dT%H:%M:%S%.f%z", "%Y-%m-%d %H:%M:%S%.f %z", "%Y-%m-%d %H:%M:%S%.f%z"];
-    if let Some(time) = zoned.iter().find_map(|form| DateTime::parse_from_str(text, form).ok()) {
+    let text = ["UTC", "GMT", "Z"]
+        .iter()
+        .find_map(|zone| text.strip_suffix(zone))
+        .unwrap_or(text)
+        .trim_end();
+    let zoned = [
+        "%Y-%m-%dT%H:%M:%S%.f%z",
+        "%Y-%m-%d %H:%M:%S%.f %z",
+        "%Y-%m-%d %H:%M:%S%.f%z",
+    ];
+    if let Some(time) = zoned
+        .iter()
+        .find_map(|form| DateTime::parse_from_str(text, form).ok())
+    {
         return Some(time.timestamp_micros());
     }
     let plain = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f"];
-    let time = plain.iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())?;
+    let time = plain
+        .iter()
+        .find_map(|form| NaiveDateTime::parse_from_str(text, form).ok())?;
     Some(time.and_utc().timestamp_micros())
 }
 
 fn decimal(seconds: &str, fraction: &str) -> Option<i64> {
     let micros: i64 = format!("{:0<6.6}", fraction).parse().ok()?;
-    seconds.parse::<i64>().ok()?.checked_mul(1_000_000)?.checked_add(micros)
+    seconds
+        .parse::<i64>()
+        .ok()?
+        .checked_mul(1_000_000)?
+        .checked_add(micros)
 }
 
 #[cfg(test)]
@@ -178,17 +223,46 @@ mod tests {
     #[test]
     fn the_tolerance_is_inclusive_on_both_sides() {
         let timestamp = Timestamp::seconds(Locate::Header("t"));
-        assert_eq!(timestamp.check("1700000000", Clock::at(1_700_000_300)), Ok(()));
-        assert_eq!(timestamp.check("1700000000", Clock::at(1_700_000_301)), Err(Reject::TimestampTooOld));
-        assert_eq!(timestamp.check("1700000000", Clock::at(1_699_999_700)), Ok(()));
-        assert_eq!(timestamp.check("1700000000", Clock::at(1_699_999_699)), Err(Reject::TimestampInFuture));
-        assert_eq!(timestamp.check("9999999999999999999", Clock::at(i64::MIN)), Err(Reject::TimestampInFuture));
+        assert_eq!(
+            timestamp.check("1700000000", Clock::at(1_700_000_300)),
+            Ok(())
+        );
+        assert_eq!(
+            timestamp.check("1700000000", Clock::at(1_700_000_301)),
+            Err(Reject::TimestampTooOld)
+        );
+        assert_eq!(
+            timestamp.check("1700000000", Clock::at(1_699_999_700)),
+            Ok(())
+        );
+        assert_eq!(
+            timestamp.check("1700000000", Clock::at(1_699_999_699)),
+            Err(Reject::TimestampInFuture)
+        );
+        assert_eq!(
+            timestamp.check("9999999999999999999", Clock::at(i64::MIN)),
+            Err(Reject::TimestampInFuture)
+        );
     }
 
     #[test]
     fn a_timestamp_is_plain_digits() {
-        for text in ["", "-1", "+1", " 1", "1.5", "1e3", "0x1", "1700000000x", "١٧", "99999999999999999999"] {
-            assert!(!Timestamp::seconds(Locate::Header("t")).parses(text), "{text:?}");
+        for text in [
+            "",
+            "-1",
+            "+1",
+            " 1",
+            "1.5",
+            "1e3",
+            "0x1",
+            "1700000000x",
+            "١٧",
+            "99999999999999999999",
+        ] {
+            assert!(
+                !Timestamp::seconds(Locate::Header("t")).parses(text),
+                "{text:?}"
+            );
         }
     }
 
@@ -196,11 +270,28 @@ mod tests {
     fn versions_keep_integers_and_turn_dates_into_microseconds() {
         assert_eq!(version("1699999990", false), Some(1_699_999_990));
         assert_eq!(version("-5", false), Some(-5));
-        assert_eq!(version("2023-11-14T22:13:20Z", false), Some(1_700_000_000_000_000));
-        assert_eq!(version("2023-11-14T17:13:20.123456789-05:00", false), Some(1_700_000_000_123_456));
-        assert_eq!(version("1700000000.000100", false), Some(1_700_000_000_000_100));
+        assert_eq!(
+            version("2023-11-14T22:13:20Z", false),
+            Some(1_700_000_000_000_000)
+        );
+        assert_eq!(
+            version("2023-11-14T17:13:20.123456789-05:00", false),
+            Some(1_700_000_000_123_456)
+        );
+        assert_eq!(
+            version("1700000000.000100", false),
+            Some(1_700_000_000_000_100)
+        );
         assert_eq!(version("1700000000.5", false), Some(1_700_000_000_500_000));
-        for text in ["", "yesterday", "99999999999999999999999", "1.", ".1", "99999999999999.5", "1.5e3"] {
+        for text in [
+            "",
+            "yesterday",
+            "99999999999999999999999",
+            "1.",
+            ".1",
+            "99999999999999.5",
+            "1.5e3",
+        ] {
             assert_eq!(version(text, false), None, "{text:?}");
         }
     }
@@ -220,7 +311,13 @@ mod tests {
         ] {
             assert_eq!(version(text, false), time, "{text}");
         }
-        for text in ["2017-03-22", "2017-03-22 19:28", "2017-03-22 19:28:08 CET", "22/03/2017 19:28:08", "UTC"] {
+        for text in [
+            "2017-03-22",
+            "2017-03-22 19:28",
+            "2017-03-22 19:28:08 CET",
+            "22/03/2017 19:28:08",
+            "UTC",
+        ] {
             assert_eq!(version(text, false), None, "{text}");
         }
     }

@@ -26,7 +26,11 @@ pub struct Token {
 impl Token {
     /// A token without prefix at this location.
     pub const fn at(at: Locate) -> Self {
-        Self { at, prefix: "", in_each: None }
+        Self {
+            at,
+            prefix: "",
+            in_each: None,
+        }
     }
 
     /// Expects this text before the token.
@@ -36,18 +40,25 @@ impl Token {
 
     /// Expects the token in every element of the array at this pointer.
     pub const fn in_each(self, array: &'static str) -> Self {
-        Self { in_each: Some(array), ..self }
+        Self {
+            in_each: Some(array),
+            ..self
+        }
     }
 
     pub(super) fn check(&self, request: &Request<'_>, secrets: &[Secret]) -> Result<usize, Reject> {
         let tokens = self.tokens(request)?;
-        let tokens: Vec<_> = tokens.iter().map(|token| self.without_prefix(token)).collect();
+        let tokens: Vec<_> = tokens
+            .iter()
+            .map(|token| self.without_prefix(token))
+            .collect();
         if tokens.is_empty() || tokens.contains(&None) {
             return Err(Reject::SignatureMissing);
         }
         let is = |secret: &Secret| {
-            let all =
-                |token: &Option<&str>| token.is_some_and(|token| bool::from(token.as_bytes().ct_eq(secret.bytes())));
+            let all = |token: &Option<&str>| {
+                token.is_some_and(|token| bool::from(token.as_bytes().ct_eq(secret.bytes())))
+            };
             secret.verify_token().is_none() && tokens.iter().all(all)
         };
         secrets.iter().position(is).ok_or(Reject::SignatureMismatch)
@@ -57,7 +68,8 @@ impl Token {
     fn without_prefix<'t>(&self, token: &'t str) -> Option<&'t str> {
         let (prefix, rest) = token.split_at_checked(self.prefix.len())?;
         let is_scheme = self.at == Locate::Header("authorization");
-        (prefix == self.prefix || is_scheme && prefix.eq_ignore_ascii_case(self.prefix)).then_some(rest)
+        (prefix == self.prefix || is_scheme && prefix.eq_ignore_ascii_case(self.prefix))
+            .then_some(rest)
     }
 
     fn tokens<'r>(&self, request: &Request<'r>) -> Result<Vec<Cow<'r, str>>, Reject> {
@@ -68,21 +80,38 @@ impl Token {
             None => vec![request.body],
             Some(array) => {
                 let found = json::at(request.body, array);
-                let elements = found.and_then(json::elements).ok_or(Reject::SignatureMissing)?;
+                let elements = found
+                    .and_then(json::elements)
+                    .ok_or(Reject::SignatureMissing)?;
                 elements.into_iter().map(str::as_bytes).collect()
             }
         };
-        elements.into_iter().map(|element| string(element, pointer)).collect()
+        elements
+            .into_iter()
+            .map(|element| string(element, pointer))
+            .collect()
     }
 
-    pub(super) fn sign(&self, unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
+    pub(super) fn sign(
+        &self,
+        unsigned: &Unsigned<'_>,
+        secret: &Secret,
+    ) -> Result<Headers, SignError> {
         if let Locate::Header(name) = self.at {
-            return Ok([(name, [self.prefix.as_bytes(), secret.bytes()].concat())].into_iter().collect());
+            return Ok([(name, [self.prefix.as_bytes(), secret.bytes()].concat())]
+                .into_iter()
+                .collect());
         }
         // Signing can only add headers, but this token belongs in the body or the URL. So succeed only if the request
         // already contains the token.
-        let holds = self.check(&unsigned.request(), std::slice::from_ref(secret)).is_ok();
-        if holds { Ok(Headers::new()) } else { Err(SignError::NotSignable) }
+        let holds = self
+            .check(&unsigned.request(), std::slice::from_ref(secret))
+            .is_ok();
+        if holds {
+            Ok(Headers::new())
+        } else {
+            Err(SignError::NotSignable)
+        }
     }
 }
 
@@ -92,7 +121,9 @@ fn string<'d>(document: &'d [u8], pointer: &str) -> Result<Cow<'d, str>, Reject>
     if !found.starts_with('"') || json::repeats(document, pointer) {
         return Err(Reject::SignatureMalformed);
     }
-    json::scalar(found).filter(|text| !text.is_empty()).ok_or(Reject::SignatureMissing)
+    json::scalar(found)
+        .filter(|text| !text.is_empty())
+        .ok_or(Reject::SignatureMissing)
 }
 
 /// Checks HTTP Basic. The secret is `user:password`.
@@ -102,21 +133,30 @@ pub(super) fn check_basic(request: &Request<'_>, secrets: &[Secret]) -> Result<u
     if !scheme.eq_ignore_ascii_case("basic") {
         return Err(Reject::SignatureMissing);
     }
-    let credentials = BASE64_STANDARD.decode(credentials).map_err(|_| Reject::SignatureMalformed)?;
+    let credentials = BASE64_STANDARD
+        .decode(credentials)
+        .map_err(|_| Reject::SignatureMalformed)?;
     // Ignore a secret whose user or password is empty, since anybody could guess such credentials.
-    let is = |secret: &Secret| KeyForm::Named.of(secret).is_ok() && bool::from(secret.bytes().ct_eq(&credentials));
+    let is = |secret: &Secret| {
+        KeyForm::Named.of(secret).is_ok() && bool::from(secret.bytes().ct_eq(&credentials))
+    };
     secrets.iter().position(is).ok_or(Reject::SignatureMismatch)
 }
 
 pub(super) fn sign_basic(secret: &Secret) -> Result<Headers, SignError> {
     KeyForm::Named.of(secret)?;
     let credentials = BASE64_STANDARD.encode(secret.bytes());
-    Ok([("authorization", format!("Basic {credentials}"))].into_iter().collect())
+    Ok([("authorization", format!("Basic {credentials}"))]
+        .into_iter()
+        .collect())
 }
 
 /// Whether the request uses HTTP Basic.
 pub(super) fn carries_basic(headers: &Headers) -> bool {
     headers.iter().any(|(name, value)| {
-        name == "authorization" && value.get(..6).is_some_and(|start| start.eq_ignore_ascii_case(b"basic "))
+        name == "authorization"
+            && value
+                .get(..6)
+                .is_some_and(|start| start.eq_ignore_ascii_case(b"basic "))
     })
 }

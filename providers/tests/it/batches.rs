@@ -1,8 +1,8 @@
 //! Uses a fictional provider to test batches, and retries that differ only in a counter.
 
 use hookgate_providers::{
-    Event, Events, Headers, Locate, MAX_EVENTS, Provider, Reject, Request, Secret, Unsigned, Verdict, find, sign,
-    verify,
+    Event, Events, Headers, Locate, MAX_EVENTS, Provider, Reject, Request, Secret, Unsigned,
+    Verdict, find, sign, verify,
 };
 
 const NOW: i64 = 1_764_500_000;
@@ -13,10 +13,21 @@ fn events(provider: &Provider, body: &str) -> Vec<Event> {
 
 fn judged(provider: &Provider, body: &str) -> Result<Vec<Event>, Reject> {
     let secret = Secret::new("s").unwrap();
-    let unsigned =
-        Unsigned { method: "POST", url: "", headers: &Headers::new(), body: body.as_bytes(), id: "", now: NOW };
+    let unsigned = Unsigned {
+        method: "POST",
+        url: "",
+        headers: &Headers::new(),
+        body: body.as_bytes(),
+        id: "",
+        now: NOW,
+    };
     let headers = sign(provider, &unsigned, &secret).unwrap();
-    let request = Request { method: "POST", url: "", headers: &headers, body: body.as_bytes() };
+    let request = Request {
+        method: "POST",
+        url: "",
+        headers: &headers,
+        body: body.as_bytes(),
+    };
     match verify(provider, &request, &[secret], NOW)? {
         Verdict::Delivery(verified) => Ok(verified.into_events()),
         other => panic!("{other:?}"),
@@ -26,7 +37,10 @@ fn judged(provider: &Provider, body: &str) -> Result<Vec<Event>, Reject> {
 fn batching(pointer: &'static str) -> Provider {
     Provider {
         events: Events::Each(pointer),
-        ordering_key: &[Locate::Join("/", &[Locate::Root("/account"), Locate::Json("/object")])],
+        ordering_key: &[Locate::Join(
+            "/",
+            &[Locate::Root("/account"), Locate::Json("/object")],
+        )],
         volatile: &["/attempt"],
         ..*find("stripe").unwrap()
     }
@@ -36,15 +50,28 @@ fn batching(pointer: &'static str) -> Provider {
 fn each_element_of_a_batch_is_an_event_of_its_own() {
     let body = r#"{"account":"a","events":[{"id":"1","type":"x","object":"o","created":5},{"id":"2","attempt":1},{"id":"2","attempt":2}, 7]}"#;
     let found = events(&batching("/events"), body);
-    assert_eq!(found.iter().map(|event| event.index).collect::<Vec<_>>(), [0, 1, 2, 3]);
     assert_eq!(
-        (found[0].delivery_id.as_deref(), found[0].event_type.as_deref(), found[0].version),
+        found.iter().map(|event| event.index).collect::<Vec<_>>(),
+        [0, 1, 2, 3]
+    );
+    assert_eq!(
+        (
+            found[0].delivery_id.as_deref(),
+            found[0].event_type.as_deref(),
+            found[0].version
+        ),
         (Some("1"), Some("x"), Some(5))
     );
     assert_eq!(found[0].ordering_key.as_deref(), Some("a/o"));
-    assert_eq!((&found[1].dedup_key, found[1].fingerprint), (&found[2].dedup_key, found[2].fingerprint));
+    assert_eq!(
+        (&found[1].dedup_key, found[1].fingerprint),
+        (&found[2].dedup_key, found[2].fingerprint)
+    );
     assert_ne!(found[0].fingerprint, found[1].fingerprint);
-    assert_eq!(found[3].delivery_id, None, "one bad element spoils only itself");
+    assert_eq!(
+        found[3].delivery_id, None,
+        "one bad element spoils only itself"
+    );
     assert_eq!(found[3].pointer.as_deref(), Some("/events/3"));
 }
 
@@ -52,14 +79,26 @@ fn each_element_of_a_batch_is_an_event_of_its_own() {
 /// again for each event to find that field, this test would take minutes and exceed its time limit.
 #[test]
 fn the_document_around_a_batch_is_read_once_however_many_elements_it_has() {
-    let body =
-        format!("{{\"account\":\"a\",\"events\":[{}{{}}]}}", "{\"id\":\"1\",\"object\":\"o\"},".repeat(MAX_EVENTS - 1));
+    let body = format!(
+        "{{\"account\":\"a\",\"events\":[{}{{}}]}}",
+        "{\"id\":\"1\",\"object\":\"o\"},".repeat(MAX_EVENTS - 1)
+    );
     let started = std::time::Instant::now();
     let found = events(&batching("/events"), &body);
-    assert_eq!((found.len(), found[9_998].ordering_key.as_deref()), (MAX_EVENTS, Some("a/o")));
-    assert!(started.elapsed() < std::time::Duration::from_secs(30), "{:?}", started.elapsed());
+    assert_eq!(
+        (found.len(), found[9_998].ordering_key.as_deref()),
+        (MAX_EVENTS, Some("a/o"))
+    );
+    assert!(
+        started.elapsed() < std::time::Duration::from_secs(30),
+        "{:?}",
+        started.elapsed()
+    );
     let one_more = body.replace("{}]", "{},{}]");
-    assert_eq!(judged(&batching("/events"), &one_more), Err(Reject::TooManyEvents));
+    assert_eq!(
+        judged(&batching("/events"), &one_more),
+        Err(Reject::TooManyEvents)
+    );
 }
 
 #[test]

@@ -7,8 +7,8 @@ use allocation_counter::measure;
 use flate2::Compression;
 use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
 use hookgate_providers::{
-    Coding, Event, Headers, Provider, Reject, Request, Secret, SignedForm, Unsigned, Verdict, find, resign, sign,
-    verify,
+    Coding, Event, Headers, Provider, Reject, Request, Secret, SignedForm, Unsigned, Verdict, find,
+    resign, sign, verify,
 };
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
@@ -48,27 +48,70 @@ fn each_coding_is_undone_and_damage_or_a_tail_is_not_guessed_at() {
     for (name, body) in every_coding() {
         let coding = Coding::of(&encoding_headers(name)).unwrap();
         assert_eq!(coding.decode(&body, 1000).as_deref(), Some(PLAIN), "{name}");
-        assert_eq!(coding.decode(&body, PLAIN.len()).as_deref(), Some(PLAIN), "{name}");
-        assert_eq!(coding.decode(&body, PLAIN.len() - 1), None, "{name}: more than was allowed");
-        assert_eq!(coding.decode(&body[..body.len() - 4], 1000), None, "{name}: cut");
-        assert_eq!(coding.decode(&[&body[..], b"{}"].concat(), 1000), None, "{name}: followed by something");
-        assert_eq!(coding.decode(&[&body[..], &body].concat(), 1000), None, "{name}: twice");
-        assert_eq!(coding.decode(PLAIN, 1000), None, "{name}: not compressed at all");
-        assert!(PLAIN.starts_with(&coding.decode_beginning(&body[..body.len() / 2], 10)), "{name}");
+        assert_eq!(
+            coding.decode(&body, PLAIN.len()).as_deref(),
+            Some(PLAIN),
+            "{name}"
+        );
+        assert_eq!(
+            coding.decode(&body, PLAIN.len() - 1),
+            None,
+            "{name}: more than was allowed"
+        );
+        assert_eq!(
+            coding.decode(&body[..body.len() - 4], 1000),
+            None,
+            "{name}: cut"
+        );
+        assert_eq!(
+            coding.decode(&[&body[..], b"{}"].concat(), 1000),
+            None,
+            "{name}: followed by something"
+        );
+        assert_eq!(
+            coding.decode(&[&body[..], &body].concat(), 1000),
+            None,
+            "{name}: twice"
+        );
+        assert_eq!(
+            coding.decode(PLAIN, 1000),
+            None,
+            "{name}: not compressed at all"
+        );
+        assert!(
+            PLAIN.starts_with(&coding.decode_beginning(&body[..body.len() / 2], 10)),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn no_coding_and_identity_are_the_same_and_what_is_unknown_or_stacked_is_refused() {
     for nothing in ["", "identity", "Identity , identity", "utf-8", "UTF8"] {
-        assert_eq!(Coding::of(&encoding_headers(nothing)), Some(Coding::Identity), "{nothing}");
+        assert_eq!(
+            Coding::of(&encoding_headers(nothing)),
+            Some(Coding::Identity),
+            "{nothing}"
+        );
     }
     assert_eq!(Coding::of(&Headers::new()), Some(Coding::Identity));
-    assert_eq!(Coding::of(&encoding_headers("gzip, identity")), Some(Coding::Gzip));
-    for unknown in ["gzip, gzip", "compress", "aws-chunked", "gzip;q=1", "g zip", "*"] {
+    assert_eq!(
+        Coding::of(&encoding_headers("gzip, identity")),
+        Some(Coding::Gzip)
+    );
+    for unknown in [
+        "gzip, gzip",
+        "compress",
+        "aws-chunked",
+        "gzip;q=1",
+        "g zip",
+        "*",
+    ] {
         assert_eq!(Coding::of(&encoding_headers(unknown)), None, "{unknown}");
     }
-    let twice: Headers = [("content-encoding", "gzip"), ("content-encoding", "br")].into_iter().collect();
+    let twice: Headers = [("content-encoding", "gzip"), ("content-encoding", "br")]
+        .into_iter()
+        .collect();
     assert_eq!(Coding::of(&twice), None);
 }
 
@@ -94,7 +137,14 @@ fn a_bomb_costs_what_is_allowed_and_not_what_it_claims() {
     // for that window is allocated.
     let zstd = [0x28, 0xb5, 0x2f, 0xfd, 0x00, 0xa0, 0x01, 0x00, 0x00];
     let brotli = [0x11, 0x1e, 0x00, 0x00, 0x00];
-    let cost = measure(|| assert!(Coding::Zstd.decode(&zstd, 1 << 20).or(Coding::Brotli.decode(&brotli, 1)).is_none()));
+    let cost = measure(|| {
+        assert!(
+            Coding::Zstd
+                .decode(&zstd, 1 << 20)
+                .or(Coding::Brotli.decode(&brotli, 1))
+                .is_none()
+        )
+    });
     assert!(cost.bytes_max < 1 << 20, "{}", cost.bytes_max);
 }
 
@@ -107,16 +157,35 @@ struct Compressed {
 
 impl Compressed {
     fn new(signed: SignedForm, body: Vec<u8>) -> Self {
-        let provider = Provider { signed, ..*find("stripe").unwrap() };
+        let provider = Provider {
+            signed,
+            ..*find("stripe").unwrap()
+        };
         let mut headers = encoding_headers("gzip");
-        let unsigned = Unsigned { method: "POST", url: "", headers: &headers, body: &body, id: "", now: NOW };
+        let unsigned = Unsigned {
+            method: "POST",
+            url: "",
+            headers: &headers,
+            body: &body,
+            id: "",
+            now: NOW,
+        };
         let added = sign(&provider, &unsigned, &Secret::new("s").unwrap()).unwrap();
         headers.extend(added.iter());
-        Self { provider, headers, body }
+        Self {
+            provider,
+            headers,
+            body,
+        }
     }
 
     fn judge(&self, provider: &Provider, secret: &str) -> Result<Event, Reject> {
-        let request = Request { method: "POST", url: "", headers: &self.headers, body: &self.body };
+        let request = Request {
+            method: "POST",
+            url: "",
+            headers: &self.headers,
+            body: &self.body,
+        };
         match verify(provider, &request, &[Secret::new(secret).unwrap()], NOW)? {
             Verdict::Delivery(verified) => Ok(verified.into_events().remove(0)),
             other => panic!("{other:?}"),
@@ -130,9 +199,23 @@ fn a_signature_is_over_the_form_the_provider_signs_and_the_event_is_read_decoded
         let request = Compressed::new(signed, gzip(PLAIN));
         let event = request.judge(&request.provider, "s").unwrap();
         assert_eq!(event.delivery_id.as_deref(), Some("evt_1"), "{signed:?}");
-        assert_eq!(event.event_type.as_deref(), Some("order.paid"), "{signed:?}");
-        let other = if signed == SignedForm::Received { SignedForm::Decoded } else { SignedForm::Received };
-        let crossed = request.judge(&Provider { signed: other, ..request.provider }, "s");
+        assert_eq!(
+            event.event_type.as_deref(),
+            Some("order.paid"),
+            "{signed:?}"
+        );
+        let other = if signed == SignedForm::Received {
+            SignedForm::Decoded
+        } else {
+            SignedForm::Received
+        };
+        let crossed = request.judge(
+            &Provider {
+                signed: other,
+                ..request.provider
+            },
+            "s",
+        );
         assert_eq!(crossed, Err(Reject::SignatureMismatch), "{signed:?}");
     }
 }
@@ -141,11 +224,24 @@ fn a_signature_is_over_the_form_the_provider_signs_and_the_event_is_read_decoded
 fn a_destination_gets_the_signature_over_the_form_its_provider_signs() {
     for signed in [SignedForm::Received, SignedForm::Decoded] {
         let received = Compressed::new(signed, gzip(PLAIN));
-        let Compressed { provider, headers, body } = &received;
-        let unsigned =
-            Unsigned { method: "POST", url: "https://app.example.com", headers, body, id: "", now: NOW + 60 };
+        let Compressed {
+            provider,
+            headers,
+            body,
+        } = &received;
+        let unsigned = Unsigned {
+            method: "POST",
+            url: "https://app.example.com",
+            headers,
+            body,
+            id: "",
+            now: NOW + 60,
+        };
         let headers = resign(provider, &unsigned, &Secret::new("theirs").unwrap()).unwrap();
-        let sent = Compressed { headers, ..received };
+        let sent = Compressed {
+            headers,
+            ..received
+        };
         assert!(sent.judge(&sent.provider, "theirs").is_ok(), "{signed:?}");
     }
 }
@@ -153,38 +249,68 @@ fn a_destination_gets_the_signature_over_the_form_its_provider_signs() {
 #[test]
 fn a_retry_that_was_compressed_anew_is_a_copy() {
     let slow = |level| {
-        let mut encoder = flate2::GzBuilder::new().mtime(level).write(Vec::new(), Compression::new(level));
+        let mut encoder = flate2::GzBuilder::new()
+            .mtime(level)
+            .write(Vec::new(), Compression::new(level));
         encoder.write_all(PLAIN).unwrap();
         Compressed::new(SignedForm::Received, encoder.finish().unwrap())
     };
     let (one, other) = (slow(1), slow(9));
     assert_ne!(one.body, other.body);
-    let fingerprint = |request: &Compressed| request.judge(&request.provider, "s").unwrap().fingerprint;
+    let fingerprint =
+        |request: &Compressed| request.judge(&request.provider, "s").unwrap().fingerprint;
     assert_eq!(fingerprint(&one), fingerprint(&other));
 }
 
 #[test]
 fn what_was_signed_as_received_is_an_event_though_it_cannot_be_decoded() {
     let damaged = Compressed::new(SignedForm::Received, gzip(PLAIN)[..20].to_vec());
-    assert_eq!(damaged.judge(&damaged.provider, "s").unwrap().delivery_id, None);
+    assert_eq!(
+        damaged.judge(&damaged.provider, "s").unwrap().delivery_id,
+        None
+    );
     // A proxy decompressed the body but kept the `Content-Encoding` header. The body must still be readable.
     let mislabelled = Compressed::new(SignedForm::Received, PLAIN.to_vec());
-    assert_eq!(mislabelled.judge(&mislabelled.provider, "s").unwrap().delivery_id.as_deref(), Some("evt_1"));
+    assert_eq!(
+        mislabelled
+            .judge(&mislabelled.provider, "s")
+            .unwrap()
+            .delivery_id
+            .as_deref(),
+        Some("evt_1")
+    );
     let damaged = Compressed::new(SignedForm::Decoded, gzip(PLAIN)[..20].to_vec());
-    assert_eq!(damaged.judge(&damaged.provider, "s"), Err(Reject::BodyUndecodable));
+    assert_eq!(
+        damaged.judge(&damaged.provider, "s"),
+        Err(Reject::BodyUndecodable)
+    );
 }
 
 #[test]
 fn a_body_is_weighed_up_to_a_limit() {
-    assert_eq!(hookgate_providers::Coding::Zstd.decoded_len(&bomb(), 1 << 20), 1 << 20);
-    assert_eq!(hookgate_providers::Coding::Identity.decoded_len(b"abc", 1 << 20), 3);
-    assert_eq!(hookgate_providers::Coding::Gzip.decoded_len(b"no gzip", 1 << 20), 0);
+    assert_eq!(
+        hookgate_providers::Coding::Zstd.decoded_len(&bomb(), 1 << 20),
+        1 << 20
+    );
+    assert_eq!(
+        hookgate_providers::Coding::Identity.decoded_len(b"abc", 1 << 20),
+        3
+    );
+    assert_eq!(
+        hookgate_providers::Coding::Gzip.decoded_len(b"no gzip", 1 << 20),
+        0
+    );
 }
 
 #[test]
 fn a_strangers_body_is_not_opened_to_tell_that_he_is_one() {
     // Sixteen times the memory that is allowed below.
     let large = Compressed::new(SignedForm::Received, gzip(&vec![b' '; 1 << 20]));
-    let cost = measure(|| assert_eq!(large.judge(&large.provider, "another"), Err(Reject::SignatureMismatch)));
+    let cost = measure(|| {
+        assert_eq!(
+            large.judge(&large.provider, "another"),
+            Err(Reject::SignatureMismatch)
+        )
+    });
     assert!(cost.bytes_total < 1 << 16, "{}", cost.bytes_total);
 }

@@ -8,19 +8,39 @@ use crate::sweep;
 #[test]
 fn a_signed_sample_is_accepted_and_its_id_type_key_and_version_are_found() {
     for signed in Signed::every() {
-        let event =
-            event(signed.judge_headers(&signed.headers)).unwrap_or_else(|| panic!("{} was refused", signed.name()));
+        let event = event(signed.judge_headers(&signed.headers))
+            .unwrap_or_else(|| panic!("{} was refused", signed.name()));
         let provider = signed.provider;
-        if !provider.delivery_id.is_empty() && signed.shows_id() && !HAVE_TIMES_AS_IDS.contains(&provider.name) {
-            assert!(event.delivery_id.is_some_and(|id| id.contains(ID)), "{}", signed.name());
-            assert!(event.dedup_key.is_some_and(|key| key.contains(ID)), "{}", signed.name());
+        if !provider.delivery_id.is_empty()
+            && signed.shows_id()
+            && !HAVE_TIMES_AS_IDS.contains(&provider.name)
+        {
+            assert!(
+                event.delivery_id.is_some_and(|id| id.contains(ID)),
+                "{}",
+                signed.name()
+            );
+            assert!(
+                event.dedup_key.is_some_and(|key| key.contains(ID)),
+                "{}",
+                signed.name()
+            );
         }
         if !provider.event_type.is_empty() {
-            assert_eq!(event.event_type.as_deref(), Some(signed.sample.event), "{}", signed.name());
+            assert_eq!(
+                event.event_type.as_deref(),
+                Some(signed.sample.event),
+                "{}",
+                signed.name()
+            );
         }
         if !provider.ordering_key.is_empty() {
             let key = event.ordering_key.unwrap_or_default();
-            assert!(key.contains(signed.sample.object), "{}: {key:?}", signed.name());
+            assert!(
+                key.contains(signed.sample.object),
+                "{}: {key:?}",
+                signed.name()
+            );
         }
         assert!(signed.provider.sample(signed.sample.event).is_some());
     }
@@ -28,11 +48,19 @@ fn a_signed_sample_is_accepted_and_its_id_type_key_and_version_are_found() {
 
 #[test]
 fn each_provider_with_delivery_ids_has_a_sample_that_shows_one() {
-    let is_made = |provider: &&&Provider| !UNSIGNABLE.iter().any(|(name, _)| *name == provider.name);
-    for provider in ALL.iter().filter(|provider| !provider.delivery_id.is_empty()).filter(is_made) {
-        let mut samples = Signed::every().iter().filter(|signed| signed.provider.name == provider.name);
+    let is_made =
+        |provider: &&&Provider| !UNSIGNABLE.iter().any(|(name, _)| *name == provider.name);
+    for provider in ALL
+        .iter()
+        .filter(|provider| !provider.delivery_id.is_empty())
+        .filter(is_made)
+    {
+        let mut samples = Signed::every()
+            .iter()
+            .filter(|signed| signed.provider.name == provider.name);
         let shows = |signed: &Signed| {
-            event(signed.judge_headers(&signed.headers)).is_some_and(|event| event.delivery_id.is_some())
+            event(signed.judge_headers(&signed.headers))
+                .is_some_and(|event| event.delivery_id.is_some())
         };
         assert!(samples.any(shows), "{}", provider.name);
     }
@@ -40,11 +68,21 @@ fn each_provider_with_delivery_ids_has_a_sample_that_shows_one() {
 
 #[test]
 fn each_provider_with_versions_has_a_sample_that_shows_one() {
-    let is_made = |provider: &&&Provider| !UNSIGNABLE.iter().any(|(name, _)| *name == provider.name);
-    for provider in ALL.iter().filter(|provider| !provider.version.is_empty()).filter(is_made) {
-        let versions = Signed::every().iter().filter(|signed| signed.provider.name == provider.name);
+    let is_made =
+        |provider: &&&Provider| !UNSIGNABLE.iter().any(|(name, _)| *name == provider.name);
+    for provider in ALL
+        .iter()
+        .filter(|provider| !provider.version.is_empty())
+        .filter(is_made)
+    {
+        let versions = Signed::every()
+            .iter()
+            .filter(|signed| signed.provider.name == provider.name);
         assert!(
-            versions.filter_map(|signed| event(signed.judge_headers(&signed.headers))?.version).next().is_some(),
+            versions
+                .filter_map(|signed| event(signed.judge_headers(&signed.headers))?.version)
+                .next()
+                .is_some(),
             "{}",
             provider.name
         );
@@ -53,15 +91,32 @@ fn each_provider_with_versions_has_a_sample_that_shows_one() {
 
 #[test]
 fn any_changed_missing_or_extra_byte_of_the_body_is_refused() {
-    for signed in Signed::every().iter().filter(|signed| signed.provider.covers.body) {
+    for signed in Signed::every()
+        .iter()
+        .filter(|signed| signed.provider.covers.body)
+    {
         for index in sweep::share((0..signed.body.len()).step_by(signed.stride()), 13, 0) {
             let mut body = signed.body.clone();
             body[index] ^= 1;
-            assert!(signed.judge_body(&body).is_err(), "{}: byte {index}", signed.name());
-            assert!(signed.judge_body(&signed.body[..index]).is_err(), "{}: cut to {index}", signed.name());
+            assert!(
+                signed.judge_body(&body).is_err(),
+                "{}: byte {index}",
+                signed.name()
+            );
+            assert!(
+                signed.judge_body(&signed.body[..index]).is_err(),
+                "{}: cut to {index}",
+                signed.name()
+            );
         }
         for extra in [" ", "\n", "\0"] {
-            assert!(signed.judge_body(&[&signed.body, extra.as_bytes()].concat()).is_err(), "{}", signed.name());
+            assert!(
+                signed
+                    .judge_body(&[&signed.body, extra.as_bytes()].concat())
+                    .is_err(),
+                "{}",
+                signed.name()
+            );
         }
     }
 }
@@ -74,34 +129,53 @@ fn any_changed_or_missing_byte_of_an_authenticating_header_is_refused() {
                 for bit in [0x01, 0x20, 0x80] {
                     let mut changed = value.to_vec();
                     changed[index] ^= bit;
-                    let is_in_scheme = name == "authorization" && value.starts_with(b"Bearer ") && index < 6;
-                    if (signed.takes_any_case() || is_in_scheme) && changed.eq_ignore_ascii_case(value) {
+                    let is_in_scheme =
+                        name == "authorization" && value.starts_with(b"Bearer ") && index < 6;
+                    if (signed.takes_any_case() || is_in_scheme)
+                        && changed.eq_ignore_ascii_case(value)
+                    {
                         continue;
                     }
                     assert!(
-                        signed.judge_headers(&signed.with(name, Some(&changed))).is_err(),
+                        signed
+                            .judge_headers(&signed.with(name, Some(&changed)))
+                            .is_err(),
                         "{}: {name} byte {index}",
                         signed.name()
                     );
                 }
                 assert!(
-                    signed.judge_headers(&signed.with(name, Some(&value[..index]))).is_err(),
+                    signed
+                        .judge_headers(&signed.with(name, Some(&value[..index])))
+                        .is_err(),
                     "{}: {name} cut to {index}",
                     signed.name()
                 );
             }
-            assert!(signed.judge_headers(&signed.with(name, None)).is_err(), "{}: without {name}", signed.name());
+            assert!(
+                signed.judge_headers(&signed.with(name, None)).is_err(),
+                "{}: without {name}",
+                signed.name()
+            );
         }
     }
 }
 
 #[test]
 fn a_repeated_authenticating_header_is_refused() {
-    for signed in Signed::every().iter().filter(|signed| !signed.is_one_of_many_lines()) {
+    for signed in Signed::every()
+        .iter()
+        .filter(|signed| !signed.is_one_of_many_lines())
+    {
         for (name, value) in signed.authenticating() {
             let mut headers = signed.headers.clone();
             headers.push(name, value);
-            assert_eq!(signed.judge_headers(&headers), Err(Reject::HeaderRepeated), "{}: {name}", signed.name());
+            assert_eq!(
+                signed.judge_headers(&headers),
+                Err(Reject::HeaderRepeated),
+                "{}: {name}",
+                signed.name()
+            );
         }
     }
 }
@@ -120,7 +194,12 @@ fn a_repeated_id_or_type_header_is_refused() {
             }
             let mut headers = signed.headers.clone();
             headers.push(name, "another");
-            assert_eq!(signed.judge_headers(&headers), Err(Reject::HeaderRepeated), "{}: {name}", signed.name());
+            assert_eq!(
+                signed.judge_headers(&headers),
+                Err(Reject::HeaderRepeated),
+                "{}: {name}",
+                signed.name()
+            );
         }
     }
 }
@@ -128,13 +207,24 @@ fn a_repeated_id_or_type_header_is_refused() {
 #[test]
 fn a_header_that_depends_on_the_secret_is_known_to_vouch() {
     for signed in Signed::every() {
-        let Some(other) = Signed::new(signed.provider, signed.sample, "other") else { continue };
-        for (name, value) in signed.added.iter().filter(|(name, value)| other.added.single(name) != Ok(Some(*value))) {
+        let Some(other) = Signed::new(signed.provider, signed.sample, "other") else {
+            continue;
+        };
+        for (name, value) in signed
+            .added
+            .iter()
+            .filter(|(name, value)| other.added.single(name) != Ok(Some(*value)))
+        {
             // Skip a header that holds only the NAME part of a NAME:KEY secret. That part is not confidential.
             if signed.secret.expose().starts_with(&[value, b":"].concat()) {
                 continue;
             }
-            assert!(signed.provider.vouches_in_header(name), "{}: {name} of {} bytes", signed.name(), value.len());
+            assert!(
+                signed.provider.vouches_in_header(name),
+                "{}: {name} of {} bytes",
+                signed.name(),
+                value.len()
+            );
         }
     }
 }
@@ -142,7 +232,10 @@ fn a_header_that_depends_on_the_secret_is_known_to_vouch() {
 #[test]
 fn any_live_secret_may_match_and_which_one_did_is_known() {
     for signed in Signed::every() {
-        let others = [secret(signed.provider, "other"), secret(signed.provider, "another")];
+        let others = [
+            secret(signed.provider, "other"),
+            secret(signed.provider, "another"),
+        ];
         assert_eq!(
             signed.judge(&signed.headers, &signed.body, &others, NOW),
             Err(Reject::SignatureMismatch),
@@ -156,9 +249,17 @@ fn any_live_secret_may_match_and_which_one_did_is_known() {
             }
             other => panic!("{}: {other:?}", signed.name()),
         }
-        assert_eq!(signed.judge(&signed.headers, &signed.body, &[], NOW), Err(Reject::NoSecret));
         assert_eq!(
-            signed.judge(&signed.headers, &signed.body, &vec![others[0].clone(); 17], NOW),
+            signed.judge(&signed.headers, &signed.body, &[], NOW),
+            Err(Reject::NoSecret)
+        );
+        assert_eq!(
+            signed.judge(
+                &signed.headers,
+                &signed.body,
+                &vec![others[0].clone(); 17],
+                NOW
+            ),
             Err(Reject::TooManySecrets)
         );
     }
@@ -166,26 +267,57 @@ fn any_live_secret_may_match_and_which_one_did_is_known() {
 
 #[test]
 fn a_signed_time_is_accepted_up_to_the_tolerance_and_refused_beyond_it_on_both_sides() {
-    for signed in Signed::every().iter().filter(|signed| signed.tolerance().is_some()) {
-        let at = |now| signed.judge(&signed.headers, &signed.body, std::slice::from_ref(&signed.secret), now);
+    for signed in Signed::every()
+        .iter()
+        .filter(|signed| signed.tolerance().is_some())
+    {
+        let at = |now| {
+            signed.judge(
+                &signed.headers,
+                &signed.body,
+                std::slice::from_ref(&signed.secret),
+                now,
+            )
+        };
         let (old, ahead) = signed.tolerance().unwrap();
-        assert!(at(NOW + old).is_ok() && at(NOW - ahead).is_ok(), "{}", signed.name());
-        assert_eq!(at(NOW + old + 1), Err(Reject::TimestampTooOld), "{}", signed.name());
-        assert_eq!(at(NOW - ahead - 1), Err(Reject::TimestampInFuture), "{}", signed.name());
+        assert!(
+            at(NOW + old).is_ok() && at(NOW - ahead).is_ok(),
+            "{}",
+            signed.name()
+        );
+        assert_eq!(
+            at(NOW + old + 1),
+            Err(Reject::TimestampTooOld),
+            "{}",
+            signed.name()
+        );
+        assert_eq!(
+            at(NOW - ahead - 1),
+            Err(Reject::TimestampInFuture),
+            "{}",
+            signed.name()
+        );
         assert!(at(i64::MAX).is_err() && at(i64::MIN).is_err());
     }
 }
 
 /// Whether one of several accepted signatures has no time. Plain tokens have their own warning.
 fn has_untimed_alternative(provider: &Provider) -> bool {
-    let (Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes)) = provider.scheme else { return false };
-    schemes.iter().any(|scheme| matches!(scheme, Scheme::Signed(signed) if signed.timestamp.is_none()))
+    let (Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes)) = provider.scheme else {
+        return false;
+    };
+    schemes
+        .iter()
+        .any(|scheme| matches!(scheme, Scheme::Signed(signed) if signed.timestamp.is_none()))
 }
 
 #[test]
 fn a_provider_says_it_covers_the_time_exactly_when_every_signature_has_a_time() {
-    let is_timed = |signed: &Signed| signed.tolerance().is_some() && !has_untimed_alternative(signed.provider);
-    let differing = Signed::every().iter().filter(|signed| signed.provider.covers.time != is_timed(signed));
+    let is_timed =
+        |signed: &Signed| signed.tolerance().is_some() && !has_untimed_alternative(signed.provider);
+    let differing = Signed::every()
+        .iter()
+        .filter(|signed| signed.provider.covers.time != is_timed(signed));
     let mut differing: Vec<_> = differing.map(|signed| signed.provider.name).collect();
     differing.dedup();
     assert_eq!(differing, [""; 0]);
@@ -195,15 +327,18 @@ fn a_provider_says_it_covers_the_time_exactly_when_every_signature_has_a_time() 
 fn each_provider_covers_the_id_and_type_it_says_it_covers_and_no_more() {
     for signed in Signed::every() {
         let covers = signed.provider.covers;
-        for (locators, covered) in
-            [(signed.provider.delivery_id, covers.id), (signed.provider.event_type, covers.event_type)]
-        {
-            for (name, _) in signed
-                .headers
-                .iter()
-                .filter(|(name, _)| locators.iter().any(|locate| reads(signed.provider, locate, name)))
-            {
-                let accepted = signed.judge_headers(&signed.with(name, Some(b"forged"))).is_ok();
+        for (locators, covered) in [
+            (signed.provider.delivery_id, covers.id),
+            (signed.provider.event_type, covers.event_type),
+        ] {
+            for (name, _) in signed.headers.iter().filter(|(name, _)| {
+                locators
+                    .iter()
+                    .any(|locate| reads(signed.provider, locate, name))
+            }) {
+                let accepted = signed
+                    .judge_headers(&signed.with(name, Some(b"forged")))
+                    .is_ok();
                 assert_eq!(accepted, !covered, "{}: {name}", signed.name());
             }
         }
@@ -213,7 +348,10 @@ fn each_provider_covers_the_id_and_type_it_says_it_covers_and_no_more() {
 fn reads(provider: &Provider, locate: &Locate, header: &str) -> bool {
     match *locate {
         Locate::Header(name) => name == header,
-        Locate::Family(name) => provider.families.iter().any(|family| header == format!("{family}{name}")),
+        Locate::Family(name) => provider
+            .families
+            .iter()
+            .any(|family| header == format!("{family}{name}")),
         Locate::Join(_, parts) => parts.iter().any(|part| reads(provider, part, header)),
         _ => false,
     }
@@ -225,7 +363,12 @@ fn the_same_event_sent_again_is_a_copy_and_a_changed_one_is_not() {
         let first = event(signed.judge_headers(&signed.headers)).unwrap();
         let again = Signed::new(signed.provider, signed.sample, "right").unwrap();
         let again = event(again.judge_headers(&again.headers)).unwrap();
-        assert_eq!((&first.dedup_key, first.fingerprint), (&again.dedup_key, again.fingerprint), "{}", signed.name());
+        assert_eq!(
+            (&first.dedup_key, first.fingerprint),
+            (&again.dedup_key, again.fingerprint),
+            "{}",
+            signed.name()
+        );
         let (headers, body) = signed.sample.render_for(signed.sample.object, ID, NOW + 1);
         let changed = Signed::of(signed.provider, signed.sample, "right", headers, body).unwrap();
         if changed.body != signed.body && signed.provider.volatile.is_empty() {
@@ -240,20 +383,47 @@ fn the_same_event_sent_again_is_a_copy_and_a_changed_one_is_not() {
 
 /// These providers send no event id, so hookgate builds one from the event type, object and time. Such an id may not be
 /// unique, so two events count as duplicates only if their bodies are equal too.
-const HAVE_TIMES_AS_IDS: [&str; 9] =
-    ["bitbucket-cloud", "brevo", "calcom", "calendly", "discord", "figma", "lemonsqueezy", "mailchimp", "paystack"];
+const HAVE_TIMES_AS_IDS: [&str; 9] = [
+    "bitbucket-cloud",
+    "brevo",
+    "calcom",
+    "calendly",
+    "discord",
+    "figma",
+    "lemonsqueezy",
+    "mailchimp",
+    "paystack",
+];
 
 #[test]
 fn where_times_serve_as_ids_the_body_counts_too() {
-    for signed in Signed::every().iter().filter(|signed| HAVE_TIMES_AS_IDS.contains(&signed.provider.name)) {
-        assert_eq!(signed.provider.id_names, IdNames::Object, "{}", signed.name());
-        let (headers, body) = signed.sample.render_for(signed.sample.object, "another-id", NOW);
+    for signed in Signed::every()
+        .iter()
+        .filter(|signed| HAVE_TIMES_AS_IDS.contains(&signed.provider.name))
+    {
+        assert_eq!(
+            signed.provider.id_names,
+            IdNames::Object,
+            "{}",
+            signed.name()
+        );
+        let (headers, body) = signed
+            .sample
+            .render_for(signed.sample.object, "another-id", NOW);
         let other = Signed::of(signed.provider, signed.sample, "right", headers, body).unwrap();
         let identity = |signed: &Signed| {
-            event(signed.judge_headers(&signed.headers)).map(|event| (event.dedup_key, event.fingerprint))
+            event(signed.judge_headers(&signed.headers))
+                .map(|event| (event.dedup_key, event.fingerprint))
         };
-        let has_id = signed.body.windows(ID.len()).any(|part| part == ID.as_bytes());
-        assert!(!has_id || identity(signed) != identity(&other), "{}", signed.name());
+        let has_id = signed
+            .body
+            .windows(ID.len())
+            .any(|part| part == ID.as_bytes());
+        assert!(
+            !has_id || identity(signed) != identity(&other),
+            "{}",
+            signed.name()
+        );
     }
 }
 
@@ -261,21 +431,49 @@ fn where_times_serve_as_ids_the_body_counts_too() {
 /// cover those providers instead.
 #[test]
 fn every_provider_can_be_signed_but_those_that_sign_inside_the_body_or_url() {
-    let made: Vec<_> = Signed::every().iter().map(|signed| signed.provider.name).collect();
-    let unsignable: Vec<_> = ALL.iter().map(|provider| provider.name).filter(|name| !made.contains(name)).collect();
+    let made: Vec<_> = Signed::every()
+        .iter()
+        .map(|signed| signed.provider.name)
+        .collect();
+    let unsignable: Vec<_> = ALL
+        .iter()
+        .map(|provider| provider.name)
+        .filter(|name| !made.contains(name))
+        .collect();
     assert_eq!(unsignable, UNSIGNABLE.map(|(name, _)| name));
 }
 
 const UNSIGNABLE: [(&str, &str); 11] = [
-    ("app-store", "the body holds a token, made with a key only Apple has"),
-    ("aws-sns", "the signature is a member of the JSON document, made with a key only Amazon has"),
+    (
+        "app-store",
+        "the body holds a token, made with a key only Apple has",
+    ),
+    (
+        "aws-sns",
+        "the signature is a member of the JSON document, made with a key only Amazon has",
+    ),
     ("braintree", "the signature is a field of the form"),
     ("dialpad", "the body is the token"),
-    ("dropbox-sign", "the signature is in the JSON of a multipart field"),
-    ("exact-online", "the signature is a member of the JSON document"),
-    ("mailgun", "the signature is a member of the JSON document or a field of the form"),
-    ("paddle-classic", "the signature is a field of the form, made with a key only Paddle has"),
+    (
+        "dropbox-sign",
+        "the signature is in the JSON of a multipart field",
+    ),
+    (
+        "exact-online",
+        "the signature is a member of the JSON document",
+    ),
+    (
+        "mailgun",
+        "the signature is a member of the JSON document or a field of the form",
+    ),
+    (
+        "paddle-classic",
+        "the signature is a field of the form, made with a key only Paddle has",
+    ),
     ("pandadoc", "the signature is in the URL"),
-    ("vonage-sms", "the signature is one of the parameters it signs"),
+    (
+        "vonage-sms",
+        "the signature is one of the parameters it signs",
+    ),
     ("wix", "the body is the token"),
 ];

@@ -11,7 +11,10 @@ fn json(name: &str, body: &str) -> Event {
 /// Whether two events have the same ordering key, so that they are processed one after the other.
 fn in_one_lane(name: &str, first: &str, second: &str) -> bool {
     let (first, second) = (json(name, first), json(name, second));
-    assert!(first.ordering_key.is_some() && first.dedup_key != second.dedup_key, "{name}");
+    assert!(
+        first.ordering_key.is_some() && first.dedup_key != second.dedup_key,
+        "{name}"
+    );
     first.ordering_key == second.ordering_key
 }
 
@@ -24,9 +27,17 @@ fn a_slack_workspace_is_rate_limited_once_a_minute() {
         );
         json("slack", &body)
     };
-    let (first, again, next) = (limited(1_518_467_820), limited(1_518_467_820), limited(1_518_467_880));
+    let (first, again, next) = (
+        limited(1_518_467_820),
+        limited(1_518_467_820),
+        limited(1_518_467_880),
+    );
     assert_eq!(first.event_type.as_deref(), Some("app_rate_limited"));
-    assert!(first.dedup_key.is_some() && first.dedup_key == again.dedup_key && first.dedup_key != next.dedup_key);
+    assert!(
+        first.dedup_key.is_some()
+            && first.dedup_key == again.dedup_key
+            && first.dedup_key != next.dedup_key
+    );
 }
 
 /// <https://github.com/square/square-php-sdk/blob/master/src/Types/OrderUpdatedEventData.php>
@@ -39,23 +50,58 @@ fn the_events_of_a_square_order_have_types_of_their_own_and_one_lane() {
         )
     };
     let created = order("order.created", "order_created", "o1");
-    assert!(in_one_lane("square", &created, &order("order.updated", "order_updated", "o1")));
-    assert!(in_one_lane("square", &created, &order("order.fulfillment.updated", "order_fulfillment_updated", "o1")));
-    assert!(!in_one_lane("square", &created, &order("order.updated", "order_updated", "o2")));
+    assert!(in_one_lane(
+        "square",
+        &created,
+        &order("order.updated", "order_updated", "o1")
+    ));
+    assert!(in_one_lane(
+        "square",
+        &created,
+        &order(
+            "order.fulfillment.updated",
+            "order_fulfillment_updated",
+            "o1"
+        )
+    ));
+    assert!(!in_one_lane(
+        "square",
+        &created,
+        &order("order.updated", "order_updated", "o2")
+    ));
 }
 
 /// <https://zoom.github.io/rivet-javascript/types/Users.UserUpdatedEvent.html>
 #[test]
 fn zoom_names_users_and_calls_otherwise_than_meetings() {
     let sent = |event: &str, object: &str, time: u64| {
-        format!(r#"{{"event":"{event}","event_ts":{time},"payload":{{"account_id":"a","object":{{{object}}}}}}}"#)
+        format!(
+            r#"{{"event":"{event}","event_ts":{time},"payload":{{"account_id":"a","object":{{{object}}}}}}}"#
+        )
     };
-    for object in [r#""id":"u1""#, r#""call_id":"c1""#, r#""uuid":"m1==","id":"7""#] {
-        let (first, again) = (json("zoom", &sent("x", object, 1)), json("zoom", &sent("x", object, 1)));
-        assert!(first.dedup_key.is_some() && first.dedup_key == again.dedup_key, "{object}");
-        assert!(in_one_lane("zoom", &sent("x", object, 1), &sent("y", object, 2)), "{object}");
+    for object in [
+        r#""id":"u1""#,
+        r#""call_id":"c1""#,
+        r#""uuid":"m1==","id":"7""#,
+    ] {
+        let (first, again) = (
+            json("zoom", &sent("x", object, 1)),
+            json("zoom", &sent("x", object, 1)),
+        );
+        assert!(
+            first.dedup_key.is_some() && first.dedup_key == again.dedup_key,
+            "{object}"
+        );
+        assert!(
+            in_one_lane("zoom", &sent("x", object, 1), &sent("y", object, 2)),
+            "{object}"
+        );
     }
-    assert!(!in_one_lane("zoom", &sent("x", r#""id":"u1""#, 1), &sent("x", r#""id":"u2""#, 1)));
+    assert!(!in_one_lane(
+        "zoom",
+        &sent("x", r#""id":"u1""#, 1),
+        &sent("x", r#""id":"u2""#, 1)
+    ));
 }
 
 /// <https://developers.hubspot.com/changelog/public-beta-generic-webhook-subscriptions>
@@ -81,7 +127,10 @@ fn a_changed_association_in_hubspot_is_recognised_and_is_about_its_first_object(
             "associationRemoved":false}}]"#
         )
     };
-    let (first, again) = (json("hubspot", &changed(1, 0)), json("hubspot", &changed(1, 1)));
+    let (first, again) = (
+        json("hubspot", &changed(1, 0)),
+        json("hubspot", &changed(1, 1)),
+    );
     assert!(first.dedup_key.is_some() && first.dedup_key == again.dedup_key);
     assert_eq!(first.fingerprint, again.fingerprint);
     assert_eq!(first.ordering_key.as_deref(), Some("44/9"));
@@ -101,7 +150,13 @@ fn the_events_of_a_discord_entitlement_have_one_lane() {
     };
     let created = entitlement("ENTITLEMENT_CREATE", "2024-10-18T18:41:21.109604");
     let updated = entitlement("ENTITLEMENT_UPDATE", "2024-10-18T18:41:22.109604");
-    assert_eq!((created.ordering_key.as_deref(), updated.ordering_key.as_deref()), (Some("12"), Some("12")));
+    assert_eq!(
+        (
+            created.ordering_key.as_deref(),
+            updated.ordering_key.as_deref()
+        ),
+        (Some("12"), Some("12"))
+    );
     assert!(created.version < updated.version);
 }
 
@@ -114,8 +169,10 @@ fn a_tag_in_intercom_is_about_its_contact() {
             "data":{{"item":{{"type":"contact_tag","tag":{{"type":"tag","id":"1287"}},"contact":{{"type":"contact","id":"c1"}}}}}}}}"#
         )
     };
-    let (created, deleted) =
-        (tagged("contact.user.tag.created", "notif_1"), tagged("contact.user.tag.deleted", "notif_2"));
+    let (created, deleted) = (
+        tagged("contact.user.tag.created", "notif_1"),
+        tagged("contact.user.tag.deleted", "notif_2"),
+    );
     assert!(in_one_lane("intercom", &created, &deleted));
     assert_eq!(find("intercom").unwrap().reply.status, 200);
 }
@@ -124,20 +181,26 @@ fn a_tag_in_intercom_is_about_its_contact() {
 #[test]
 fn azure_devops_names_the_update_before_the_work_item() {
     let sent = |id: u32, resource: &str| {
-        let body =
-            format!(r#"{{"subscriptionId":"s","notificationId":{id},"eventType":"x","resource":{{{resource}}}}}"#);
+        let body = format!(
+            r#"{{"subscriptionId":"s","notificationId":{id},"eventType":"x","resource":{{{resource}}}}}"#
+        );
         event("azure-devops", "user:password", &[], &body).ordering_key
     };
     let updated = |update: u32, item: u32| {
         sent(
             update,
-            &format!(r#""id":{update},"workItemId":0,"rev":{update},"revision":{{"id":{item},"rev":{update}}}"#),
+            &format!(
+                r#""id":{update},"workItemId":0,"rev":{update},"revision":{{"id":{item},"rev":{update}}}"#
+            ),
         )
     };
     assert_eq!(sent(1, r#""id":5,"rev":1"#), updated(2, 5), "its creation");
     assert_eq!(updated(2, 5), updated(3, 5));
     assert_ne!(updated(2, 5), updated(2, 6));
-    assert_eq!(sent(1, r#""repository":{"id":"r"},"pullRequestId":7"#).as_deref(), Some("r/7"));
+    assert_eq!(
+        sent(1, r#""repository":{"id":"r"},"pullRequestId":7"#).as_deref(),
+        Some("r/7")
+    );
     let push = r#""refUpdates":[{"name":"refs/heads/main"}],"repository":{"id":"r"},"pushId":14"#;
     assert_eq!(sent(1, push).as_deref(), Some("r/refs/heads/main"));
 }
@@ -146,11 +209,20 @@ fn azure_devops_names_the_update_before_the_work_item() {
 #[test]
 fn a_webflow_order_has_an_id_of_its_own() {
     let order = |kind: &str, status: &str| {
-        format!(r#"{{"triggerType":"{kind}","payload":{{"orderId":"dfa-3f1","status":"{status}","comment":""}}}}"#)
+        format!(
+            r#"{{"triggerType":"{kind}","payload":{{"orderId":"dfa-3f1","status":"{status}","comment":""}}}}"#
+        )
     };
     let created = order("ecomm_new_order", "unfulfilled");
-    assert!(in_one_lane("webflow", &created, &order("ecomm_order_changed", "fulfilled")));
-    assert_eq!(json("webflow", &created).dedup_key, json("webflow", &created).dedup_key);
+    assert!(in_one_lane(
+        "webflow",
+        &created,
+        &order("ecomm_order_changed", "fulfilled")
+    ));
+    assert_eq!(
+        json("webflow", &created).dedup_key,
+        json("webflow", &created).dedup_key
+    );
     let item = |id: &str| {
         format!(
             r#"{{"triggerType":"collection_item_changed","payload":{{"id":"{id}","siteId":"s","collectionId":"c",
@@ -169,21 +241,35 @@ fn a_paystack_transfer_is_recognised_and_a_refund_follows_its_payment() {
             "transferred_at":null,"updatedAt":"2025-08-04T10:32:40.000Z"}}}}"#
         )
     };
-    assert!(in_one_lane("paystack", &transfer("transfer.success"), &transfer("transfer.reversed")));
-    let (first, again) =
-        (json("paystack", &transfer("transfer.success")), json("paystack", &transfer("transfer.success")));
+    assert!(in_one_lane(
+        "paystack",
+        &transfer("transfer.success"),
+        &transfer("transfer.reversed")
+    ));
+    let (first, again) = (
+        json("paystack", &transfer("transfer.success")),
+        json("paystack", &transfer("transfer.success")),
+    );
     assert!(first.dedup_key.is_some() && first.dedup_key == again.dedup_key);
     let charge = r#"{"event":"charge.success","data":{"reference":"tvun","paid_at":"2025-08-04T10:32:40.000Z"}}"#;
     let refund = r#"{"event":"refund.processing","data":{"transaction_reference":"tvun","refund_reference":null}}"#;
     assert!(in_one_lane("paystack", charge, refund));
-    assert_eq!(json("paystack", refund).dedup_key, None, "two refunds can look the same");
+    assert_eq!(
+        json("paystack", refund).dedup_key,
+        None,
+        "two refunds can look the same"
+    );
 }
 
 /// <https://github.com/PagerDuty/developer-docs/blob/main/docs/webhooks/02-Behavior.md>
 #[test]
 fn a_note_in_pagerduty_is_about_its_incident() {
     let sent = |data: &str| {
-        json("pagerduty", &format!(r#"{{"event":{{"id":"1","event_type":"x","data":{{{data}}}}}}}"#)).ordering_key
+        json(
+            "pagerduty",
+            &format!(r#"{{"event":{{"id":"1","event_type":"x","data":{{{data}}}}}}}"#),
+        )
+        .ordering_key
     };
     let note = r#""id":"P2LA89X","type":"incident_note","incident":{"id":"PGR0VU2","type":"incident_reference"}"#;
     assert_eq!(sent(note).as_deref(), Some("PGR0VU2"));
@@ -207,7 +293,10 @@ fn receipts_must_outlive_the_last_retry_that_a_page_names() {
         ("dialpad", 5),
     ];
     for (name, hours) in last_retries {
-        assert!(find(name).unwrap().retry_horizon.as_secs() >= hours * 3_600, "{name}");
+        assert!(
+            find(name).unwrap().retry_horizon.as_secs() >= hours * 3_600,
+            "{name}"
+        );
     }
 }
 
@@ -216,9 +305,18 @@ fn receipts_must_outlive_the_last_retry_that_a_page_names() {
 /// would drop newer events as stale.
 #[test]
 fn a_grafana_group_does_not_get_older_when_its_first_alert_leaves() {
-    let (old, new) = (r#"{"startsAt":"2026-03-01T08:00:00Z"}"#, r#"{"startsAt":"2026-03-01T09:00:00Z"}"#);
-    let firing = json("grafana", &format!(r#"{{"status":"firing","groupKey":"g","alerts":[{new},{old}]}}"#));
-    let resolved = json("grafana", &format!(r#"{{"status":"resolved","groupKey":"g","alerts":[{old}]}}"#));
+    let (old, new) = (
+        r#"{"startsAt":"2026-03-01T08:00:00Z"}"#,
+        r#"{"startsAt":"2026-03-01T09:00:00Z"}"#,
+    );
+    let firing = json(
+        "grafana",
+        &format!(r#"{{"status":"firing","groupKey":"g","alerts":[{new},{old}]}}"#),
+    );
+    let resolved = json(
+        "grafana",
+        &format!(r#"{{"status":"resolved","groupKey":"g","alerts":[{old}]}}"#),
+    );
     assert_eq!((firing.version, resolved.version), (None, None));
 }
 
@@ -228,7 +326,8 @@ fn a_deletion_in_clerk_is_newer_than_the_last_update() {
     let secret = "whsec_YS1zZWNyZXQtb2YtMjQtYnl0ZXMtLS0t";
     let version = |body| event("clerk", secret, &[], body).version.unwrap();
     let updated = r#"{"type":"user.updated","timestamp":1764500000200,"data":{"id":"u","updated_at":1764500000100}}"#;
-    let deleted = r#"{"type":"user.deleted","timestamp":1764500000300,"data":{"id":"u","deleted":true}}"#;
+    let deleted =
+        r#"{"type":"user.deleted","timestamp":1764500000300,"data":{"id":"u","deleted":true}}"#;
     assert!(version(updated) < version(deleted));
 }
 
@@ -238,12 +337,17 @@ fn a_deletion_in_strapi_is_newer_than_the_last_update_and_in_its_lane() {
     for (kind, model) in [("entry", r#""model":"post","#), ("media", "")] {
         let sent = |action: &str, time: &str| {
             let object = r#"{"id":7,"updatedAt":"2026-03-01T08:00:00.000Z"}"#;
-            let body = format!(r#"{{"event":"{kind}.{action}","createdAt":"{time}",{model}"{kind}":{object}}}"#);
+            let body = format!(
+                r#"{{"event":"{kind}.{action}","createdAt":"{time}",{model}"{kind}":{object}}}"#
+            );
             json("strapi", &body)
         };
         let updated = sent("update", "2026-03-01T08:00:00.300Z");
         let deleted = sent("delete", "2026-03-01T08:00:01.000Z");
-        assert!(updated.ordering_key.is_some() && updated.ordering_key == deleted.ordering_key, "{kind}");
+        assert!(
+            updated.ordering_key.is_some() && updated.ordering_key == deleted.ordering_key,
+            "{kind}"
+        );
         assert!(updated.version < deleted.version, "{kind}");
     }
 }
@@ -252,20 +356,41 @@ fn a_deletion_in_strapi_is_newer_than_the_last_update_and_in_its_lane() {
 #[test]
 fn a_retry_of_mandrill_s_inbound_mail_is_a_copy_unless_it_is_the_test_mail() {
     let key = |id: &str| {
-        let mail = format!(r#"{{"event":"inbound","ts":1764500000,"msg":{{"headers":{{"Message-Id":"<{id}>"}}}}}}"#);
+        let mail = format!(
+            r#"{{"event":"inbound","ts":1764500000,"msg":{{"headers":{{"Message-Id":"<{id}>"}}}}}}"#
+        );
         let form = [("content-type", "application/x-www-form-urlencoded")];
-        event("mandrill", "secret", &form, &format!("mandrill_events=[{mail}]")).dedup_key
+        event(
+            "mandrill",
+            "secret",
+            &form,
+            &format!("mandrill_events=[{mail}]"),
+        )
+        .dedup_key
     };
-    let (first, again, other) = (key("1@example.com"), key("1@example.com"), key("2@example.com"));
+    let (first, again, other) = (
+        key("1@example.com"),
+        key("1@example.com"),
+        key("2@example.com"),
+    );
     assert!(first.is_some() && first == again && first != other);
-    assert_eq!(key("999.20130510192820.aaaaaaaaaaaaaa.aaaaaaaa@mail115.us4.mandrillapp.com"), None);
+    assert_eq!(
+        key("999.20130510192820.aaaaaaaaaaaaaa.aaaaaaaa@mail115.us4.mandrillapp.com"),
+        None
+    );
 }
 
 /// These providers document no retries, so an event that they send while hookgate is down may be lost. `hookgate check`
 /// warns about that if `resends_automatically` is false.
 #[test]
 fn providers_whose_pages_name_no_retries_are_not_expected_to_retry() {
-    for name in ["bitbucket-server", "buildkite", "docker-hub", "huggingface", "netlify"] {
+    for name in [
+        "bitbucket-server",
+        "buildkite",
+        "docker-hub",
+        "huggingface",
+        "netlify",
+    ] {
         assert!(!find(name).unwrap().resends_automatically, "{name}");
     }
 }
@@ -273,12 +398,25 @@ fn providers_whose_pages_name_no_retries_are_not_expected_to_retry() {
 /// <https://github.com/hookdeck/webhook-skills/blob/main/skills/ashby-webhooks/references/overview.md>
 #[test]
 fn related_ashby_events_share_an_id_and_are_not_conflicts() {
-    let sent = |action: &str| json("ashby", &format!(r#"{{"webhookActionId":"a-1","action":"{action}","data":{{}}}}"#));
-    let (hire, again, update) = (sent("candidateHire"), sent("candidateHire"), sent("applicationUpdate"));
+    let sent = |action: &str| {
+        json(
+            "ashby",
+            &format!(r#"{{"webhookActionId":"a-1","action":"{action}","data":{{}}}}"#),
+        )
+    };
+    let (hire, again, update) = (
+        sent("candidateHire"),
+        sent("candidateHire"),
+        sent("applicationUpdate"),
+    );
     assert_eq!(find("ashby").unwrap().id_names, IdNames::Object);
     assert_ne!(hire.fingerprint, update.fingerprint);
     assert_eq!(hire, again);
-    assert_eq!(hire.dedup_key.as_deref(), Some("a-1"), "stored receipts are found by this key");
+    assert_eq!(
+        hire.dedup_key.as_deref(),
+        Some("a-1"),
+        "stored receipts are found by this key"
+    );
 }
 
 /// If `created_at` were the version, `order = "latest"` would skip all events of the older subscription as stale.
@@ -287,7 +425,12 @@ fn related_ashby_events_share_an_id_and_are_not_conflicts() {
 fn the_age_of_a_twitch_subscription_does_not_order_its_events() {
     let sent = |kind: &str, created: &str| {
         let condition = r#""condition":{"broadcaster_user_id":"7"}"#;
-        json("twitch", &format!(r#"{{"subscription":{{"type":"{kind}",{condition},"created_at":"{created}"}}}}"#))
+        json(
+            "twitch",
+            &format!(
+                r#"{{"subscription":{{"type":"{kind}",{condition},"created_at":"{created}"}}}}"#
+            ),
+        )
     };
     let offline = sent("stream.offline", "2026-03-01T08:00:01.634234626Z");
     let online = sent("stream.online", "2026-03-01T08:00:00.634234626Z");
@@ -301,7 +444,10 @@ fn the_age_of_a_twitch_subscription_does_not_order_its_events() {
 fn the_age_of_a_webex_membership_does_not_order_its_events() {
     let sent = |action: &str, id: &str, created: &str| {
         let data = format!(r#"{{"id":"{id}","roomId":"r","created":"{created}"}}"#);
-        json("webex", &format!(r#"{{"id":"wh1","resource":"memberships","event":"{action}","data":{data}}}"#))
+        json(
+            "webex",
+            &format!(r#"{{"id":"wh1","resource":"memberships","event":"{action}","data":{data}}}"#),
+        )
     };
     let joined = sent("created", "new", "2026-03-01T08:00:00.000Z");
     let left = sent("deleted", "old", "2025-03-01T08:00:00.000Z");
@@ -318,8 +464,14 @@ fn segment_waits_five_seconds_for_a_response() {
 /// With these dates as versions, `order = "latest"` would skip a change to an older object as stale.
 #[test]
 fn chatwoot_and_fitbit_dates_describe_the_object_and_are_not_versions() {
-    let resolved = json("chatwoot", r#"{"event":"conversation_status_changed","id":7,"created_at":1772352000}"#);
-    let synced = json("fitbit", r#"[{"collectionType":"sleep","ownerId":"u","date":"2026-03-01T00:00:00Z"}]"#);
+    let resolved = json(
+        "chatwoot",
+        r#"{"event":"conversation_status_changed","id":7,"created_at":1772352000}"#,
+    );
+    let synced = json(
+        "fitbit",
+        r#"[{"collectionType":"sleep","ownerId":"u","date":"2026-03-01T00:00:00Z"}]"#,
+    );
     assert!(resolved.ordering_key.is_some() && synced.ordering_key.is_some());
     assert_eq!((resolved.version, synced.version), (None, None));
 }

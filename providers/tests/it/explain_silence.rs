@@ -2,7 +2,9 @@
 
 use std::fmt::Write;
 
-use hookgate_providers::{ALL, Finding, Headers, Keys, Provider, Refused, Request, Secret, Unsigned, explain, sign};
+use hookgate_providers::{
+    ALL, Finding, Headers, Keys, Provider, Refused, Request, Secret, Unsigned, explain, sign,
+};
 use proptest::prelude::*;
 
 use crate::explain::URL;
@@ -11,7 +13,9 @@ use crate::signed::NOW;
 /// Returns all `Debug` and `Display` output of an explanation, in lower case.
 fn printed(refused: &Refused<'_>, findings: &[Finding]) -> String {
     let mut text = format!("{refused:?}");
-    findings.iter().for_each(|finding| write!(text, "{finding}\n{finding:?}\n").unwrap());
+    findings
+        .iter()
+        .for_each(|finding| write!(text, "{finding}\n{finding:?}\n").unwrap());
     text.to_lowercase()
 }
 
@@ -19,20 +23,28 @@ fn holds_a_piece(printed: &str, of: &[u8]) -> bool {
     let of = of.to_ascii_lowercase();
     // Look for any 8 consecutive bytes of `of`, unless they are all digits. An explanation may print the gateway's own
     // time, which could equal a timestamp in the request without being a leak.
-    let mut pieces = of.windows(8).filter(|piece| !piece.iter().all(u8::is_ascii_digit));
+    let mut pieces = of
+        .windows(8)
+        .filter(|piece| !piece.iter().all(u8::is_ascii_digit));
     pieces.any(|piece| printed.as_bytes().windows(8).any(|window| window == piece))
 }
 
 fn provider() -> impl Strategy<Value = &'static Provider> {
-    let cheap: Vec<_> =
-        ALL.iter().copied().filter(|provider| !format!("{:?}", provider.scheme).contains("PublicKey")).collect();
+    let cheap: Vec<_> = ALL
+        .iter()
+        .copied()
+        .filter(|provider| !format!("{:?}", provider.scheme).contains("PublicKey"))
+        .collect();
     proptest::sample::select(cheap)
 }
 
 /// Generates random text that contains no word used in explanations.
 fn gibberish(length: std::ops::Range<usize>) -> impl Strategy<Value = String> {
-    proptest::collection::vec(proptest::sample::select(b"qzxjkvwQZXJKVW0123456789".to_vec()), length)
-        .prop_map(|bytes| String::from_utf8(bytes).unwrap())
+    proptest::collection::vec(
+        proptest::sample::select(b"qzxjkvwQZXJKVW0123456789".to_vec()),
+        length,
+    )
+    .prop_map(|bytes| String::from_utf8(bytes).unwrap())
 }
 
 proptest! {

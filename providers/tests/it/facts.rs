@@ -16,15 +16,31 @@ pub(crate) fn event(name: &str, secret: &str, headers: &[(&str, &str)], body: &s
 }
 
 /// Like [`event`], for a provider that a source's settings have changed.
-pub(crate) fn event_of(provider: &Provider, secret: &str, headers: &[(&str, &str)], body: &str) -> Event {
+pub(crate) fn event_of(
+    provider: &Provider,
+    secret: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> Event {
     let (name, secret) = (provider.name, Secret::new(secret).unwrap());
     let mut headers: Headers = headers.iter().copied().collect();
     let url = "https://hooks.example.com/in/source";
-    let unsigned =
-        Unsigned { method: "POST", url, headers: &headers, body: body.as_bytes(), id: "made-here", now: NOW };
+    let unsigned = Unsigned {
+        method: "POST",
+        url,
+        headers: &headers,
+        body: body.as_bytes(),
+        id: "made-here",
+        now: NOW,
+    };
     let added = sign(provider, &unsigned, &secret).unwrap();
     headers.extend(added.iter());
-    let request = Request { method: "POST", url, headers: &headers, body: body.as_bytes() };
+    let request = Request {
+        method: "POST",
+        url,
+        headers: &headers,
+        body: body.as_bytes(),
+    };
     match verify(provider, &request, &[secret], NOW).unwrap() {
         Verdict::Delivery(verified) => verified.into_events().remove(0),
         other => panic!("{name}: {other:?}"),
@@ -39,12 +55,27 @@ fn klaviyo_writes_the_time_as_a_date_and_names_its_events() {
     let date = "Thu, 04 Jan 2024 18:05:25 GMT";
     // Another implementation computed this HMAC-SHA256 of the body and the date.
     let signature = "31608988dbc4bd59d0a01e1349eed160512a80a1f57d32de5c1ec9d94cdb03d6";
-    let headers: Headers = [("klaviyo-timestamp", date), ("klaviyo-signature", signature)].into_iter().collect();
-    let request = Request { method: "POST", url: "https://example.com/", headers: &headers, body };
+    let headers: Headers = [
+        ("klaviyo-timestamp", date),
+        ("klaviyo-signature", signature),
+    ]
+    .into_iter()
+    .collect();
+    let request = Request {
+        method: "POST",
+        url: "https://example.com/",
+        headers: &headers,
+        body,
+    };
     let secrets = [Secret::new("klaviyo-secret-key").unwrap()];
-    let Ok(Verdict::Delivery(verified)) = verify(klaviyo, &request, &secrets, 1_704_391_530) else { panic!("refused") };
+    let Ok(Verdict::Delivery(verified)) = verify(klaviyo, &request, &secrets, 1_704_391_530) else {
+        panic!("refused")
+    };
     assert_eq!(verified.events()[0].delivery_id.as_deref(), Some("evt-7"));
-    assert!(verify(klaviyo, &request, &secrets, 1_704_391_530 + 600).is_err(), "an old one is refused");
+    assert!(
+        verify(klaviyo, &request, &secrets, 1_704_391_530 + 600).is_err(),
+        "an old one is refused"
+    );
 }
 
 /// The payload follows `BalancePlatformTransferNotification` in <https://github.com/Adyen/adyen-openapi>.
@@ -54,7 +85,12 @@ fn updates_of_one_adyen_transfer_are_events_of_their_own_in_their_order() {
         let body = format!(
             r#"{{"type":"balancePlatform.transfer.updated","data":{{"id":"TR1","sequenceNumber":{number}}},"timestamp":"2026-01-02T03:04:05Z"}}"#
         );
-        event("adyen", "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056", &[], &body)
+        event(
+            "adyen",
+            "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056",
+            &[],
+            &body,
+        )
     };
     let (first, second) = (update(1), update(2));
     assert_ne!(first.dedup_key, second.dedup_key);
@@ -102,7 +138,11 @@ fn where_an_id_names_an_object_the_provider_says_so() {
     }
     for provider in ALL {
         if let IdNames::Event(page) = provider.id_names {
-            assert!(page.starts_with("https://") && !provider.delivery_id.is_empty(), "{}: {page:?}", provider.name);
+            assert!(
+                page.starts_with("https://") && !provider.delivery_id.is_empty(),
+                "{}: {page:?}",
+                provider.name
+            );
         }
     }
 }
@@ -111,8 +151,18 @@ fn where_an_id_names_an_object_the_provider_says_so() {
 /// new event. Otherwise, an attacker could reuse a captured signature to get any body handled.
 #[test]
 fn where_a_signature_leaves_the_body_open_its_id_names_the_event() {
-    for name in ["adyen", "dropbox-sign", "favro", "google-pubsub", "mailgun", "monday"] {
-        assert!(matches!(provider(name).id_names, IdNames::Event(_)), "{name}");
+    for name in [
+        "adyen",
+        "dropbox-sign",
+        "favro",
+        "google-pubsub",
+        "mailgun",
+        "monday",
+    ] {
+        assert!(
+            matches!(provider(name).id_names, IdNames::Event(_)),
+            "{name}"
+        );
     }
 }
 
@@ -120,10 +170,19 @@ fn where_a_signature_leaves_the_body_open_its_id_names_the_event() {
 #[test]
 fn times_without_a_zone_and_with_a_named_one_are_versions() {
     let woo = r#"{"id":1,"date_modified_gmt":"2017-03-22T19:28:08"}"#;
-    let order = [("x-wc-webhook-topic", "order.updated"), ("x-wc-webhook-resource", "order")];
-    assert_eq!(event("woocommerce", "secret", &order, woo).version, Some(1_490_210_888_000_000));
+    let order = [
+        ("x-wc-webhook-topic", "order.updated"),
+        ("x-wc-webhook-resource", "order"),
+    ];
+    assert_eq!(
+        event("woocommerce", "secret", &order, woo).version,
+        Some(1_490_210_888_000_000)
+    );
     let note = r#"{"object_kind":"note","object_attributes":{"id":1,"updated_at":"2015-05-17 18:21:36 UTC"}}"#;
-    assert_eq!(event("gitlab", "secret", &[], note).version, Some(1_431_886_896_000_000));
+    assert_eq!(
+        event("gitlab", "secret", &[], note).version,
+        Some(1_431_886_896_000_000)
+    );
 }
 
 /// <https://core.telegram.org/bots/api#update>
@@ -154,25 +213,41 @@ fn pandadoc_s_id_is_in_a_header() {
     let pandadoc = provider("pandadoc");
     let sample = pandadoc.samples[0];
     let (headers, _) = sample.render("550e8400", NOW);
-    assert_eq!(headers.single("x-pandadoc-webhook-event-id"), Ok(Some(&b"550e8400"[..])));
-    assert_eq!(pandadoc.delivery_id, [hookgate_providers::Locate::Header("x-pandadoc-webhook-event-id")]);
+    assert_eq!(
+        headers.single("x-pandadoc-webhook-event-id"),
+        Ok(Some(&b"550e8400"[..]))
+    );
+    assert_eq!(
+        pandadoc.delivery_id,
+        [hookgate_providers::Locate::Header(
+            "x-pandadoc-webhook-event-id"
+        )]
+    );
 }
 
 /// Contentful has separate counters for published content (`revision`) and drafts (`version`), and the two counters
 /// can't be compared. hookgate uses `updatedAt` as the version, because both kinds of event have it.
 #[test]
 fn a_contentful_entry_that_is_published_is_newer_than_its_draft() {
-    let headers = [("x-contentful-signed-headers", "x-contentful-signed-headers,x-contentful-timestamp")];
+    let headers = [(
+        "x-contentful-signed-headers",
+        "x-contentful-signed-headers,x-contentful-timestamp",
+    )];
     let sent = |body: &str| event("contentful", &"a1".repeat(32), &headers, body).version;
     let draft = sent(r#"{"sys":{"id":"e","version":9,"updatedAt":"2026-01-02T03:04:05.100Z"}}"#);
-    let published = sent(r#"{"sys":{"id":"e","revision":2,"updatedAt":"2026-01-02T03:04:06.100Z"}}"#);
+    let published =
+        sent(r#"{"sys":{"id":"e","revision":2,"updatedAt":"2026-01-02T03:04:06.100Z"}}"#);
     assert!(draft.is_some() && draft < published);
 }
 
 #[test]
 fn what_changes_between_tries_of_one_event_makes_no_other_event() {
     let tries = [
-        ("stripe", r#"{"id":"evt_1","pending_webhooks":2}"#, r#"{"id":"evt_1","pending_webhooks":1}"#),
+        (
+            "stripe",
+            r#"{"id":"evt_1","pending_webhooks":2}"#,
+            r#"{"id":"evt_1","pending_webhooks":1}"#,
+        ),
         (
             "linear",
             r#"{"type":"Issue","webhookTimestamp":1764500000000}"#,
@@ -183,20 +258,38 @@ fn what_changes_between_tries_of_one_event_makes_no_other_event() {
             r#"{"id":"notif_1","delivery_status":"pending","delivery_attempts":1,"delivered_at":0}"#,
             r#"{"id":"notif_1","delivery_status":"retry","delivery_attempts":2,"delivered_at":1764500000}"#,
         ),
-        ("mux", r#"{"id":"1","attempts":[]}"#, r#"{"id":"1","attempts":[{"id":"a"}]}"#),
+        (
+            "mux",
+            r#"{"id":"1","attempts":[]}"#,
+            r#"{"id":"1","attempts":[{"id":"a"}]}"#,
+        ),
     ];
     for (name, first, again) in tries {
         let of = |body: &str| event(name, "a-secret-of-some-length", &[], body).fingerprint;
         assert_eq!(of(first), of(again), "{name}");
-        assert_ne!(of(first), of(&first.replace('}', r#","more":1}"#)), "{name}");
+        assert_ne!(
+            of(first),
+            of(&first.replace('}', r#","more":1}"#)),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn what_a_test_button_sends_is_never_a_copy() {
-    let stripe = |id: &str| event("stripe", "whsec_secret", &[], &format!(r#"{{"id":"{id}","type":"invoice.paid"}}"#));
+    let stripe = |id: &str| {
+        event(
+            "stripe",
+            "whsec_secret",
+            &[],
+            &format!(r#"{{"id":"{id}","type":"invoice.paid"}}"#),
+        )
+    };
     let test = stripe("evt_00000000000000");
-    assert_eq!((test.delivery_id.as_deref(), test.dedup_key), (Some("evt_00000000000000"), None));
+    assert_eq!(
+        (test.delivery_id.as_deref(), test.dedup_key),
+        (Some("evt_00000000000000"), None)
+    );
     for id in ["evt_00000000000001", "evt_1", "0", "evt_0000000"] {
         assert!(stripe(id).dedup_key.is_some(), "{id}");
     }
@@ -208,27 +301,52 @@ fn what_a_test_button_sends_is_never_a_copy() {
 
 #[test]
 fn a_type_that_the_signed_body_can_t_have_is_told_of() {
-    let is_wrong =
-        |name: &str, headers: &[(&str, &str)], body: &str| event(name, "secret", headers, body).type_contradicted;
+    let is_wrong = |name: &str, headers: &[(&str, &str)], body: &str| {
+        event(name, "secret", headers, body).type_contradicted
+    };
     let review = r#"{"action":"submitted","pull_request":{"id":1}}"#;
     assert!(is_wrong("github", &[("x-github-event", "push")], review));
-    assert!(!is_wrong("github", &[("x-github-event", "pull_request_review")], review));
-    assert!(!is_wrong("github", &[("x-github-event", "push")], "{}"), "nothing speaks against it");
+    assert!(!is_wrong(
+        "github",
+        &[("x-github-event", "pull_request_review")],
+        review
+    ));
+    assert!(
+        !is_wrong("github", &[("x-github-event", "push")], "{}"),
+        "nothing speaks against it"
+    );
     let product = r#"{"id":1,"admin_graphql_api_id":"gid://shopify/Product/1"}"#;
-    assert!(is_wrong("shopify", &[("x-shopify-topic", "orders/paid")], product));
-    assert!(!is_wrong("shopify", &[("x-shopify-topic", "products/update")], product));
+    assert!(is_wrong(
+        "shopify",
+        &[("x-shopify-topic", "orders/paid")],
+        product
+    ));
+    assert!(!is_wrong(
+        "shopify",
+        &[("x-shopify-topic", "products/update")],
+        product
+    ));
     for provider in ALL {
-        assert!(provider.type_signs.is_empty() || !provider.covers.event_type, "{}", provider.name);
+        assert!(
+            provider.type_signs.is_empty() || !provider.covers.event_type,
+            "{}",
+            provider.name
+        );
     }
 }
 
 /// <https://confluence.atlassian.com/bitbucketserver0816/event-payload-1333334207.html>
 #[test]
 fn bitbucket_data_center_names_event_and_repository_in_the_signed_body() {
-    let bitbucket = |headers: &[(&str, &str)], body: &str| event("bitbucket-server", "secret", headers, body);
+    let bitbucket =
+        |headers: &[(&str, &str)], body: &str| event("bitbucket-server", "secret", headers, body);
     let opened = r#"{"eventKey":"pr:opened","date":"2017-09-19T09:58:11+1000","pullRequest":{"id":1,"updatedDate":1505783860548,"toRef":{"repository":{"id":84}}}}"#;
     let found = bitbucket(&[("x-event-key", "repo:refs_changed")], opened);
-    assert_eq!(found.event_type.as_deref(), Some("pr:opened"), "the header is not signed");
+    assert_eq!(
+        found.event_type.as_deref(),
+        Some("pr:opened"),
+        "the header is not signed"
+    );
     assert_eq!(found.ordering_key.as_deref(), Some("84/1"));
     assert_eq!(found.version, Some(1_505_779_091_000_000));
 }
@@ -242,7 +360,10 @@ fn a_retry_of_a_supabase_hook_has_another_webhook_id_and_is_a_copy() {
         event("supabase", secret, &[("webhook-id", "first")], body),
         event("supabase", secret, &[("webhook-id", "second")], body),
     );
-    assert_eq!((first.dedup_key, first.event_type), (again.dedup_key, Some("send-sms".to_owned())));
+    assert_eq!(
+        (first.dedup_key, first.event_type),
+        (again.dedup_key, Some("send-sms".to_owned()))
+    );
 }
 
 #[test]
@@ -275,15 +396,34 @@ fn providers_that_ask_for_200_get_200() {
 /// <https://postmarkapp.com/developer/webhooks/inbound-webhook>
 #[test]
 fn postmark_s_inbound_mail_has_an_id_and_a_type() {
-    let mail = event("postmark", "user:password", &[], r#"{"FromFull":{"Email":"a@example.com"},"MessageID":"m-1"}"#);
-    assert_eq!((mail.delivery_id.as_deref(), mail.event_type.as_deref()), (Some("Inbound/m-1"), Some("Inbound")));
+    let mail = event(
+        "postmark",
+        "user:password",
+        &[],
+        r#"{"FromFull":{"Email":"a@example.com"},"MessageID":"m-1"}"#,
+    );
+    assert_eq!(
+        (mail.delivery_id.as_deref(), mail.event_type.as_deref()),
+        (Some("Inbound/m-1"), Some("Inbound"))
+    );
     assert!(mail.dedup_key.is_some());
 }
 
 #[test]
 fn a_telegram_update_has_the_name_of_its_member_as_its_type() {
-    for name in ["edited_channel_post", "business_message", "message_reaction", "poll_answer", "chat_join_request"] {
-        let update = event("telegram", "token", &[], &format!(r#"{{"update_id":1,"{name}":{{"date":1}}}}"#));
+    for name in [
+        "edited_channel_post",
+        "business_message",
+        "message_reaction",
+        "poll_answer",
+        "chat_join_request",
+    ] {
+        let update = event(
+            "telegram",
+            "token",
+            &[],
+            &format!(r#"{{"update_id":1,"{name}":{{"date":1}}}}"#),
+        );
         assert_eq!(update.event_type.as_deref(), Some(name));
     }
 }
@@ -291,12 +431,24 @@ fn a_telegram_update_has_the_name_of_its_member_as_its_type() {
 #[test]
 fn mailchimp_is_judged_by_its_token_or_else_by_its_signature() {
     // This value was computed with Python's `hmac` module.
-    let signature = "t=1700000000,v1=a64f29c51b61dc1b5d90877a85097efa74aee86f46b9b9b9a15ebb4b309b8cda";
+    let signature =
+        "t=1700000000,v1=a64f29c51b61dc1b5d90877a85097efa74aee86f46b9b9b9a15ebb4b309b8cda";
     let headers: Headers = [("x-mailchimp-signature", signature)].into_iter().collect();
     let accepts = |query: &str, secret: &str, body: &str, age: i64| {
         let url = format!("https://example.com/in/x{query}");
-        let request = Request { method: "POST", url: &url, headers: &headers, body: body.as_bytes() };
-        verify(provider("mailchimp"), &request, &[Secret::new(secret).unwrap()], 1_700_000_000 + age).is_ok()
+        let request = Request {
+            method: "POST",
+            url: &url,
+            headers: &headers,
+            body: body.as_bytes(),
+        };
+        verify(
+            provider("mailchimp"),
+            &request,
+            &[Secret::new(secret).unwrap()],
+            1_700_000_000 + age,
+        )
+        .is_ok()
     };
     assert!(accepts("", "signing", "type=subscribe", 0));
     assert!(!accepts("", "signing", "type=cleaned", 0));
@@ -308,19 +460,38 @@ fn mailchimp_is_judged_by_its_token_or_else_by_its_signature() {
 
 #[test]
 fn samples_have_ids_and_times_in_the_form_of_real_events() {
-    for name in ["webflow", "pagerduty", "mollie", "quickbooks", "viber", "shopify"] {
+    for name in [
+        "webflow",
+        "pagerduty",
+        "mollie",
+        "quickbooks",
+        "viber",
+        "shopify",
+    ] {
         let (headers, body) = provider(name).samples[0].render("118027", NOW);
-        let headers: Vec<_> = headers.iter().map(|(name, value)| (name, str::from_utf8(value).unwrap())).collect();
+        let headers: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| (name, str::from_utf8(value).unwrap()))
+            .collect();
         let found = event(name, "secret", &headers, str::from_utf8(&body).unwrap());
-        assert!(found.delivery_id.is_some() && found.version.is_some(), "{name}");
+        assert!(
+            found.delivery_id.is_some() && found.version.is_some(),
+            "{name}"
+        );
         assert!(name != "shopify" || found.delivery_id.as_deref() == Some("118027"));
     }
-    assert!(!provider("braintree").samples[0].body.contains("%25"), "base64 has no percent sign to escape");
+    assert!(
+        !provider("braintree").samples[0].body.contains("%25"),
+        "base64 has no percent sign to escape"
+    );
 }
 
 #[test]
 fn ids_that_are_documented_apart_from_the_signature_cite_their_own_page() {
     for name in ["line", "sendgrid", "square", "typeform", "aws-sns"] {
-        assert!(matches!(provider(name).id_names, IdNames::Event(page) if page != provider(name).docs), "{name}");
+        assert!(
+            matches!(provider(name).id_names, IdNames::Event(page) if page != provider(name).docs),
+            "{name}"
+        );
     }
 }

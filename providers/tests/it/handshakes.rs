@@ -11,10 +11,18 @@ fn a_signed_ping_or_challenge_is_answered_and_an_unsigned_one_is_not() {
     let secret = Secret::new("s").unwrap();
     let challenge = br#"{"type":"url_verification","challenge":"c\"1"}"#;
     let ping: &[_] = &[("x-github-event", "ping")];
-    let handshakes = [("github", ping, &b"{}"[..], &b""[..]), ("slack", &[], challenge, br#"{"challenge":"c\"1"}"#)];
+    let handshakes = [
+        ("github", ping, &b"{}"[..], &b""[..]),
+        ("slack", &[], challenge, br#"{"challenge":"c\"1"}"#),
+    ];
     for (name, headers, body, answer) in handshakes {
         let provider = provider(name);
-        match judge(provider, std::slice::from_ref(&secret), &signed(provider, &secret, headers, body), body) {
+        match judge(
+            provider,
+            std::slice::from_ref(&secret),
+            &signed(provider, &secret, headers, body),
+            body,
+        ) {
             Ok(Verdict::Handshake(reply)) => {
                 assert_eq!((reply.status, &reply.body[..]), (200, answer), "{name}")
             }
@@ -30,20 +38,30 @@ fn a_signed_ping_or_challenge_is_answered_and_an_unsigned_one_is_not() {
     let slack = provider("slack");
     let empty = br#"{"type":"url_verification"}"#;
     assert_eq!(
-        judge(slack, std::slice::from_ref(&secret), &signed(slack, &secret, &[], empty), empty),
+        judge(
+            slack,
+            std::slice::from_ref(&secret),
+            &signed(slack, &secret, &[], empty),
+            empty
+        ),
         Err(Reject::HandshakeIncomplete)
     );
 }
 
 #[test]
 fn an_unsigned_ssl_check_is_answered_with_nothing_and_carries_nothing() {
-    let form: Headers = [("content-type", "application/x-www-form-urlencoded")].into_iter().collect();
+    let form: Headers = [("content-type", "application/x-www-form-urlencoded")]
+        .into_iter()
+        .collect();
     let body = b"ssl_check=1&payload=%7B%22type%22%3A%22block_actions%22%7D&token=x";
     match judge(provider("slack"), &[], &form, body) {
         Ok(Verdict::Handshake(reply)) => assert!(reply.status == 200 && reply.body.is_empty()),
         other => panic!("{other:?}"),
     }
-    assert_eq!(judge(provider("slack"), &[], &Headers::new(), body), Err(Reject::NoSecret));
+    assert_eq!(
+        judge(provider("slack"), &[], &Headers::new(), body),
+        Err(Reject::NoSecret)
+    );
 }
 
 /// A handshake as the provider sends it, and the answer it wants.
@@ -59,20 +77,43 @@ struct Asked {
 
 const HOOK: &str = "https://example.com/in/x";
 const KEY: &[&str] = &["whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE="];
-const JSON: &[(&str, &str)] = &[("content-type", "application/json"), ("x-content-type-options", "nosniff")];
-const TEXT: &[(&str, &str)] = &[("content-type", "text/plain"), ("x-content-type-options", "nosniff")];
+const JSON: &[(&str, &str)] = &[
+    ("content-type", "application/json"),
+    ("x-content-type-options", "nosniff"),
+];
+const TEXT: &[(&str, &str)] = &[
+    ("content-type", "text/plain"),
+    ("x-content-type-options", "nosniff"),
+];
 
 impl Asked {
     const fn of(provider: &'static str, body: &'static str, answer: &'static str) -> Self {
-        Self { provider, method: "POST", url: HOOK, headers: &[], body, secrets: KEY, wants: (200, JSON, answer) }
+        Self {
+            provider,
+            method: "POST",
+            url: HOOK,
+            headers: &[],
+            body,
+            secrets: KEY,
+            wants: (200, JSON, answer),
+        }
     }
 
     const fn get(provider: &'static str, url: &'static str) -> Self {
-        Self { method: "GET", url, ..Self::of(provider, "", "") }
+        Self {
+            method: "GET",
+            url,
+            ..Self::of(provider, "", "")
+        }
     }
 
     const fn head(provider: &'static str) -> Self {
-        Self { method: "HEAD", secrets: &[], ..Self::of(provider, "", "") }.empty(200)
+        Self {
+            method: "HEAD",
+            secrets: &[],
+            ..Self::of(provider, "", "")
+        }
+        .empty(200)
     }
 
     const fn with(self, headers: &'static [(&'static str, &'static str)]) -> Self {
@@ -84,28 +125,53 @@ impl Asked {
     }
 
     const fn json(self, answer: &'static str) -> Self {
-        Self { wants: (200, JSON, answer), ..self }
+        Self {
+            wants: (200, JSON, answer),
+            ..self
+        }
     }
 
     const fn text(self, answer: &'static str) -> Self {
-        Self { wants: (200, TEXT, answer), ..self }
+        Self {
+            wants: (200, TEXT, answer),
+            ..self
+        }
     }
 
     const fn empty(self, status: u16) -> Self {
-        Self { wants: (status, &[], ""), ..self }
+        Self {
+            wants: (status, &[], ""),
+            ..self
+        }
     }
 
     const fn echoes(self, headers: &'static [(&'static str, &'static str)]) -> Self {
-        Self { wants: (200, headers, ""), ..self }
+        Self {
+            wants: (200, headers, ""),
+            ..self
+        }
     }
 
     fn secrets_of_source(&self) -> Vec<Secret> {
-        self.secrets.iter().map(|secret| Secret::new(*secret).unwrap()).collect()
+        self.secrets
+            .iter()
+            .map(|secret| Secret::new(*secret).unwrap())
+            .collect()
     }
 
     fn verdict(&self, headers: &Headers) -> Result<Verdict, Reject> {
-        let request = Request { method: self.method, url: self.url, headers, body: self.body.as_bytes() };
-        verify(provider(self.provider), &request, &self.secrets_of_source(), NOW)
+        let request = Request {
+            method: self.method,
+            url: self.url,
+            headers,
+            body: self.body.as_bytes(),
+        };
+        verify(
+            provider(self.provider),
+            &request,
+            &self.secrets_of_source(),
+            NOW,
+        )
     }
 
     /// Verifies the handshake. It is sent unsigned if the provider allows that, and otherwise signed with the first
@@ -113,11 +179,25 @@ impl Asked {
     fn answered(&self) -> Result<Verdict, Reject> {
         let plain: Headers = self.headers.iter().copied().collect();
         let unsigned = self.verdict(&plain);
-        let (Err(_), Some(secret)) = (&unsigned, self.secrets_of_source().into_iter().next()) else { return unsigned };
+        let (Err(_), Some(secret)) = (&unsigned, self.secrets_of_source().into_iter().next())
+        else {
+            return unsigned;
+        };
         let (method, url, body) = (self.method, self.url, self.body.as_bytes());
-        let request = Unsigned { method, url, headers: &plain, body, id: "id-1", now: NOW };
+        let request = Unsigned {
+            method,
+            url,
+            headers: &plain,
+            body,
+            id: "id-1",
+            now: NOW,
+        };
         let mut headers = plain.clone();
-        headers.extend(sign(provider(self.provider), &request, &secret).unwrap().iter());
+        headers.extend(
+            sign(provider(self.provider), &request, &secret)
+                .unwrap()
+                .iter(),
+        );
         self.verdict(&headers)
     }
 }
@@ -193,12 +273,11 @@ const ASKED: &[Asked] = &[
 
 // The expected answers contain the HMAC-SHA256 of the challenge ("p-1" or "c-1") with the key "s". They were computed
 // with Python's `hmac` module.
-const ZOOM: &str =
-    r#"{"encryptedToken":"418ad378ba39abfc3bc5490d801b5b52a0aae88f781b79efaecc65effedaffe2","plainToken":"p-1"}"#;
-const SMARTCAR: &str = r#"{"challenge":"7324737e126c058a008cd0142e3d204b4b828b1aca1373e1d6a5e01ee4778213"}"#;
+const ZOOM: &str = r#"{"encryptedToken":"418ad378ba39abfc3bc5490d801b5b52a0aae88f781b79efaecc65effedaffe2","plainToken":"p-1"}"#;
+const SMARTCAR: &str =
+    r#"{"challenge":"7324737e126c058a008cd0142e3d204b4b828b1aca1373e1d6a5e01ee4778213"}"#;
 const CRC: &str = r#"{"response_token":"sha256=cyRzfhJsBYoAjNAULj0gS0uCixrKE3Ph1qXgHuR3ghM="}"#;
-const LINKEDIN: &str =
-    r#"{"challengeCode":"c-1","challengeResponse":"7324737e126c058a008cd0142e3d204b4b828b1aca1373e1d6a5e01ee4778213"}"#;
+const LINKEDIN: &str = r#"{"challengeCode":"c-1","challengeResponse":"7324737e126c058a008cd0142e3d204b4b828b1aca1373e1d6a5e01ee4778213"}"#;
 const GRID: &str = r#"[{"id":"1","eventType":"Microsoft.EventGrid.SubscriptionValidationEvent","data":{"validationCode":"512d38b6"}}]"#;
 
 #[test]
@@ -207,27 +286,49 @@ fn each_handshake_is_answered_to_the_letter() {
         let (status, headers, body) = asked.wants;
         match asked.answered() {
             Ok(Verdict::Handshake(reply)) => {
-                let sent: Vec<_> = reply.headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
+                let sent: Vec<_> = reply
+                    .headers
+                    .iter()
+                    .map(|(name, value)| (*name, value.as_str()))
+                    .collect();
                 let text = String::from_utf8(reply.body).unwrap();
-                assert_eq!((reply.status, &sent[..], text.as_str()), (status, headers, body), "{}", asked.provider);
+                assert_eq!(
+                    (reply.status, &sent[..], text.as_str()),
+                    (status, headers, body),
+                    "{}",
+                    asked.provider
+                );
             }
-            other => panic!("{} {} {}: {other:?}", asked.provider, asked.method, asked.url),
+            other => panic!(
+                "{} {} {}: {other:?}",
+                asked.provider, asked.method, asked.url
+            ),
         }
     }
 }
 
 #[test]
 fn both_pings_of_discord_are_answered_each_in_its_way() {
-    for (body, status, answer) in [(r#"{"type":1}"#, 200, r#"{"type":1}"#), (r#"{"type":0}"#, 204, "")] {
+    for (body, status, answer) in [
+        (r#"{"type":1}"#, 200, r#"{"type":1}"#),
+        (r#"{"type":0}"#, 204, ""),
+    ] {
         let discord = provider("discord");
         let secret = Secret::new(secret_for(discord, "right").unwrap()).unwrap();
         let headers = signed(discord, &secret, &[], body.as_bytes());
-        match judge(discord, std::slice::from_ref(&secret), &headers, body.as_bytes()) {
+        match judge(
+            discord,
+            std::slice::from_ref(&secret),
+            &headers,
+            body.as_bytes(),
+        ) {
             Ok(Verdict::Handshake(reply)) => {
                 assert_eq!((reply.status, &reply.body[..]), (status, answer.as_bytes()));
                 // Discord refuses an answer without a valid content type, even if it has no body.
                 assert!(
-                    reply.headers.contains(&("content-type", "application/json".to_owned())),
+                    reply
+                        .headers
+                        .contains(&("content-type", "application/json".to_owned())),
                     "{:?}",
                     reply.headers
                 );
@@ -241,23 +342,60 @@ fn both_pings_of_discord_are_answered_each_in_its_way() {
 #[test]
 fn a_handshake_with_a_wrong_token_signature_or_secret_is_refused() {
     let wrong: &[Asked] = &[
-        Asked::get("meta", "https://x.example/?hub.mode=subscribe&hub.challenge=1&hub.verify_token=no")
-            .secrets(&["verify:t"]),
-        Asked::get("strava", "https://x.example/?hub.mode=subscribe&hub.challenge=1&hub.verify_token=no")
-            .secrets(&["verify:t"]),
-        Asked::get("websub", "https://x.example/?hub.mode=subscribe&hub.challenge=1&hub.topic=no")
-            .secrets(&["verify:t"]),
+        Asked::get(
+            "meta",
+            "https://x.example/?hub.mode=subscribe&hub.challenge=1&hub.verify_token=no",
+        )
+        .secrets(&["verify:t"]),
+        Asked::get(
+            "strava",
+            "https://x.example/?hub.mode=subscribe&hub.challenge=1&hub.verify_token=no",
+        )
+        .secrets(&["verify:t"]),
+        Asked::get(
+            "websub",
+            "https://x.example/?hub.mode=subscribe&hub.challenge=1&hub.topic=no",
+        )
+        .secrets(&["verify:t"]),
         Asked::get("fitbit", "https://x.example/?verify=no").secrets(&["verify:t"]),
-        Asked::get("oura", "https://x.example/?verification_token=no&challenge=1").secrets(&["verify:t"]),
+        Asked::get(
+            "oura",
+            "https://x.example/?verification_token=no&challenge=1",
+        )
+        .secrets(&["verify:t"]),
         Asked::get("mailchimp", "https://example.com/in/x?token=no").secrets(&["t"]),
-        Asked::get("okta", HOOK).with(&[("authorization", "no"), ("x-okta-verification-challenge", "c")]),
-        Asked::get("x-twitter", "https://x.example/?crc_token=%7B%22a%22%3A1%7D").secrets(&["s"]),
-        Asked::of("slack", r#"{"type":"url_verification","challenge":"c"}"#, ""),
-        Asked::of("zoom", r#"{"event":"endpoint.url_validation","payload":{"plainToken":"p"}}"#, ""),
-        Asked { url: "https://example.com/in/x?code=no", ..Asked::of("azure-event-grid", GRID, "") }.secrets(&["s"]),
+        Asked::get("okta", HOOK).with(&[
+            ("authorization", "no"),
+            ("x-okta-verification-challenge", "c"),
+        ]),
+        Asked::get(
+            "x-twitter",
+            "https://x.example/?crc_token=%7B%22a%22%3A1%7D",
+        )
+        .secrets(&["s"]),
+        Asked::of(
+            "slack",
+            r#"{"type":"url_verification","challenge":"c"}"#,
+            "",
+        ),
+        Asked::of(
+            "zoom",
+            r#"{"event":"endpoint.url_validation","payload":{"plainToken":"p"}}"#,
+            "",
+        ),
+        Asked {
+            url: "https://example.com/in/x?code=no",
+            ..Asked::of("azure-event-grid", GRID, "")
+        }
+        .secrets(&["s"]),
     ];
     for asked in wrong {
         let headers: Headers = asked.headers.iter().copied().collect();
-        assert!(asked.verdict(&headers).is_err(), "{} {}", asked.provider, asked.url);
+        assert!(
+            asked.verdict(&headers).is_err(),
+            "{} {}",
+            asked.provider,
+            asked.url
+        );
     }
 }

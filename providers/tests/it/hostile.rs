@@ -1,6 +1,8 @@
 //! Tests verification with arbitrary requests.
 
-use hookgate_providers::{ALL, Events, Headers, Reject, Request, Secret, Unsigned, Verdict, sign, verify};
+use hookgate_providers::{
+    ALL, Events, Headers, Reject, Request, Secret, Unsigned, Verdict, sign, verify,
+};
 use proptest::prelude::*;
 
 const SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
@@ -23,7 +25,10 @@ fn name() -> impl Strategy<Value = String> {
         "x-slack-signature",
         "x-slack-request-timestamp",
     ];
-    prop_oneof![proptest::sample::select(known.to_vec()).prop_map(str::to_owned), "[a-z-]{0,12}"]
+    prop_oneof![
+        proptest::sample::select(known.to_vec()).prop_map(str::to_owned),
+        "[a-z-]{0,12}"
+    ]
 }
 
 /// Generates both plausible and malformed values.

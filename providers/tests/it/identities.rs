@@ -18,7 +18,8 @@ const BODY_HAS_A_TIME: &str = "aircall asana bitbucket-cloud braintree brevo cal
     recurly salesforce-mc-ens sinch-application strava viber vonage xero zoom";
 
 /// The id names something that happens only once to an object, such as a finished transcript or a delivered SMS.
-const HAPPENS_ONCE: &str = "assemblyai deepgram fal gong paystack plivo-v2 terraform-run-task vonage-sms x-twitter";
+const HAPPENS_ONCE: &str =
+    "assemblyai deepgram fal gong paystack plivo-v2 terraform-run-task vonage-sms x-twitter";
 
 /// An event whose id and body can both occur again in a later event.
 struct Recurring {
@@ -34,14 +35,26 @@ const INVOCATION: &str = "x-zendesk-webhook-invocation-id";
 const NONCE: &str = "x-plivo-signature-v3-nonce";
 
 const RECURRING: [Recurring; 14] = [
-    Recurring { provider: "make", body: r#"{"id":"7","event":"ticket","status":"open"}"#, told_by: None },
-    Recurring { provider: "make", body: r#"{"id":"7","object_id":7,"status":"open"}"#, told_by: None },
+    Recurring {
+        provider: "make",
+        body: r#"{"id":"7","event":"ticket","status":"open"}"#,
+        told_by: None,
+    },
+    Recurring {
+        provider: "make",
+        body: r#"{"id":"7","object_id":7,"status":"open"}"#,
+        told_by: None,
+    },
     Recurring {
         provider: "plivo-v3",
         body: "CallUUID=c&Event=Redirect&CallStatus=in-progress&Digits=1",
         told_by: Some(NONCE),
     },
-    Recurring { provider: "twilio", body: "CallSid=CA1&CallStatus=in-progress&Digits=1", told_by: None },
+    Recurring {
+        provider: "twilio",
+        body: "CallSid=CA1&CallStatus=in-progress&Digits=1",
+        told_by: None,
+    },
     Recurring {
         provider: "twilio",
         body: "CallSid=CA1&CallStatus=in-progress&Digits=1",
@@ -72,24 +85,62 @@ const RECURRING: [Recurring; 14] = [
         body: r#"{"triggerType":"collection_item_unpublished","payload":{"id":"i","collectionId":"c"}}"#,
         told_by: Some(SIGNED_TIME),
     },
-    Recurring { provider: "zapier", body: r#"{"id":"7","event":"ticket","status":"open"}"#, told_by: None },
-    Recurring { provider: "zapier", body: r#"{"id":"7","object_id":"7","status":"open"}"#, told_by: None },
-    Recurring { provider: "zendesk", body: r#"{"id":"4711","status":"open"}"#, told_by: Some(INVOCATION) },
-    Recurring { provider: "zendesk", body: r#"{"ticket":"4711","status":"open"}"#, told_by: Some(INVOCATION) },
+    Recurring {
+        provider: "zapier",
+        body: r#"{"id":"7","event":"ticket","status":"open"}"#,
+        told_by: None,
+    },
+    Recurring {
+        provider: "zapier",
+        body: r#"{"id":"7","object_id":"7","status":"open"}"#,
+        told_by: None,
+    },
+    Recurring {
+        provider: "zendesk",
+        body: r#"{"id":"4711","status":"open"}"#,
+        told_by: Some(INVOCATION),
+    },
+    Recurring {
+        provider: "zendesk",
+        body: r#"{"ticket":"4711","status":"open"}"#,
+        told_by: Some(INVOCATION),
+    },
 ];
 
 /// Whether the gateway takes `later` for a copy of `first`.
 fn is_copy(first: &Event, later: &Event) -> bool {
-    first.dedup_key.is_some() && (&first.dedup_key, first.fingerprint) == (&later.dedup_key, later.fingerprint)
+    first.dedup_key.is_some()
+        && (&first.dedup_key, first.fingerprint) == (&later.dedup_key, later.fingerprint)
 }
 
 /// The event of a request that is signed at `at`.
 fn sent(name: &str, header: Option<(&str, &str)>, body: &str, at: i64) -> Event {
     let provider = find(name).unwrap();
-    let content_type = if body.starts_with('{') { "application/json" } else { "application/x-www-form-urlencoded" };
-    let headers: Headers = [("content-type", content_type)].into_iter().chain(header).collect();
-    let signed = Signed::at(provider, &provider.samples[0], "right", headers, body.into(), at).unwrap();
-    event(signed.judge(&signed.headers, &signed.body, std::slice::from_ref(&signed.secret), at)).unwrap()
+    let content_type = if body.starts_with('{') {
+        "application/json"
+    } else {
+        "application/x-www-form-urlencoded"
+    };
+    let headers: Headers = [("content-type", content_type)]
+        .into_iter()
+        .chain(header)
+        .collect();
+    let signed = Signed::at(
+        provider,
+        &provider.samples[0],
+        "right",
+        headers,
+        body.into(),
+        at,
+    )
+    .unwrap();
+    event(signed.judge(
+        &signed.headers,
+        &signed.body,
+        std::slice::from_ref(&signed.secret),
+        at,
+    ))
+    .unwrap()
 }
 
 fn may_share_ids(provider: &Provider) -> bool {
@@ -101,18 +152,36 @@ fn each_provider_whose_ids_may_be_shared_has_one_reason_why_its_events_are_told_
     let mut recurring = RECURRING.map(|case| case.provider).to_vec();
     recurring.dedup();
     let reasons = [NEW_FOR_EACH_EVENT, BODY_HAS_A_TIME, HAPPENS_ONCE];
-    let mut listed: Vec<_> = reasons.iter().flat_map(|names| names.split_whitespace()).chain(recurring).collect();
+    let mut listed: Vec<_> = reasons
+        .iter()
+        .flat_map(|names| names.split_whitespace())
+        .chain(recurring)
+        .collect();
     listed.sort_unstable();
-    let sharing: Vec<_> = ALL.iter().filter(|provider| may_share_ids(provider)).map(|provider| provider.name).collect();
-    assert_eq!(listed, sharing, "add the provider to one list in this file; `src/identity.rs` has the rule");
+    let sharing: Vec<_> = ALL
+        .iter()
+        .filter(|provider| may_share_ids(provider))
+        .map(|provider| provider.name)
+        .collect();
+    assert_eq!(
+        listed, sharing,
+        "add the provider to one list in this file; `src/identity.rs` has the rule"
+    );
 }
 
 #[test]
 fn a_time_that_tells_events_apart_is_part_of_what_is_compared() {
-    for provider in BODY_HAS_A_TIME.split_whitespace().map(|name| find(name).unwrap()) {
+    for provider in BODY_HAS_A_TIME
+        .split_whitespace()
+        .map(|name| find(name).unwrap())
+    {
         for version in provider.version.iter().map(ToString::to_string) {
             let is_left_out = |pointer: &&str| version.starts_with(&format!("json:{pointer}"));
-            assert!(!provider.volatile.iter().any(is_left_out), "{}: {version}", provider.name);
+            assert!(
+                !provider.volatile.iter().any(is_left_out),
+                "{}: {version}",
+                provider.name
+            );
         }
     }
 }
@@ -120,12 +189,22 @@ fn a_time_that_tells_events_apart_is_part_of_what_is_compared() {
 #[test]
 fn a_later_event_with_the_id_and_body_of_an_earlier_one_is_no_copy() {
     let mut lost = Vec::new();
-    for Recurring { provider, body, told_by } in RECURRING {
+    for Recurring {
+        provider,
+        body,
+        told_by,
+    } in RECURRING
+    {
         let occasion = |number, at| {
-            let header = told_by.filter(|name| *name != SIGNED_TIME).map(|name| (name, number));
+            let header = told_by
+                .filter(|name| *name != SIGNED_TIME)
+                .map(|name| (name, number));
             sent(provider, header, body, at)
         };
-        if is_copy(&occasion("8350205582", NOW), &occasion("8350205584", NOW + 240)) {
+        if is_copy(
+            &occasion("8350205582", NOW),
+            &occasion("8350205584", NOW + 240),
+        ) {
             lost.push((provider, body));
         }
     }
@@ -134,11 +213,23 @@ fn a_later_event_with_the_id_and_body_of_an_earlier_one_is_no_copy() {
 
 #[test]
 fn a_retry_of_such_an_event_is_a_copy_if_the_request_shows_it() {
-    for Recurring { provider, body, told_by } in RECURRING {
+    for Recurring {
+        provider,
+        body,
+        told_by,
+    } in RECURRING
+    {
         let Some(name) = told_by else { continue };
-        let (header, later) = if name == SIGNED_TIME { (None, NOW) } else { (Some((name, "8350205582")), NOW + 60) };
+        let (header, later) = if name == SIGNED_TIME {
+            (None, NOW)
+        } else {
+            (Some((name, "8350205582")), NOW + 60)
+        };
         assert!(
-            is_copy(&sent(provider, header, body, NOW), &sent(provider, header, body, later)),
+            is_copy(
+                &sent(provider, header, body, NOW),
+                &sent(provider, header, body, later)
+            ),
             "{provider}: {body}"
         );
     }
@@ -149,18 +240,67 @@ fn a_retry_of_such_an_event_is_a_copy_if_the_request_shows_it() {
 fn events_that_cannot_recur_keep_their_keys() {
     for (provider, header, body, key) in [
         ("make", None, r#"{"id":"e1","object_id":"7"}"#, "e1"),
-        ("plivo-v3", Some((NONCE, "1")), "CallUUID=c&Event=Hangup&CallStatus=completed", "c/Hangup/completed"),
-        ("twilio", None, "CallSid=CA1&CallStatus=completed", "completed/CA1"),
-        ("twilio", None, "CallSid=CA1&CallStatus=in-progress&SequenceNumber=2", "in-progress/CA1"),
-        ("webex", None, r#"{"event":"created","data":{"id":"m"}}"#, "created/m"),
-        ("webex", None, r#"{"event":"updated","data":{"id":"m","updated":"2026-01-01T00:00:00Z"}}"#, "updated/m"),
-        ("webflow", None, r#"{"triggerType":"form_submission","payload":{"id":"s"}}"#, "s"),
-        ("webflow", None, r#"{"triggerType":"collection_item_changed","payload":{"id":"i","lastUpdated":"1"}}"#, "i"),
-        ("webflow", None, r#"{"triggerType":"ecomm_new_order","payload":{"orderId":"o"}}"#, "ecomm_new_order/o"),
+        (
+            "plivo-v3",
+            Some((NONCE, "1")),
+            "CallUUID=c&Event=Hangup&CallStatus=completed",
+            "c/Hangup/completed",
+        ),
+        (
+            "twilio",
+            None,
+            "CallSid=CA1&CallStatus=completed",
+            "completed/CA1",
+        ),
+        (
+            "twilio",
+            None,
+            "CallSid=CA1&CallStatus=in-progress&SequenceNumber=2",
+            "in-progress/CA1",
+        ),
+        (
+            "webex",
+            None,
+            r#"{"event":"created","data":{"id":"m"}}"#,
+            "created/m",
+        ),
+        (
+            "webex",
+            None,
+            r#"{"event":"updated","data":{"id":"m","updated":"2026-01-01T00:00:00Z"}}"#,
+            "updated/m",
+        ),
+        (
+            "webflow",
+            None,
+            r#"{"triggerType":"form_submission","payload":{"id":"s"}}"#,
+            "s",
+        ),
+        (
+            "webflow",
+            None,
+            r#"{"triggerType":"collection_item_changed","payload":{"id":"i","lastUpdated":"1"}}"#,
+            "i",
+        ),
+        (
+            "webflow",
+            None,
+            r#"{"triggerType":"ecomm_new_order","payload":{"orderId":"o"}}"#,
+            "ecomm_new_order/o",
+        ),
         ("zapier", None, r#"{"id":"e1","object_id":"7"}"#, "e1"),
-        ("zendesk", Some((INVOCATION, "1")), r#"{"id":"e1","type":"zen:event-type:user.created"}"#, "e1"),
+        (
+            "zendesk",
+            Some((INVOCATION, "1")),
+            r#"{"id":"e1","type":"zen:event-type:user.created"}"#,
+            "e1",
+        ),
     ] {
-        assert_eq!(sent(provider, header, body, NOW).dedup_key.as_deref(), Some(key), "{provider}: {body}");
+        assert_eq!(
+            sent(provider, header, body, NOW).dedup_key.as_deref(),
+            Some(key),
+            "{provider}: {body}"
+        );
     }
 }
 
@@ -168,9 +308,27 @@ fn events_that_cannot_recur_keep_their_keys() {
 fn a_sample_that_is_signed_again_later_is_a_copy_if_it_has_an_id_and_otherwise_runs() {
     for signed in Signed::every() {
         let (headers, body) = signed.sample.render(ID, NOW);
-        let again = Signed::at(signed.provider, signed.sample, "right", headers, body, NOW + 5).unwrap();
+        let again = Signed::at(
+            signed.provider,
+            signed.sample,
+            "right",
+            headers,
+            body,
+            NOW + 5,
+        )
+        .unwrap();
         let first = event(signed.judge_headers(&signed.headers)).unwrap();
-        let again = event(again.judge(&again.headers, &again.body, std::slice::from_ref(&again.secret), NOW + 5));
-        assert_eq!(is_copy(&first, &again.unwrap()), first.delivery_id.is_some(), "{}", signed.name());
+        let again = event(again.judge(
+            &again.headers,
+            &again.body,
+            std::slice::from_ref(&again.secret),
+            NOW + 5,
+        ));
+        assert_eq!(
+            is_copy(&first, &again.unwrap()),
+            first.delivery_id.is_some(),
+            "{}",
+            signed.name()
+        );
     }
 }

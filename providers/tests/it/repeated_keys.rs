@@ -6,7 +6,9 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use hmac::{Hmac, KeyInit, Mac};
 use hookgate_providers::scheme::jwt::TokenPlace;
 use hookgate_providers::scheme::{Jwt, Scheme, Token};
-use hookgate_providers::{Events, Headers, Locate, Provider, Reject, Request, Secret, Verdict, Verified, find, verify};
+use hookgate_providers::{
+    Events, Headers, Locate, Provider, Reject, Request, Secret, Verdict, Verified, find, verify,
+};
 use sha2::Sha256;
 
 use crate::request::{event, judge, provider, signed};
@@ -23,7 +25,12 @@ const TOKEN: Provider = Provider {
 
 fn taken(provider: &Provider, body: &str) -> Result<Verified, Reject> {
     let headers: Headers = [("authorization", "token")].into_iter().collect();
-    let request = Request { method: "POST", url: "https://example.com", headers: &headers, body: body.as_bytes() };
+    let request = Request {
+        method: "POST",
+        url: "https://example.com",
+        headers: &headers,
+        body: body.as_bytes(),
+    };
     match verify(provider, &request, &[Secret::new("token").unwrap()], NOW)? {
         Verdict::Delivery(verified) => Ok(verified),
         other => panic!("{other:?}"),
@@ -41,27 +48,55 @@ fn located_values_are_the_last() {
     let body = r#"{"id":"1","version":1,"data":{"type":"a","type":"b"},"account":"x","data":{"type":"c"},"id":"2","account":"y","version":2}"#;
     let verified = taken(&TOKEN, body).unwrap();
     let event = &verified.events()[0];
-    let found = [&event.delivery_id, &event.event_type, &event.ordering_key].map(|text| text.as_deref().unwrap());
+    let found = [&event.delivery_id, &event.event_type, &event.ordering_key]
+        .map(|text| text.as_deref().unwrap());
     assert_eq!((found, event.version), (["2", "c", "y"], Some(2)));
     let shadowed = taken(&TOKEN, r#"{"data":{"type":"a"},"data":null}"#).unwrap();
-    assert_eq!(shadowed.events()[0].event_type, None, "nothing is taken from an object that does not count");
+    assert_eq!(
+        shadowed.events()[0].event_type,
+        None,
+        "nothing is taken from an object that does not count"
+    );
 }
 
 #[test]
 fn a_batch_is_the_last_array_and_its_elements_follow_the_rule_too() {
-    let provider = Provider { events: Events::Each("/events"), ..TOKEN };
-    let verified = taken(&provider, r#"{"events":[{"id":1},{"id":2}],"events":[{"id":3,"id":4}]}"#).unwrap();
-    let ids: Vec<_> = verified.events().iter().map(|event| event.delivery_id.as_deref()).collect();
+    let provider = Provider {
+        events: Events::Each("/events"),
+        ..TOKEN
+    };
+    let verified = taken(
+        &provider,
+        r#"{"events":[{"id":1},{"id":2}],"events":[{"id":3,"id":4}]}"#,
+    )
+    .unwrap();
+    let ids: Vec<_> = verified
+        .events()
+        .iter()
+        .map(|event| event.delivery_id.as_deref())
+        .collect();
     assert_eq!(ids, [Some("4")]);
     let whole = taken(&provider, r#"{"events":[{"id":1}],"events":7,"id":5}"#).unwrap();
-    assert_eq!((whole.events().len(), whole.events()[0].delivery_id.as_deref()), (1, Some("5")));
+    assert_eq!(
+        (
+            whole.events().len(),
+            whole.events()[0].delivery_id.as_deref()
+        ),
+        (1, Some("5"))
+    );
 }
 
 #[test]
 fn a_fingerprint_without_what_is_volatile_is_of_the_last() {
-    let provider = Provider { volatile: &["/attempt"], ..TOKEN };
+    let provider = Provider {
+        volatile: &["/attempt"],
+        ..TOKEN
+    };
     let print = |body: &str| taken(&provider, body).unwrap().events()[0].fingerprint;
-    assert_eq!(print(r#"{"attempt":1,"a":1,"attempt":2,"a":2}"#), print(r#"{"a":2}"#));
+    assert_eq!(
+        print(r#"{"attempt":1,"a":1,"attempt":2,"a":2}"#),
+        print(r#"{"a":2}"#)
+    );
     assert_ne!(print(r#"{"a":1,"a":2}"#), print(r#"{"a":1}"#));
 }
 
@@ -70,7 +105,12 @@ fn a_handshake_is_recognised_by_the_last_and_answered_with_the_last() {
     let slack = provider("slack");
     let secret = Secret::new("s3cret").unwrap();
     let body = br#"{"type":"event_callback","challenge":"one","type":"url_verification","challenge":"two"}"#;
-    match judge(slack, std::slice::from_ref(&secret), &signed(slack, &secret, &[], body), body) {
+    match judge(
+        slack,
+        std::slice::from_ref(&secret),
+        &signed(slack, &secret, &[], body),
+        body,
+    ) {
         Ok(Verdict::Handshake(reply)) => {
             let text = String::from_utf8(reply.body).unwrap();
             assert!(text.contains("two") && !text.contains("one"), "{text}");
@@ -78,12 +118,20 @@ fn a_handshake_is_recognised_by_the_last_and_answered_with_the_last() {
         other => panic!("{other:?}"),
     }
     let body = br#"{"type":"url_verification","challenge":"one","type":"event_callback"}"#;
-    event(judge(slack, std::slice::from_ref(&secret), &signed(slack, &secret, &[], body), body));
+    event(judge(
+        slack,
+        std::slice::from_ref(&secret),
+        &signed(slack, &secret, &[], body),
+        body,
+    ));
 }
 
 #[test]
 fn a_token_in_the_body_must_not_be_repeated() {
-    let provider = Provider { scheme: Scheme::Token(Token::at(Locate::Json("/a/token"))), ..TOKEN };
+    let provider = Provider {
+        scheme: Scheme::Token(Token::at(Locate::Json("/a/token"))),
+        ..TOKEN
+    };
     assert!(taken(&provider, r#"{"a":{"token":"token"},"b":1,"b":2}"#).is_ok());
     for body in [
         r#"{"a":{"token":"x","token":"token"}}"#,
@@ -91,7 +139,11 @@ fn a_token_in_the_body_must_not_be_repeated() {
         r#"{"a":{},"a":{"token":"token"}}"#,
         r#"{"a":{"token":"x","\u0074oken":"token"}}"#,
     ] {
-        assert_eq!(taken(&provider, body).unwrap_err(), Reject::SignatureMalformed, "{body}");
+        assert_eq!(
+            taken(&provider, body).unwrap_err(),
+            Reject::SignatureMalformed,
+            "{body}"
+        );
     }
 }
 
@@ -103,12 +155,21 @@ fn what_is_signed_in_the_body_must_not_be_repeated() {
     let judge = |inner: &str| {
         let body = format!("{{\"signature\":{{{inner}}},\"event-data\":{{\"id\":\"1\"}}}}");
         let headers: Headers = [("content-type", "application/json")].into_iter().collect();
-        let request = Request { method: "POST", url: "", headers: &headers, body: body.as_bytes() };
+        let request = Request {
+            method: "POST",
+            url: "",
+            headers: &headers,
+            body: body.as_bytes(),
+        };
         verify(mailgun, &request, std::slice::from_ref(&secret), NOW)
     };
     let right = format!(r#""token":"tok","timestamp":"{NOW}","signature":"{signature}""#);
     assert!(judge(&right).is_ok());
-    for repeated in [r#""token":"x","#, r#""timestamp":"1","#, r#""signature":"00","#] {
+    for repeated in [
+        r#""token":"x","#,
+        r#""timestamp":"1","#,
+        r#""signature":"00","#,
+    ] {
         assert!(judge(&format!("{repeated}{right}")).is_err(), "{repeated}");
     }
 }
@@ -122,24 +183,52 @@ fn adyens_signed_fields_must_not_be_repeated() {
             r#"{{{more}"pspReference":"P1","merchantAccountCode":"M","merchantReference":"r","amount":{{"value":5,"currency":"EUR"}},"eventCode":"AUTHORISATION","success":"true","additionalData":{{"hmacSignature":"{signature}"}}}}"#
         );
         let body = format!(r#"{{"notificationItems":[{{"NotificationRequestItem":{item}}}]}}"#);
-        let request = Request { method: "POST", url: "", headers: &Headers::new(), body: body.as_bytes() };
-        verify(adyen, &request, &[Secret::new("ab".repeat(32)).unwrap()], NOW)
+        let request = Request {
+            method: "POST",
+            url: "",
+            headers: &Headers::new(),
+            body: body.as_bytes(),
+        };
+        verify(
+            adyen,
+            &request,
+            &[Secret::new("ab".repeat(32)).unwrap()],
+            NOW,
+        )
     };
     assert!(judge("").is_ok());
-    for repeated in [r#""pspReference":"P2","#, r#""success":"false","#, r#""amount":{"value":1,"currency":"EUR"},"#] {
+    for repeated in [
+        r#""pspReference":"P2","#,
+        r#""success":"false","#,
+        r#""amount":{"value":1,"currency":"EUR"},"#,
+    ] {
         assert!(judge(repeated).is_err(), "{repeated}");
     }
 }
 
 #[test]
 fn of_a_tokens_claims_the_last_counts_and_its_header_names_one_algorithm() {
-    let provider = Provider { scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::Body)), ..TOKEN };
+    let provider = Provider {
+        scheme: Scheme::Jwt(Jwt::hs256(TokenPlace::Body)),
+        ..TOKEN
+    };
     let judge = |header: &str, claims: &str| {
         let encode = |text: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(text);
-        let signed = format!("{}.{}", encode(header.as_bytes()), encode(claims.as_bytes()));
-        taken(&provider, &format!("{signed}.{}", encode(&mac(b"token", &signed))))
+        let signed = format!(
+            "{}.{}",
+            encode(header.as_bytes()),
+            encode(claims.as_bytes())
+        );
+        taken(
+            &provider,
+            &format!("{signed}.{}", encode(&mac(b"token", &signed))),
+        )
     };
-    let verified = judge(r#"{"alg":"HS256"}"#, r#"{"id":"1","exp":1,"exp":9999999999,"id":"2"}"#).unwrap();
+    let verified = judge(
+        r#"{"alg":"HS256"}"#,
+        r#"{"id":"1","exp":1,"exp":9999999999,"id":"2"}"#,
+    )
+    .unwrap();
     assert_eq!(verified.events()[0].delivery_id.as_deref(), Some("2"));
     let late = judge(r#"{"alg":"HS256"}"#, r#"{"exp":9999999999,"exp":1}"#);
     assert_eq!(late.unwrap_err(), Reject::TimestampTooOld);
@@ -151,7 +240,12 @@ fn vonage_sms_parameters_must_not_be_repeated_in_json() {
     let sig = hex::encode(mac(b"s3cret", &format!("&text=hello&timestamp={NOW}")));
     let judge = |more: &str| {
         let body = format!(r#"{{{more}"text":"hello","timestamp":{NOW},"sig":"{sig}"}}"#);
-        judge(provider("vonage-sms"), &[Secret::new("s3cret").unwrap()], &Headers::new(), body.as_bytes())
+        judge(
+            provider("vonage-sms"),
+            &[Secret::new("s3cret").unwrap()],
+            &Headers::new(),
+            body.as_bytes(),
+        )
     };
     assert!(judge("").is_ok());
     assert_eq!(judge(r#""text":"forged","#), Err(Reject::HeaderRepeated));

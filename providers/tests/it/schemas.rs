@@ -25,15 +25,22 @@ impl Outline<'_> {
             Some(start) => self.name.starts_with(start),
             None => self.name == *pattern,
         };
-        let (pattern, label) =
-            lines.iter().find_map(|(patterns, label)| Some((patterns.split(' ').find(matches)?, *label))).unwrap();
+        let (pattern, label) = lines
+            .iter()
+            .find_map(|(patterns, label)| Some((patterns.split(' ').find(matches)?, *label)))
+            .unwrap();
 
         let resource = pattern.trim_end_matches(['*', '.', '_']);
         let has = |flag: &str| label.split(' ').any(|word| word == flag);
         let pointers = label.split(' ').filter(|word| word.starts_with('/'));
-        let ids: Vec<String> = pointers.map(|pointer| pointer.replace("{}", resource)).collect();
+        let ids: Vec<String> = pointers
+            .map(|pointer| pointer.replace("{}", resource))
+            .collect();
         let lacks_id = has("optional") && ids.iter().any(|id| self.body.pointer(id).is_none());
-        Label { ids: (!has("none") && !lacks_id).then_some(ids), has_version: !has("unversioned") }
+        Label {
+            ids: (!has("none") && !lacks_id).then_some(ids),
+            has_version: !has("unversioned"),
+        }
     }
 
     /// The object of this event at `second`. Ids are 1, except where `is_changed` accepts their pointer.
@@ -64,9 +71,15 @@ impl Outline<'_> {
             }
         }
 
-        let newer = self.object(2, &|pointer| !ids.iter().any(|id| id == pointer)).unwrap();
+        let newer = self
+            .object(2, &|pointer| !ids.iter().any(|id| id == pointer))
+            .unwrap();
         if newer.key() != older.key() {
-            return Err(format!("one object has the keys {} and {}", older.key(), newer.key()));
+            return Err(format!(
+                "one object has the keys {} and {}",
+                older.key(),
+                newer.key()
+            ));
         }
         match (older.version, newer.version) {
             (Some(older), Some(newer)) if label.has_version && older < newer => Ok(()),
@@ -105,12 +118,22 @@ fn every_event_type_keeps_different_objects_apart_and_orders_the_states_of_one()
     let (mut checked, mut failures) = (0, Vec::new());
     for section in include_str!("../schemas/objects.txt").split("\n[").skip(1) {
         let (provider, labels) = section.split_once(']').unwrap();
-        let labels: Vec<(&str, &str)> = labels.lines().filter_map(|line| line.split_once(" =")).collect();
-        let file = format!("{}/tests/schemas/{provider}.tsv", env!("CARGO_MANIFEST_DIR"));
+        let labels: Vec<(&str, &str)> = labels
+            .lines()
+            .filter_map(|line| line.split_once(" ="))
+            .collect();
+        let file = format!(
+            "{}/tests/schemas/{provider}.tsv",
+            env!("CARGO_MANIFEST_DIR")
+        );
 
         for line in std::fs::read_to_string(file).unwrap().lines() {
             let (name, body) = line.split_once('\t').unwrap();
-            let outline = Outline { provider, name, body: serde_json::from_str(body).unwrap() };
+            let outline = Outline {
+                provider,
+                name,
+                body: serde_json::from_str(body).unwrap(),
+            };
             if let Err(why) = outline.check(&outline.label(&labels)) {
                 failures.push(format!("{provider} {name}: {why}"));
             }

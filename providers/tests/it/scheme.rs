@@ -1,6 +1,8 @@
 //! The properties of a provider's scheme that the tests need.
 
-use hookgate_providers::scheme::{Algorithm, Encoding, Jwt, Listing, Scheme, jwt::Signer, jwt::TokenPlace};
+use hookgate_providers::scheme::{
+    Algorithm, Encoding, Jwt, Listing, Scheme, jwt::Signer, jwt::TokenPlace,
+};
 
 use crate::signed::Signed;
 
@@ -17,10 +19,15 @@ impl Signed {
         match self.first_scheme() {
             Scheme::Signed(signed) => {
                 let timestamp = signed.timestamp?;
-                Some((timestamp.tolerance_s.into(), timestamp.tolerance_s.max(timestamp.ahead_s).into()))
+                Some((
+                    timestamp.tolerance_s.into(),
+                    timestamp.tolerance_s.max(timestamp.ahead_s).into(),
+                ))
             }
             Scheme::PayPal => Some((3 * 86_400, 3 * 86_400)),
-            Scheme::StandardWebhooks(scheme) => Some((scheme.tolerance_s.into(), scheme.tolerance_s.into())),
+            Scheme::StandardWebhooks(scheme) => {
+                Some((scheme.tolerance_s.into(), scheme.tolerance_s.into()))
+            }
             _ => None,
         }
     }
@@ -30,9 +37,10 @@ impl Signed {
     pub(crate) fn takes_any_case(&self) -> bool {
         match self.first_scheme() {
             Scheme::Signed(signed) => signed.encoding == Encoding::HexAnyCase,
-            Scheme::Jwt(Jwt { at: TokenPlace::Header(_, prefix) | TokenPlace::HeaderOptional(_, prefix), .. }) => {
-                !prefix.is_empty()
-            }
+            Scheme::Jwt(Jwt {
+                at: TokenPlace::Header(_, prefix) | TokenPlace::HeaderOptional(_, prefix),
+                ..
+            }) => !prefix.is_empty(),
             scheme => matches!(scheme, Scheme::Basic),
         }
     }

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex};
 
 use hookgate_providers::{
-    ALL, Event, Headers, Provider, Reject, Request, Sample, Secret, SignError, Unsigned, Verdict, sign, verify,
+    ALL, Event, Headers, Provider, Reject, Request, Sample, Secret, SignError, Unsigned, Verdict,
+    sign, verify,
 };
 
 use crate::{secrets, sweep};
@@ -27,23 +28,38 @@ impl Signed {
     /// Returns signed samples for every provider whose requests the tests can sign.
     pub(crate) fn every() -> &'static [Self] {
         static EVERY: LazyLock<Vec<Signed>> = LazyLock::new(|| {
-            let samples =
-                ALL.iter().flat_map(|provider| provider.samples.iter().map(move |sample| (*provider, sample)));
-            samples.filter_map(|(provider, sample)| Signed::new(provider, sample, "right")).collect()
+            let samples = ALL.iter().flat_map(|provider| {
+                provider
+                    .samples
+                    .iter()
+                    .map(move |sample| (*provider, sample))
+            });
+            samples
+                .filter_map(|(provider, sample)| Signed::new(provider, sample, "right"))
+                .collect()
         });
         &EVERY
     }
 
     /// The samples for a slow test: the first of each provider, or all in an exhaustive run.
     pub(crate) fn swept() -> impl Iterator<Item = &'static Self> {
-        Self::every().iter().filter(|signed| sweep::is_exhaustive() || signed.is_first())
+        Self::every()
+            .iter()
+            .filter(|signed| sweep::is_exhaustive() || signed.is_first())
     }
 
     pub(crate) fn is_first(&self) -> bool {
-        self.provider.samples.first().is_some_and(|first| first.event == self.sample.event)
+        self.provider
+            .samples
+            .first()
+            .is_some_and(|first| first.event == self.sample.event)
     }
 
-    pub(crate) fn new(provider: &'static Provider, sample: &'static Sample, seed: &str) -> Option<Self> {
+    pub(crate) fn new(
+        provider: &'static Provider,
+        sample: &'static Sample,
+        seed: &str,
+    ) -> Option<Self> {
         let (headers, body) = sample.render(ID, NOW);
         Self::of(provider, sample, seed, headers, body)
     }
@@ -71,18 +87,40 @@ impl Signed {
     ) -> Option<Self> {
         let text = secret_for(provider, seed)?;
         let secret = Secret::new(text.as_str()).unwrap();
-        let body = String::from_utf8(body).unwrap().replace("{{secret}}", &text).into_bytes();
+        let body = String::from_utf8(body)
+            .unwrap()
+            .replace("{{secret}}", &text)
+            .into_bytes();
         let query: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
         // The provider `token` is tested with its header, for which a token in the URL would stand in.
-        let name = if provider.is_plain_token() { "other" } else { "token" };
+        let name = if provider.is_plain_token() {
+            "other"
+        } else {
+            "token"
+        };
         let url = format!("https://hooks.example.com/in/source?{name}={query}&code={query}");
-        let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: &body, id: ID, now };
+        let unsigned = Unsigned {
+            method: "POST",
+            url: &url,
+            headers: &headers,
+            body: &body,
+            id: ID,
+            now,
+        };
         let added = match sign(provider, &unsigned, &secret) {
             Err(SignError::NotSignable) => return None,
             signed => signed.unwrap_or_else(|error| panic!("{}: {error}", provider.name)),
         };
         headers.extend(added.iter());
-        Some(Self { provider, sample, secret, url, added, headers, body })
+        Some(Self {
+            provider,
+            sample,
+            secret,
+            url,
+            added,
+            headers,
+            body,
+        })
     }
 
     pub(crate) fn judge(
@@ -92,7 +130,17 @@ impl Signed {
         secrets: &[Secret],
         now: i64,
     ) -> Result<Verdict, Reject> {
-        verify(self.provider, &Request { method: "POST", url: &self.url, headers, body }, secrets, now)
+        verify(
+            self.provider,
+            &Request {
+                method: "POST",
+                url: &self.url,
+                headers,
+                body,
+            },
+            secrets,
+            now,
+        )
     }
 
     pub(crate) fn judge_headers(&self, headers: &Headers) -> Result<Verdict, Reject> {
@@ -106,7 +154,11 @@ impl Signed {
     /// Returns a copy of the headers with `name` set to `value`, or removed if `value` is `None`.
     pub(crate) fn with(&self, name: &str, value: Option<&[u8]>) -> Headers {
         let lines = self.headers.iter().filter_map(|(other, old)| {
-            if other == name { value.map(|value| (other, value)) } else { Some((other, old)) }
+            if other == name {
+                value.map(|value| (other, value))
+            } else {
+                Some((other, old))
+            }
         });
         lines.collect()
     }
@@ -145,7 +197,10 @@ pub(crate) fn secret_for(provider: &Provider, seed: &str) -> Option<String> {
     static KNOWN: LazyLock<Mutex<Secrets>> = LazyLock::new(Mutex::default);
 
     let mut known = KNOWN.lock().unwrap();
-    known.entry((provider.name, seed.to_owned())).or_insert_with(|| secrets::secret_for(provider, seed)).clone()
+    known
+        .entry((provider.name, seed.to_owned()))
+        .or_insert_with(|| secrets::secret_for(provider, seed))
+        .clone()
 }
 
 /// Generates a test secret in this provider's format from `seed`.

@@ -6,7 +6,11 @@ pub(crate) fn is_exhaustive() -> bool {
 }
 
 /// One in `step` of the cases, or all in an exhaustive run. Consecutive rounds get different cases.
-pub(crate) fn share<T>(cases: impl IntoIterator<Item = T>, step: usize, round: usize) -> impl Iterator<Item = T> {
+pub(crate) fn share<T>(
+    cases: impl IntoIterator<Item = T>,
+    step: usize,
+    round: usize,
+) -> impl Iterator<Item = T> {
     let step = if is_exhaustive() { 1 } else { step };
     cases.into_iter().skip(round % step).step_by(step)
 }

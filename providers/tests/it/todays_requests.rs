@@ -4,7 +4,9 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
-use hookgate_providers::{Event, Headers, Reject, Request, Secret, Unsigned, Verdict, find, sign, verify};
+use hookgate_providers::{
+    Event, Headers, Reject, Request, Secret, Unsigned, Verdict, find, sign, verify,
+};
 
 use crate::facts::{event, event_of};
 use crate::signed::NOW;
@@ -15,11 +17,24 @@ const RSA: &str = include_str!("../keys/rsa_1.pem");
 
 fn judge(name: &str, secrets: &[&str], headers: &Headers, body: &str) -> Result<Verdict, Reject> {
     let provider = find(name).unwrap();
-    let secrets: Vec<_> = secrets.iter().map(|secret| Secret::new(secret.trim()).unwrap()).collect();
+    let secrets: Vec<_> = secrets
+        .iter()
+        .map(|secret| Secret::new(secret.trim()).unwrap())
+        .collect();
     for secret in &secrets {
         assert_eq!(provider.check_secret(secret), Ok(()), "{name}");
     }
-    verify(provider, &Request { method: "POST", url: URL, headers, body: body.as_bytes() }, &secrets, NOW)
+    verify(
+        provider,
+        &Request {
+            method: "POST",
+            url: URL,
+            headers,
+            body: body.as_bytes(),
+        },
+        &secrets,
+        NOW,
+    )
 }
 
 fn events(verdict: Result<Verdict, Reject>) -> Vec<Event> {
@@ -30,7 +45,12 @@ fn events(verdict: Result<Verdict, Reject>) -> Vec<Event> {
 }
 
 fn mac(key: &[u8], text: &str) -> Vec<u8> {
-    Hmac::<sha2::Sha256>::new_from_slice(key).unwrap().chain_update(text).finalize().into_bytes().to_vec()
+    Hmac::<sha2::Sha256>::new_from_slice(key)
+        .unwrap()
+        .chain_update(text)
+        .finalize()
+        .into_bytes()
+        .to_vec()
 }
 
 fn header(name: &str, value: &str) -> Headers {
@@ -38,32 +58,68 @@ fn header(name: &str, value: &str) -> Headers {
 }
 
 fn standard(key: &[u8], body: &str) -> Headers {
-    let signature = format!("v1,{}", BASE64_STANDARD.encode(mac(key, &format!("m1.{NOW}.{body}"))));
-    [("webhook-id", "m1"), ("webhook-timestamp", &NOW.to_string()), ("webhook-signature", &signature)]
-        .into_iter()
-        .collect()
+    let signature = format!(
+        "v1,{}",
+        BASE64_STANDARD.encode(mac(key, &format!("m1.{NOW}.{body}")))
+    );
+    [
+        ("webhook-id", "m1"),
+        ("webhook-timestamp", &NOW.to_string()),
+        ("webhook-signature", &signature),
+    ]
+    .into_iter()
+    .collect()
 }
 
 #[test]
 fn a_polar_secret_is_a_key_as_text_and_decoded() {
-    let (key, body) = (b"thirty-two bytes of a random key", r#"{"type":"order.paid"}"#);
+    let (key, body) = (
+        b"thirty-two bytes of a random key",
+        r#"{"type":"order.paid"}"#,
+    );
     let secret = format!("whsec_{}", BASE64_STANDARD.encode(key));
     for secret in [&secret, secret.trim_end_matches('=')] {
         for key in [key, secret.as_bytes()] {
-            assert_eq!(events(judge("polar", &[secret], &standard(key, body), body)).len(), 1);
+            assert_eq!(
+                events(judge("polar", &[secret], &standard(key, body), body)).len(),
+                1
+            );
         }
-        assert_eq!(judge("polar", &[secret], &standard(b"another", body), body), Err(Reject::SignatureMismatch));
+        assert_eq!(
+            judge("polar", &[secret], &standard(b"another", body), body),
+            Err(Reject::SignatureMismatch)
+        );
     }
-    assert_eq!(events(judge("polar", &["polar_whs_a"], &standard(b"polar_whs_a", body), body)).len(), 1);
-    assert_eq!(judge("polar", &["whsec_"], &standard(b"", body), body), Err(Reject::SignatureMismatch));
+    assert_eq!(
+        events(judge(
+            "polar",
+            &["polar_whs_a"],
+            &standard(b"polar_whs_a", body),
+            body
+        ))
+        .len(),
+        1
+    );
+    assert_eq!(
+        judge("polar", &["whsec_"], &standard(b"", body), body),
+        Err(Reject::SignatureMismatch)
+    );
 }
 
 #[test]
 fn increase_signs_with_standard_webhooks_and_its_secret_as_text() {
     let body = r#"{"id":"event_1","category":"transaction.created"}"#;
-    let found = events(judge("increase", &["c2VjcmV0"], &standard(b"c2VjcmV0", body), body));
+    let found = events(judge(
+        "increase",
+        &["c2VjcmV0"],
+        &standard(b"c2VjcmV0", body),
+        body,
+    ));
     assert_eq!(found[0].dedup_key.as_deref(), Some("event_1"));
-    assert_eq!(judge("increase", &["c2VjcmV0"], &standard(b"other", body), body), Err(Reject::SignatureMismatch));
+    assert_eq!(
+        judge("increase", &["c2VjcmV0"], &standard(b"other", body), body),
+        Err(Reject::SignatureMismatch)
+    );
 }
 
 #[test]
@@ -72,26 +128,62 @@ fn highlevel_is_verified_with_whichever_of_its_keys_the_source_has() {
     let body = r#"{"type":"ContactCreate","webhookId":"w1"}"#;
     let key = SigningKey::from_bytes(&[7; 32]);
     let public = BASE64_STANDARD.encode(key.verifying_key());
-    let new = header("x-ghl-signature", &BASE64_STANDARD.encode(key.sign(body.as_bytes()).to_bytes()));
-    let unsigned = Unsigned { method: "POST", url: URL, headers: &new, body: body.as_bytes(), id: "", now: NOW };
-    let old = sign(find("gohighlevel").unwrap(), &unsigned, &Secret::new(RSA.trim()).unwrap()).unwrap();
+    let new = header(
+        "x-ghl-signature",
+        &BASE64_STANDARD.encode(key.sign(body.as_bytes()).to_bytes()),
+    );
+    let unsigned = Unsigned {
+        method: "POST",
+        url: URL,
+        headers: &new,
+        body: body.as_bytes(),
+        id: "",
+        now: NOW,
+    };
+    let old = sign(
+        find("gohighlevel").unwrap(),
+        &unsigned,
+        &Secret::new(RSA.trim()).unwrap(),
+    )
+    .unwrap();
     let both: Headers = new.iter().chain(old.iter()).collect();
-    let accepted = |secrets: &[&str], headers: &Headers| judge("gohighlevel", secrets, headers, body).is_ok();
-    assert!(accepted(&[&public], &new) && accepted(&[&public], &both) && accepted(&[RSA, &public], &new));
+    let accepted =
+        |secrets: &[&str], headers: &Headers| judge("gohighlevel", secrets, headers, body).is_ok();
+    assert!(
+        accepted(&[&public], &new)
+            && accepted(&[&public], &both)
+            && accepted(&[RSA, &public], &new)
+    );
     assert!(accepted(&[RSA], &old) && accepted(&[RSA], &both) && accepted(&[RSA, &public], &old));
     assert!(!accepted(&[RSA], &new) && !accepted(&[&public], &old));
-    let wrong = header("x-ghl-signature", &BASE64_STANDARD.encode(key.sign(b"other").to_bytes()));
-    assert!(!accepted(&[RSA, &public], &wrong.iter().chain(old.iter()).collect()), "no fallback to the older key");
+    let wrong = header(
+        "x-ghl-signature",
+        &BASE64_STANDARD.encode(key.sign(b"other").to_bytes()),
+    );
+    assert!(
+        !accepted(&[RSA, &public], &wrong.iter().chain(old.iter()).collect()),
+        "no fallback to the older key"
+    );
 }
 
 #[test]
 fn the_published_key_of_mailersend_gets_its_ping_answered_and_signs_no_event() {
     let sent = |body: &str| {
         let signature = hex::encode(mac(b"test_Am3L1GuOIc4blLUuHqAPxxwkZaJyEk8G", body));
-        judge("mailersend", &["own"], &header("signature", &signature), body)
+        judge(
+            "mailersend",
+            &["own"],
+            &header("signature", &signature),
+            body,
+        )
     };
-    assert!(matches!(sent(r#"{"type":"webhook.test"}"#), Ok(Verdict::Handshake(reply)) if reply.status == 200));
-    assert_eq!(sent(r#"{"type":"activity.sent","data":{"id":"1"}}"#), Err(Reject::SignatureMismatch));
+    assert!(
+        matches!(sent(r#"{"type":"webhook.test"}"#), Ok(Verdict::Handshake(reply)) if reply.status == 200)
+    );
+    assert_eq!(
+        sent(r#"{"type":"activity.sent","data":{"id":"1"}}"#),
+        Err(Reject::SignatureMismatch)
+    );
 }
 
 #[test]
@@ -99,7 +191,10 @@ fn the_verification_of_marketing_cloud_is_answered_and_unsigned_events_are_not()
     let sent = |body: &str| judge("salesforce-mc-ens", &["later"], &Headers::new(), body);
     let verification = r#"{"callbackId":"65b885ab","verificationKey":"k"}"#;
     assert!(matches!(sent(verification), Ok(Verdict::Handshake(reply)) if reply.status == 200));
-    assert_eq!(sent(&format!("[{verification}]")), Err(Reject::SignatureMissing));
+    assert_eq!(
+        sent(&format!("[{verification}]")),
+        Err(Reject::SignatureMissing)
+    );
 }
 
 #[test]
@@ -108,19 +203,39 @@ fn each_notification_in_a_list_from_linkedin_is_an_event() {
         {"notificationId":1,"action":"COMMENT","organizationalEntity":"urn:li:organization:1"},
         {"notificationId":2,"action":"LIKE","organizationalEntity":"urn:li:organization:1"}]}"#;
     let signature = hex::encode(mac(b"own", &format!("hmacsha256={body}")));
-    let found = events(judge("linkedin", &["own"], &header("x-li-signature", &signature), body));
-    let found: Vec<_> = found.iter().map(|event| (event.delivery_id.as_deref(), event.event_type.as_deref())).collect();
-    assert_eq!(found, [(Some("1"), Some("COMMENT")), (Some("2"), Some("LIKE"))]);
+    let found = events(judge(
+        "linkedin",
+        &["own"],
+        &header("x-li-signature", &signature),
+        body,
+    ));
+    let found: Vec<_> = found
+        .iter()
+        .map(|event| (event.delivery_id.as_deref(), event.event_type.as_deref()))
+        .collect();
+    assert_eq!(
+        found,
+        [(Some("1"), Some("COMMENT")), (Some("2"), Some("LIKE"))]
+    );
 }
 
 #[test]
 fn a_twitch_revocation_is_not_an_event_of_the_revoked_type() {
     let kind = |status: &str| {
-        let body = format!(r#"{{"subscription":{{"id":"s","status":"{status}","type":"stream.online"}}}}"#);
-        event("twitch", "a-secret-of-twitch", &[], &body).event_type.unwrap()
+        let body = format!(
+            r#"{{"subscription":{{"id":"s","status":"{status}","type":"stream.online"}}}}"#
+        );
+        event("twitch", "a-secret-of-twitch", &[], &body)
+            .event_type
+            .unwrap()
     };
     assert_eq!(kind("enabled"), "stream.online");
-    for status in ["authorization_revoked", "user_removed", "notification_failures_exceeded", "a_future_reason"] {
+    for status in [
+        "authorization_revoked",
+        "user_removed",
+        "notification_failures_exceeded",
+        "a_future_reason",
+    ] {
         assert_eq!(kind(status), "revocation");
     }
 }
@@ -134,7 +249,16 @@ fn a_later_attempt_of_telnyx_is_a_copy_also_at_the_failover_url() {
         );
         event_of(telnyx, &secret_for(telnyx, "right").unwrap(), &[], &body).fingerprint
     };
-    assert_eq!(sent("a", 1, "https://a.example"), sent("a", 2, "https://a.example"));
-    assert_eq!(sent("a", 1, "https://a.example"), sent("a", 4, "https://b.example"));
-    assert_ne!(sent("a", 1, "https://a.example"), sent("b", 1, "https://a.example"));
+    assert_eq!(
+        sent("a", 1, "https://a.example"),
+        sent("a", 2, "https://a.example")
+    );
+    assert_eq!(
+        sent("a", 1, "https://a.example"),
+        sent("a", 4, "https://b.example")
+    );
+    assert_ne!(
+        sent("a", 1, "https://a.example"),
+        sent("b", 1, "https://a.example")
+    );
 }

@@ -2,7 +2,9 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hmac::{Hmac, KeyInit, Mac};
-use hookgate_providers::{Event, Locate, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify};
+use hookgate_providers::{
+    Event, Locate, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify,
+};
 use sha1::{Digest, Sha1};
 use sha2::Sha256;
 
@@ -20,7 +22,12 @@ struct Tries {
 }
 
 const fn same(provider: &'static str, event: &'static str) -> Tries {
-    Tries { provider, event, headers: &[], body: &[] }
+    Tries {
+        provider,
+        event,
+        headers: &[],
+        body: &[],
+    }
 }
 
 impl Tries {
@@ -38,14 +45,18 @@ const TRIES: &[Tries] = &[
     same("adyen", "AUTHORISATION"),
     same("asana", "task.changed"),
     same("auth0", "user.created"),
-    same("bitbucket-cloud", "pullrequest:created")
-        .headers(&[("x-attempt-number", "1", "2"), ("x-request-uuid", "6a0d1f0e", "77c1b2d9")]),
+    same("bitbucket-cloud", "pullrequest:created").headers(&[
+        ("x-attempt-number", "1", "2"),
+        ("x-request-uuid", "6a0d1f0e", "77c1b2d9"),
+    ]),
     same("calendly", "invitee.created"),
     same("chargebee", "subscription_changed").body(&[("scheduled", "re_scheduled")]),
     same("clerk", "user.created"),
     same("clickup", "taskStatusUpdated"),
-    same("coinbase-commerce", "charge:confirmed")
-        .body(&[("\"id\": 1,", "\"id\": 2,"), ("\"attempt_number\": 1", "\"attempt_number\": 2")]),
+    same("coinbase-commerce", "charge:confirmed").body(&[
+        ("\"id\": 1,", "\"id\": 2,"),
+        ("\"attempt_number\": 1", "\"attempt_number\": 2"),
+    ]),
     same("contentful", "ContentManagement.Entry.publish").headers(&[(
         "x-contentful-webhook-request-attempt",
         "1",
@@ -58,31 +69,43 @@ const TRIES: &[Tries] = &[
     same("gitlab", "merge_request.open"),
     same("hubspot", "contact.creation").body(&[("\"attemptNumber\": 0", "\"attemptNumber\": 1")]),
     same("intercom", "conversation.user.created").body(&[
-        ("\"delivery_status\": \"pending\"", "\"delivery_status\": \"retry\""),
+        (
+            "\"delivery_status\": \"pending\"",
+            "\"delivery_status\": \"retry\"",
+        ),
         ("\"delivery_attempts\": 1", "\"delivery_attempts\": 2"),
         ("\"delivered_at\": 0", "\"delivered_at\": 1764500600"),
     ]),
     same("jira", "jira:issue_updated").headers(&[("x-atlassian-webhook-retry", "0", "1")]),
     same("klaviyo", "event:klaviyo.sent_sms").body(&[(".311216+00:00", ".411216+00:00")]),
-    same("lemonsqueezy", "subscription_updated").body(&[("?expires=1764500000", "?expires=1764500600")]),
+    same("lemonsqueezy", "subscription_updated")
+        .body(&[("?expires=1764500000", "?expires=1764500600")]),
     same("line", "message").body(&[("\"isRedelivery\": false", "\"isRedelivery\": true")]),
     same("linear", "Issue.update")
         .headers(&[("linear-timestamp", "1764500000000", "1764500600000")])
-        .body(&[("\"webhookTimestamp\": 1764500000000", "\"webhookTimestamp\": 1764500600000")]),
+        .body(&[(
+            "\"webhookTimestamp\": 1764500000000",
+            "\"webhookTimestamp\": 1764500600000",
+        )]),
     same("mailchimp", "subscribe"),
     same("meta", "messages"),
     same("monday", "create_pulse"),
     same("notion", "page.created").body(&[("\"attempt_number\": 1", "\"attempt_number\": 2")]),
     same("okta", "user.lifecycle.create"),
-    same("paddle", "transaction.completed")
-        .body(&[("ntf_01hv8x2axbrqcg8vj0h1g1gf25", "ntf_01hv8x2bzzrqcg8vj0h1g1gf26")]),
+    same("paddle", "transaction.completed").body(&[(
+        "ntf_01hv8x2axbrqcg8vj0h1g1gf25",
+        "ntf_01hv8x2bzzrqcg8vj0h1g1gf26",
+    )]),
     same("paystack", "charge.success"),
     same("postmark", "Bounce"),
     same("razorpay", "payment.captured"),
     same("resend", "email.delivered"),
     same("sendgrid", "delivered"),
     same("shopify", "orders/create"),
-    same("slack", "message").headers(&[("x-slack-retry-num", "0", "1"), ("x-slack-retry-reason", "", "http_timeout")]),
+    same("slack", "message").headers(&[
+        ("x-slack-retry-num", "0", "1"),
+        ("x-slack-retry-reason", "", "http_timeout"),
+    ]),
     same("square", "payment.updated").headers(&[("square-retry-number", "0", "1")]),
     same("standard-webhooks", "order.completed"),
     same("stripe", "invoice.paid").body(&[("\"pending_webhooks\": 1", "\"pending_webhooks\": 2")]),
@@ -101,13 +124,21 @@ const TRIES: &[Tries] = &[
 /// event.
 fn event(tries: &Tries, number: usize) -> Event {
     let provider: &Provider = find(tries.provider).unwrap();
-    let sample = provider.sample(tries.event).unwrap_or_else(|| panic!("{} {}", tries.provider, tries.event));
+    let sample = provider
+        .sample(tries.event)
+        .unwrap_or_else(|| panic!("{} {}", tries.provider, tries.event));
     let now = NOW + 600 * number as i64;
     let (mut headers, body) = sample.render(ID, NOW);
     let text = secret_for(provider, "right").unwrap();
-    let mut body = String::from_utf8(body).unwrap().replace("{{secret}}", &text);
+    let mut body = String::from_utf8(body)
+        .unwrap()
+        .replace("{{secret}}", &text);
     for (first, again) in tries.body {
-        assert!(body.contains(first), "{}: the sample has no {first}", tries.provider);
+        assert!(
+            body.contains(first),
+            "{}: the sample has no {first}",
+            tries.provider
+        );
         body = body.replace(first, [first, again][number]);
     }
     for (name, first, again) in tries.headers {
@@ -118,12 +149,27 @@ fn event(tries: &Tries, number: usize) -> Event {
     let url = format!("https://hooks.example.com/in/source?token={query}");
     // Some Standard Webhooks senders generate a new `webhook-id` for each attempt, and keep the stable id in the body.
     // Simulate that for the retry.
-    let id =
-        if provider.delivery_id.first() == Some(&Locate::Json("/metadata/uuid")) { [ID, "new"][number] } else { ID };
-    let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: body.as_bytes(), id, now };
+    let id = if provider.delivery_id.first() == Some(&Locate::Json("/metadata/uuid")) {
+        [ID, "new"][number]
+    } else {
+        ID
+    };
+    let unsigned = Unsigned {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body: body.as_bytes(),
+        id,
+        now,
+    };
     let added = sign(provider, &unsigned, &secret).unwrap();
     headers.extend(added.iter());
-    let request = Request { method: "POST", url: &url, headers: &headers, body: body.as_bytes() };
+    let request = Request {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body: body.as_bytes(),
+    };
     match verify(provider, &request, &[secret], now) {
         Ok(Verdict::Delivery(verified)) => verified.into_events().remove(0),
         other => panic!("{} {}: {other:?}", tries.provider, tries.event),
@@ -135,7 +181,12 @@ fn a_retry_is_a_copy_whatever_its_provider_changes() {
     for tries in TRIES {
         let (first, again) = (event(tries, 0), event(tries, 1));
         assert!(first.dedup_key.is_some(), "{}", tries.provider);
-        assert_eq!((first.dedup_key, first.fingerprint), (again.dedup_key, again.fingerprint), "{}", tries.provider);
+        assert_eq!(
+            (first.dedup_key, first.fingerprint),
+            (again.dedup_key, again.fingerprint),
+            "{}",
+            tries.provider
+        );
     }
 }
 
@@ -149,9 +200,16 @@ fn a_retry_of_mailgun_is_a_copy() {
         let mut mac = Hmac::<Sha256>::new_from_slice(b"key-118").unwrap();
         mac.update(format!("{NOW}{ID}").as_bytes());
         let signature = hex::encode(mac.finalize().into_bytes());
-        let body =
-            String::from_utf8(body).unwrap().replace("\"signature\": \"\"", &format!("\"signature\": \"{signature}\""));
-        let request = Request { method: "POST", url: "https://x.example/", headers: &headers, body: body.as_bytes() };
+        let body = String::from_utf8(body).unwrap().replace(
+            "\"signature\": \"\"",
+            &format!("\"signature\": \"{signature}\""),
+        );
+        let request = Request {
+            method: "POST",
+            url: "https://x.example/",
+            headers: &headers,
+            body: body.as_bytes(),
+        };
         match verify(mailgun, &request, &[Secret::new("key-118").unwrap()], now) {
             Ok(Verdict::Delivery(verified)) => verified.into_events().remove(0),
             other => panic!("{other:?}"),
@@ -159,7 +217,10 @@ fn a_retry_of_mailgun_is_a_copy() {
     };
     let (first, again) = (event(NOW), event(NOW + 8 * 3_600));
     assert!(first.dedup_key.is_some());
-    assert_eq!((first.dedup_key, first.fingerprint), (again.dedup_key, again.fingerprint));
+    assert_eq!(
+        (first.dedup_key, first.fingerprint),
+        (again.dedup_key, again.fingerprint)
+    );
 }
 
 /// Braintree's signature is inside the form body, so this test builds the requests itself instead of calling `sign`.
@@ -172,10 +233,24 @@ fn a_retry_of_braintree_with_the_same_notification_is_a_copy() {
         mac.update(payload.as_bytes());
         let signature = format!("public|{}", hex::encode(mac.finalize().into_bytes()));
         let fields = [("bt_signature", signature), ("bt_payload", payload)];
-        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let headers = [("content-type", "application/x-www-form-urlencoded")].into_iter().collect();
-        let request = Request { method: "POST", url: "https://x.example/", headers: &headers, body: body.as_bytes() };
-        match verify(braintree, &request, &[Secret::new("public:private-118").unwrap()], NOW) {
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(fields)
+            .finish();
+        let headers = [("content-type", "application/x-www-form-urlencoded")]
+            .into_iter()
+            .collect();
+        let request = Request {
+            method: "POST",
+            url: "https://x.example/",
+            headers: &headers,
+            body: body.as_bytes(),
+        };
+        match verify(
+            braintree,
+            &request,
+            &[Secret::new("public:private-118").unwrap()],
+            NOW,
+        ) {
             Ok(Verdict::Delivery(verified)) => verified.into_events().remove(0),
             other => panic!("{other:?}"),
         }
@@ -185,10 +260,20 @@ fn a_retry_of_braintree_with_the_same_notification_is_a_copy() {
             "<notification><kind>subscription_canceled</kind><timestamp>{time}</timestamp><subject/></notification>"
         )
     };
-    let (first, again, later) =
-        (event(&at("2026-11-30T21:40:36Z")), event(&at("2026-11-30T21:40:36Z")), event(&at("2026-11-30T21:40:37Z")));
-    assert_eq!((&first.dedup_key, first.fingerprint), (&again.dedup_key, again.fingerprint));
-    assert_eq!(first.delivery_id.map(|id| id.len()), Some(64), "the id shows nothing of the notification");
+    let (first, again, later) = (
+        event(&at("2026-11-30T21:40:36Z")),
+        event(&at("2026-11-30T21:40:36Z")),
+        event(&at("2026-11-30T21:40:37Z")),
+    );
+    assert_eq!(
+        (&first.dedup_key, first.fingerprint),
+        (&again.dedup_key, again.fingerprint)
+    );
+    assert_eq!(
+        first.delivery_id.map(|id| id.len()),
+        Some(64),
+        "the id shows nothing of the notification"
+    );
     assert!(first.dedup_key.is_some() && first.dedup_key != later.dedup_key);
 }
 

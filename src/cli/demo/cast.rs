@@ -44,7 +44,10 @@ pub(super) struct Sender {
 pub(super) fn sources() -> String {
     let mut text = String::new();
     for provider in PROVIDERS {
-        text += &format!("\n[source.{provider}]\nprovider = \"{provider}\"\nsecrets = [\"{}\"]\n", secret());
+        text += &format!(
+            "\n[source.{provider}]\nprovider = \"{provider}\"\nsecrets = [\"{}\"]\n",
+            secret()
+        );
     }
     text += &format!(
         "\n[source.{DESCRIBED}]\nprovider = \"hmac\"\nsecrets = [\"{}\"]\n\n\
@@ -67,7 +70,11 @@ pub(super) fn senders(config: &Settings) -> Vec<Sender> {
         Some(Sender {
             source: source.name.to_string(),
             provider: source.provider,
-            event: source.provider.samples.first().map_or(DESCRIBED_EVENT, |sample| sample.event),
+            event: source
+                .provider
+                .samples
+                .first()
+                .map_or(DESCRIBED_EVENT, |sample| sample.event),
             key: source.keys.first()?.clone(),
         })
     };
@@ -77,18 +84,34 @@ pub(super) fn senders(config: &Settings) -> Vec<Sender> {
 /// The demo's handlers.
 pub(super) fn handlers() -> [Handler; 2] {
     let soon = Duration::from_millis(400);
-    [on("*", &["*"]).name(ARCHIVE).run(archive), on(BILLED, &["*"]).name(FAILS_ONCE).backoff(soon, 1, soon).run(bill)]
+    [
+        on("*", &["*"]).name(ARCHIVE).run(archive),
+        on(BILLED, &["*"])
+            .name(FAILS_ONCE)
+            .backoff(soon, 1, soon)
+            .run(bill),
+    ]
 }
 
 /// Whether no gateway has declared anything in a database with sources and handlers of these names.
 pub(super) fn is_unused(registered: &[String]) -> bool {
-    registered.iter().all(|name| BUILT_IN.contains(&name.as_str()))
+    registered
+        .iter()
+        .all(|name| BUILT_IN.contains(&name.as_str()))
 }
 
 /// Whether a database with sources and handlers of these names has been used by the demo alone.
 pub(super) fn is_its_own(registered: &[String]) -> bool {
-    let names: BTreeSet<&str> = registered.iter().map(String::as_str).filter(|name| !BUILT_IN.contains(name)).collect();
-    names == PROVIDERS.into_iter().chain([DESCRIBED, ARCHIVE, FAILS_ONCE]).collect()
+    let names: BTreeSet<&str> = registered
+        .iter()
+        .map(String::as_str)
+        .filter(|name| !BUILT_IN.contains(name))
+        .collect();
+    names
+        == PROVIDERS
+            .into_iter()
+            .chain([DESCRIBED, ARCHIVE, FAILS_ONCE])
+            .collect()
 }
 
 async fn archive(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
@@ -97,7 +120,9 @@ async fn archive(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 
 async fn bill(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     if cx.attempt() == 1 {
-        return Err(HandlerError::because("the ledger is unavailable (the demo fails here once, on purpose)"));
+        return Err(HandlerError::because(
+            "the ledger is unavailable (the demo fails here once, on purpose)",
+        ));
     }
     Ok(())
 }
@@ -111,13 +136,24 @@ mod tests {
     #[test]
     fn the_demo_has_a_sender_for_each_of_its_providers_and_one_described() {
         let stage = Stage::new(&LoadOptions::default(), None).expect("the defaults");
-        let config = stage.resolve(&(stage.configuration(stage.wanted) + &sources())).expect("accepted");
-        let doubts = config.contradictions().into_iter().filter(|problem| problem.severity != Severity::Note);
-        assert_eq!(doubts.map(|problem| problem.sentence).collect::<Vec<_>>(), [""; 0]);
+        let config = stage
+            .resolve(&(stage.configuration(stage.wanted) + &sources()))
+            .expect("accepted");
+        let doubts = config
+            .contradictions()
+            .into_iter()
+            .filter(|problem| problem.severity != Severity::Note);
+        assert_eq!(
+            doubts.map(|problem| problem.sentence).collect::<Vec<_>>(),
+            [""; 0]
+        );
         let senders = senders(&config);
         assert_eq!(senders.len(), PROVIDERS.len() + 1);
         for named in [COPIED, REPAIRED, BILLED, DESCRIBED] {
-            assert!(senders.iter().any(|sender| sender.source == named), "{named}");
+            assert!(
+                senders.iter().any(|sender| sender.source == named),
+                "{named}"
+            );
         }
     }
 

@@ -25,12 +25,17 @@ use verdict::{RequestKind, Sent, differences};
 /// The file to which the demo writes its configuration, so that `send` and other commands can reach the demo.
 const LEFT: &str = "./hookgate-data/demo.toml";
 
-pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&str>) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    invocation: &Invocation,
+    exit: bool,
+    database: Option<&str>,
+) -> Result<Exit, Failure> {
     let screen = invocation.screen;
     let mut stopped = std::pin::pin!(Stop::listen()?.signalled());
     let mut stage = Stage::new(&invocation.options, database)?;
-    let provider =
-        StandIn::start().await.map_err(|error| Failure::no(format!("no port is free on loopback: {error}")))?;
+    let provider = StandIn::start()
+        .await
+        .map_err(|error| Failure::no(format!("no port is free on loopback: {error}")))?;
     let sources = cast::sources() + &provider.repair();
     tokio::select! {
         chosen = choose_database(screen, &mut stage, &sources) => chosen?,
@@ -41,7 +46,11 @@ pub(super) async fn run(invocation: &Invocation, exit: bool, database: Option<&s
     serve::log(&config)?;
 
     let handlers = cast::handlers().into_iter();
-    let builder = handlers.fold(Gateway::builder(), |builder, handler| builder.handler(handler)).running_on(config);
+    let builder = handlers
+        .fold(Gateway::builder(), |builder, handler| {
+            builder.handler(handler)
+        })
+        .running_on(config);
     let running = tokio::select! {
         started = start(screen, builder, &stage) => started?,
         () = &mut stopped => return Ok(Exit::Done),
@@ -75,7 +84,11 @@ async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Re
     }
     let asking = async {
         let config = stage.resolve(&(stage.configuration(stage.free_addresses()) + sources))?;
-        Gateway::builder().running_on(config).registered().await.map_err(serve::refused)
+        Gateway::builder()
+            .running_on(config)
+            .registered()
+            .await
+            .map_err(serve::refused)
     };
     let registered = asking.await;
     let why = match &registered {
@@ -85,10 +98,14 @@ async fn choose_database(screen: Screen, stage: &mut Stage, sources: &str) -> Re
         Err(_) => "can't be examined",
     };
     if stage.use_own_postgres() {
-        screen.line(format!("The database in your environment {why}, so the demo leaves it alone."));
+        screen.line(format!(
+            "The database in your environment {why}, so the demo leaves it alone."
+        ));
     } else if !registered?.iter().all(|names| cast::is_unused(names)) {
-        return Err(Failure::no("this database belongs to a gateway, whose sources the demo would replace")
-            .advise("name an empty database with --database URL"));
+        return Err(Failure::no(
+            "this database belongs to a gateway, whose sources the demo would replace",
+        )
+        .advise("name an empty database with --database URL"));
     }
     Ok(())
 }
@@ -113,21 +130,33 @@ async fn run_scenario(
     provider: &StandIn,
 ) -> Result<Exit, Failure> {
     let (Some(ingest), Some(operator)) = (running.ingest_addr(), running.operator_addr()) else {
-        return Err(Failure::no("the demo's gateway started without its listeners"));
+        return Err(Failure::no(
+            "the demo's gateway started without its listeners",
+        ));
     };
-    for (address, wanted) in [ingest, operator].into_iter().zip(stage.wanted.map(|wanted| wanted.port())) {
+    for (address, wanted) in [ingest, operator]
+        .into_iter()
+        .zip(stage.wanted.map(|wanted| wanted.port()))
+    {
         if address.port() != wanted && wanted != 0 {
-            screen.line(format!("Port {wanted} is taken; using {} instead.", address.port()));
+            screen.line(format!(
+                "Port {wanted} is taken; using {} instead.",
+                address.port()
+            ));
         }
     }
     let left = write_config(&(stage.configuration([ingest, operator]) + sources));
     let api = Client::new(local_url(operator), stage.token.clone())?;
     screen.line("");
-    let (sent, refusals, repair) = Story::new(screen, local_url(ingest), api)?.run_scenario(senders, provider).await?;
+    let (sent, refusals, repair) = Story::new(screen, local_url(ingest), api)?
+        .run_scenario(senders, provider)
+        .await?;
     let differences = differences(&sent, refusals, &repair);
     summary(screen, &sent, refusals, &differences);
     if let Some(token) = &stage.token {
-        screen.line(format!("\nOther machines can reach the dashboard and the API, so these need a token: {token}"));
+        screen.line(format!(
+            "\nOther machines can reach the dashboard and the API, so these need a token: {token}"
+        ));
         screen.line("For commands, put it into HOOKGATE_TOKEN.");
     }
     if left.is_ok() {
@@ -145,7 +174,11 @@ async fn run_scenario(
             "source": one.source, "event": one.event, "status": one.status, "answer": one.word, "delivery": one.delivery,
         })).collect::<Vec<_>>(),
     }));
-    Ok(if differences.is_empty() { Exit::Done } else { Exit::No })
+    Ok(if differences.is_empty() {
+        Exit::Done
+    } else {
+        Exit::No
+    })
 }
 
 fn write_config(text: &str) -> std::io::Result<()> {
@@ -176,7 +209,10 @@ fn summary(screen: Screen, sent: &[Sent], refusals: usize, differences: &[String
 
 fn commands(screen: Screen, operator: &str, sent: &[Sent]) {
     let hookgate = this_program();
-    let id = sent.iter().find_map(|one| one.delivery.as_deref()).unwrap_or("ID");
+    let id = sent
+        .iter()
+        .find_map(|one| one.delivery.as_deref())
+        .unwrap_or("ID");
     screen.line(format!("\nAPI: {operator}\n"));
     screen.line(format!("  curl {operator}api/v1/deliveries"));
     for command in [
@@ -196,6 +232,11 @@ fn commands(screen: Screen, operator: &str, sent: &[Sent]) {
 fn this_program() -> String {
     let here = std::env::current_dir().ok();
     let program = std::env::current_exe().ok();
-    let below = program.as_deref().zip(here.as_deref()).and_then(|(program, here)| program.strip_prefix(here).ok());
-    below.map_or("hookgate".to_owned(), |path| format!("./{}", path.display()))
+    let below = program
+        .as_deref()
+        .zip(here.as_deref())
+        .and_then(|(program, here)| program.strip_prefix(here).ok());
+    below.map_or("hookgate".to_owned(), |path| {
+        format!("./{}", path.display())
+    })
 }

@@ -35,16 +35,26 @@ struct Hook {
 impl StandIn {
     pub(super) async fn start() -> std::io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let hook =
-            Arc::new(Mutex::new(Hook { created_at: Utc::now(), deliveries: Vec::new(), asked_again: Vec::new() }));
+        let hook = Arc::new(Mutex::new(Hook {
+            created_at: Utc::now(),
+            deliveries: Vec::new(),
+            asked_again: Vec::new(),
+        }));
         let routes = Router::new()
             .route("/repos/acme/shop/hooks", get(hooks))
             .route("/repos/acme/shop/hooks/1/deliveries", get(deliveries))
-            .route("/repos/acme/shop/hooks/1/deliveries/{id}/attempts", post(redeliver))
+            .route(
+                "/repos/acme/shop/hooks/1/deliveries/{id}/attempts",
+                post(redeliver),
+            )
             .with_state(Arc::clone(&hook));
         let address = listener.local_addr()?;
         let server = tokio::spawn(async move { drop(axum::serve(listener, routes).await) });
-        Ok(Self { address, hook, server })
+        Ok(Self {
+            address,
+            hook,
+            server,
+        })
     }
 
     /// The `repair` of the source [`REPAIRED`], as TOML.
@@ -58,7 +68,9 @@ impl StandIn {
 
     /// Lists an event as delivered, whether or not its webhook arrives.
     pub(super) fn list(&self, event_id: &str, event_type: &str) {
-        let (event, action) = event_type.split_once('.').map_or((event_type, None), |(one, two)| (one, Some(two)));
+        let (event, action) = event_type
+            .split_once('.')
+            .map_or((event_type, None), |(one, two)| (one, Some(two)));
         let id = rand::random::<u32>();
         let now = Utc::now();
         let delivery = json!({"id": id, "guid": event_id, "delivered_at": now, "event": event, "action": action, "status_code": 502});
@@ -80,7 +92,9 @@ impl Drop for StandIn {
 /// The source has no `public_url`, so only the path of the hook's URL counts.
 async fn hooks(State(hook): State<Shared>) -> Json<Value> {
     let config = json!({"url": format!("http://localhost/in/{REPAIRED}"), "content_type": "json"});
-    Json(json!([{"id": 1, "active": true, "events": ["*"], "config": config, "created_at": locked(&hook).created_at}]))
+    Json(
+        json!([{"id": 1, "active": true, "events": ["*"], "config": config, "created_at": locked(&hook).created_at}]),
+    )
 }
 
 async fn deliveries(State(hook): State<Shared>) -> Json<Value> {
@@ -90,7 +104,10 @@ async fn deliveries(State(hook): State<Shared>) -> Json<Value> {
 async fn redeliver(State(hook): State<Shared>, Path(id): Path<u64>) -> StatusCode {
     let mut hook = locked(&hook);
     let delivery = hook.deliveries.iter().find(|delivery| delivery["id"] == id);
-    let Some(event_id) = delivery.and_then(|it| it["guid"].as_str()).map(str::to_owned) else {
+    let Some(event_id) = delivery
+        .and_then(|it| it["guid"].as_str())
+        .map(str::to_owned)
+    else {
         return StatusCode::NOT_FOUND;
     };
     hook.asked_again.push(event_id);

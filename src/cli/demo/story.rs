@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use hookgate_net::http::caller::Caller;
-use hookgate_operations::features::deliveries::api::{Attempt, AttemptOutcome, Delivery, DeliveryState};
+use hookgate_operations::features::deliveries::api::{
+    Attempt, AttemptOutcome, Delivery, DeliveryState,
+};
 use hookgate_operations::features::quarantine::api::RecentRefusals;
 use hookgate_operations::sample::{Signed, Wish, signed};
 use hookgate_operations::terminal::format::text;
@@ -46,7 +48,15 @@ pub(super) struct Story {
 impl Story {
     pub(super) fn new(screen: Screen, ingest: Url, api: Client) -> Result<Self, Failure> {
         let http = http_client(&ingest)?;
-        Ok(Self { screen, http, ingest, api, begun: Utc::now(), sent: Vec::new(), told: HashSet::new() })
+        Ok(Self {
+            screen,
+            http,
+            ingest,
+            api,
+            begun: Utc::now(),
+            sent: Vec::new(),
+            told: HashSet::new(),
+        })
     }
 
     /// Sends all of the demo's webhooks, then waits until their jobs finish or `DEADLINE` passes. Returns the requests
@@ -58,37 +68,69 @@ impl Story {
     ) -> Result<(Vec<Sent>, usize, Repair), Failure> {
         for sender in senders {
             let (id, request) = self.request(sender)?;
-            self.send(RequestKind::Deliver, sender, request.clone()).await?;
+            self.send(RequestKind::Deliver, sender, request.clone())
+                .await?;
             if sender.source == REPAIRED {
                 provider.list(&id, sender.event);
             }
             if sender.source == COPIED {
-                self.send(RequestKind::Copy, sender, request.clone()).await?;
-                self.send(RequestKind::Forge, sender, request.tampered(&sender.provider)).await?;
+                self.send(RequestKind::Copy, sender, request.clone())
+                    .await?;
+                self.send(
+                    RequestKind::Forge,
+                    sender,
+                    request.tampered(&sender.provider),
+                )
+                .await?;
             }
             self.poll_until_done(PAUSE).await?;
         }
         self.poll_until_done(DEADLINE).await?;
         let repair = match senders.iter().find(|sender| sender.source == REPAIRED) {
-            Some(sender) => self.lose_and_repair(&Sender { event: LOST_EVENT, ..sender.clone() }, provider).await?,
+            Some(sender) => {
+                self.lose_and_repair(
+                    &Sender {
+                        event: LOST_EVENT,
+                        ..sender.clone()
+                    },
+                    provider,
+                )
+                .await?
+            }
             None => Repair::default(),
         };
-        let refusals = self.api.get::<RecentRefusals>("refusals", &[]).await?.items.len();
+        let refusals = self
+            .api
+            .get::<RecentRefusals>("refusals", &[])
+            .await?
+            .items
+            .len();
         Ok((self.sent, refusals, repair))
     }
 
     /// Lets the provider list an event whose webhook is not sent, until the gateway asks the provider for it.
-    async fn lose_and_repair(&mut self, sender: &Sender, provider: &StandIn) -> Result<Repair, Failure> {
+    async fn lose_and_repair(
+        &mut self,
+        sender: &Sender,
+        provider: &StandIn,
+    ) -> Result<Repair, Failure> {
         let deadline = Instant::now() + DEADLINE;
         wait_until(deadline, async || Ok(self.recovered().await?.is_some())).await?;
         let before = self.recovered().await?.unwrap_or_default();
         let (lost, request) = self.request(sender)?;
         provider.list(&lost, sender.event);
-        self.line(Utc::now(), REPAIRED, sender.event, "lost on its way (the demo drops it on purpose)");
+        self.line(
+            Utc::now(),
+            REPAIRED,
+            sender.event,
+            "lost on its way (the demo drops it on purpose)",
+        );
         let is_asked_for = || provider.asked_again().contains(&lost);
         while !is_asked_for() && Instant::now() < deadline {
             // The next regular comparison is minutes away.
-            self.api.post::<IgnoredAny>(&format!("sources/{REPAIRED}/repair"), &json!({})).await?;
+            self.api
+                .post::<IgnoredAny>(&format!("sources/{REPAIRED}/repair"), &json!({}))
+                .await?;
             wait_until(Instant::now() + ASK_AGAIN, async || Ok(is_asked_for())).await?;
         }
         if is_asked_for() {
@@ -100,16 +142,27 @@ impl Story {
             );
             self.send(RequestKind::Resend, sender, request).await?;
             self.poll_until_done(DEADLINE).await?;
-            wait_until(deadline, async || Ok(self.recovered().await? > Some(before))).await?;
+            wait_until(
+                deadline,
+                async || Ok(self.recovered().await? > Some(before)),
+            )
+            .await?;
         }
         let recovered = self.recovered().await?.unwrap_or_default() - before;
-        Ok(Repair { lost, asked_again: provider.asked_again(), recovered })
+        Ok(Repair {
+            lost,
+            asked_again: provider.asked_again(),
+            recovered,
+        })
     }
 
     /// How many events the gateway has recovered in all. `None` until it has taken up repair.
     async fn recovered(&self) -> Result<Option<i64>, Failure> {
         let sources = self.api.all::<Completeness>("completeness").await?;
-        Ok(sources.iter().find(|it| it.source == REPAIRED).map(|it| it.recovered))
+        Ok(sources
+            .iter()
+            .find(|it| it.source == REPAIRED)
+            .map(|it| it.recovered))
     }
 
     /// A request with its event's id.
@@ -117,11 +170,19 @@ impl Story {
         // With the id of an earlier run on the same database, the request would be a duplicate.
         let id = Uuid::now_v7().to_string();
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
-        let request = signed(&Wish::new(&sender.provider, sender.event, &id, url.as_str()), &sender.key)?;
+        let request = signed(
+            &Wish::new(&sender.provider, sender.event, &id, url.as_str()),
+            &sender.key,
+        )?;
         Ok((id, request))
     }
 
-    async fn send(&mut self, kind: RequestKind, sender: &Sender, request: Signed) -> Result<(), Failure> {
+    async fn send(
+        &mut self,
+        kind: RequestKind,
+        sender: &Sender,
+        request: Signed,
+    ) -> Result<(), Failure> {
         let url = send::ingest_url(self.ingest.clone(), &sender.source)?;
         let answer = send::post(&self.http, &url, request).await?;
         let status = answer.status.as_u16();
@@ -133,7 +194,12 @@ impl Story {
             RequestKind::Resend => " (recovered)",
         };
         let took = answer.took.as_secs_f64() * 1000.0;
-        self.line(Utc::now(), &sender.source, sender.event, &format!("{word}, {status} in {took:.1} ms{label}"));
+        self.line(
+            Utc::now(),
+            &sender.source,
+            sender.event,
+            &format!("{word}, {status} in {took:.1} ms{label}"),
+        );
         self.sent.push(Sent {
             kind,
             source: sender.source.clone(),
@@ -164,10 +230,24 @@ impl Story {
         let deliveries = self.sent.iter_mut().filter(|sent| sent.kind.is_new());
         for sent in deliveries.filter(|sent| sent.state() != Some(&DeliveryState::Done)) {
             let Some(id) = &sent.delivery else { continue };
-            sent.details = Some((*self.api.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?).clone());
+            sent.details = Some(
+                (*self
+                    .api
+                    .get::<Delivery>(&format!("deliveries/{id}"), &[])
+                    .await?)
+                    .clone(),
+            );
             for attempt in sent.attempts() {
-                if self.told.insert((id.clone(), attempt.handler.clone(), attempt.attempt)) {
-                    news.push((attempt.ended_at, sent.source.clone(), sent.event.clone(), describe_attempt(attempt)));
+                if self
+                    .told
+                    .insert((id.clone(), attempt.handler.clone(), attempt.attempt))
+                {
+                    news.push((
+                        attempt.ended_at,
+                        sent.source.clone(),
+                        sent.event.clone(),
+                        describe_attempt(attempt),
+                    ));
                 }
             }
         }
@@ -181,18 +261,26 @@ impl Story {
     fn is_over(&self) -> bool {
         let mut deliveries = self.sent.iter().filter(|sent| sent.kind.is_new());
         deliveries.all(|sent| {
-            matches!(sent.state(), Some(DeliveryState::Done | DeliveryState::Dead)) || sent.delivery.is_none()
+            matches!(
+                sent.state(),
+                Some(DeliveryState::Done | DeliveryState::Dead)
+            ) || sent.delivery.is_none()
         })
     }
 
     fn line(&self, at: DateTime<Utc>, source: &str, event: &str, what: &str) {
         let seconds = (at - self.begun).num_milliseconds() as f64 / 1000.0;
-        self.screen.line(format!("{seconds:>+8.3} s  {source:<18} {event:<20} {what}"));
+        self.screen.line(format!(
+            "{seconds:>+8.3} s  {source:<18} {event:<20} {what}"
+        ));
     }
 }
 
 /// Polls until `is_done` or the deadline. The verdict reports what has not happened by then.
-async fn wait_until(deadline: Instant, is_done: impl AsyncFn() -> Result<bool, Failure>) -> Result<(), Failure> {
+async fn wait_until(
+    deadline: Instant,
+    is_done: impl AsyncFn() -> Result<bool, Failure>,
+) -> Result<(), Failure> {
     while !is_done().await? && Instant::now() < deadline {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -201,8 +289,17 @@ async fn wait_until(deadline: Instant, is_done: impl AsyncFn() -> Result<bool, F
 
 /// Describes an attempt's outcome in one line.
 fn describe_attempt(attempt: &Attempt) -> String {
-    let line = format!("{}: attempt {} {}", text(&attempt.handler), attempt.attempt, text(&attempt.outcome));
-    if attempt.outcome == AttemptOutcome::Ok { line } else { format!("{line}: {}", text(&attempt.error)) }
+    let line = format!(
+        "{}: attempt {} {}",
+        text(&attempt.handler),
+        attempt.attempt,
+        text(&attempt.outcome)
+    );
+    if attempt.outcome == AttemptOutcome::Ok {
+        line
+    } else {
+        format!("{line}: {}", text(&attempt.error))
+    }
 }
 
 #[cfg(test)]
@@ -212,9 +309,12 @@ mod tests {
 
     #[test]
     fn an_attempt_is_told_with_its_number_and_its_error() {
-        let ok = samples::attempt(json!({"handler": "a", "attempt": 2, "outcome": "ok", "error": null}));
+        let ok =
+            samples::attempt(json!({"handler": "a", "attempt": 2, "outcome": "ok", "error": null}));
         assert_eq!(describe_attempt(&ok), "a: attempt 2 ok");
-        let failed = samples::attempt(json!({"handler": "a", "attempt": 1, "outcome": "failed", "error": "away"}));
+        let failed = samples::attempt(
+            json!({"handler": "a", "attempt": 1, "outcome": "failed", "error": "away"}),
+        );
         assert_eq!(describe_attempt(&failed), "a: attempt 1 failed: away");
     }
 }

@@ -52,17 +52,28 @@ pub(super) struct Sent {
 
 impl Sent {
     pub(super) fn state(&self) -> Option<&DeliveryState> {
-        self.details.as_ref().map(|delivery| &delivery.summary.state)
+        self.details
+            .as_ref()
+            .map(|delivery| &delivery.summary.state)
     }
 
     pub(super) fn attempts(&self) -> &[Attempt] {
-        self.details.as_ref().map_or(&[], |delivery| delivery.attempts.as_slice())
+        self.details
+            .as_ref()
+            .map_or(&[], |delivery| delivery.attempts.as_slice())
     }
 
     fn outcomes_of(&self, handler: &str) -> Vec<&str> {
-        let mut attempts: Vec<_> = self.attempts().iter().filter(|attempt| attempt.handler == handler).collect();
+        let mut attempts: Vec<_> = self
+            .attempts()
+            .iter()
+            .filter(|attempt| attempt.handler == handler)
+            .collect();
         attempts.sort_by_key(|attempt| attempt.attempt);
-        attempts.into_iter().map(|attempt| attempt.outcome.as_str()).collect()
+        attempts
+            .into_iter()
+            .map(|attempt| attempt.outcome.as_str())
+            .collect()
     }
 }
 
@@ -74,11 +85,20 @@ pub(super) fn differences(sent: &[Sent], refusals: usize, repair: &Repair) -> Ve
             found.push(sentence);
         }
     };
-    let copies =
-        |source: &str| sent.iter().filter(|s| s.kind == RequestKind::Copy && s.source == source).count() as i64;
+    let copies = |source: &str| {
+        sent.iter()
+            .filter(|s| s.kind == RequestKind::Copy && s.source == source)
+            .count() as i64
+    };
     let mut failed_once = 0;
     for one in sent {
-        let Sent { source, event, status, word, .. } = one;
+        let Sent {
+            source,
+            event,
+            status,
+            word,
+            ..
+        } = one;
         match one.kind {
             RequestKind::Deliver | RequestKind::Resend => {
                 expect(
@@ -90,36 +110,62 @@ pub(super) fn differences(sent: &[Sent], refusals: usize, repair: &Repair) -> Ve
                     one.state() == Some(&DeliveryState::Done),
                     format!("{source} {event} ended {state} instead of done"),
                 );
-                let noted = one.details.as_ref().map_or(0, |delivery| delivery.summary.copies);
-                let wanted = if one.kind == RequestKind::Deliver { copies(source) } else { 0 };
-                expect(noted == wanted, format!("{source} {event} has {noted} copies noted instead of {wanted}"));
+                let noted = one
+                    .details
+                    .as_ref()
+                    .map_or(0, |delivery| delivery.summary.copies);
+                let wanted = if one.kind == RequestKind::Deliver {
+                    copies(source)
+                } else {
+                    0
+                };
+                expect(
+                    noted == wanted,
+                    format!("{source} {event} has {noted} copies noted instead of {wanted}"),
+                );
                 failed_once += usize::from(one.outcomes_of(FAILS_ONCE) == ["failed", "ok"]);
                 let archived = one.outcomes_of("archive");
                 expect(
                     archived == ["ok"],
-                    format!("{source} {event} was archived by the attempts {archived:?} instead of one"),
+                    format!(
+                        "{source} {event} was archived by the attempts {archived:?} instead of one"
+                    ),
                 );
             }
-            RequestKind::Copy => {
-                expect(word == "duplicate", format!("the copy for {source} was answered {word} instead of duplicate"))
-            }
-            RequestKind::Forge => {
-                expect(*status == 401, format!("the forgery for {source} was answered {status} instead of 401"))
-            }
+            RequestKind::Copy => expect(
+                word == "duplicate",
+                format!("the copy for {source} was answered {word} instead of duplicate"),
+            ),
+            RequestKind::Forge => expect(
+                *status == 401,
+                format!("the forgery for {source} was answered {status} instead of 401"),
+            ),
         }
     }
     let forged = sent.iter().filter(|s| s.kind == RequestKind::Forge).count();
-    expect(refusals == forged, format!("the API shows {refusals} refusals instead of {forged}"));
+    expect(
+        refusals == forged,
+        format!("the API shows {refusals} refusals instead of {forged}"),
+    );
     expect(
         failed_once == 1,
-        format!("{failed_once} deliveries failed once in {FAILS_ONCE} and then succeeded, instead of one"),
+        format!(
+            "{failed_once} deliveries failed once in {FAILS_ONCE} and then succeeded, instead of one"
+        ),
     );
-    let Repair { lost, asked_again, recovered } = repair;
+    let Repair {
+        lost,
+        asked_again,
+        recovered,
+    } = repair;
     expect(
         *asked_again == [lost.as_str()],
         format!("repair asked for {asked_again:?} instead of the lost event {lost}"),
     );
-    expect(*recovered == 1, format!("the API shows {recovered} recovered events instead of one"));
+    expect(
+        *recovered == 1,
+        format!("the API shows {recovered} recovered events instead of one"),
+    );
     found
 }
 
@@ -150,7 +196,9 @@ mod tests {
             status,
             word: word.to_owned(),
             delivery: None,
-            details: Some(samples::delivery(json!({"state": "done", "copies": copies, "attempts": attempts}))),
+            details: Some(samples::delivery(
+                json!({"state": "done", "copies": copies, "attempts": attempts}),
+            )),
         }
     }
 
@@ -165,12 +213,19 @@ mod tests {
     }
 
     fn repaired() -> Repair {
-        Repair { lost: "a".to_owned(), asked_again: vec!["a".to_owned()], recovered: 1 }
+        Repair {
+            lost: "a".to_owned(),
+            asked_again: vec!["a".to_owned()],
+            recovered: 1,
+        }
     }
 
     #[test]
     fn a_run_as_told_has_no_differences() {
-        assert_eq!(differences(&as_told(), 1, &repaired()), Vec::<String>::new());
+        assert_eq!(
+            differences(&as_told(), 1, &repaired()),
+            Vec::<String>::new()
+        );
     }
 
     #[test]
@@ -178,19 +233,31 @@ mod tests {
         type Change = fn(&mut Vec<Sent>);
         let changes: [(Change, &str); 8] = [
             (|s| s[0].status = 503, "answered 503"),
-            (|s| details(&mut s[0]).summary.state = DeliveryState::Pending, "ended pending"),
+            (
+                |s| details(&mut s[0]).summary.state = DeliveryState::Pending,
+                "ended pending",
+            ),
             (|s| details(&mut s[0]).summary.copies = 0, "0 copies"),
             (
-                |s| details(&mut s[0]).attempts = vec![attempt("archive", 1, "ok"), attempt("archive", 2, "ok")],
+                |s| {
+                    details(&mut s[0]).attempts =
+                        vec![attempt("archive", 1, "ok"), attempt("archive", 2, "ok")]
+                },
                 "archived",
             ),
             (
-                |s| details(&mut s[1]).attempts = vec![attempt("archive", 1, "ok"), attempt("billing", 1, "ok")],
+                |s| {
+                    details(&mut s[1]).attempts =
+                        vec![attempt("archive", 1, "ok"), attempt("billing", 1, "ok")]
+                },
                 "failed once",
             ),
             (|s| s[2].word = "accepted".into(), "instead of duplicate"),
             (|s| s[3].status = 202, "instead of 401"),
-            (|s| details(&mut s[4]).summary.state = DeliveryState::Dead, "ended dead"),
+            (
+                |s| details(&mut s[4]).summary.state = DeliveryState::Dead,
+                "ended dead",
+            ),
         ];
         for (change, named) in changes {
             let mut sent = as_told();
@@ -198,13 +265,37 @@ mod tests {
             let found = differences(&sent, 1, &repaired()).join("\n");
             assert!(found.contains(named), "{named} is not in: {found}");
         }
-        assert_eq!(differences(&as_told(), 0, &repaired()), ["the API shows 0 refusals instead of 1"]);
+        assert_eq!(
+            differences(&as_told(), 0, &repaired()),
+            ["the API shows 0 refusals instead of 1"]
+        );
         for (repair, named) in [
-            (Repair { asked_again: Vec::new(), ..repaired() }, "asked for []"),
-            (Repair { asked_again: vec!["a".to_owned(), "b".to_owned()], ..repaired() }, "instead of the lost event"),
-            (Repair { recovered: 0, ..repaired() }, "0 recovered"),
+            (
+                Repair {
+                    asked_again: Vec::new(),
+                    ..repaired()
+                },
+                "asked for []",
+            ),
+            (
+                Repair {
+                    asked_again: vec!["a".to_owned(), "b".to_owned()],
+                    ..repaired()
+                },
+                "instead of the lost event",
+            ),
+            (
+                Repair {
+                    recovered: 0,
+                    ..repaired()
+                },
+                "0 recovered",
+            ),
         ] {
-            assert!(differences(&as_told(), 1, &repair).concat().contains(named), "{named}");
+            assert!(
+                differences(&as_told(), 1, &repair).concat().contains(named),
+                "{named}"
+            );
         }
     }
 }

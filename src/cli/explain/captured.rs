@@ -21,15 +21,23 @@ pub(super) enum NotARequest {
     Empty,
     #[error("this is a response: capture the request that was sent to hookgate")]
     Response,
-    #[error("its lines begin with `>`, as `curl -v` prints them: remove that, and put the body below a blank line")]
+    #[error(
+        "its lines begin with `>`, as `curl -v` prints them: remove that, and put the body below a blank line"
+    )]
     CurlOutput,
-    #[error("this is a curl command: capture the request that curl sends, such as with `nc -l 9000 > captured.http`")]
+    #[error(
+        "this is a curl command: capture the request that curl sends, such as with `nc -l 9000 > captured.http`"
+    )]
     CurlCommand,
-    #[error("it looks like JSON: put the request line, the headers and a blank line before the body")]
+    #[error(
+        "it looks like JSON: put the request line, the headers and a blank line before the body"
+    )]
     Json,
     #[error("its first line is not a request line such as `POST /in/stripe HTTP/1.1`")]
     RequestLine,
-    #[error("line {0} is not a header: headers look like `content-type: application/json`, and a blank line ends them")]
+    #[error(
+        "line {0} is not a header: headers look like `content-type: application/json`, and a blank line ends them"
+    )]
     Header(usize),
     #[error("no blank line ends the headers: add one, even if the body is empty")]
     NoBlankLine,
@@ -39,7 +47,9 @@ pub(super) enum NotARequest {
 pub(super) fn read(bytes: &[u8]) -> Result<Captured, NotARequest> {
     let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let mut rest = text;
-    let (method, target) = next_line(&mut rest).and_then(request_line).ok_or_else(|| misread(text))?;
+    let (method, target) = next_line(&mut rest)
+        .and_then(request_line)
+        .ok_or_else(|| misread(text))?;
     let mut headers = Headers::new();
     for number in 2.. {
         let line = next_line(&mut rest).ok_or(NotARequest::NoBlankLine)?;
@@ -51,7 +61,13 @@ pub(super) fn read(bytes: &[u8]) -> Result<Captured, NotARequest> {
     }
     let mut notes = Vec::new();
     let body = body(&headers, rest, &mut notes);
-    Ok(Captured { method, target, headers, body, notes })
+    Ok(Captured {
+        method,
+        target,
+        headers,
+        body,
+        notes,
+    })
 }
 
 /// Takes the next line off `rest`, without its line end. `None` if no line end is left.
@@ -75,7 +91,9 @@ fn request_line(line: &[u8]) -> Option<(String, String)> {
         Some((_, rest)) => rest.find('/').map_or("/", |index| &rest[index..]),
         None => target,
     };
-    target.starts_with('/').then(|| (method.to_owned(), target.to_owned()))
+    target
+        .starts_with('/')
+        .then(|| (method.to_owned(), target.to_owned()))
 }
 
 /// Guesses what kind of text was given instead of an HTTP request, to choose a helpful error.
@@ -99,22 +117,36 @@ fn header(line: &[u8]) -> Option<(&str, &[u8])> {
 }
 
 fn body(headers: &Headers, rest: &[u8], notes: &mut Vec<String>) -> Vec<u8> {
-    let says = |name: &str| headers.iter().find(|(known, _)| *known == name).map(|(_, value)| value);
-    let is_chunked = says("transfer-encoding").is_some_and(|value| value.to_ascii_lowercase().ends_with(b"chunked"));
+    let says = |name: &str| {
+        headers
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, value)| value)
+    };
+    let is_chunked = says("transfer-encoding")
+        .is_some_and(|value| value.to_ascii_lowercase().ends_with(b"chunked"));
     if is_chunked {
         return dechunked(rest).unwrap_or_else(|| {
-            notes.push("the body is not chunked despite `transfer-encoding: chunked`, so it is used as is".into());
+            notes.push(
+                "the body is not chunked despite `transfer-encoding: chunked`, so it is used as is"
+                    .into(),
+            );
             rest.to_vec()
         });
     }
-    let length = says("content-length").and_then(|value| std::str::from_utf8(value).ok()?.parse::<usize>().ok());
+    let length = says("content-length")
+        .and_then(|value| std::str::from_utf8(value).ok()?.parse::<usize>().ok());
     match length {
         Some(length) if length == rest.len() => rest.to_vec(),
         // Ignore a single newline after the body, because editors add one when saving a file.
-        Some(length) if matches!(rest.get(length..), Some(b"\n" | b"\r\n")) => rest[..length].to_vec(),
+        Some(length) if matches!(rest.get(length..), Some(b"\n" | b"\r\n")) => {
+            rest[..length].to_vec()
+        }
         Some(length) if length < rest.len() => {
-            notes
-                .push(format!("content-length is {length} but the body has {} bytes: the rest is ignored", rest.len()));
+            notes.push(format!(
+                "content-length is {length} but the body has {} bytes: the rest is ignored",
+                rest.len()
+            ));
             rest[..length].to_vec()
         }
         Some(length) => {
@@ -150,7 +182,9 @@ fn dechunked(mut rest: &[u8]) -> Option<Vec<u8>> {
         }
         body.extend_from_slice(rest.get(..size)?);
         rest = &rest[size..];
-        rest = rest.strip_prefix(b"\r\n").or_else(|| rest.strip_prefix(b"\n"))?;
+        rest = rest
+            .strip_prefix(b"\r\n")
+            .or_else(|| rest.strip_prefix(b"\n"))?;
     }
 }
 
@@ -160,16 +194,29 @@ mod tests {
 
     fn body_of(text: &str) -> (String, usize) {
         let captured = read(text.as_bytes()).expect("a request");
-        (String::from_utf8(captured.body).expect("text"), captured.notes.len())
+        (
+            String::from_utf8(captured.body).expect("text"),
+            captured.notes.len(),
+        )
     }
 
     #[test]
     fn request_line_headers_and_body_are_read_whatever_the_line_ends() {
         for end in ["\r\n", "\n"] {
-            let text =
-                ["POST /in/x?a=1 HTTP/1.1", "Host: a", "X-Sig:  v ", "Content-Length: 5", "", "a\nb\r\n"].join(end);
+            let text = [
+                "POST /in/x?a=1 HTTP/1.1",
+                "Host: a",
+                "X-Sig:  v ",
+                "Content-Length: 5",
+                "",
+                "a\nb\r\n",
+            ]
+            .join(end);
             let captured = read(text.as_bytes()).expect("a request");
-            assert_eq!((captured.method.as_str(), captured.target.as_str()), ("POST", "/in/x?a=1"));
+            assert_eq!(
+                (captured.method.as_str(), captured.target.as_str()),
+                ("POST", "/in/x?a=1")
+            );
             assert_eq!(captured.headers.single("x-sig"), Ok(Some(&b"v"[..])));
             assert_eq!(captured.body, b"a\nb\r\n");
             assert_eq!(captured.notes, Vec::<String>::new());
@@ -178,7 +225,11 @@ mod tests {
 
     #[test]
     fn a_body_is_as_long_as_it_says_and_doubts_are_told() {
-        let sized = |length: &str, rest: &str| body_of(&format!("POST / HTTP/1.1\nContent-Length: {length}\n\n{rest}"));
+        let sized = |length: &str, rest: &str| {
+            body_of(&format!(
+                "POST / HTTP/1.1\nContent-Length: {length}\n\n{rest}"
+            ))
+        };
         assert_eq!(sized("2", "{}"), ("{}".into(), 0));
         assert_eq!(sized("2", "{}\n"), ("{}".into(), 0), "an editor's line end");
         assert_eq!(sized("2", "{}and more"), ("{}".into(), 1));
@@ -189,11 +240,23 @@ mod tests {
 
     #[test]
     fn chunks_are_put_together_and_what_only_says_chunked_is_taken_as_it_is() {
-        let chunked =
-            |rest: &str| body_of(&format!("POST / HTTP/1.1\r\nTransfer-Encoding: gzip, chunked\r\n\r\n{rest}"));
-        assert_eq!(chunked("5;x=y\r\nhello\r\nA\r\n, world\r\n!\r\n0\r\n\r\n"), ("hello, world\r\n!".into(), 0));
+        let chunked = |rest: &str| {
+            body_of(&format!(
+                "POST / HTTP/1.1\r\nTransfer-Encoding: gzip, chunked\r\n\r\n{rest}"
+            ))
+        };
+        assert_eq!(
+            chunked("5;x=y\r\nhello\r\nA\r\n, world\r\n!\r\n0\r\n\r\n"),
+            ("hello, world\r\n!".into(), 0)
+        );
         assert_eq!(chunked("5\nhello\n0\n\n"), ("hello".into(), 0));
-        for not in ["{\"a\":1}", "5\r\nhell", "5\r\nhello", "ffffffffffffffff\r\nx", ""] {
+        for not in [
+            "{\"a\":1}",
+            "5\r\nhell",
+            "5\r\nhello",
+            "ffffffffffffffff\r\nx",
+            "",
+        ] {
             assert_eq!(chunked(not), (not.into(), 1));
         }
     }
@@ -211,14 +274,20 @@ mod tests {
             ("\n \n", NotARequest::Empty),
             ("HTTP/1.1 401 Unauthorized\n\n", NotARequest::Response),
             ("> POST / HTTP/1.1\n", NotARequest::CurlOutput),
-            ("* Connected to\n> POST / HTTP/1.1\n", NotARequest::CurlOutput),
+            (
+                "* Connected to\n> POST / HTTP/1.1\n",
+                NotARequest::CurlOutput,
+            ),
             ("curl -X POST http://x\n", NotARequest::CurlCommand),
             ("{\"id\": 1}\n", NotARequest::Json),
             ("hello\n", NotARequest::RequestLine),
             ("post / HTTP/1.1\n\n", NotARequest::RequestLine),
             ("POST / HTTP/1.1", NotARequest::RequestLine),
             ("POST / HTTP/1.1\nhost: a\n", NotARequest::NoBlankLine),
-            ("POST / HTTP/1.1\nhost: a\n{\"id\": 1}\n\n", NotARequest::Header(3)),
+            (
+                "POST / HTTP/1.1\nhost: a\n{\"id\": 1}\n\n",
+                NotARequest::Header(3),
+            ),
         ];
         for (text, why) in table {
             assert_eq!(read(text.as_bytes()).map(|_| ()), Err(why), "{text:?}");

@@ -43,14 +43,26 @@ pub(super) struct Args {
 pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let mut captured = captured(args)?;
     let config = invocation.config(Mode::Dev)?;
-    let source =
-        &super::named_source::with_secrets(invocation, &config, args.source.as_str(), args.secret_env.as_deref())?;
-    let retired =
-        args.old_secret_env.iter().map(|variable| old_secret(invocation, variable)).collect::<Result<Vec<_>, _>>()?;
+    let source = &super::named_source::with_secrets(
+        invocation,
+        &config,
+        args.source.as_str(),
+        args.secret_env.as_deref(),
+    )?;
+    let retired = args
+        .old_secret_env
+        .iter()
+        .map(|variable| old_secret(invocation, variable))
+        .collect::<Result<Vec<_>, _>>()?;
     // Show what `hookgate check` finds wrong with this source's secrets, since that may explain the refusal.
     let about = format!("`source.{}.secrets`", source.name);
-    let doubts = config.contradictions().into_iter().map(|problem| problem.sentence);
-    captured.notes.extend(doubts.filter(|sentence| sentence.starts_with(&about)));
+    let doubts = config
+        .contradictions()
+        .into_iter()
+        .map(|problem| problem.sentence);
+    captured
+        .notes
+        .extend(doubts.filter(|sentence| sentence.starts_with(&about)));
     let (at, at_from) = received_at(args, &captured);
     let base = public_url(&config, source).unwrap_or_else(|| {
         if source.provider.scheme.signs_url() {
@@ -60,7 +72,12 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
         local_url(config.server.ingest).as_str().trim_end_matches('/').to_owned()
     });
     let url = format!("{base}{}", captured.target);
-    let request = Request { method: &captured.method, url: &url, headers: &captured.headers, body: &captured.body };
+    let request = Request {
+        method: &captured.method,
+        url: &url,
+        headers: &captured.headers,
+        body: &captured.body,
+    };
     let asked = CapturedRequest {
         provider: &source.provider,
         request,
@@ -79,10 +96,14 @@ pub(super) fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure>
 
 fn captured(args: &Args) -> Result<Captured, Failure> {
     let bytes = super::file_or_stdin(&args.request);
-    let bytes = bytes.map_err(|error| Failure::usage(format!("--request cannot be read: {error}")))?;
+    let bytes =
+        bytes.map_err(|error| Failure::usage(format!("--request cannot be read: {error}")))?;
     captured::read(&bytes).map_err(|error| {
-        Failure::usage(format!("{} is not a captured HTTP request: {error}", args.request.display()))
-            .advise("`hookgate explain --help` describes the format and how to capture a request")
+        Failure::usage(format!(
+            "{} is not a captured HTTP request: {error}",
+            args.request.display()
+        ))
+        .advise("`hookgate explain --help` describes the format and how to capture a request")
     })
 }
 
@@ -97,14 +118,24 @@ fn old_secret(invocation: &Invocation, variable: &str) -> Result<Secret, Failure
 /// Returns the source's public base URL. If a provider signs the request's URL, the gateway expects that URL to start
 /// with this base.
 fn public_url(config: &Settings, source: &SourceSettings) -> Option<String> {
-    let url = source.public_url.as_ref().or(config.server.public_url.as_ref())?;
+    let url = source
+        .public_url
+        .as_ref()
+        .or(config.server.public_url.as_ref())?;
     Some(url.trim_end_matches('/').to_owned())
 }
 
 /// When the request was received, and where this time comes from.
 fn received_at(args: &Args, captured: &Captured) -> (DateTime<Utc>, &'static str) {
-    let date = captured.headers.single("date").ok().flatten().and_then(|date| std::str::from_utf8(date).ok());
-    let date = date.and_then(|date| httpdate::parse_http_date(date).ok()).map(DateTime::<Utc>::from);
+    let date = captured
+        .headers
+        .single("date")
+        .ok()
+        .flatten()
+        .and_then(|date| std::str::from_utf8(date).ok());
+    let date = date
+        .and_then(|date| httpdate::parse_http_date(date).ok())
+        .map(DateTime::<Utc>::from);
     match (args.at, date) {
         (Some(at), _) => (at, "--at"),
         (None, Some(at)) => (at, "its Date header"),
@@ -120,20 +151,50 @@ fn print_report(
     (at, at_from): (DateTime<Utc>, &str),
     answer: &Treatment,
 ) {
-    let print_line = |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
+    let print_line =
+        |label: &str, text: String| invocation.screen.line(format!("{label:<9} {text}"));
     let provider = &source.provider;
     print_line("source", format!("{} ({})", source.name, provider.title));
     let headers: Vec<&str> = captured.headers.iter().map(|(name, _)| name).collect();
-    print_line("request", format!("{}, {} headers, {} bytes", captured.method, headers.len(), captured.body.len()));
+    print_line(
+        "request",
+        format!(
+            "{}, {} headers, {} bytes",
+            captured.method,
+            headers.len(),
+            captured.body.len()
+        ),
+    );
     let at = at.to_rfc3339_opts(SecondsFormat::Secs, true);
     print_line("received", format!("{at} ({at_from})"));
-    let secrets: Vec<String> = source.secrets.iter().map(|secret| secret.reference().to_string()).collect();
+    let secrets: Vec<String> = source
+        .secrets
+        .iter()
+        .map(|secret| secret.reference().to_string())
+        .collect();
     let numbered = |(n, name): (usize, &String)| format!("{} {name}", n + 1);
-    print_line("secrets", secrets.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
+    print_line(
+        "secrets",
+        secrets
+            .iter()
+            .enumerate()
+            .map(numbered)
+            .collect::<Vec<_>>()
+            .join(", "),
+    );
     if !args.old_secret_env.is_empty() {
-        print_line("retired", args.old_secret_env.iter().enumerate().map(numbered).collect::<Vec<_>>().join(", "));
+        print_line(
+            "retired",
+            args.old_secret_env
+                .iter()
+                .enumerate()
+                .map(numbered)
+                .collect::<Vec<_>>()
+                .join(", "),
+        );
     }
-    let disabled = (!source.enabled).then(|| "the source is disabled, so every request gets 404".to_owned());
+    let disabled =
+        (!source.enabled).then(|| "the source is disabled, so every request gets 404".to_owned());
     let notes: Vec<&String> = captured.notes.iter().chain(&disabled).collect();
     for note in &notes {
         print_line("note", (*note).clone());
@@ -141,7 +202,9 @@ fn print_report(
     let reasons = answer.reasons();
     let verdict = match answer {
         Treatment::Delivery => "it would be accepted".to_owned(),
-        Treatment::Handshake => "it is a handshake: it would be answered, and is not an event".to_owned(),
+        Treatment::Handshake => {
+            "it is a handshake: it would be answered, and is not an event".to_owned()
+        }
         Treatment::Refused(why, _) => format!("it would be refused: {why}"),
     };
     print_line("verdict", verdict);
@@ -149,8 +212,14 @@ fn print_report(
         invocation.screen.line("");
     }
     for (n, reason) in reasons.iter().enumerate() {
-        let sure = if reason.is_certain { "certain" } else { "likely" };
-        invocation.screen.line(format!("{}. ({sure}) {}", n + 1, reason.sentence));
+        let sure = if reason.is_certain {
+            "certain"
+        } else {
+            "likely"
+        };
+        invocation
+            .screen
+            .line(format!("{}. ({sure}) {}", n + 1, reason.sentence));
     }
     invocation.screen.value(&json!({
         "source": source.name,
@@ -171,9 +240,18 @@ fn print_report(
 
 /// Reads a time in RFC 3339 or Unix seconds.
 fn time(text: &str) -> Result<DateTime<Utc>, String> {
-    let seconds = text.parse().ok().and_then(|seconds| DateTime::from_timestamp(seconds, 0));
-    let date = || DateTime::parse_from_rfc3339(text).ok().map(|date| date.to_utc());
-    seconds.or_else(date).ok_or_else(|| "write 2026-11-30T22:13:20Z, or Unix seconds".to_owned())
+    let seconds = text
+        .parse()
+        .ok()
+        .and_then(|seconds| DateTime::from_timestamp(seconds, 0));
+    let date = || {
+        DateTime::parse_from_rfc3339(text)
+            .ok()
+            .map(|date| date.to_utc())
+    };
+    seconds
+        .or_else(date)
+        .ok_or_else(|| "write 2026-11-30T22:13:20Z, or Unix seconds".to_owned())
 }
 
 #[cfg(test)]

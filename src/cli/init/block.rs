@@ -6,7 +6,13 @@ use base64::engine::general_purpose::STANDARD;
 use super::guide::{Form, Guide, SecretOrigin};
 
 /// Returns the TOML block that configures the new source. `init` appends the block to the configuration file.
-pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], variable: &str) -> String {
+pub(super) fn source(
+    name: &str,
+    provider: &str,
+    docs: &str,
+    notes: &[String],
+    variable: &str,
+) -> String {
     let mut block = format!("# {provider}: POST /in/{name}\n");
     if !docs.is_empty() {
         block += &format!("# {docs}\n");
@@ -19,7 +25,10 @@ pub(super) fn source(name: &str, provider: &str, docs: &str, notes: &[String], v
             "# Give each caller a token. The name identifies the caller; a caller may have several tokens.",
             "name = \"app\", ",
         ),
-        _ => ("# Any of these secrets is accepted. Add a second one during rotation.", ""),
+        _ => (
+            "# Any of these secrets is accepted. Add a second one during rotation.",
+            "",
+        ),
     };
     block += &format!(
         "[source.{name}]\n\
@@ -71,7 +80,10 @@ fn comment(sentence: &str) -> String {
     const WIDTH: usize = 110;
     let mut lines = vec!["#".to_owned()];
     for word in sentence.split(' ') {
-        if lines.last().is_some_and(|line| line.chars().count() + word.chars().count() > WIDTH) {
+        if lines
+            .last()
+            .is_some_and(|line| line.chars().count() + word.chars().count() > WIDTH)
+        {
             lines.push("#".to_owned());
         }
         if let Some(line) = lines.last_mut() {
@@ -85,8 +97,15 @@ fn comment(sentence: &str) -> String {
 /// Returns the name of the environment variable for a source's secret, such as `SHOP_EU_SECRET` for `shop-eu`. A
 /// shell accepts no name that begins with a digit.
 pub(super) fn variable_for(name: &str) -> String {
-    let start = if name.starts_with(|c: char| c.is_ascii_digit()) { "SOURCE_" } else { "" };
-    format!("{start}{}_SECRET", name.to_ascii_uppercase().replace('-', "_"))
+    let start = if name.starts_with(|c: char| c.is_ascii_digit()) {
+        "SOURCE_"
+    } else {
+        ""
+    };
+    format!(
+        "{start}{}_SECRET",
+        name.to_ascii_uppercase().replace('-', "_")
+    )
 }
 
 /// Returns the line for .env. If the provider generates the secret, the user must paste it in, so the value is left
@@ -118,8 +137,16 @@ mod tests {
     use hookgate_config::{Config, Mode, Severity};
 
     fn block(name: &str, provider: &str) -> String {
-        let notes = hookgate_providers::find(provider).map(notes).unwrap_or_default();
-        source(name, provider, "https://example.com/docs", &notes, &variable_for(name))
+        let notes = hookgate_providers::find(provider)
+            .map(notes)
+            .unwrap_or_default();
+        source(
+            name,
+            provider,
+            "https://example.com/docs",
+            &notes,
+            &variable_for(name),
+        )
     }
 
     #[test]
@@ -128,16 +155,25 @@ mod tests {
         let key = hookgate_providers::Secret::new(secret.as_str()).expect("not blank");
         // Skip providers that refuse this test secret because they need another format. The secret's format does not
         // affect the generated block.
-        let any_text = ALL.iter().filter(|provider| provider.check_secret(&key).is_ok());
-        let providers: Vec<&str> = any_text.map(|provider| provider.name).chain(["hmac"]).collect();
+        let any_text = ALL
+            .iter()
+            .filter(|provider| provider.check_secret(&key).is_ok());
+        let providers: Vec<&str> = any_text
+            .map(|provider| provider.name)
+            .chain(["hmac"])
+            .collect();
         assert!(providers.len() > 100, "{}", providers.len());
         for provider in providers {
             let secret = secret.clone();
             let env = BTreeMap::from([("SHOP_EU_SECRET".to_owned(), secret)]);
             let text = block("shop-eu", provider);
-            let config = Config::from_toml(&text, &env, Mode::Serve).unwrap_or_else(|error| panic!("{error}\n{text}"));
-            let errors: Vec<_> =
-                config.contradictions().into_iter().filter(|problem| problem.severity == Severity::Error).collect();
+            let config = Config::from_toml(&text, &env, Mode::Serve)
+                .unwrap_or_else(|error| panic!("{error}\n{text}"));
+            let errors: Vec<_> = config
+                .contradictions()
+                .into_iter()
+                .filter(|problem| problem.severity == Severity::Error)
+                .collect();
             assert!(errors.is_empty(), "{provider}: {errors:?}");
             assert_eq!(config.sources["shop-eu"].provider.name, provider);
         }
@@ -154,10 +190,15 @@ mod tests {
                 })
                 .collect();
             let whsec = "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz".to_owned();
-            let env = ["SHOP_SECRET", "APP_SECRET"].map(|variable| (variable.to_owned(), whsec.clone()));
-            let config =
-                Config::from_toml(&text, &env.into(), Mode::Serve).unwrap_or_else(|error| panic!("{error}\n{text}"));
-            let forwards: Vec<_> = config.forwards.iter().map(|it| (it.name.as_str(), it.to.as_str())).collect();
+            let env =
+                ["SHOP_SECRET", "APP_SECRET"].map(|variable| (variable.to_owned(), whsec.clone()));
+            let config = Config::from_toml(&text, &env.into(), Mode::Serve)
+                .unwrap_or_else(|error| panic!("{error}\n{text}"));
+            let forwards: Vec<_> = config
+                .forwards
+                .iter()
+                .map(|it| (it.name.as_str(), it.to.as_str()))
+                .collect();
             assert_eq!(forwards, [("app", "http://127.0.0.1:3000/hooks/shop")]);
         }
     }
@@ -167,7 +208,11 @@ mod tests {
         for provider in ALL {
             let guide = guide(provider.name, Some(provider)).expect("built in");
             let line = env_line("X", &guide, [7; 32]);
-            let value = line.lines().last().and_then(|line| line.strip_prefix("X=")).expect("X is set");
+            let value = line
+                .lines()
+                .last()
+                .and_then(|line| line.strip_prefix("X="))
+                .expect("X is set");
             match guide.secret {
                 SecretOrigin::Theirs(_) => assert_eq!(value, "''", "{}", provider.name),
                 SecretOrigin::Ours(_) => {

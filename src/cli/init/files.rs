@@ -21,35 +21,68 @@ pub(super) struct Existing {
 }
 
 impl Existing {
-    pub(super) fn parse(file: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Self, Failure> {
+    pub(super) fn parse(
+        file: &Path,
+        text: &str,
+        env: &BTreeMap<String, String>,
+    ) -> Result<Self, Failure> {
         let variables = env
             .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix("HOOKGATE__")?.to_ascii_uppercase(), value.clone())))
+            .filter_map(|(name, value)| {
+                Some((
+                    name.strip_prefix("HOOKGATE__")?.to_ascii_uppercase(),
+                    value.clone(),
+                ))
+            })
             .collect();
-        toml::from_str(text).map(|file| Self { file, variables }).map_err(|error| {
-            Failure::no(format!("{} is not valid TOML, so nothing is added to it: {}", file.display(), error.message()))
+        toml::from_str(text)
+            .map(|file| Self { file, variables })
+            .map_err(|error| {
+                Failure::no(format!(
+                    "{} is not valid TOML, so nothing is added to it: {}",
+                    file.display(),
+                    error.message()
+                ))
                 .advise("`hookgate check` shows where the error is")
-        })
+            })
     }
 
     pub(super) fn has_source(&self, name: &str) -> bool {
-        self.file.get("source").and_then(|sources| sources.get(name)).is_some()
+        self.file
+            .get("source")
+            .and_then(|sources| sources.get(name))
+            .is_some()
     }
 
     pub(super) fn has_handler(&self, name: &str) -> bool {
-        let handlers = ["forward", "pull"].into_iter().filter_map(|kind| self.file.get(kind)?.as_array());
-        handlers.flatten().any(|handler| handler.get("name").and_then(toml::Value::as_str) == Some(name))
+        let handlers = ["forward", "pull"]
+            .into_iter()
+            .filter_map(|kind| self.file.get(kind)?.as_array());
+        handlers
+            .flatten()
+            .any(|handler| handler.get("name").and_then(toml::Value::as_str) == Some(name))
     }
 
     /// Whether forwards inherit a `sign` setting.
     pub(super) fn has_default_sign(&self) -> bool {
-        let is_in_file = self.file.get("forward_defaults").is_some_and(|defaults| defaults.get("sign").is_some());
+        let is_in_file = self
+            .file
+            .get("forward_defaults")
+            .is_some_and(|defaults| defaults.get("sign").is_some());
         is_in_file || self.variable("forward_defaults__sign").is_some()
     }
 
     pub(super) fn sources_of(&self, provider: &str) -> Vec<&str> {
-        let sources = self.file.get("source").and_then(toml::Value::as_table).into_iter().flat_map(toml::Table::keys);
-        sources.map(String::as_str).filter(|name| self.option(name, "provider") == Some(provider)).collect()
+        let sources = self
+            .file
+            .get("source")
+            .and_then(toml::Value::as_table)
+            .into_iter()
+            .flat_map(toml::Table::keys);
+        sources
+            .map(String::as_str)
+            .filter(|name| self.option(name, "provider") == Some(provider))
+            .collect()
     }
 
     pub(super) fn has_sources(&self) -> bool {
@@ -58,31 +91,40 @@ impl Existing {
 
     /// The source's `public_url`, or `server.public_url` if the source has none.
     pub(super) fn public_url_of(&self, source: &str) -> Option<Url> {
-        self.option(source, "public_url").or_else(|| self.server("public_url"))?.parse().ok()
+        self.option(source, "public_url")
+            .or_else(|| self.server("public_url"))?
+            .parse()
+            .ok()
     }
 
     /// An option of a source whose value is text.
     pub(super) fn option(&self, source: &str, option: &str) -> Option<&str> {
         let written = || self.file.get("source")?.get(source)?.get(option)?.as_str();
-        self.variable(&format!("source__{source}__{option}")).or_else(written)
+        self.variable(&format!("source__{source}__{option}"))
+            .or_else(written)
     }
 
     /// Whether the file or the environment sets an option of a source, or something inside it.
     pub(super) fn has_option(&self, source: &str, option: &str) -> bool {
         let written = || self.file.get("source")?.get(source)?.get(option);
         let own = variable_name(&format!("source__{source}__{option}"));
-        let sets =
-            |name: &String| name.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with("__"));
+        let sets = |name: &String| {
+            name.strip_prefix(&own)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with("__"))
+        };
         written().is_some() || self.variables.keys().any(sets)
     }
 
     pub(super) fn ingest(&self) -> SocketAddr {
-        let written = self.server("ingest").and_then(|address| hookgate_config::listen_address::parse(address).ok());
+        let written = self
+            .server("ingest")
+            .and_then(|address| hookgate_config::listen_address::parse(address).ok());
         written.unwrap_or(SocketAddr::from(([0, 0, 0, 0], 8080)))
     }
 
     fn server(&self, key: &str) -> Option<&str> {
-        self.variable(&format!("server__{key}")).or_else(|| self.file.get("server")?.get(key)?.as_str())
+        self.variable(&format!("server__{key}"))
+            .or_else(|| self.file.get("server")?.get(key)?.as_str())
     }
 
     fn variable(&self, path: &str) -> Option<&str> {
@@ -96,7 +138,10 @@ fn variable_name(path: &str) -> String {
     path.to_ascii_uppercase().replace('-', "_")
 }
 
-pub(super) fn read_config(file: &Path, env: &BTreeMap<String, String>) -> Result<Existing, Failure> {
+pub(super) fn read_config(
+    file: &Path,
+    env: &BTreeMap<String, String>,
+) -> Result<Existing, Failure> {
     Existing::parse(file, &read_text(file)?, env)
 }
 
@@ -123,7 +168,11 @@ pub(super) fn append(file: &Path, block: &str) -> Result<(), Failure> {
 
 /// Appends the variable's line unless the file already sets the variable. Returns true if the line was added. A newly
 /// created file is readable only by its owner.
-pub(super) fn append_variable(file: &Path, variable: &str, line: impl FnOnce() -> String) -> Result<bool, Failure> {
+pub(super) fn append_variable(
+    file: &Path,
+    variable: &str,
+    line: impl FnOnce() -> String,
+) -> Result<bool, Failure> {
     let before = or_empty(file, std::fs::read(file))?;
     if env_file::names(&before).contains(variable) {
         return Ok(false);
@@ -136,8 +185,13 @@ pub(super) fn refuse_utf16(file: &Path, content: &[u8], variable: &str) -> Resul
     if !is_utf16(content) {
         return Ok(());
     }
-    let failure = Failure::no(format!("{} is UTF-16, so nothing is added to it", file.display()));
-    Err(failure.advise(format!("save it as UTF-8, or add {variable} yourself and run this again")))
+    let failure = Failure::no(format!(
+        "{} is UTF-16, so nothing is added to it",
+        file.display()
+    ));
+    Err(failure.advise(format!(
+        "save it as UTF-8, or add {variable} yourself and run this again"
+    )))
 }
 
 /// What goes before an addition, so that it begins a line. If it is to stand `apart`, a blank line too.
@@ -153,7 +207,12 @@ pub(super) fn gap(before: &[u8], apart: bool) -> &'static str {
 
 fn add(file: &Path, text: &str, mode: u32, apart: bool) -> Result<(), Failure> {
     let write = || {
-        let mut open = OpenOptions::new().read(true).append(true).create(true).mode(mode).open(file)?;
+        let mut open = OpenOptions::new()
+            .read(true)
+            .append(true)
+            .create(true)
+            .mode(mode)
+            .open(file)?;
         let mut before = Vec::new();
         open.read_to_end(&mut before)?;
         open.write_all(format!("{}{text}", gap(&before, apart)).as_bytes())?;
@@ -172,11 +231,27 @@ mod tests {
     fn a_variable_that_is_set_is_kept_and_a_new_one_is_private() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join(".env");
-        assert_eq!(append_variable(&file, "A_SECRET", || "A_SECRET=1\n".into()), Ok(true));
-        assert_eq!(append_variable(&file, "A_SECRET", || "A_SECRET=2\n".into()), Ok(false));
-        assert_eq!(append_variable(&file, "A", || "A=3\n".into()), Ok(true), "a longer name is another one");
-        assert_eq!(std::fs::read_to_string(&file).expect("readable"), "A_SECRET=1\nA=3\n");
-        let mode = std::fs::metadata(&file).expect("there").permissions().mode();
+        assert_eq!(
+            append_variable(&file, "A_SECRET", || "A_SECRET=1\n".into()),
+            Ok(true)
+        );
+        assert_eq!(
+            append_variable(&file, "A_SECRET", || "A_SECRET=2\n".into()),
+            Ok(false)
+        );
+        assert_eq!(
+            append_variable(&file, "A", || "A=3\n".into()),
+            Ok(true),
+            "a longer name is another one"
+        );
+        assert_eq!(
+            std::fs::read_to_string(&file).expect("readable"),
+            "A_SECRET=1\nA=3\n"
+        );
+        let mode = std::fs::metadata(&file)
+            .expect("there")
+            .permissions()
+            .mode();
         assert_eq!(mode & 0o777, 0o600);
     }
 
@@ -188,7 +263,10 @@ mod tests {
             std::fs::write(&file, before).expect("writable");
             append(&file, "[b]\n").expect("added");
             let after = std::fs::read_to_string(&file).expect("readable");
-            assert!(after.starts_with(before) && after.ends_with("[b]\n"), "{after:?}");
+            assert!(
+                after.starts_with(before) && after.ends_with("[b]\n"),
+                "{after:?}"
+            );
             toml::from_str::<toml::Table>(&after).expect("still TOML");
         }
     }
@@ -198,9 +276,15 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("hookgate.toml");
         std::fs::write(&file, "[server]\npublic_url = 'https://old.example'").expect("writable");
-        for variable in ["HOOKGATE__SERVER__PUBLIC_URL", "HOOKGATE__SOURCE__MY_SHOP__PUBLIC_URL"] {
+        for variable in [
+            "HOOKGATE__SERVER__PUBLIC_URL",
+            "HOOKGATE__SOURCE__MY_SHOP__PUBLIC_URL",
+        ] {
             let env = BTreeMap::from([(variable.to_owned(), "https://new.example".to_owned())]);
-            let url = read_config(&file, &env).expect("read").public_url_of("my-shop").expect("a URL");
+            let url = read_config(&file, &env)
+                .expect("read")
+                .public_url_of("my-shop")
+                .expect("a URL");
             assert_eq!(url.as_str(), "https://new.example/", "{variable}");
         }
     }
@@ -208,12 +292,23 @@ mod tests {
     #[test]
     fn a_default_signature_is_found_in_the_file_and_in_the_environment() {
         let has_default_sign = |text: &str, env: &BTreeMap<String, String>| {
-            Existing::parse(Path::new("hookgate.toml"), text, env).ok().map(|existing| existing.has_default_sign())
+            Existing::parse(Path::new("hookgate.toml"), text, env)
+                .ok()
+                .map(|existing| existing.has_default_sign())
         };
-        let with_variable = BTreeMap::from([("HOOKGATE__FORWARD_DEFAULTS__SIGN".to_owned(), "none".to_owned())]);
+        let with_variable = BTreeMap::from([(
+            "HOOKGATE__FORWARD_DEFAULTS__SIGN".to_owned(),
+            "none".to_owned(),
+        )]);
 
-        assert_eq!(has_default_sign("[forward_defaults]\nbreaker = false", &BTreeMap::new()), Some(false));
-        assert_eq!(has_default_sign("[forward_defaults]\nsign = 'none'", &BTreeMap::new()), Some(true));
+        assert_eq!(
+            has_default_sign("[forward_defaults]\nbreaker = false", &BTreeMap::new()),
+            Some(false)
+        );
+        assert_eq!(
+            has_default_sign("[forward_defaults]\nsign = 'none'", &BTreeMap::new()),
+            Some(true)
+        );
         assert_eq!(has_default_sign("", &with_variable), Some(true));
     }
 }

@@ -43,7 +43,9 @@ const GUIDES: &[Guide] = &[
         name: "stripe",
         paste: "Workbench > Webhooks > Add destination > Webhook endpoint (or: stripe listen --forward-to URL)",
         events: "the events that your handlers need, such as invoice.paid, customer.subscription.updated",
-        secret: SecretOrigin::Theirs("Workbench > Webhooks > your endpoint > Signing secret (whsec_...)"),
+        secret: SecretOrigin::Theirs(
+            "Workbench > Webhooks > your endpoint > Signing secret (whsec_...)",
+        ),
     },
     Guide {
         name: "shopify",
@@ -57,7 +59,9 @@ const GUIDES: &[Guide] = &[
         name: "slack",
         paste: "api.slack.com/apps > your app > Event Subscriptions > Request URL (hookgate answers its challenge)",
         events: "bot events such as message.channels, app_mention; interactivity and slash commands take the same URL",
-        secret: SecretOrigin::Theirs("api.slack.com/apps > your app > Basic Information > Signing Secret"),
+        secret: SecretOrigin::Theirs(
+            "api.slack.com/apps > your app > Basic Information > Signing Secret",
+        ),
     },
     Guide {
         name: "standard-webhooks",
@@ -100,10 +104,16 @@ pub(super) fn guide(name: &str, provider: Option<&'static Provider>) -> Option<G
 /// Commands that let a provider reach a gateway on the user's own machine.
 pub(super) fn tunnels(port: u16) -> [(&'static str, String); 4] {
     [
-        ("cloudflared", format!("cloudflared tunnel --url http://127.0.0.1:{port}")),
+        (
+            "cloudflared",
+            format!("cloudflared tunnel --url http://127.0.0.1:{port}"),
+        ),
         ("ngrok", format!("ngrok http {port}")),
         ("tailscale", format!("tailscale funnel {port}")),
-        ("ssh", format!("ssh -R 80:127.0.0.1:{port} nokey@localhost.run")),
+        (
+            "ssh",
+            format!("ssh -R 80:127.0.0.1:{port} nokey@localhost.run"),
+        ),
     ]
 }
 
@@ -114,7 +124,11 @@ mod tests {
     #[test]
     fn every_guide_is_for_a_provider_there_is() {
         for guide in GUIDES {
-            assert!(guide.name == "hmac" || hookgate_providers::find(guide.name).is_some(), "{}", guide.name);
+            assert!(
+                guide.name == "hmac" || hookgate_providers::find(guide.name).is_some(),
+                "{}",
+                guide.name
+            );
         }
     }
 }

@@ -10,8 +10,17 @@ use super::block;
 use super::files::{self, Existing};
 use super::guide::Form;
 
-const GUIDE: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/handle/typescript-python.md");
-const PYTHON_FILES: [&str; 5] = ["manage.py", "pyproject.toml", "requirements.txt", "Pipfile", "setup.py"];
+const GUIDE: &str = concat!(
+    env!("CARGO_PKG_REPOSITORY"),
+    "/blob/main/docs/handle/typescript-python.md"
+);
+const PYTHON_FILES: [&str; 5] = [
+    "manage.py",
+    "pyproject.toml",
+    "requirements.txt",
+    "Pipfile",
+    "setup.py",
+];
 
 /// A handler that is not written yet.
 pub(super) struct Draft {
@@ -36,12 +45,27 @@ impl Draft {
         let variable = block::variable_for(&forward);
         let read = |file: &str| {
             // Without its zeros, the UTF-16 that PowerShell's `pip freeze >` writes can be searched too.
-            std::fs::read(file).ok().map(|bytes| String::from_utf8_lossy(&bytes).replace('\0', "").to_lowercase())
+            std::fs::read(file).ok().map(|bytes| {
+                String::from_utf8_lossy(&bytes)
+                    .replace('\0', "")
+                    .to_lowercase()
+            })
         };
-        let (npm, pip) = (read("package.json"), PYTHON_FILES.into_iter().filter_map(read).collect::<String>());
-        let has = |package: &&str| npm.as_ref().is_some_and(|it| it.contains(&format!("\"{package}\":")));
+        let (npm, pip) = (
+            read("package.json"),
+            PYTHON_FILES
+                .into_iter()
+                .filter_map(read)
+                .collect::<String>(),
+        );
+        let has = |package: &&str| {
+            npm.as_ref()
+                .is_some_and(|it| it.contains(&format!("\"{package}\":")))
+        };
         let in_node = ["next", "express", "hono"].into_iter().find(has);
-        let in_python = ["django", "fastapi", "flask"].into_iter().find(|name| pip.contains(name));
+        let in_python = ["django", "fastapi", "flask"]
+            .into_iter()
+            .find(|name| pip.contains(name));
         let (install, (file, code, port, mount)) = match (in_node, in_python) {
             (None, Some(framework)) => ("hookgate-handler", python(framework, source, &variable)),
             _ if npm.is_some() => ("@hookgate/handler", node(in_node, source, &variable)),
@@ -53,12 +77,20 @@ impl Draft {
             }
         };
         let namesakes = ["js", "ts"].map(|ending| Path::new(&file).with_extension(ending));
-        if let Some(file) = namesakes.into_iter().chain([(&file).into()]).find(|it| it.exists()) {
+        if let Some(file) = namesakes
+            .into_iter()
+            .chain([(&file).into()])
+            .find(|it| it.exists())
+        {
             let file = file.display();
-            return Err(Failure::no(format!("{file} exists already, so nothing is written")));
+            return Err(Failure::no(format!(
+                "{file} exists already, so nothing is written"
+            )));
         }
         if existing.has_handler(&forward) {
-            return Err(Failure::no(format!("there is a handler named {forward} already, so nothing is written")));
+            return Err(Failure::no(format!(
+                "there is a handler named {forward} already, so nothing is written"
+            )));
         }
         Ok(Self {
             source: source.to_owned(),
@@ -81,8 +113,23 @@ impl Draft {
         env_file: &Path,
         provider: Option<&Provider>,
     ) -> Result<Value, Failure> {
-        let Self { source, forward, variable, file, code, port, install, mount, overrides_sign } = self;
-        let secret = || format!("{variable}={}\n", block::secret(Form::Whsec, rand::random()));
+        let Self {
+            source,
+            forward,
+            variable,
+            file,
+            code,
+            port,
+            install,
+            mount,
+            overrides_sign,
+        } = self;
+        let secret = || {
+            format!(
+                "{variable}={}\n",
+                block::secret(Form::Whsec, rand::random())
+            )
+        };
         files::append_variable(env_file, &variable, secret)?;
         let folder = Path::new(&file).parent().unwrap_or(Path::new(""));
         std::fs::create_dir_all(folder).map_err(|error| files::cannot("create", folder, &error))?;
@@ -97,7 +144,11 @@ impl Draft {
             }
             _ => "",
         };
-        let sign = if overrides_sign { "sign = \"standard-webhooks\"    # overrides [forward_defaults]\n" } else { "" };
+        let sign = if overrides_sign {
+            "sign = \"standard-webhooks\"    # overrides [forward_defaults]\n"
+        } else {
+            ""
+        };
         let block = format!(
             "[[forward]]\nname = \"{forward}\"\nfrom = \"{source}\"\nto = \"{to}\"\nsecret = {{ env = \"{variable}\" }}\n\
              {sign}{more}"
@@ -106,8 +157,14 @@ impl Draft {
         screen.line(format!(
             "\nIn your application\n  wrote    {file}, and the forward {forward} to {to}\n  install  {install}, as {GUIDE} says"
         ));
-        screen.line(format!("  secret   start it with {variable} from {}", env_file.display()));
-        screen.line(format!("  mount    {}", mount.replace('\n', "\n           ")));
+        screen.line(format!(
+            "  secret   start it with {variable} from {}",
+            env_file.display()
+        ));
+        screen.line(format!(
+            "  mount    {}",
+            mount.replace('\n', "\n           ")
+        ));
         Ok(
             json!({"file": file, "forward": forward, "variable": variable, "to": to, "install": install, "mount": mount}),
         )
@@ -134,21 +191,40 @@ hooks.on('*', (event, cx) => {{
     let is_typed = has("tsconfig.json");
     let (file, end, mount) = match framework {
         Some("next") => {
-            let app = if has("src/app") || has("src/pages") { "src/app" } else { "app" };
-            let file = format!("{app}/hooks/{source}/route.{}", if is_typed { "ts" } else { "js" });
-            (file, "export const POST = hooks.fetch;", "Next.js picks up the route automatically".to_owned())
+            let app = if has("src/app") || has("src/pages") {
+                "src/app"
+            } else {
+                "app"
+            };
+            let file = format!(
+                "{app}/hooks/{source}/route.{}",
+                if is_typed { "ts" } else { "js" }
+            );
+            (
+                file,
+                "export const POST = hooks.fetch;",
+                "Next.js picks up the route automatically".to_owned(),
+            )
         }
         Some(framework) => {
-            let (written, imported) = if is_typed { ("ts", "js") } else { ("mjs", "mjs") };
+            let (written, imported) = if is_typed {
+                ("ts", "js")
+            } else {
+                ("mjs", "mjs")
+            };
             let route = if framework == "hono" {
                 "(c) => hooks.fetch(c.req.raw));"
             } else {
                 "hooks.express); // before express.json()"
             };
-            let mount =
-                format!("import hooks from './{source}-hooks.{imported}';\napp.post('/hooks/{source}', {route}");
+            let mount = format!(
+                "import hooks from './{source}-hooks.{imported}';\napp.post('/hooks/{source}', {route}"
+            );
             (
-                format!("{}{source}-hooks.{written}", if has("src") { "src/" } else { "" }),
+                format!(
+                    "{}{source}-hooks.{written}",
+                    if has("src") { "src/" } else { "" }
+                ),
                 "export default hooks;",
                 mount,
             )
@@ -172,9 +248,24 @@ fn python(framework: &str, source: &str, variable: &str) -> Written {
     let module = format!("hooks_{}", source.replace('-', "_"));
     let path = format!(", \"/hooks/{source}\"");
     let (maker, path, port, mount) = match framework {
-        "django" => ("view", "", 8000, format!("urlpatterns.append(path(\"hooks/{source}\", {module}.endpoint))")),
-        "fastapi" => ("router", &*path, 8000, format!("app.include_router({module}.endpoint)")),
-        _ => ("blueprint", &*path, 5000, format!("app.register_blueprint({module}.endpoint)")),
+        "django" => (
+            "view",
+            "",
+            8000,
+            format!("urlpatterns.append(path(\"hooks/{source}\", {module}.endpoint))"),
+        ),
+        "fastapi" => (
+            "router",
+            &*path,
+            8000,
+            format!("app.include_router({module}.endpoint)"),
+        ),
+        _ => (
+            "blueprint",
+            &*path,
+            5000,
+            format!("app.register_blueprint({module}.endpoint)"),
+        ),
     };
     let code = format!(
         r#"import os
@@ -193,5 +284,10 @@ def handle(event: Any, cx: Context[Any]) -> None:
     print("handled", cx.type, event, flush=True)
 "#
     );
-    (format!("{module}.py"), code, port, format!("import {module}\n{mount}"))
+    (
+        format!("{module}.py"),
+        code,
+        port,
+        format!("import {module}\n{mount}"),
+    )
 }

@@ -45,7 +45,10 @@ pub(super) struct Args {
 
 /// The env file that this command line reads without `--env-file`. `--register` must see what it stored before.
 pub(super) fn implied_env_file(matches: &ArgMatches) -> Option<&Path> {
-    matches.subcommand_matches("init")?.get_flag("register").then_some(Path::new(ENV_FILE))
+    matches
+        .subcommand_matches("init")?
+        .get_flag("register")
+        .then_some(Path::new(ENV_FILE))
 }
 
 pub(super) async fn run(
@@ -56,23 +59,51 @@ pub(super) async fn run(
 ) -> Result<Exit, Failure> {
     let env_file = env_file.unwrap_or(Path::new(ENV_FILE));
     let provider = find(&args.provider);
-    let guide = guide(&args.provider, provider).ok_or_else(|| providers::unknown(&args.provider))?;
-    let name = args.name.as_ref().map_or(args.provider.as_str(), Name::as_str);
+    let guide =
+        guide(&args.provider, provider).ok_or_else(|| providers::unknown(&args.provider))?;
+    let name = args
+        .name
+        .as_ref()
+        .map_or(args.provider.as_str(), Name::as_str);
     if args.flags.register {
-        let name = &if args.name.is_some() { name.to_owned() } else { register::usual_source(invocation, name)? };
-        return register::Task { invocation, guide, name, flags: &args.flags, env_file }.run(builder).await;
+        let name = &if args.name.is_some() {
+            name.to_owned()
+        } else {
+            register::usual_source(invocation, name)?
+        };
+        return register::Task {
+            invocation,
+            guide,
+            name,
+            flags: &args.flags,
+            env_file,
+        }
+        .run(builder)
+        .await;
     }
     let variable = block::variable_for(name);
 
     let file = config_file(invocation)?;
     let existing = files::read_config(&file, &invocation.options.env)?;
-    let draft = args.handler.then(|| handler::Draft::new(name, &existing)).transpose()?;
-    let write_handler = || draft.map(|it| it.write(invocation.screen, &file, env_file, provider)).transpose();
+    let draft = args
+        .handler
+        .then(|| handler::Draft::new(name, &existing))
+        .transpose()?;
+    let write_handler = || {
+        draft
+            .map(|it| it.write(invocation.screen, &file, env_file, provider))
+            .transpose()
+    };
     if existing.has_source(name) && args.handler {
-        invocation.screen.line(format!("kept     [source.{name}] as it is"));
+        invocation
+            .screen
+            .line(format!("kept     [source.{name}] as it is"));
         let (handler, git) = (write_handler()?, git_ignore::secrets(env_file));
-        git.iter().for_each(|git| invocation.screen.line(format!("  git      {git}")));
-        invocation.screen.value(&json!({"source": name, "secret": "kept", "handler": handler, "git": git}));
+        git.iter()
+            .for_each(|git| invocation.screen.line(format!("  git      {git}")));
+        invocation
+            .screen
+            .value(&json!({"source": name, "secret": "kept", "handler": handler, "git": git}));
         return Ok(Exit::Done);
     }
     if existing.has_source(name) && existing.public_url_of(name).is_some() {
@@ -87,7 +118,10 @@ pub(super) async fn run(
     let env_line = || block::env_line(&variable, &guide, rand::random());
     let wrote_secret = files::append_variable(env_file, &variable, env_line)?;
     let git = git_ignore::secrets(env_file);
-    files::append(&file, &block::source(name, &args.provider, docs, &notes, &variable))?;
+    files::append(
+        &file,
+        &block::source(name, &args.provider, docs, &notes, &variable),
+    )?;
 
     let url = webhook_url(&existing, name)?;
 
@@ -105,7 +139,10 @@ pub(super) async fn run(
         screen.line(format!("git      {git}"));
     }
     screen.line(format!("\nAt the provider\n  url      {url}"));
-    screen.line(format!("  paste    {}", guide.paste.replace("from .env", &format!("from {env}"))));
+    screen.line(format!(
+        "  paste    {}",
+        guide.paste.replace("from .env", &format!("from {env}"))
+    ));
     screen.line(format!("  events   {}", guide.events));
     if !docs.is_empty() {
         screen.line(format!("  docs     {docs}"));
@@ -137,7 +174,13 @@ pub(super) async fn run(
 }
 
 /// Says how a new source gets its first webhook.
-fn print_next_steps(invocation: &Invocation, existing: &Existing, name: &str, provider: &str, env_file: &Path) {
+fn print_next_steps(
+    invocation: &Invocation,
+    existing: &Existing,
+    name: &str,
+    provider: &str,
+    env_file: &Path,
+) {
     let screen = invocation.screen;
     if existing.public_url_of(name).is_none() {
         screen.line("\nThe provider must reach that URL. From this machine, one of these gives it a public host:");
@@ -171,33 +214,53 @@ fn print_existing_source(
     let url = webhook_url(existing, name)?;
     let screen = invocation.screen;
     screen.line(format!("kept     [source.{name}] as it is"));
-    screen
-        .line(format!("\nAt the provider\n  url      {url}\n  paste    {}\n  events   {}", guide.paste, guide.events));
+    screen.line(format!(
+        "\nAt the provider\n  url      {url}\n  paste    {}\n  events   {}",
+        guide.paste, guide.events
+    ));
     screen.value(&json!({"source": name, "url": url, "secret": "kept"}));
     Ok(Exit::Done)
 }
 
 /// The URL to give to the provider. A `url_key` is secret, so the URL has a placeholder for it.
 fn webhook_url(existing: &Existing, name: &str) -> Result<String, Failure> {
-    let base = existing.public_url_of(name).unwrap_or_else(|| local_url(existing.ingest()));
-    let key = if existing.has_option(name, "url_key") { "/{url_key}" } else { "" };
+    let base = existing
+        .public_url_of(name)
+        .unwrap_or_else(|| local_url(existing.ingest()));
+    let key = if existing.has_option(name, "url_key") {
+        "/{url_key}"
+    } else {
+        ""
+    };
     Ok(format!("{}{key}", send::ingest_url(base, name)?))
 }
 
 fn config_file(invocation: &Invocation) -> Result<PathBuf, Failure> {
     match &invocation.options.file {
         Some(named) => Ok(named.clone()),
-        None if invocation.variable("HOOKGATE_TOML").is_some_and(|text| !text.trim().is_empty()) => {
-            Err(Failure::no("HOOKGATE_TOML is set, so hookgate would not read the file that `init` writes")
-                .advise("name a file with --config, and copy its new source into HOOKGATE_TOML"))
+        None if invocation
+            .variable("HOOKGATE_TOML")
+            .is_some_and(|text| !text.trim().is_empty()) =>
+        {
+            Err(Failure::no(
+                "HOOKGATE_TOML is set, so hookgate would not read the file that `init` writes",
+            )
+            .advise("name a file with --config, and copy its new source into HOOKGATE_TOML"))
         }
-        None => Ok(invocation.needed_variable("HOOKGATE_CONFIG")?.unwrap_or("hookgate.toml").into()),
+        None => Ok(invocation
+            .needed_variable("HOOKGATE_CONFIG")?
+            .unwrap_or("hookgate.toml")
+            .into()),
     }
 }
 
 /// The flags with which other commands find the files, each after a space.
 fn run_options(invocation: &Invocation, env_file: &Path) -> String {
-    let config = invocation.options.file.as_deref().map(|file| format!(" --config {}", shell_word(file)));
+    let config = invocation
+        .options
+        .file
+        .as_deref()
+        .map(|file| format!(" --config {}", shell_word(file)));
     let is_found = env_file == invocation.usual_env_file();
     let env_file = (!is_found).then(|| format!(" --env-file {}", shell_word(env_file)));
     env_file.into_iter().chain(config).collect()
@@ -206,6 +269,12 @@ fn run_options(invocation: &Invocation, env_file: &Path) -> String {
 /// Writes a path so that a shell takes it as one word.
 fn shell_word(path: &Path) -> String {
     let path = path.display().to_string();
-    let is_plain = path.chars().all(|c| c.is_alphanumeric() || "._-/".contains(c));
-    if is_plain { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
+    let is_plain = path
+        .chars()
+        .all(|c| c.is_alphanumeric() || "._-/".contains(c));
+    if is_plain {
+        path
+    } else {
+        format!("'{}'", path.replace('\'', r"'\''"))
+    }
 }

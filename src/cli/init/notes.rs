@@ -17,10 +17,14 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
     if provider.is_plain_token() {
         notes.push("If the sender can't set a header, add ?token=SECRET to the URL. For another header or parameter, set token_in.".into());
     } else if let Some(name) = token_parameter(&provider.scheme) {
-        notes.push(format!("Add ?{name}= and the percent-encoded secret to the URL that you give to the provider."));
+        notes.push(format!(
+            "Add ?{name}= and the percent-encoded secret to the URL that you give to the provider."
+        ));
     }
     let shakes = |is: fn(&Handshake) -> bool| provider.handshake.iter().any(is);
-    if provider.scheme.signs_url() || shakes(|handshake| matches!(handshake.answer, Answer::Hashed(..))) {
+    if provider.scheme.signs_url()
+        || shakes(|handshake| matches!(handshake.answer, Answer::Hashed(..)))
+    {
         notes.push(
             "Verification needs the URL: set server.public_url to the part of the provider's URL before /in/, such as \
              https://hooks.example.com."
@@ -31,7 +35,9 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
         notes.push("The provider sends its secret when you subscribe: run `hookgate sources pair NAME` first.".into());
     }
     if shakes(|handshake| matches!(handshake.answer, Answer::Visit(..))) {
-        notes.push("hookgate confirms the subscription by fetching a URL that the provider sends.".into());
+        notes.push(
+            "hookgate confirms the subscription by fetching a URL that the provider sends.".into(),
+        );
     }
     if provider.needs_handshakes_kept() {
         notes.push("The provider sends a verification code to the URL. Find it with `hookgate refusals list`.".into());
@@ -52,7 +58,11 @@ pub(super) fn notes(provider: &Provider) -> Vec<String> {
             "The handshake carries a token that you choose: add it as one more secret, written verify:TOKEN.".into(),
         );
     }
-    if let Some(worst) = provider.warnings().first().filter(|worst| **worst <= Warning::BodyNotSigned) {
+    if let Some(worst) = provider
+        .warnings()
+        .first()
+        .filter(|worst| **worst <= Warning::BodyNotSigned)
+    {
         notes.push(format!("{}: {worst}", worst.as_str()));
     }
     notes
@@ -71,25 +81,36 @@ fn fetches(scheme: &Scheme) -> bool {
 /// Describes the secret's required format, or returns `None` if the user can simply paste it.
 fn secret_form(scheme: &Scheme) -> Option<&'static str> {
     match scheme {
-        Scheme::Signed(Signed { algorithm: Algorithm::PublicKey(_), .. }) => Some(
+        Scheme::Signed(Signed {
+            algorithm: Algorithm::PublicKey(_),
+            ..
+        }) => Some(
             "the provider's public key, as PEM, base64 or hex; put a value with several lines into a file: { file = \"…\" }",
         ),
         Scheme::Signed(Signed { key, .. }) => key_form(*key),
-        Scheme::Jwt(Jwt { signer: Signer::Google, .. }) => {
-            Some("the push subscription's service account: EMAIL, or EMAIL AUDIENCE if the audience is not the URL")
-        }
-        Scheme::Jwt(Jwt { signer: Signer::Plaid, .. }) => Some("CLIENT_ID:SECRET, with which its keys are fetched"),
+        Scheme::Jwt(Jwt {
+            signer: Signer::Google,
+            ..
+        }) => Some(
+            "the push subscription's service account: EMAIL, or EMAIL AUDIENCE if the audience is not the URL",
+        ),
+        Scheme::Jwt(Jwt {
+            signer: Signer::Plaid,
+            ..
+        }) => Some("CLIENT_ID:SECRET, with which its keys are fetched"),
         Scheme::Jwt(jwt)
-            if jwt
-                .algorithms
-                .iter()
-                .all(|algorithm| matches!(algorithm, JwtAlgorithm::Rs256 | JwtAlgorithm::Es256)) =>
+            if jwt.algorithms.iter().all(|algorithm| {
+                matches!(algorithm, JwtAlgorithm::Rs256 | JwtAlgorithm::Es256)
+            }) =>
         {
-            Some("the provider's public key; put a value with several lines into a file: { file = \"…\" }")
+            Some(
+                "the provider's public key; put a value with several lines into a file: { file = \"…\" }",
+            )
         }
         Scheme::Jwt(jwt) => key_form(jwt.key),
         Scheme::StandardWebhooks(StandardWebhooks {
-            shared: SharedSecret::Text | SharedSecret::TextOrBase64, ..
+            shared: SharedSecret::Text | SharedSecret::TextOrBase64,
+            ..
         }) => None,
         Scheme::StandardWebhooks(_) => Some("whsec_ and base64, as shown"),
         Scheme::Basic => Some("USER:PASSWORD, as given to the provider"),
@@ -98,7 +119,9 @@ fn secret_form(scheme: &Scheme) -> Option<&'static str> {
         Scheme::Sns => Some("the topic's ARN"),
         Scheme::PayPal => Some("the webhook's id, as the developer dashboard shows it"),
         Scheme::Ebay => Some("CLIENT_ID:SECRET, with which its key is fetched"),
-        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.first().and_then(secret_form),
+        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => {
+            schemes.first().and_then(secret_form)
+        }
         _ => None,
     }
 }

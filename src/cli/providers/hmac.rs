@@ -8,19 +8,51 @@ const OPTIONS: [(&str, &str, &str); 12] = [
     ("header", "(required)", "the header with the signature"),
     ("algorithm", "\"sha256\"", "sha1, sha256, sha384 or sha512"),
     ("encoding", "\"hex\"", "hex, base64 or base64url"),
-    ("prefix", "\"\"", "text before the signature, such as sha256="),
-    ("pair", "(none)", "the key of the signature, if the header has the form t=...,v1=..."),
+    (
+        "prefix",
+        "\"\"",
+        "text before the signature, such as sha256=",
+    ),
+    (
+        "pair",
+        "(none)",
+        "the key of the signature, if the header has the form t=...,v1=...",
+    ),
     (
         "signs",
         "[\"body\"]",
         "the signed parts, in order: body, timestamp, id, method, url, header:NAME, literal:TEXT, \".\"",
     ),
-    ("timestamp", "(none)", "the location of the timestamp: header:NAME, or pair:KEY"),
-    ("timestamp_unit", "\"seconds\"", "seconds, milliseconds or rfc3339"),
-    ("delivery_id", "(none)", "the id that stays the same when the sender retries: header:NAME or json:/pointer"),
-    ("event_type", "(none)", "the location of the event type, which `events` patterns match"),
-    ("ordering_key", "(none)", "the location of the id of the object that the event is about"),
-    ("version", "(none)", "a number or date that grows with each change of the object"),
+    (
+        "timestamp",
+        "(none)",
+        "the location of the timestamp: header:NAME, or pair:KEY",
+    ),
+    (
+        "timestamp_unit",
+        "\"seconds\"",
+        "seconds, milliseconds or rfc3339",
+    ),
+    (
+        "delivery_id",
+        "(none)",
+        "the id that stays the same when the sender retries: header:NAME or json:/pointer",
+    ),
+    (
+        "event_type",
+        "(none)",
+        "the location of the event type, which `events` patterns match",
+    ),
+    (
+        "ordering_key",
+        "(none)",
+        "the location of the id of the object that the event is about",
+    ),
+    (
+        "version",
+        "(none)",
+        "a number or date that grows with each change of the object",
+    ),
 ];
 
 const EXAMPLE: &str = "\
@@ -63,9 +95,13 @@ mod tests {
         assert!(Config::from_toml(EXAMPLE, &env, Mode::Serve).is_ok());
         for (option, ..) in OPTIONS {
             let text = format!("{EXAMPLE}\n{option} = 1");
-            let refused =
-                Config::from_toml(&text, &env, Mode::Serve).map(|_| ()).expect_err("a number is none of them");
-            assert!(!refused.to_string().contains("unknown key"), "{option}: {refused}");
+            let refused = Config::from_toml(&text, &env, Mode::Serve)
+                .map(|_| ())
+                .expect_err("a number is none of them");
+            assert!(
+                !refused.to_string().contains("unknown key"),
+                "{option}: {refused}"
+            );
         }
     }
 }

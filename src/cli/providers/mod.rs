@@ -41,7 +41,9 @@ pub(super) fn unknown(name: &str) -> Failure {
     let mut near: Vec<&str> = similar_names.map(|provider| provider.name).collect();
     // A title also names the provider's products, such as Meta's WhatsApp.
     for provider in ALL {
-        let mut words = provider.title.split(|letter: char| !letter.is_alphanumeric());
+        let mut words = provider
+            .title
+            .split(|letter: char| !letter.is_alphanumeric());
         if words.any(|word| word.eq_ignore_ascii_case(name)) && !near.contains(&provider.name) {
             near.push(provider.name);
         }
@@ -62,7 +64,12 @@ fn alike(written: &str, known: &str) -> bool {
     if written.len() >= 3 && (known.contains(&written) || written.contains(known)) {
         return true;
     }
-    let pairs = |text: &str| -> Vec<[u8; 2]> { text.as_bytes().windows(2).map(|pair| [pair[0], pair[1]]).collect() };
+    let pairs = |text: &str| -> Vec<[u8; 2]> {
+        text.as_bytes()
+            .windows(2)
+            .map(|pair| [pair[0], pair[1]])
+            .collect()
+    };
     let ours = pairs(&written);
     let theirs = pairs(known);
     let shared = ours.iter().filter(|pair| theirs.contains(pair)).count();
@@ -70,7 +77,11 @@ fn alike(written: &str, known: &str) -> bool {
 }
 
 fn list(invocation: &Invocation, query: &[String]) -> Result<(), Failure> {
-    let found: Vec<&Provider> = ALL.iter().copied().filter(|provider| matches_query(provider, query)).collect();
+    let found: Vec<&Provider> = ALL
+        .iter()
+        .copied()
+        .filter(|provider| matches_query(provider, query))
+        .collect();
     if found.is_empty() {
         return Err(unknown(&query.join(" ")));
     }
@@ -80,30 +91,61 @@ fn list(invocation: &Invocation, query: &[String]) -> Result<(), Failure> {
             provider.name.to_owned(),
             provider.scheme.to_string(),
             forgery_warnings(provider),
-            if provider.resends_automatically { "yes" } else { "no" }.to_owned(),
+            if provider.resends_automatically {
+                "yes"
+            } else {
+                "no"
+            }
+            .to_owned(),
             provider.samples.len().to_string(),
             provider.docs.to_owned(),
         ]);
     }
     invocation.screen.table(&table);
-    invocation.screen.line("\nFor any other sender that signs with an HMAC, run `hookgate init hmac`.");
-    invocation.screen.value(&found.into_iter().map(properties::value).collect::<Vec<_>>());
+    invocation
+        .screen
+        .line("\nFor any other sender that signs with an HMAC, run `hookgate init hmac`.");
+    invocation
+        .screen
+        .value(&found.into_iter().map(properties::value).collect::<Vec<_>>());
     Ok(())
 }
 
 /// Whether the provider's name, title, signature and warnings contain every word of the query.
 fn matches_query(provider: &Provider, query: &[String]) -> bool {
-    let warnings: Vec<&str> = provider.warnings().iter().map(|warning| warning.as_str()).collect();
-    let text = format!("{} {} {} {}", provider.name, provider.title, provider.scheme, warnings.join(" "));
+    let warnings: Vec<&str> = provider
+        .warnings()
+        .iter()
+        .map(|warning| warning.as_str())
+        .collect();
+    let text = format!(
+        "{} {} {} {}",
+        provider.name,
+        provider.title,
+        provider.scheme,
+        warnings.join(" ")
+    );
     let text = text.to_ascii_lowercase();
-    query.iter().all(|word| text.contains(&word.to_ascii_lowercase()))
+    query
+        .iter()
+        .all(|word| text.contains(&word.to_ascii_lowercase()))
 }
 
 /// Lists only the warnings about weaknesses that let an attacker forge events. `providers show` lists all warnings.
 fn forgery_warnings(provider: &Provider) -> String {
-    let allows_forgery =
-        |warning: &Warning| matches!(warning, Warning::SecretInRequest | Warning::SecretInUrl | Warning::BodyNotSigned);
-    provider.warnings().into_iter().filter(allows_forgery).map(Warning::as_str).collect::<Vec<_>>().join(", ")
+    let allows_forgery = |warning: &Warning| {
+        matches!(
+            warning,
+            Warning::SecretInRequest | Warning::SecretInUrl | Warning::BodyNotSigned
+        )
+    };
+    provider
+        .warnings()
+        .into_iter()
+        .filter(allows_forgery)
+        .map(Warning::as_str)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn show(invocation: &Invocation, provider: &Provider) {
@@ -121,10 +163,17 @@ mod tests {
 
     #[test]
     fn a_slip_in_a_name_names_the_one_meant() {
-        for (slip, meant) in
-            [("strpie", "stripe"), ("Github", "github"), ("shop", "shopify"), ("standard", "standard-webhooks")]
-        {
-            assert!(unknown(slip).to_string().contains(meant), "{slip}: {}", unknown(slip));
+        for (slip, meant) in [
+            ("strpie", "stripe"),
+            ("Github", "github"),
+            ("shop", "shopify"),
+            ("standard", "standard-webhooks"),
+        ] {
+            assert!(
+                unknown(slip).to_string().contains(meant),
+                "{slip}: {}",
+                unknown(slip)
+            );
         }
         assert!(unknown("zzz").to_string().contains("providers list"));
     }
@@ -133,12 +182,18 @@ mod tests {
     fn a_query_finds_by_name_signature_and_warning() {
         let found = |query: &str| -> Vec<&str> {
             let query: Vec<String> = query.split_whitespace().map(str::to_owned).collect();
-            ALL.iter().filter(|provider| matches_query(provider, &query)).map(|provider| provider.name).collect()
+            ALL.iter()
+                .filter(|provider| matches_query(provider, &query))
+                .map(|provider| provider.name)
+                .collect()
         };
         assert_eq!(found("").len(), ALL.len());
         assert!(found("GitHub").contains(&"github"));
         assert!(found("ed25519").contains(&"discord"));
-        assert!(found("body_not_signed").contains(&"mailgun") && !found("body_not_signed").contains(&"stripe"));
+        assert!(
+            found("body_not_signed").contains(&"mailgun")
+                && !found("body_not_signed").contains(&"stripe")
+        );
         assert_eq!(found("stripe nonsense"), Vec::<&str>::new());
     }
 
@@ -146,7 +201,10 @@ mod tests {
     fn a_products_name_suggests_its_provider() {
         for product in ["whatsapp", "Instagram"] {
             let message = unknown(product).to_string();
-            assert!(message.contains("meta") && !message.contains("hmac"), "{message}");
+            assert!(
+                message.contains("meta") && !message.contains("hmac"),
+                "{message}"
+            );
         }
     }
 }

@@ -26,30 +26,68 @@ pub(super) fn facts(provider: &Provider) -> Vec<(&'static str, String)> {
         ("object", objects(provider).to_owned()),
         ("events", events),
         ("methods", provider.accepts().collect::<Vec<_>>().join(", ")),
-        ("response", format!("{} within {}", reply(&provider.reply), show_duration(provider.ack_deadline))),
+        (
+            "response",
+            format!(
+                "{} within {}",
+                reply(&provider.reply),
+                show_duration(provider.ack_deadline)
+            ),
+        ),
         ("may resend for", resends(provider)),
     ];
     if let Some(bytes) = provider.max_body {
         facts.push(("largest body", show_size(bytes)));
     }
     if !provider.volatile.is_empty() {
-        let places: Vec<_> = provider.volatile.iter().map(|at| format!("json:{at}")).collect();
+        let places: Vec<_> = provider
+            .volatile
+            .iter()
+            .map(|at| format!("json:{at}"))
+            .collect();
         facts.push(("volatile", places.join(", ")));
     }
-    facts.extend(provider.object_rules().into_iter().map(|rule| ("object rule", rule)));
-    facts.extend(provider.handshake.iter().map(|handshake| ("handshake", self::handshake(handshake))));
-    facts.push(("samples", provider.samples.iter().map(|sample| sample.event).collect::<Vec<_>>().join(", ")));
+    facts.extend(
+        provider
+            .object_rules()
+            .into_iter()
+            .map(|rule| ("object rule", rule)),
+    );
+    facts.extend(
+        provider
+            .handshake
+            .iter()
+            .map(|handshake| ("handshake", self::handshake(handshake))),
+    );
+    facts.push((
+        "samples",
+        provider
+            .samples
+            .iter()
+            .map(|sample| sample.event)
+            .collect::<Vec<_>>()
+            .join(", "),
+    ));
     if !provider.quirks.is_empty() {
         facts.push(("notes", provider.quirks.to_owned()));
     }
-    facts.extend(provider.warnings().iter().map(|warning| ("warning", format!("{}: {warning}", warning.as_str()))));
+    facts.extend(
+        provider
+            .warnings()
+            .iter()
+            .map(|warning| ("warning", format!("{}: {warning}", warning.as_str()))),
+    );
     facts
 }
 
 fn objects(provider: &Provider) -> &'static str {
     match provider.objects() {
-        Objects::Defined => "by the rules below: an event supersedes only its own object's, and others always run",
-        Objects::OrderingKey => "the ordering key: an event supersedes older ones with the same key",
+        Objects::Defined => {
+            "by the rules below: an event supersedes only its own object's, and others always run"
+        }
+        Objects::OrderingKey => {
+            "the ordering key: an event supersedes older ones with the same key"
+        }
         _ => "unknown: the ordering key only sequences events, and none supersedes another",
     }
 }
@@ -63,21 +101,38 @@ fn protects(provider: &Provider) -> String {
         (covers.time, "time"),
         (provider.scheme.signs_url(), "URL"),
     ];
-    let protected: Vec<&str> = parts.into_iter().filter_map(|(holds, what)| holds.then_some(what)).collect();
-    if protected.is_empty() { "nothing".to_owned() } else { protected.join(", ") }
+    let protected: Vec<&str> = parts
+        .into_iter()
+        .filter_map(|(holds, what)| holds.then_some(what))
+        .collect();
+    if protected.is_empty() {
+        "nothing".to_owned()
+    } else {
+        protected.join(", ")
+    }
 }
 
 fn id_names(provider: &Provider) -> String {
     match provider.id_names {
         _ if provider.delivery_id.is_empty() => "not applicable: events have no id".to_owned(),
-        IdNames::Event(page) => format!("the same id with a different body is a conflict and is parked ({page})"),
+        IdNames::Event(page) => {
+            format!("the same id with a different body is a conflict and is parked ({page})")
+        }
         IdNames::Object => "the same id with a different body is handled as a new event".to_owned(),
     }
 }
 
 fn resends(provider: &Provider) -> String {
-    let by = if provider.resends_automatically { "" } else { ", only when asked" };
-    let id = if provider.redelivery_keeps_id { "" } else { ", with a new delivery id" };
+    let by = if provider.resends_automatically {
+        ""
+    } else {
+        ", only when asked"
+    };
+    let id = if provider.redelivery_keeps_id {
+        ""
+    } else {
+        ", with a new delivery id"
+    };
     format!("{}{by}{id}", show_duration(provider.retry_horizon))
 }
 
@@ -107,10 +162,16 @@ fn handshake(handshake: &Handshake) -> String {
         Proof::Signature => "signed".to_owned(),
         Proof::Token(place) => format!("{place} is the token of a secret verify:TOKEN"),
         Proof::Nothing => "unsigned".to_owned(),
-        Proof::Offered(place) => format!("offers its secret in {place}, which is stored only while pairing is open"),
+        Proof::Offered(place) => {
+            format!("offers its secret in {place}, which is stored only while pairing is open")
+        }
         other => format!("{other:?}"),
     };
-    format!("{}; {proof} → {}", when.join(", "), answer(&handshake.answer))
+    format!(
+        "{}; {proof} → {}",
+        when.join(", "),
+        answer(&handshake.answer)
+    )
 }
 
 fn answer(answer: &Answer) -> String {
@@ -126,17 +187,27 @@ fn answer(answer: &Answer) -> String {
                 Member::Mac(_, _, place) => format!("\"{key}\": HMAC of {place}"),
                 other => format!("\"{key}\": {other:?}"),
             };
-            format!("200 {{{}}}", members.iter().map(member).collect::<Vec<_>>().join(", "))
+            format!(
+                "200 {{{}}}",
+                members.iter().map(member).collect::<Vec<_>>().join(", ")
+            )
         }
         Answer::Text(place) => format!("200 {place}"),
         Answer::NamedMac(place) => format!("200 HMAC of {place}"),
         Answer::Fixed(_, body) => format!("200 {body}"),
-        Answer::Hashed(key, place) => format!("200 {{\"{key}\": hash of {place}, verify:TOKEN and the URL}}"),
+        Answer::Hashed(key, place) => {
+            format!("200 {{\"{key}\": hash of {place}, verify:TOKEN and the URL}}")
+        }
         Answer::Visit(place, _) => format!("200, and the URL in {place} is fetched"),
-        Answer::AllowOrigin => "200 with the origins and rates of secrets verify:ORIGIN RATE".to_owned(),
+        Answer::AllowOrigin => {
+            "200 with the origins and rates of secrets verify:ORIGIN RATE".to_owned()
+        }
         Answer::Header(name) => format!("200 with header:{name}"),
         Answer::Headers(headers) => {
-            let names: Vec<_> = headers.iter().map(|(name, _)| format!("header:{name}")).collect();
+            let names: Vec<_> = headers
+                .iter()
+                .map(|(name, _)| format!("header:{name}"))
+                .collect();
             format!("200 with {}", names.join(", "))
         }
         other => format!("{other:?}"),
@@ -147,13 +218,18 @@ fn places(locators: &[Locate]) -> String {
     let places: Vec<String> = locators.iter().map(Locate::to_string).collect();
     match places.len() {
         0..=3 => places.join(", else "),
-        more => format!("{}, else {} more (see --json)", places[..3].join(", else "), more - 3),
+        more => format!(
+            "{}, else {} more (see --json)",
+            places[..3].join(", else "),
+            more - 3
+        ),
     }
 }
 
 /// Returns the provider's properties as JSON, for `--json`.
 pub(super) fn value(provider: &Provider) -> Value {
-    let all = |locators: &[Locate]| -> Vec<String> { locators.iter().map(Locate::to_string).collect() };
+    let all =
+        |locators: &[Locate]| -> Vec<String> { locators.iter().map(Locate::to_string).collect() };
     let warnings = provider.warnings();
     json!({
         "name": provider.name,
@@ -217,10 +293,18 @@ mod tests {
     fn every_provider_shows_its_facts() {
         for provider in ALL {
             for (label, text) in facts(provider) {
-                assert!(label.len() <= LONGEST_LABEL, "{}: {label} is cut", provider.name);
+                assert!(
+                    label.len() <= LONGEST_LABEL,
+                    "{}: {label} is cut",
+                    provider.name
+                );
                 // A handshake without a description is printed with `Debug`, which writes `Json(…)` or `Header(…)`. So
                 // this assertion fails if a new kind of handshake has no description yet.
-                assert!(!text.contains("Json(") && !text.contains("Header("), "{}: {text}", provider.name);
+                assert!(
+                    !text.contains("Json(") && !text.contains("Header("),
+                    "{}: {text}",
+                    provider.name
+                );
             }
             assert_eq!(value(provider)["name"], provider.name);
         }
@@ -231,15 +315,21 @@ mod tests {
         for (name, supersedes) in [("github", true), ("telegram", false)] {
             let provider = find(name).expect("built in");
             assert_eq!(value(provider)["supersedes"], supersedes);
-            assert_eq!(facts(provider).iter().any(|(label, _)| *label == "object rule"), supersedes);
+            assert_eq!(
+                facts(provider)
+                    .iter()
+                    .any(|(label, _)| *label == "object rule"),
+                supersedes
+            );
         }
     }
 
     #[test]
     fn what_a_forger_could_do_is_told() {
         let shown = facts(find("mailgun").expect("built in"));
-        let warned =
-            shown.iter().any(|(label, text)| *label == "warning" && text.starts_with("body_not_signed: Anyone"));
+        let warned = shown.iter().any(|(label, text)| {
+            *label == "warning" && text.starts_with("body_not_signed: Anyone")
+        });
         assert!(warned, "{shown:?}");
         assert_eq!(value(find("hubspot").expect("built in"))["events"], "");
     }

@@ -24,9 +24,15 @@ pub(super) struct Wish<'a> {
 pub(super) fn requests(wish: &Wish<'_>) -> Result<Vec<Signed>, Failure> {
     let handshakes = wish.provider.handshake;
     if handshakes.is_empty() {
-        return Err(Failure::no(format!("{} uses no handshake", wish.provider.title)));
+        return Err(Failure::no(format!(
+            "{} uses no handshake",
+            wish.provider.title
+        )));
     }
-    handshakes.iter().map(|handshake| request(handshake, wish)).collect()
+    handshakes
+        .iter()
+        .map(|handshake| request(handshake, wish))
+        .collect()
 }
 
 fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
@@ -43,32 +49,67 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
         }
     }
     if let Answer::Visit(..) = handshake.answer {
-        return Err(Failure::no(format!("{} asks hookgate in its handshake to fetch a URL", wish.provider.title))
-            .advise("subscribe at the provider: it sends one"));
+        return Err(Failure::no(format!(
+            "{} asks hookgate in its handshake to fetch a URL",
+            wish.provider.title
+        ))
+        .advise("subscribe at the provider: it sends one"));
     }
     if let Proof::Offered(_) = handshake.proof {
-        return Err(Failure::no(format!("{} offers its secret in its handshake", wish.provider.title))
-            .advise("open the window with `hookgate sources pair NAME`, then subscribe at the provider"));
+        return Err(Failure::no(format!(
+            "{} offers its secret in its handshake",
+            wish.provider.title
+        ))
+        .advise(
+            "open the window with `hookgate sources pair NAME`, then subscribe at the provider",
+        ));
     }
     if let Proof::Token(place) = handshake.proof {
         let token = wish.verify_token.ok_or_else(|| {
-            Failure::no(format!("{} proves its handshake with a token, and the source has none", wish.provider.title))
-                .advise("add it to the source's secrets, written verify:TOKEN")
+            Failure::no(format!(
+                "{} proves its handshake with a token, and the source has none",
+                wish.provider.title
+            ))
+            .advise("add it to the source's secrets, written verify:TOKEN")
         })?;
         asked.set_value(place, token);
     }
     if let Answer::AllowOrigin = handshake.answer {
-        let allowed = wish.verify_token.and_then(|token| token.split(' ').next()).unwrap_or_default();
+        let allowed = wish
+            .verify_token
+            .and_then(|token| token.split(' ').next())
+            .unwrap_or_default();
         asked.set_value(Locate::Header("webhook-request-origin"), allowed);
     }
     let mut signed = asked.finished(wish.provider);
     if handshake.proof == Proof::Signature {
         let url = format!("{}{}", wish.url, signed.query);
-        let Signed { method, headers, body, .. } = &signed;
-        let unsigned = Unsigned { method, url: &url, headers, body, id: "handshake", now: wish.now };
-        let made = wish.secrets.iter().map(|secret| sign(wish.provider, &unsigned, secret));
-        let added = made.reduce(Result::or).ok_or_else(|| Failure::no("the source has no secret"))?;
-        signed.headers.extend(added.map_err(|error| unsignable::failure(wish.provider, error))?.iter());
+        let Signed {
+            method,
+            headers,
+            body,
+            ..
+        } = &signed;
+        let unsigned = Unsigned {
+            method,
+            url: &url,
+            headers,
+            body,
+            id: "handshake",
+            now: wish.now,
+        };
+        let made = wish
+            .secrets
+            .iter()
+            .map(|secret| sign(wish.provider, &unsigned, secret));
+        let added = made
+            .reduce(Result::or)
+            .ok_or_else(|| Failure::no("the source has no secret"))?;
+        signed.headers.extend(
+            added
+                .map_err(|error| unsignable::failure(wish.provider, error))?
+                .iter(),
+        );
     }
     Ok(signed)
 }
@@ -77,7 +118,10 @@ fn request(handshake: &Handshake, wish: &Wish<'_>) -> Result<Signed, Failure> {
 /// locations of these values in the request.
 fn asked_for(answer: &Answer) -> Vec<Locate> {
     match *answer {
-        Answer::Json(_, place) | Answer::Text(place) | Answer::NamedMac(place) | Answer::Hashed(_, place) => {
+        Answer::Json(_, place)
+        | Answer::Text(place)
+        | Answer::NamedMac(place)
+        | Answer::Hashed(_, place) => {
             vec![place]
         }
         Answer::Object(members) => {
@@ -121,14 +165,18 @@ impl<'a> DraftRequest<'a> {
     }
 
     fn finished(mut self, provider: &Provider) -> Signed {
-        let method = self.method.or(provider.methods.first().copied()).unwrap_or("POST");
+        let method = self
+            .method
+            .or(provider.methods.first().copied())
+            .unwrap_or("POST");
         // Send `{}` instead of an empty body. For some providers, the gateway refuses an empty POST before any other
         // check.
         if method == "POST" && self.form.is_empty() && self.json.is_null() {
             self.json = json!({});
         }
         let body = if !self.form.is_empty() {
-            self.headers.push("content-type", "application/x-www-form-urlencoded");
+            self.headers
+                .push("content-type", "application/x-www-form-urlencoded");
             query(&self.form).into_bytes()
         } else if !self.json.is_null() {
             self.headers.push("content-type", "application/json");
@@ -136,8 +184,17 @@ impl<'a> DraftRequest<'a> {
         } else {
             Vec::new()
         };
-        let query = if self.query.is_empty() { String::new() } else { format!("?{}", query(&self.query)) };
-        Signed { method, query, headers: self.headers, body }
+        let query = if self.query.is_empty() {
+            String::new()
+        } else {
+            format!("?{}", query(&self.query))
+        };
+        Signed {
+            method,
+            query,
+            headers: self.headers,
+            body,
+        }
     }
 }
 
@@ -158,20 +215,41 @@ mod tests {
 
     #[test]
     fn each_handshake_is_taken_for_one_and_answered() {
-        let texts = ["whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz", "name:aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz"];
+        let texts = [
+            "whsec_aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz",
+            "name:aG9va2dhdGUgdGVzdCBrZXksIDI0IGJ5dGVz",
+        ];
         let keys = texts.map(|text| Secret::new(text).expect("not blank"));
         let mut shaken = 0;
         for provider in ALL.iter().filter(|provider| !provider.handshake.is_empty()) {
-            let Some(key) = keys.iter().find(|key| is_made(provider, key)) else { continue };
+            let Some(key) = keys.iter().find(|key| is_made(provider, key)) else {
+                continue;
+            };
             let secrets = [key.clone(), Secret::new("verify:told").expect("not blank")];
-            let wish = Wish { provider, url: URL, secrets: &secrets, verify_token: Some("told"), now: NOW };
-            let Ok(requests) = requests(&wish) else { continue };
+            let wish = Wish {
+                provider,
+                url: URL,
+                secrets: &secrets,
+                verify_token: Some("told"),
+                now: NOW,
+            };
+            let Ok(requests) = requests(&wish) else {
+                continue;
+            };
             for signed in requests {
                 let url = format!("{URL}{}", signed.query);
-                let request =
-                    Request { method: signed.method, url: &url, headers: &signed.headers, body: &signed.body };
+                let request = Request {
+                    method: signed.method,
+                    url: &url,
+                    headers: &signed.headers,
+                    body: &signed.body,
+                };
                 let verdict = verify(provider, &request, &secrets, NOW);
-                assert!(matches!(verdict, Ok(Verdict::Handshake(_))), "{}: {verdict:?}", provider.name);
+                assert!(
+                    matches!(verdict, Ok(Verdict::Handshake(_))),
+                    "{}: {verdict:?}",
+                    provider.name
+                );
                 shaken += 1;
             }
         }

@@ -11,7 +11,9 @@ use hookgate_config::{Mode, Settings, SourceSettings, declared_name, is_endpoint
 use hookgate_net::http::caller::{self, CallError, Caller};
 use hookgate_operations::features::endpoints::api::EndpointShown;
 use hookgate_operations::sample::{Signed, Wish, signed, signed_as_written, unsignable};
-use hookgate_operations::terminal::{Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize};
+use hookgate_operations::terminal::{
+    Api, Client, Exit, Failure, Invocation, Table, http_client, local_url, sanitize,
+};
 use hookgate_providers::{Locate, Provider, Secret as Key, SignError};
 use http::{Method, StatusCode};
 use reqwest::Url;
@@ -103,16 +105,36 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
         None => below(&local_url(config.server.ingest), &path)?,
     };
     let data = args.data.as_deref().map(super::file_or_stdin).transpose();
-    let mut data = data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
-    if let Some(note) = data.as_mut().and_then(|body| saved_body::prepare(&source.provider, event, body)) {
+    let mut data =
+        data.map_err(|error| Failure::usage(format!("--data cannot be read: {error}")))?;
+    if let Some(note) = data
+        .as_mut()
+        .and_then(|body| saved_body::prepare(&source.provider, event, body))
+    {
         eprintln!("note: {note}");
     }
-    let public = match source.public_url.as_ref().or(config.server.public_url.as_ref()).map(|url| Url::parse(url)) {
+    let public = match source
+        .public_url
+        .as_ref()
+        .or(config.server.public_url.as_ref())
+        .map(|url| Url::parse(url))
+    {
         Some(Ok(base)) => below(&base, &path)?,
         _ => to.clone(),
     };
-    let plan = Plan { args, event, source, data, to, public };
-    if args.handshake { plan.shake_hands(invocation).await } else { plan.carry_out(invocation).await }
+    let plan = Plan {
+        args,
+        event,
+        source,
+        data,
+        to,
+        public,
+    };
+    if args.handshake {
+        plan.shake_hands(invocation).await
+    } else {
+        plan.carry_out(invocation).await
+    }
 }
 
 struct Plan<'a> {
@@ -140,25 +162,46 @@ impl Plan<'_> {
                 request = self.request(event, Some(&Uuid::now_v7().to_string()))?;
             }
             let id = request.id(provider);
-            let named = id.as_deref().map_or_else(|| "no id".to_owned(), |id| format!("event {}", sanitize(id)));
-            let sent = if self.args.tamper { request.clone().tampered(provider) } else { request.clone() };
+            let named = id.as_deref().map_or_else(
+                || "no id".to_owned(),
+                |id| format!("event {}", sanitize(id)),
+            );
+            let sent = if self.args.tamper {
+                request.clone().tampered(provider)
+            } else {
+                request.clone()
+            };
             let answer = post(&http, &self.to, sent).await?;
-            if n == 0 && self.data.is_some() && self.args.id.is_none() && answer.status.is_success() {
+            if n == 0 && self.data.is_some() && self.args.id.is_none() && answer.status.is_success()
+            {
                 let word = answer.word();
                 if word == "duplicate" || word == "conflict" {
-                    eprintln!("note: the id in the file was received before; give the event another with --id ID");
+                    eprintln!(
+                        "note: the id in the file was received before; give the event another with --id ID"
+                    );
                 }
             }
             as_told &= answer.status.is_success() != self.args.tamper;
             let took = answer.took.as_secs_f64() * 1000.0;
-            let delivery = answer.delivery.as_ref().map(|id| format!("delivery {id}  ")).unwrap_or_default();
+            let delivery = answer
+                .delivery
+                .as_ref()
+                .map(|id| format!("delivery {id}  "))
+                .unwrap_or_default();
             let said = sanitize(answer.body.trim());
-            invocation.screen.line(format!("{}  {took:7.1} ms  {delivery}{named}  {said}", answer.status.as_u16()));
+            invocation.screen.line(format!(
+                "{}  {took:7.1} ms  {delivery}{named}  {said}",
+                answer.status.as_u16()
+            ));
             shown.push(json!({"id": id, "delivery": answer.delivery, "status": answer.status.as_u16(), "ms": took, "body": answer.body}));
         }
         let exit = self.conclude(invocation, as_told, &shown);
         if !as_told && !invocation.screen.json {
-            let why = if self.args.tamper { "a forged request was accepted" } else { "not every request was accepted" };
+            let why = if self.args.tamper {
+                "a forged request was accepted"
+            } else {
+                "not every request was accepted"
+            };
             eprintln!("error: {why}");
         }
         Ok(exit)
@@ -170,16 +213,30 @@ impl Plan<'_> {
         if self.data.is_none() {
             return Ok(named.to_owned());
         }
-        match self.request(named, None)?.events(provider).into_iter().next().and_then(|event| event.event_type) {
+        match self
+            .request(named, None)?
+            .events(provider)
+            .into_iter()
+            .next()
+            .and_then(|event| event.event_type)
+        {
             Some(found) if named.is_empty() => return Ok(found),
-            Some(found) if found != named => eprintln!("note: the file makes it the event {}", sanitize(&found)),
+            Some(found) if found != named => {
+                eprintln!("note: the file makes it the event {}", sanitize(&found))
+            }
             None if named.is_empty() && provider.event_type.iter().any(is_in_header) => {
-                let example = provider.samples.first().map_or("EVENT", |sample| sample.event);
+                let example = provider
+                    .samples
+                    .first()
+                    .map_or("EVENT", |sample| sample.event);
                 return Err(Failure::usage(format!(
                     "{} names the event in a header, which the file lacks",
                     provider.title
                 ))
-                .advise(format!("name it, as in `hookgate send {} {example} --data FILE`", self.args.provider)));
+                .advise(format!(
+                    "name it, as in `hookgate send {} {example} --data FILE`",
+                    self.args.provider
+                )));
             }
             None if !provider.event_type.is_empty() => {
                 eprintln!(
@@ -196,10 +253,17 @@ impl Plan<'_> {
     fn check_id(&self, event: &str, request: &Signed) -> Result<(), Failure> {
         let provider = &self.source.provider;
         if self.args.id.is_some() && request.id(provider).is_none() {
-            eprintln!("note: the event has no id in spite of --id: see `hookgate providers show {}`", provider.name);
+            eprintln!(
+                "note: the event has no id in spite of --id: see `hookgate providers show {}`",
+                provider.name
+            );
         }
-        let Some(wanted) = self.args.id.as_deref().filter(|_| self.data.is_some()) else { return Ok(()) };
-        let Some(sent) = request.id(provider).filter(|sent| sent != wanted) else { return Ok(()) };
+        let Some(wanted) = self.args.id.as_deref().filter(|_| self.data.is_some()) else {
+            return Ok(());
+        };
+        let Some(sent) = request.id(provider).filter(|sent| sent != wanted) else {
+            return Ok(());
+        };
         if self.request(event, None)?.id(provider).as_ref() != Some(&sent) {
             return Ok(());
         }
@@ -207,27 +271,56 @@ impl Plan<'_> {
             "--id can't replace the id {}: it is not one field of a UTF-8 file",
             sanitize(&sent)
         ))
-        .advise(format!("change it in the file; `hookgate providers show {}` says where it is", provider.name)))
+        .advise(format!(
+            "change it in the file; `hookgate providers show {}` says where it is",
+            provider.name
+        )))
     }
 
     /// Without `id`, a file keeps its own, and anything else gets a new one.
     fn request(&self, event: &str, id: Option<&str>) -> Result<Signed, Failure> {
-        let sign = if id.is_some() || self.data.is_none() { signed } else { signed_as_written };
+        let sign = if id.is_some() || self.data.is_none() {
+            signed
+        } else {
+            signed_as_written
+        };
         let id = id.map_or_else(|| Uuid::now_v7().to_string(), str::to_owned);
         let provider = &self.source.provider;
-        let made = self.source.keys.iter().zip(&self.source.secrets).map(|(key, secret)| {
-            let sample = Wish::new(provider, event, &id, self.public.as_str());
-            sign(&Wish { data: self.data.as_deref(), token: Some(secret.expose()), ..sample }, key)
-        });
+        let made = self
+            .source
+            .keys
+            .iter()
+            .zip(&self.source.secrets)
+            .map(|(key, secret)| {
+                let sample = Wish::new(provider, event, &id, self.public.as_str());
+                sign(
+                    &Wish {
+                        data: self.data.as_deref(),
+                        token: Some(secret.expose()),
+                        ..sample
+                    },
+                    key,
+                )
+            });
         // Take the first success, or the first error if all failed. Several secrets are tried because some, such as
         // public keys, can verify but not sign.
-        let made = made.reduce(|first, other| if first.is_ok() || other.is_err() { first } else { other });
+        let made = made.reduce(|first, other| {
+            if first.is_ok() || other.is_err() {
+                first
+            } else {
+                other
+            }
+        });
         made.ok_or_else(|| Failure::no(format!("source {} has no secret", self.source.name)))?
     }
 
     async fn shake_hands(&self, invocation: &Invocation) -> Result<Exit, Failure> {
         let http = http_client(&self.to)?;
-        let verify_token = self.source.secrets.iter().find_map(|secret| secret.expose().strip_prefix("verify:"));
+        let verify_token = self
+            .source
+            .secrets
+            .iter()
+            .find_map(|secret| secret.expose().strip_prefix("verify:"));
         let wish = handshake_requests::Wish {
             provider: &self.source.provider,
             url: self.public.as_str(),
@@ -242,8 +335,14 @@ impl Plan<'_> {
             let answer = post(&http, &self.to, request).await?;
             // A delivery id in the response would mean that the gateway mistook the handshake for an event.
             shaken &= answer.status.is_success() && answer.delivery.is_none();
-            invocation.screen.line(format!("{method}  {}  {}", answer.status.as_u16(), answer.body.trim()));
-            shown.push(json!({"method": method, "status": answer.status.as_u16(), "body": answer.body}));
+            invocation.screen.line(format!(
+                "{method}  {}  {}",
+                answer.status.as_u16(),
+                answer.body.trim()
+            ));
+            shown.push(
+                json!({"method": method, "status": answer.status.as_u16(), "body": answer.body}),
+            );
         }
         Ok(self.conclude(invocation, shaken, &shown))
     }
@@ -270,14 +369,25 @@ pub(super) fn ingest_url(base: Url, source: &str) -> Result<Url, Failure> {
 
 fn below(base: &Url, path: &str) -> Result<Url, Failure> {
     let path = format!("{}{path}", base.path().trim_end_matches('/'));
-    base.join(&path).map_err(|error| Failure::usage(format!("{base} is not a valid base URL for a source: {error}")))
+    base.join(&path).map_err(|error| {
+        Failure::usage(format!(
+            "{base} is not a valid base URL for a source: {error}"
+        ))
+    })
 }
 
 /// Sends the request as it is and waits for the answer.
-pub(super) async fn post(http: &Caller, to: &Url, request: Signed) -> Result<GatewayResponse, Failure> {
+pub(super) async fn post(
+    http: &Caller,
+    to: &Url,
+    request: Signed,
+) -> Result<GatewayResponse, Failure> {
     let lost = |error: CallError| {
-        Failure::new(Exit::Unreachable, format!("{} does not answer: {}", host(to), with_causes(&error)))
-            .advise("start the gateway with `hookgate dev`, or say where to post with --to URL")
+        Failure::new(
+            Exit::Unreachable,
+            format!("{} does not answer: {}", host(to), with_causes(&error)),
+        )
+        .advise("start the gateway with `hookgate dev`, or say where to post with --to URL")
     };
     let method = Method::from_bytes(request.method.as_bytes()).unwrap_or(Method::POST);
     let mut url = to.clone();
@@ -289,12 +399,19 @@ pub(super) async fn post(http: &Caller, to: &Url, request: Signed) -> Result<Gat
         post = post.header(name, value);
     }
     let begun = Instant::now();
-    let response = async { http.call(post.body(request.body)?).await }.await.map_err(lost)?;
+    let response = async { http.call(post.body(request.body)?).await }
+        .await
+        .map_err(lost)?;
     let status = response.status();
     let delivery = response.headers().get("hookgate-delivery-id");
     let delivery = delivery.and_then(|id| id.to_str().ok()).map(str::to_owned);
     let body = String::from_utf8_lossy(response.body()).into_owned();
-    Ok(GatewayResponse { status, body, delivery, took: begun.elapsed() })
+    Ok(GatewayResponse {
+        status,
+        body,
+        delivery,
+        took: begun.elapsed(),
+    })
 }
 
 /// Returns the URL's scheme, host and port, for messages. The path is left out, because it may end in the source's
@@ -303,16 +420,30 @@ fn host(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
 
-fn choose(invocation: &Invocation, config: &Settings, args: &Args) -> Result<SourceSettings, Failure> {
-    let named = |name: &str| named_source::with_secrets(invocation, config, name, args.secret_env.as_deref());
+fn choose(
+    invocation: &Invocation,
+    config: &Settings,
+    args: &Args,
+) -> Result<SourceSettings, Failure> {
+    let named = |name: &str| {
+        named_source::with_secrets(invocation, config, name, args.secret_env.as_deref())
+    };
     let Some(name) = &args.source else {
-        let of_provider = config.sources.values().filter(|source| source.provider.name == args.provider);
+        let of_provider = config
+            .sources
+            .values()
+            .filter(|source| source.provider.name == args.provider);
         let is_ambiguous = of_provider.clone().count() > 1;
-        if let Some(source) = of_provider.min_by_key(|it| rank(it.name.as_str(), it.template, &args.provider)) {
+        if let Some(source) =
+            of_provider.min_by_key(|it| rank(it.name.as_str(), it.template, &args.provider))
+        {
             if source.name.as_str() != args.provider
                 && (is_ambiguous || config.sources.contains_key(args.provider.as_str()))
             {
-                eprintln!("note: this goes to the source {}; choose another with --source NAME", source.name);
+                eprintln!(
+                    "note: this goes to the source {}; choose another with --source NAME",
+                    source.name
+                );
             }
             return named(source.name.as_str());
         }
@@ -322,11 +453,15 @@ fn choose(invocation: &Invocation, config: &Settings, args: &Args) -> Result<Sou
         if args.provider != "hmac" {
             providers::known(&args.provider)?;
         }
-        return Err(Failure::new(Exit::NotFound, format!("no source has the provider {}", args.provider))
-            .advise(format!("add one with `hookgate init {}`", args.provider)));
+        return Err(Failure::new(
+            Exit::NotFound,
+            format!("no source has the provider {}", args.provider),
+        )
+        .advise(format!("add one with `hookgate init {}`", args.provider)));
     };
     let source = named(name)?;
-    if ![source.provider.name, name.as_str(), declared_name(name)].contains(&args.provider.as_str()) {
+    if ![source.provider.name, name.as_str(), declared_name(name)].contains(&args.provider.as_str())
+    {
         return Err(Failure::usage(format!(
             "source {name} has the provider {}, not {}: a sample with another provider's signature would be refused",
             source.provider.name, args.provider
@@ -341,12 +476,20 @@ fn rank(name: &str, is_template: bool, asked: &str) -> (bool, bool) {
 }
 
 /// The path of an endpoint's URL. Its key is not in the file, so it comes from `--to` or from the gateway.
-async fn endpoint_path(invocation: &Invocation, args: &Args, endpoint: &SourceSettings) -> Result<String, Failure> {
+async fn endpoint_path(
+    invocation: &Invocation,
+    args: &Args,
+    endpoint: &SourceSettings,
+) -> Result<String, Failure> {
     if let Some(to) = &args.to {
-        return Ok(to.path()[to.path().find(&endpoint.ingest_path()).unwrap_or_default()..].to_owned());
+        return Ok(
+            to.path()[to.path().find(&endpoint.ingest_path()).unwrap_or_default()..].to_owned(),
+        );
     }
     let client = Client::connect(invocation, &args.api)?;
-    let shown = client.get::<EndpointShown>(&format!("endpoints/{}", endpoint.name), &[]).await?;
+    let shown = client
+        .get::<EndpointShown>(&format!("endpoints/{}", endpoint.name), &[])
+        .await?;
     shown.path.clone().filter(|path| !path.ends_with("***")).ok_or_else(|| {
         Failure::no(format!("the gateway does not show the URL of {}", endpoint.name))
             .advise("that needs the role `operate` and an endpoint that is not deleted; or give the URL with --to")
@@ -358,11 +501,15 @@ fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     if provider != "hmac" && hookgate_providers::find(provider).is_none() {
         // No provider has this name, so try it as a source's name. Skip this if the configuration can't be loaded.
         let config = invocation.config(Mode::Dev).ok();
-        let source = config.as_ref().and_then(|config| config.sources.get(declared_name(provider)));
+        let source = config
+            .as_ref()
+            .and_then(|config| config.sources.get(declared_name(provider)));
         provider = source.map_or(provider, |source| source.provider.name);
     }
     if provider == "hmac" {
-        invocation.screen.line("hmac has no samples: any event name makes a plain JSON event, or give --data FILE");
+        invocation.screen.line(
+            "hmac has no samples: any event name makes a plain JSON event, or give --data FILE",
+        );
         invocation.screen.value(&json!([]));
         return Ok(Exit::Done);
     }
@@ -370,23 +517,41 @@ fn list(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
     let mut table = Table::new(["EVENT", "BYTES", "SEND IT"]);
     for sample in provider.samples {
         let command = format!("hookgate send {} {}", provider.name, sample.event);
-        table.row([sample.event.to_owned(), sample.body.len().to_string(), command]);
+        table.row([
+            sample.event.to_owned(),
+            sample.body.len().to_string(),
+            command,
+        ]);
     }
     invocation.screen.table(&table);
     if cannot_be_made(provider) {
-        invocation.screen.line(format!("\n{} alone can sign these: {}", provider.title, unsignable::advice(provider)));
+        invocation.screen.line(format!(
+            "\n{} alone can sign these: {}",
+            provider.title,
+            unsignable::advice(provider)
+        ));
     }
     if !provider.handshake.is_empty() {
-        invocation.screen.line(format!("\nIts handshake: `hookgate send {} --handshake`.", provider.name));
+        invocation.screen.line(format!(
+            "\nIts handshake: `hookgate send {} --handshake`.",
+            provider.name
+        ));
     }
-    invocation.screen.value(&provider.samples.iter().map(|sample| sample.event).collect::<Value>());
+    invocation.screen.value(
+        &provider
+            .samples
+            .iter()
+            .map(|sample| sample.event)
+            .collect::<Value>(),
+    );
     Ok(Exit::Done)
 }
 
 /// Whether `send` can't sign as this provider: signing needs a private key, or the signature is inside the body.
 fn cannot_be_made(provider: &Provider) -> bool {
     let in_body = |key: &Key| matches!(provider.check_resigning(key), Err(SignError::InBody));
-    unsignable::private_key(&provider.scheme).is_some() || Key::new("any").is_ok_and(|key| in_body(&key))
+    unsignable::private_key(&provider.scheme).is_some()
+        || Key::new("any").is_ok_and(|key| in_body(&key))
 }
 
 #[cfg(test)]
@@ -401,16 +566,29 @@ mod tests {
 
     #[test]
     fn a_source_is_found_below_whatever_path_the_listener_is_published_at() {
-        let url = |base: &str| ingest_url(base.parse().expect("a URL"), "x").expect("a URL").to_string();
+        let url = |base: &str| {
+            ingest_url(base.parse().expect("a URL"), "x")
+                .expect("a URL")
+                .to_string()
+        };
         assert_eq!(url("http://127.0.0.1:8080"), "http://127.0.0.1:8080/in/x");
-        assert_eq!(url("https://example.com/hooks/"), "https://example.com/hooks/in/x");
+        assert_eq!(
+            url("https://example.com/hooks/"),
+            "https://example.com/hooks/in/x"
+        );
     }
 
     #[test]
     fn the_answer_is_told_in_one_word_whatever_the_provider_demands() {
         let word = |status: u16, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
-            GatewayResponse { status, body: body.to_owned(), delivery: None, took: Duration::ZERO }.word()
+            GatewayResponse {
+                status,
+                body: body.to_owned(),
+                delivery: None,
+                took: Duration::ZERO,
+            }
+            .word()
         };
         assert_eq!(word(202, r#"{"id":"x","status":"duplicate"}"#), "duplicate");
         assert_eq!(word(200, ""), "accepted");

@@ -4,13 +4,29 @@ use hookgate_operations::sample::{Wish, unsigned};
 use hookgate_providers::Provider;
 
 /// Takes the final line break off a form, where it would be part of the last value. Returns what the user must know.
-pub(super) fn prepare(provider: &Provider, event: &str, body: &mut Vec<u8>) -> Option<&'static str> {
+pub(super) fn prepare(
+    provider: &Provider,
+    event: &str,
+    body: &mut Vec<u8>,
+) -> Option<&'static str> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = body.as_slice() {
-        return Some("the file is UTF-16, as PowerShell's `>` writes it, and is sent so: save it as UTF-8");
+        return Some(
+            "the file is UTF-16, as PowerShell's `>` writes it, and is sent so: save it as UTF-8",
+        );
     }
-    let (headers, _) = unsigned(&Wish { data: Some(body.as_slice()), ..Wish::new(provider, event, "1", "") }).ok()?;
-    let is_form = headers.single("content-type").ok()??.starts_with(b"application/x-www-form-urlencoded");
-    let end = body.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'))? + 1;
+    let (headers, _) = unsigned(&Wish {
+        data: Some(body.as_slice()),
+        ..Wish::new(provider, event, "1", "")
+    })
+    .ok()?;
+    let is_form = headers
+        .single("content-type")
+        .ok()??
+        .starts_with(b"application/x-www-form-urlencoded");
+    let end = body
+        .iter()
+        .rposition(|byte| !matches!(byte, b'\r' | b'\n'))?
+        + 1;
     if !is_form || end == body.len() {
         return None;
     }
@@ -26,12 +42,16 @@ mod tests {
     fn only_a_form_is_changed_and_utf16_is_named() {
         let prepared = |provider: &str, file: &[u8]| {
             let mut body = file.to_vec();
-            let is_noted = prepare(hookgate_providers::find(provider).unwrap(), "", &mut body).is_some();
+            let is_noted =
+                prepare(hookgate_providers::find(provider).unwrap(), "", &mut body).is_some();
             (body, is_noted)
         };
         assert_eq!(prepared("twilio", b"a=b\r\n"), (b"a=b".to_vec(), true));
         assert_eq!(prepared("twilio", b"a=b"), (b"a=b".to_vec(), false));
         assert_eq!(prepared("twilio", b"{}\n"), (b"{}\n".to_vec(), false));
-        assert_eq!(prepared("stripe", b"\xfe\xff\0\n"), (b"\xfe\xff\0\n".to_vec(), true));
+        assert_eq!(
+            prepared("stripe", b"\xfe\xff\0\n"),
+            (b"\xfe\xff\0\n".to_vec(), true)
+        );
     }
 }

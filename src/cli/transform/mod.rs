@@ -49,7 +49,9 @@ pub(super) struct Args {
 }
 
 fn header(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once(':').ok_or("write a header as \"x-github-event: push\"")?;
+    let (name, value) = text
+        .split_once(':')
+        .ok_or("write a header as \"x-github-event: push\"")?;
     Ok((name.trim().to_ascii_lowercase(), value.trim().to_owned()))
 }
 
@@ -59,22 +61,29 @@ fn variable(text: &str) -> Result<(String, String), &'static str> {
 }
 
 pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Failure> {
-    let is_script = args.what.contains(['{', '(', '>', '/', '.']) || Path::new(&args.what).is_file();
+    let is_script =
+        args.what.contains(['{', '(', '>', '/', '.']) || Path::new(&args.what).is_file();
     // A script by itself needs no configuration, not even one whose secrets are set.
     let config = match invocation.config(Mode::Dev) {
         Err(failure) if !is_script => return Err(failure),
         loaded => loaded.ok(),
     };
-    let named = config.iter().flat_map(|config| &config.forwards).find(|forward| forward.name.as_str() == args.what);
+    let named = config
+        .iter()
+        .flat_map(|config| &config.forwards)
+        .find(|forward| forward.name.as_str() == args.what);
     if named.is_none() && !is_script {
         return Err(unknown(&args.what, config.as_ref()));
     }
     let forward = with_script(named, args)?;
     let schemes = config.as_ref().map(OwnSchemes::of).unwrap_or_default();
-    let composer = Composer::for_preview(forward.clone(), schemes, named.is_none()).map_err(|error| {
-        invocation.screen.value(&json!({"ok": false, "error": error.to_string(), "events": []}));
-        Failure::no(error.to_string())
-    })?;
+    let composer =
+        Composer::for_preview(forward.clone(), schemes, named.is_none()).map_err(|error| {
+            invocation
+                .screen
+                .value(&json!({"ok": false, "error": error.to_string(), "events": []}));
+            Failure::no(error.to_string())
+        })?;
     let request = match &args.delivery {
         Some(id) => events::stored(invocation, &args.api, id, &forward).await?,
         None => events::made(args, config.as_ref(), named)?,
@@ -89,11 +98,17 @@ pub(super) async fn run(invocation: &Invocation, args: &Args) -> Result<Exit, Fa
             failures.push(why);
         }
     }
-    invocation.screen.value(&json!({"ok": failures.is_empty(), "error": failures.first(), "events": shown}));
+    invocation
+        .screen
+        .value(&json!({"ok": failures.is_empty(), "error": failures.first(), "events": shown}));
     match failures.first() {
         None => Ok(Exit::Done),
         Some(why) if shown.len() == 1 => Err(Failure::no(report::printable(why))),
-        Some(_) => Err(Failure::no(format!("the script failed for {} of {} events", failures.len(), shown.len()))),
+        Some(_) => Err(Failure::no(format!(
+            "the script failed for {} of {} events",
+            failures.len(),
+            shown.len()
+        ))),
     }
 }
 
@@ -102,33 +117,52 @@ fn with_script(named: Option<&ForwardSettings>, args: &Args) -> Result<ForwardSe
     let (mut forward, script) = match named {
         Some(forward) => (forward.clone(), args.script.as_ref()),
         None if args.script.is_some() => {
-            return Err(Failure::usage("--script replaces a forward's script, but no forward is named")
-                .advise("name a forward first, or leave --script out"));
+            return Err(Failure::usage(
+                "--script replaces a forward's script, but no forward is named",
+            )
+            .advise("name a forward first, or leave --script out"));
         }
         None => (stand_in()?, Some(&args.what)),
     };
     if let Some(script) = script {
         let source = ScriptSource::written(script, Path::new(""));
-        forward.transform = Some(source.map_err(|why| Failure::usage(format!("the command {why}")))?);
+        forward.transform =
+            Some(source.map_err(|why| Failure::usage(format!("the command {why}")))?);
     }
     if forward.transform.is_none() {
-        return Err(Failure::usage(format!("the forward {} has no `transform`", forward.name))
-            .advise("add one, or try one with --script FILE"));
+        return Err(
+            Failure::usage(format!("the forward {} has no `transform`", forward.name))
+                .advise("add one, or try one with --script FILE"),
+        );
     }
-    let own =
-        forward.transform_env.entries().map(|(name, value, from)| (name.to_owned(), value.to_owned(), from.clone()));
-    let given = args.env.iter().cloned().map(|(name, value)| (name, value, Reference::Literal));
+    let own = forward
+        .transform_env
+        .entries()
+        .map(|(name, value, from)| (name.to_owned(), value.to_owned(), from.clone()));
+    let given = args
+        .env
+        .iter()
+        .cloned()
+        .map(|(name, value)| (name, value, Reference::Literal));
     let env = own.chain(given).collect();
     forward.transform_env = env;
     Ok(forward)
 }
 
 fn unknown(name: &str, config: Option<&Settings>) -> Failure {
-    let names: Vec<_> =
-        config.iter().flat_map(|config| &config.forwards).map(|forward| forward.name.as_str()).collect();
-    let failure = Failure::new(Exit::NotFound, format!("no forward or file is called \"{name}\""));
+    let names: Vec<_> = config
+        .iter()
+        .flat_map(|config| &config.forwards)
+        .map(|forward| forward.name.as_str())
+        .collect();
+    let failure = Failure::new(
+        Exit::NotFound,
+        format!("no forward or file is called \"{name}\""),
+    );
     match names.as_slice() {
-        [] => failure.advise("name a script's file, such as slack.js, or write a function in quotes"),
+        [] => {
+            failure.advise("name a script's file, such as slack.js, or write a function in quotes")
+        }
         names => failure.advise(format!("the configured forwards are: {}", names.join(", "))),
     }
 }

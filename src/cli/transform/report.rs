@@ -19,21 +19,40 @@ pub(super) fn print(screen: Screen, event: &Delivery, preview: &Preview, is_firs
     } else {
         String::new()
     };
-    let id = event.event_id().map(|id| format!(" ({id})")).unwrap_or_default();
-    line(sanitize(&format!("# {place}{} from {}{id}", event.event_type().unwrap_or("an event"), event.facts().source)));
+    let id = event
+        .event_id()
+        .map(|id| format!(" ({id})"))
+        .unwrap_or_default();
+    line(sanitize(&format!(
+        "# {place}{} from {}{id}",
+        event.event_type().unwrap_or("an event"),
+        event.facts().source
+    )));
     for logged in preview.log.iter().flat_map(|logged| logged.lines()) {
         line(format!("# console: {logged}"));
     }
-    let Shown { method, url, headers, body, key, subject, args } = match &preview.verdict {
+    let Shown {
+        method,
+        url,
+        headers,
+        body,
+        key,
+        subject,
+        args,
+    } = match &preview.verdict {
         Verdict::Sent(shown) => &**shown,
-        Verdict::Skipped => return screen.line("# skipped: the script returned null, so nothing would be sent"),
+        Verdict::Skipped => {
+            return screen.line("# skipped: the script returned null, so nothing would be sent");
+        }
         // The failure of a single event is the command's error.
         Verdict::Failed(_) if event.facts().element.is_none() => return,
         Verdict::Failed(why) => return line(format!("# failed: {why}")),
     };
     let args = args.as_ref().map(|args| json!(args).to_string());
     for (name, value) in [("key", key), ("subject", subject), ("args", &args)] {
-        value.iter().for_each(|value| line(sanitize(&format!("# {name}: {value}"))));
+        value
+            .iter()
+            .for_each(|value| line(sanitize(&format!("# {name}: {value}"))));
     }
     line(format!("{} {url}", method.as_deref().unwrap_or("to")));
     for (name, value) in headers {
@@ -42,7 +61,10 @@ pub(super) fn print(screen: Screen, event: &Delivery, preview: &Preview, is_firs
     match std::str::from_utf8(body) {
         Ok("") => {}
         Ok(text) => line(format!("\n{text}")),
-        Err(_) => line(format!("\n# {} bytes that are not text; --json has them as `body_base64`", body.len())),
+        Err(_) => line(format!(
+            "\n# {} bytes that are not text; --json has them as `body_base64`",
+            body.len()
+        )),
     }
 }
 
@@ -64,7 +86,17 @@ pub(super) fn json(event: &Delivery, preview: &Preview) -> Value {
     all
 }
 
-fn sent(Shown { method, url, headers, body, key, subject, args }: &Shown) -> Value {
+fn sent(
+    Shown {
+        method,
+        url,
+        headers,
+        body,
+        key,
+        subject,
+        args,
+    }: &Shown,
+) -> Value {
     let mut named = Map::new();
     for (name, value) in headers {
         let earlier = named.get(name).and_then(Value::as_str);

@@ -37,11 +37,23 @@ struct AuditEntry {
 
 impl OlderDeliveries {
     /// Returns the deliveries that have changed since the last poll. If a request fails, the next poll catches up.
-    pub(super) async fn poll(&mut self, api: &Client, filters: &Query, begun: DateTime<Utc>) -> Vec<Uuid> {
+    pub(super) async fn poll(
+        &mut self,
+        api: &Client,
+        filters: &Query,
+        begun: DateTime<Utc>,
+    ) -> Vec<Uuid> {
         let mut changed = Vec::new();
-        let lists = [("dead", &mut self.dead), ("dismissed", &mut self.dismissed), ("pending", &mut self.pending)];
+        let lists = [
+            ("dead", &mut self.dead),
+            ("dismissed", &mut self.dismissed),
+            ("pending", &mut self.pending),
+        ];
         for (state, snapshot) in lists {
-            let query = extended(filters, &[("state", state), ("errors", "true"), ("limit", MAX_LISTED)]);
+            let query = extended(
+                filters,
+                &[("state", state), ("errors", "true"), ("limit", MAX_LISTED)],
+            );
             if let Ok(page) = api.get::<Page<DeliverySummary>>("deliveries", &query).await {
                 changed.extend(snapshot.update(&page, begun));
             }
@@ -52,16 +64,32 @@ impl OlderDeliveries {
         changed
     }
 
-    async fn replayed(&mut self, api: &Client, filters: &Query, begun: DateTime<Utc>) -> Result<Vec<Uuid>, Failure> {
-        let replays = api.get::<Page<AuditEntry>>("audit", &[("action", "delivery.replay".to_owned())]).await?;
+    async fn replayed(
+        &mut self,
+        api: &Client,
+        filters: &Query,
+        begun: DateTime<Utc>,
+    ) -> Result<Vec<Uuid>, Failure> {
+        let replays = api
+            .get::<Page<AuditEntry>>("audit", &[("action", "delivery.replay".to_owned())])
+            .await?;
 
         let mut replayed = Vec::new();
-        for replay in replays.items.iter().filter(|replay| replay.id > self.last_replay && replay.at >= begun) {
+        for replay in replays
+            .items
+            .iter()
+            .filter(|replay| replay.id > self.last_replay && replay.at >= begun)
+        {
             let query = extended(filters, &[("id", replay.object.as_str())]);
-            let matching = api.get::<Page<DeliverySummary>>("deliveries", &query).await?;
+            let matching = api
+                .get::<Page<DeliverySummary>>("deliveries", &query)
+                .await?;
             replayed.extend(matching.items.iter().map(|delivery| delivery.id));
         }
-        self.last_replay = replays.items.first().map_or(self.last_replay, |newest| newest.id);
+        self.last_replay = replays
+            .items
+            .first()
+            .map_or(self.last_replay, |newest| newest.id);
         Ok(replayed)
     }
 }
@@ -90,7 +118,11 @@ impl Snapshot {
         }
 
         // A delivery that newer ones have pushed onto the next page has not changed.
-        let end_of_page = page.items.last().filter(|_| page.next.is_some()).map_or(Uuid::nil(), |last| last.id);
+        let end_of_page = page
+            .items
+            .last()
+            .filter(|_| page.next.is_some())
+            .map_or(Uuid::nil(), |last| last.id);
         changed.extend(previous.into_keys().filter(|id| *id > end_of_page));
         changed
     }
@@ -107,12 +139,23 @@ mod tests {
     fn a_delivery_is_reported_if_it_has_a_new_attempt_or_leaves_the_list() {
         let begun: DateTime<Utc> = "2026-01-31T12:00:00Z".parse().unwrap();
         let dead = |attempts: i64, at: &str| -> Vec<DeliverySummary> {
-            vec![samples::delivery(json!({"handlers": [{"handler": "app", "attempts": attempts, "attempted_at": at}]}))]
+            vec![samples::delivery(
+                json!({"handlers": [{"handler": "app", "attempts": attempts, "attempted_at": at}]}),
+            )]
         };
         let (before, after) = ("2026-01-30T12:00:00Z", "2026-01-31T12:00:05Z");
 
         let mut snapshot = Snapshot::default();
-        let polls = [dead(1, before), dead(2, after), dead(2, after), Vec::new(), Vec::new()];
-        assert_eq!(polls.map(|items| snapshot.update(&Page { items, next: None }, begun).len()), [0, 1, 0, 1, 0]);
+        let polls = [
+            dead(1, before),
+            dead(2, after),
+            dead(2, after),
+            Vec::new(),
+            Vec::new(),
+        ];
+        assert_eq!(
+            polls.map(|items| snapshot.update(&Page { items, next: None }, begun).len()),
+            [0, 1, 0, 1, 0]
+        );
     }
 }

@@ -13,7 +13,9 @@ use crate::testing::Event;
 
 const FAULT: &str = "a new idempotency key for every call";
 /// Parts of the names of members that describe a request, not the object that the request made.
-const OF_THE_REQUEST: [&str; 6] = ["request", "trace", "nonce", "duration", "elapsed", "latency"];
+const OF_THE_REQUEST: [&str; 6] = [
+    "request", "trace", "nonce", "duration", "elapsed", "latency",
+];
 
 /// What the test has said about the external systems. It travels in the event's state, where no handler can name it.
 #[derive(Clone, Default)]
@@ -26,7 +28,10 @@ impl Event {
     /// Gives [`torture`](crate::testing::torture()) the number of effects at the external system so far, such as the
     /// charges of a fake bank. The test fails if a crash or a replay causes more effects than one clean run.
     pub fn counting(self, effects: impl Fn() -> usize + Send + Sync + 'static) -> Self {
-        let other = OtherSystem { count: Some(Arc::new(effects)), ..OtherSystem::of(&self.state) };
+        let other = OtherSystem {
+            count: Some(Arc::new(effects)),
+            ..OtherSystem::of(&self.state)
+        };
         self.state(other)
     }
 
@@ -86,11 +91,15 @@ fn differ(one: &Value, other: &Value) -> bool {
         (Value::Object(one), Value::Object(other)) => match one.get("id").zip(other.get("id")) {
             Some((one, other)) => one != other,
             None => one.iter().any(|(name, value)| {
-                let is_of_the_request = OF_THE_REQUEST.iter().any(|part| name.to_lowercase().contains(part));
+                let is_of_the_request = OF_THE_REQUEST
+                    .iter()
+                    .any(|part| name.to_lowercase().contains(part));
                 !is_of_the_request && other.get(name).is_some_and(|other| differ(value, other))
             }),
         },
-        (Value::Array(one), Value::Array(other)) => one.iter().zip(other).any(|(one, other)| differ(one, other)),
+        (Value::Array(one), Value::Array(other)) => {
+            one.iter().zip(other).any(|(one, other)| differ(one, other))
+        }
         (Value::Bool(_), Value::Bool(_)) => false,
         _ => one != other && !(is_time(one) && is_time(other)),
     }
@@ -99,7 +108,12 @@ fn differ(one: &Value, other: &Value) -> bool {
 /// Whether the value is a date and time, or the present in Unix seconds, milliseconds, microseconds or nanoseconds.
 fn is_time(value: &Value) -> bool {
     let now = Utc::now().timestamp() as f64;
-    let is_now = |number: f64| [1.0, 1e3, 1e6, 1e9].iter().any(|unit| (number / unit - now).abs() < 86_400.0);
-    let is_date = |text: &str| text.parse::<DateTime<Utc>>().is_ok() || text.parse::<NaiveDateTime>().is_ok();
+    let is_now = |number: f64| {
+        [1.0, 1e3, 1e6, 1e9]
+            .iter()
+            .any(|unit| (number / unit - now).abs() < 86_400.0)
+    };
+    let is_date =
+        |text: &str| text.parse::<DateTime<Utc>>().is_ok() || text.parse::<NaiveDateTime>().is_ok();
     value.as_f64().is_some_and(is_now) || value.as_str().is_some_and(is_date)
 }

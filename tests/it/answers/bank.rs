@@ -45,16 +45,36 @@ const CALLS: [&str; 20] = [
     "ok", "ok", "ok", "ok", "moved", "lost after", "lost before", "502 after", "502 before", "queued", "error in 200",
     "web page", "login", "router 404", "router 503", "locked", "expired", "stream", "stream cut after", "stream cut before",
 ];
-const LOOKUPS: [&str; 8] = ["true", "true", "true", "true", "router 404", "router 503", "web page", "login"];
+const LOOKUPS: [&str; 8] = [
+    "true",
+    "true",
+    "true",
+    "true",
+    "router 404",
+    "router 503",
+    "web page",
+    "login",
+];
 
 impl Bank {
     pub(super) async fn start(seed: u64) -> (Arc<Self>, SocketAddr) {
-        let bank = Arc::new(Self { seed, ledger: Mutex::default() });
+        let bank = Arc::new(Self {
+            seed,
+            ledger: Mutex::default(),
+        });
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         // A request goes on when its connection is closed.
-        let serve = async |State(bank): State<Arc<Self>>, request| tokio::spawn(bank.answer(request)).await.unwrap();
-        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(serve).with_state(bank.clone())).into_future());
+        let serve = async |State(bank): State<Arc<Self>>, request| {
+            tokio::spawn(bank.answer(request)).await.unwrap()
+        };
+        tokio::spawn(
+            axum::serve(
+                listener,
+                axum::Router::new().fallback(serve).with_state(bank.clone()),
+            )
+            .into_future(),
+        );
         (bank, address)
     }
 
@@ -67,19 +87,33 @@ impl Bank {
     }
 
     fn with<T>(&self, order: &Order, change: impl FnOnce(&mut Entry) -> T) -> T {
-        change(self.ledger.lock().unwrap().entry(order.clone()).or_default())
+        change(
+            self.ledger
+                .lock()
+                .unwrap()
+                .entry(order.clone())
+                .or_default(),
+        )
     }
 
     async fn answer(self: Arc<Self>, request: Request) -> Response {
         let (head, body) = request.into_parts();
-        let Ok(body) = to_bytes(body, usize::MAX).await else { return StatusCode::BAD_REQUEST.into_response() };
+        let Ok(body) = to_bytes(body, usize::MAX).await else {
+            return StatusCode::BAD_REQUEST.into_response();
+        };
         let path = head.uri.path();
         let is_lookup = head.method == Method::GET;
         let number = match serde_json::from_slice::<Value>(&body) {
             Ok(json) => json["order"].as_str().unwrap().to_owned(),
             Err(_) => path.rsplit('/').next().unwrap().to_owned(),
         };
-        let order = (head.headers["x-forwarded-host"].to_str().unwrap().to_owned(), number);
+        let order = (
+            head.headers["x-forwarded-host"]
+                .to_str()
+                .unwrap()
+                .to_owned(),
+            number,
+        );
         let ways: &[&str] = if is_lookup { &LOOKUPS } else { &CALLS };
         let way = self.with(&order, |entry| {
             let way = ways[draw((self.seed, &order, entry.history.len()), ways.len())];
@@ -90,16 +124,46 @@ impl Bank {
 
         match way {
             "true" if self.entry(&order).effects > 0 => return Json(made).into_response(),
-            "true" => return (StatusCode::NOT_FOUND, Json(json!({"error": "no such charge"}))).into_response(),
-            "moved" => return (StatusCode::PERMANENT_REDIRECT, [("location", format!("/v2{path}"))]).into_response(),
+            "true" => {
+                return (
+                    StatusCode::NOT_FOUND,
+                    Json(json!({"error": "no such charge"})),
+                )
+                    .into_response();
+            }
+            "moved" => {
+                return (
+                    StatusCode::PERMANENT_REDIRECT,
+                    [("location", format!("/v2{path}"))],
+                )
+                    .into_response();
+            }
             "router 404" => return (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
-            "router 503" => return (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", "1")]).into_response(),
-            "web page" => return axum::response::Html("<!doctype html><div id=app></div>").into_response(),
-            "login" => return (StatusCode::FOUND, [("location", format!("/login?next={path}"))]).into_response(),
-            "expired" => return (StatusCode::UNAUTHORIZED, [("www-authenticate", "Bearer")]).into_response(),
-            "locked" => return (StatusCode::CONFLICT, Json(json!({"error": "locked"}))).into_response(),
-            "error in 200" => return Json(json!({"ok": false, "error": "try again"})).into_response(),
-            _ if self.declines(&order) => return (StatusCode::PAYMENT_REQUIRED, Json(json!({}))).into_response(),
+            "router 503" => {
+                return (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", "1")]).into_response();
+            }
+            "web page" => {
+                return axum::response::Html("<!doctype html><div id=app></div>").into_response();
+            }
+            "login" => {
+                return (
+                    StatusCode::FOUND,
+                    [("location", format!("/login?next={path}"))],
+                )
+                    .into_response();
+            }
+            "expired" => {
+                return (StatusCode::UNAUTHORIZED, [("www-authenticate", "Bearer")]).into_response();
+            }
+            "locked" => {
+                return (StatusCode::CONFLICT, Json(json!({"error": "locked"}))).into_response();
+            }
+            "error in 200" => {
+                return Json(json!({"ok": false, "error": "try again"})).into_response();
+            }
+            _ if self.declines(&order) => {
+                return (StatusCode::PAYMENT_REQUIRED, Json(json!({}))).into_response();
+            }
             "queued" => {
                 self.with(&order, |entry| entry.is_queued = true);
                 tokio::time::sleep(QUEUED).await;
@@ -111,10 +175,11 @@ impl Bank {
             entry.effects += u32::from(!way.ends_with("before"));
         });
         let in_pieces = |kind: &'static str, end: Result<String, std::io::Error>| {
-            let pieces = futures_util::stream::iter([Ok(" ".to_owned()), end]).then(async |piece| {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-                piece
-            });
+            let pieces =
+                futures_util::stream::iter([Ok(" ".to_owned()), end]).then(async |piece| {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                    piece
+                });
             ([("content-type", kind)], Body::from_stream(pieces)).into_response()
         };
         match way.split(' ').next().unwrap() {

@@ -41,7 +41,11 @@ impl Process {
     async fn new(url: String, api: SocketAddr) -> Self {
         // Below the ports that the system gives out, so that no connection takes one while the process is down.
         let mut ports = 10_000 + (std::process::id() % 1000) as u16 * 20..;
-        let free = [(); 2].map(|()| ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap());
+        let free = [(); 2].map(|()| {
+            ports
+                .find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok())
+                .unwrap()
+        });
         let [proxy, operator] = free.map(|it| it.local_addr().unwrap());
         let mut file = format!(
             "[server]\ningest = '127.0.0.1:0'\noperator = '{operator}'\n[database]\nurl = {{ env = 'DATABASE_URL' }}\n\
@@ -49,7 +53,11 @@ impl Process {
              answers = [{{ when = {{ json = '/ok', equals = false }}, means = 'unknown' }}]\n"
         );
         let lookup = "lookup = '/charges/{json:/order}'\nlookup_wait = '2s'";
-        for (name, more) in [("charges", lookup), ("refunds", ""), ("payouts", "hold_when = 'always'")] {
+        for (name, more) in [
+            ("charges", lookup),
+            ("refunds", ""),
+            ("payouts", "hold_when = 'always'"),
+        ] {
             file += &format!(
                 "[[proxy.bank.route]]\nname = '{name}'\nmethod = 'POST'\npath = '/{name}'\n{more}\n\
                  [[tool]]\nname = '{name}'\ndescription = 'Moves money.'\nproxy = 'bank'\nkey = ['order']\n\
@@ -58,7 +66,13 @@ impl Process {
         }
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("hookgate.toml"), file).unwrap();
-        let mut process = Self { folder, url, proxy, operator, child: None };
+        let mut process = Self {
+            folder,
+            url,
+            proxy,
+            operator,
+            child: None,
+        };
         process.start().await;
         process
     }
@@ -68,11 +82,25 @@ impl Process {
         let log = std::fs::File::create(&path).unwrap();
         let program = std::env::var("HOOKGATE_ANSWERS_PROGRAM");
         let mut serve = Command::new(program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_hookgate")));
-        serve.arg("serve").current_dir(&self.folder).env_clear().env("DATABASE_URL", &self.url);
+        serve
+            .arg("serve")
+            .current_dir(&self.folder)
+            .env_clear()
+            .env("DATABASE_URL", &self.url);
         self.child = Some(
-            serve.stdout(log.try_clone().unwrap()).stderr(log.try_clone().unwrap()).kill_on_drop(true).spawn().unwrap(),
+            serve
+                .stdout(log.try_clone().unwrap())
+                .stderr(log.try_clone().unwrap())
+                .kill_on_drop(true)
+                .spawn()
+                .unwrap(),
         );
-        let answers = async || client().get(format!("http://{}/api/v1/held", self.operator)).send().await;
+        let answers = async || {
+            client()
+                .get(format!("http://{}/api/v1/held", self.operator))
+                .send()
+                .await
+        };
         let complaint = async || match answers().await {
             Ok(answer) if answer.status() == 200 => None,
             _ => Some(std::fs::read_to_string(&path).unwrap()),
@@ -96,7 +124,13 @@ enum Told {
 }
 
 /// Repeats one order at either gateway, as a program or as an agent, with a load balancer's cookies and renewed tokens.
-async fn caller(http: reqwest::Client, bank: Arc<Bank>, gateways: [SocketAddr; 2], seed: u64, order: Order) -> Told {
+async fn caller(
+    http: reqwest::Client,
+    bank: Arc<Bank>,
+    gateways: [SocketAddr; 2],
+    seed: u64,
+    order: Order,
+) -> Told {
     let route = ["charges", "charges", "refunds", "payouts"][draw((seed, &order, "route"), 4)];
     let is_agent = draw((seed, &order, "agent"), 2) == 0;
     let renewed_at = draw((seed, &order, "token"), 12);
@@ -106,13 +140,19 @@ async fn caller(http: reqwest::Client, bank: Arc<Bank>, gateways: [SocketAddr; 2
         let arguments = json!({"order": order.1});
         let request = if is_agent {
             let params = json!({"name": route, "arguments": arguments});
-            (http.post(format!("http://{at}/mcp/bank")).header("accept", "application/json, text/event-stream"))
-                .json(&json!({"jsonrpc": "2.0", "id": n, "method": "tools/call", "params": params}))
+            (http
+                .post(format!("http://{at}/mcp/bank"))
+                .header("accept", "application/json, text/event-stream"))
+            .json(&json!({"jsonrpc": "2.0", "id": n, "method": "tools/call", "params": params}))
         } else {
-            http.post(format!("http://{at}/{route}")).header("idempotency-key", &order.1).json(&arguments)
+            http.post(format!("http://{at}/{route}"))
+                .header("idempotency-key", &order.1)
+                .json(&arguments)
         };
         let request = request.bearer_auth(format!("the-token-number-{}", u8::from(n > renewed_at)));
-        let request = request.header("x-forwarded-host", &order.0).header("cookie", format!("AWSALB=target-{n}"));
+        let request = request
+            .header("x-forwarded-host", &order.0)
+            .header("cookie", format!("AWSALB=target-{n}"));
         let answer = async {
             let response = request.timeout(Duration::from_secs(3)).send().await.ok()?;
             Some((response.status().as_u16(), response.text().await.ok()?))
@@ -121,15 +161,23 @@ async fn caller(http: reqwest::Client, bank: Arc<Bank>, gateways: [SocketAddr; 2
             let json: Value = serde_json::from_str(&text).unwrap_or_default();
             let told = &json["result"]["structuredContent"];
             let result = if is_agent { &told["result"] } else { &json };
-            assert!(result["shop"].is_null() || result["shop"] == *order.0, "{order:?} got another shop's {text}");
+            assert!(
+                result["shop"].is_null() || result["shop"] == *order.0,
+                "{order:?} got another shop's {text}"
+            );
             let entry = bank.entry(&order);
             match (told["state"].as_str(), status) {
                 (Some("completed"), _) | (None, 200..300) if is_agent || json["id"].is_string() => {
-                    assert_eq!(entry.effects, 1, "{order:?} is called done: {text} {entry:?}");
+                    assert_eq!(
+                        entry.effects, 1,
+                        "{order:?} is called done: {text} {entry:?}"
+                    );
                     return Told::Done;
                 }
                 (Some("failed"), _) | (None, 402) => return Told::Failed,
-                _ if text.contains("other credentials") && (entry.effects > 0 || bank.declines(&order)) => {
+                _ if text.contains("other credentials")
+                    && (entry.effects > 0 || bank.declines(&order)) =>
+                {
                     return Told::OtherCaller;
                 }
                 _ => {}
@@ -141,12 +189,22 @@ async fn caller(http: reqwest::Client, bank: Arc<Bank>, gateways: [SocketAddr; 2
 }
 
 async fn held(operator: SocketAddr, state: &str, wait: Duration) -> Option<Vec<(Order, Value)>> {
-    let request = client().get(format!("http://{operator}/api/v1/held?limit=200&state={state}"));
+    let request = client().get(format!(
+        "http://{operator}/api/v1/held?limit=200&state={state}"
+    ));
     let list: Value = request.timeout(wait).send().await.ok()?.json().await.ok()?;
     let about = |hold: &Value| {
         let body: Value = serde_json::from_str(hold["request"]["body"].as_str()?).ok()?;
-        let shop = hold["request"]["caller"].as_str()?.split("host: ").nth(1)?.split(';').next()?;
-        Some(((shop.to_owned(), body["order"].as_str()?.to_owned()), hold.clone()))
+        let shop = hold["request"]["caller"]
+            .as_str()?
+            .split("host: ")
+            .nth(1)?
+            .split(';')
+            .next()?;
+        Some((
+            (shop.to_owned(), body["order"].as_str()?.to_owned()),
+            hold.clone(),
+        ))
     };
     Some(list["items"].as_array()?.iter().filter_map(about).collect())
 }
@@ -156,18 +214,37 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
     let mut first_seen = BTreeMap::new();
     for operator in operators.into_iter().cycle() {
         sleep(Duration::from_millis(300)).await;
-        for (order, hold) in held(operator, "waiting", Duration::from_secs(2)).await.unwrap_or_default() {
-            let age = first_seen.entry(hold["id"].as_i64()).or_insert_with(Instant::now).elapsed();
+        for (order, hold) in held(operator, "waiting", Duration::from_secs(2))
+            .await
+            .unwrap_or_default()
+        {
+            let age = first_seen
+                .entry(hold["id"].as_i64())
+                .or_insert_with(Instant::now)
+                .elapsed();
             let entry = bank.entry(&order);
-            if entry.is_queued || age < Duration::from_secs(if hold["handler"] == "charges" { 8 } else { 1 }) {
+            if entry.is_queued
+                || age < Duration::from_secs(if hold["handler"] == "charges" { 8 } else { 1 })
+            {
                 continue;
             }
-            assert!(hold["why"].is_string() || entry.effects == 0, "{hold} is called unsent: {entry:?}");
+            assert!(
+                hold["why"].is_string() || entry.effects == 0,
+                "{hold} is called unsent: {entry:?}"
+            );
             let (act, decision) = match entry.effects {
                 0 => ("approve", json!({"reason": "not in the ledger"})),
-                _ => ("confirm", json!({"reason": "in the ledger", "result": {"id": order.1, "shop": order.0}})),
+                _ => (
+                    "confirm",
+                    json!({"reason": "in the ledger", "result": {"id": order.1, "shop": order.0}}),
+                ),
             };
-            let request = client().post(format!("http://{operator}/api/v1/held/{}/{act}", hold["id"])).json(&decision);
+            let request = client()
+                .post(format!(
+                    "http://{operator}/api/v1/held/{}/{act}",
+                    hold["id"]
+                ))
+                .json(&decision);
             let _ = request.timeout(Duration::from_secs(2)).send().await;
         }
     }
@@ -176,17 +253,26 @@ async fn person(bank: Arc<Bank>, operators: [SocketAddr; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
-    let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let number = |name: &str, default: u64| {
+        std::env::var(name).map_or(default, |text| text.parse().unwrap())
+    };
     let seed = number("HOOKGATE_ANSWERS_SEED", 55);
     let time = Duration::from_secs(number("HOOKGATE_ANSWERS_SECONDS", 20));
     let database = database().await;
     let (bank, api) = Bank::start(seed).await;
-    let mut processes = [Process::new(database.url(), api).await, Process::new(database.url(), api).await];
+    let mut processes = [
+        Process::new(database.url(), api).await,
+        Process::new(database.url(), api).await,
+    ];
     let gateways = processes.each_ref().map(|it| it.proxy);
     let operators = processes.each_ref().map(|it| it.operator);
     let deciding = tokio::spawn(person(bank.clone(), operators));
     let began = Instant::now();
-    let http = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+    let http = reqwest::Client::builder()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .build()
+        .unwrap();
     let ordering = async {
         let places = Arc::new(tokio::sync::Semaphore::new(CALLERS));
         let mut callers = Vec::new();
@@ -210,7 +296,12 @@ async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
                 process.start().await;
             } else {
                 process.signal(Signal::STOP);
-                sleep(if n % 3 == 1 { LONG_FREEZE } else { Duration::from_millis(1500) }).await;
+                sleep(if n % 3 == 1 {
+                    LONG_FREEZE
+                } else {
+                    Duration::from_millis(1500)
+                })
+                .await;
                 process.signal(Signal::CONT);
             }
         }
@@ -243,11 +334,17 @@ async fn no_order_is_made_twice_and_nobody_is_told_what_is_not_so() {
             Told::OtherCaller => entry.effects <= 1,
             Told::Nothing => entry.effects <= 1 && waits,
         };
-        assert!(is_right, "with the seed {seed}, {order:?} was told {told:?}, and the ledger has {entry:?}");
+        assert!(
+            is_right,
+            "with the seed {seed}, {order:?} was told {told:?}, and the ledger has {entry:?}"
+        );
         *counts.entry(told).or_default() += 1;
     }
     assert!(!deciding.is_finished(), "the person has found a fault");
     deciding.abort();
     println!("{counts:?}");
-    assert!(counts[&Told::Done] * 2 > counts.values().sum(), "most orders must be made: {counts:?}");
+    assert!(
+        counts[&Told::Done] * 2 > counts.values().sum(),
+        "most orders must be made: {counts:?}"
+    );
 }

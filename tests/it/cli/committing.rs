@@ -13,7 +13,9 @@ use crate::support::postgres::{Watchdog, fresh_folder};
 
 fn git(folder: &Path, line: &str) -> String {
     let mut git = Command::new("git");
-    git.current_dir(folder).env("GIT_CONFIG_GLOBAL", "/dev/null").args(line.split(' '));
+    git.current_dir(folder)
+        .env("GIT_CONFIG_GLOBAL", "/dev/null")
+        .args(line.split(' '));
     let done = git.output().expect("git runs");
     assert!(done.status.success(), "{}", err(&done));
     out(&done)
@@ -22,7 +24,10 @@ fn git(folder: &Path, line: &str) -> String {
 /// What `git add .` would take.
 fn staged(folder: &Path) -> Vec<String> {
     git(folder, "init");
-    git(folder, "ls-files --others --exclude-standard").lines().map(str::to_owned).collect()
+    git(folder, "ls-files --others --exclude-standard")
+        .lines()
+        .map(str::to_owned)
+        .collect()
 }
 
 #[test]
@@ -35,10 +40,17 @@ fn neither_the_secret_nor_the_database_nor_the_intake_log_nor_a_backup_is_staged
     // The second log shares its folder with the project.
     for (name, intake) in [("one", "hookgate-intake"), ("two", ".")] {
         let mut dev = hookgate(&folder);
-        dev.args(["dev", "--env-file", ".env"]).env("HOOKGATE__INTAKE__LOG", "local");
+        dev.args(["dev", "--env-file", ".env"])
+            .env("HOOKGATE__INTAKE__LOG", "local");
         dev.env("HOOKGATE__INTAKE__FOLDER", intake);
-        dev.envs(["INGEST", "OPERATOR"].map(|port| (format!("HOOKGATE__SERVER__{port}"), "127.0.0.1:0")));
-        let mut dev = dev.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        dev.envs(
+            ["INGEST", "OPERATOR"].map(|port| (format!("HOOKGATE__SERVER__{port}"), "127.0.0.1:0")),
+        );
+        let mut dev = dev
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
         let mut said = BufReader::new(dev.stdout.take().unwrap()).lines();
         assert!(said.any(|line| line.unwrap().starts_with("ingest")));
         let saved = run(&folder, &format!("backup {name}[1].dump"));
@@ -46,7 +58,12 @@ fn neither_the_secret_nor_the_database_nor_the_intake_log_nor_a_backup_is_staged
         dev.wait().unwrap();
         assert_eq!(code(&saved), 0, "{}", err(&saved));
     }
-    for written in ["hookgate-data/postgres", "hookgate-intake/intake.redb", "intake.redb", "two[1].dump"] {
+    for written in [
+        "hookgate-data/postgres",
+        "hookgate-intake/intake.redb",
+        "intake.redb",
+        "two[1].dump",
+    ] {
         assert!(folder.join(written).exists(), "{written}");
     }
     fs::write(folder.join("app.mjs"), "").unwrap();
@@ -70,10 +87,14 @@ fn an_existing_gitignore_gets_one_line_in_its_own_style() {
             fs::write(folder.path().join(".gitignore"), before).unwrap();
             for line in ["init github", "init stripe"] {
                 let mut init = hookgate(folder.path());
-                init.env("GIT_CONFIG_GLOBAL", "/dev/null").env("XDG_CONFIG_HOME", folder.path());
+                init.env("GIT_CONFIG_GLOBAL", "/dev/null")
+                    .env("XDG_CONFIG_HOME", folder.path());
                 assert_eq!(code(&init.args(line.split(' ')).output().unwrap()), 0);
             }
-            assert_eq!(fs::read_to_string(folder.path().join(".gitignore")).unwrap(), after);
+            assert_eq!(
+                fs::read_to_string(folder.path().join(".gitignore")).unwrap(),
+                after
+            );
             assert_eq!(staged(folder.path()), [".gitignore", "hookgate.toml"]);
         }
     }

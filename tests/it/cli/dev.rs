@@ -38,7 +38,9 @@ struct Terminal(OwnedFd);
 impl Terminal {
     fn open() -> Self {
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
-        grantpt(&terminal).and_then(|()| unlockpt(&terminal)).expect("it can be opened");
+        grantpt(&terminal)
+            .and_then(|()| unlockpt(&terminal))
+            .expect("it can be opened");
         // If the child process inherited this descriptor, the terminal would stay open after the test closes it.
         fcntl_setfd(&terminal, FdFlags::CLOEXEC).expect("it is not inherited");
         Self(terminal)
@@ -46,8 +48,16 @@ impl Terminal {
 
     /// Opens the side of the pseudo-terminal that the child process uses.
     fn inside(&self) -> File {
-        let path = ptsname(&self.0, Vec::new()).expect("its name").into_string().expect("text");
-        File::options().read(true).write(true).custom_flags(OFlags::NOCTTY.bits() as i32).open(path).expect("opened")
+        let path = ptsname(&self.0, Vec::new())
+            .expect("its name")
+            .into_string()
+            .expect("text");
+        File::options()
+            .read(true)
+            .write(true)
+            .custom_flags(OFlags::NOCTTY.bits() as i32)
+            .open(path)
+            .expect("opened")
     }
 }
 
@@ -62,11 +72,22 @@ struct Gateway {
 impl Gateway {
     /// Starts the gateway. `hangup` sets its reaction to SIGHUP: [`HEEDED`] or [`IGNORED`]. If `terminal` is `None`,
     /// the gateway runs without a terminal, like a system service.
-    fn start(database: &TestDatabase, more: &str, hangup: &str, terminal: Option<&Terminal>) -> Self {
+    fn start(
+        database: &TestDatabase,
+        more: &str,
+        hangup: &str,
+        terminal: Option<&Terminal>,
+    ) -> Self {
         Self::run("dev", database, more, hangup, terminal)
     }
 
-    fn run(line: &str, database: &TestDatabase, more: &str, hangup: &str, terminal: Option<&Terminal>) -> Self {
+    fn run(
+        line: &str,
+        database: &TestDatabase,
+        more: &str,
+        hangup: &str,
+        terminal: Option<&Terminal>,
+    ) -> Self {
         let folder = super::folder();
         std::fs::write(folder.path().join("hookgate.toml"), toml(database, more)).expect("written");
         std::fs::write(folder.path().join(".env"), "SHOP='the first one'\n").expect("written");
@@ -79,17 +100,33 @@ impl Gateway {
             .args(line.split(' '))
             .current_dir(folder.path())
             .env_remove("HOOKGATE_CONFIG");
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+        let mut child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it starts");
         let lines = read(child.stdout.take().expect("its output"));
         let first = lines.recv_timeout(TIME_LIMIT).expect("where it receives");
-        let at = first.split("http://").nth(1).and_then(|url| url.split('/').next()).expect("an address");
-        Self { child, lines, ingest: at.parse().expect("an address"), folder }
+        let at = first
+            .split("http://")
+            .nth(1)
+            .and_then(|url| url.split('/').next())
+            .expect("an address");
+        Self {
+            child,
+            lines,
+            ingest: at.parse().expect("an address"),
+            folder,
+        }
     }
 
     /// The next line that contains `part`.
     fn line(&self, part: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(TIME_LIMIT).unwrap_or_else(|_| panic!("no line has {part}"));
+            let line = self
+                .lines
+                .recv_timeout(TIME_LIMIT)
+                .unwrap_or_else(|_| panic!("no line has {part}"));
             if line.contains(part) {
                 return line;
             }
@@ -137,12 +174,19 @@ async fn dev_tells_what_becomes_of_each_event() {
     let destination = Destination::answering(&[200, 500]).await;
     let mut gateway = Gateway::start(&database, &forward(&destination.url()), HEEDED, None);
     let opened = r#"{"action":"opened"}"#;
-    Signed::github("1", "issues", opened).send(gateway.ingest).await;
+    Signed::github("1", "issues", opened)
+        .send(gateway.ingest)
+        .await;
     assert!(gateway.line("received").contains("issues.opened"));
     gateway.line("app: handled (attempt 1)");
-    Signed::github("2", "pull_request", opened).send(gateway.ingest).await;
+    Signed::github("2", "pull_request", opened)
+        .send(gateway.ingest)
+        .await;
     let failed = gateway.line("app: attempt 1 failed");
-    assert!(failed.contains("500") && failed.contains("next try at"), "{failed}");
+    assert!(
+        failed.contains("500") && failed.contains("next try at"),
+        "{failed}"
+    );
     Signed::github("3", "push", "{}").send(gateway.ingest).await;
     gateway.line("no handler takes this event");
     let mut forged = Signed::github("4", "push", "{}");
@@ -150,7 +194,8 @@ async fn dev_tells_what_becomes_of_each_event() {
     assert_eq!(forged.send(gateway.ingest).await.status, 401);
     let refused = gateway.line("rejected, ");
     assert!(
-        refused.contains("signature_mismatch") && refused.contains("hookgate explain --source github"),
+        refused.contains("signature_mismatch")
+            && refused.contains("hookgate explain --source github"),
         "{refused}"
     );
     gateway.signal(Signal::TERM);
@@ -167,19 +212,36 @@ async fn dev_applies_what_is_saved_and_keeps_what_a_broken_file_lacks() {
     let folder = gateway.folder.path();
     let half = std::fs::read_to_string(folder.join("hookgate.toml")).expect("readable");
     let whole = format!("{half}\n{}", forward(&destination.url()));
-    let needs_restart = format!("{whole}[proxy.pay]\nlisten = '127.0.0.1:0'\nto = '{}'\n", destination.url());
+    let needs_restart = format!(
+        "{whole}[proxy.pay]\nlisten = '127.0.0.1:0'\nto = '{}'\n",
+        destination.url()
+    );
     for (file, text, said) in [
-        ("hookgate.toml", whole.as_str(), "hookgate.toml is applied: + forward app"),
-        (".env", "\u{feff}SHOP='another one'\r\n", ".env is applied: ~ source shop: 1 secret new"),
+        (
+            "hookgate.toml",
+            whole.as_str(),
+            "hookgate.toml is applied: + forward app",
+        ),
+        (
+            ".env",
+            "\u{feff}SHOP='another one'\r\n",
+            ".env is applied: ~ source shop: 1 secret new",
+        ),
         ("hookgate.toml", needs_restart.as_str(), "needs a restart"),
         ("hookgate.toml", "", "has no settings any more"),
-        ("hookgate.toml", half.as_str(), "it would remove forward app"),
+        (
+            "hookgate.toml",
+            half.as_str(),
+            "it would remove forward app",
+        ),
     ] {
         std::fs::write(folder.join("draft"), text).expect("written");
         std::fs::rename(folder.join("draft"), folder.join(file)).expect("renamed");
         gateway.line(said);
     }
-    Signed::github("1", "issues", r#"{"action":"opened"}"#).send(gateway.ingest).await;
+    Signed::github("1", "issues", r#"{"action":"opened"}"#)
+        .send(gateway.ingest)
+        .await;
     gateway.line("app: handled");
 }
 
@@ -203,19 +265,31 @@ async fn a_closed_terminal_ends_it_as_ctrl_c_does_and_what_runs_may_finish() {
     let to = format!("http://{}/", listener.local_addr().expect("an address"));
     let terminal = Terminal::open();
     let mut gateway = Gateway::start(&database, &forward(&to), HEEDED, Some(&terminal));
-    Signed::github("1", "issues", r#"{"action":"opened"}"#).send(gateway.ingest).await;
+    Signed::github("1", "issues", r#"{"action":"opened"}"#)
+        .send(gateway.ingest)
+        .await;
     let mut request = held(listener).await;
     drop(gateway.child.stderr.take());
     gateway.lines = channel().1;
     drop(terminal);
     eventually("it takes no more requests", false, async || {
-        client().get(format!("http://{}/", gateway.ingest)).send().await.is_ok()
+        client()
+            .get(format!("http://{}/", gateway.ingest))
+            .send()
+            .await
+            .is_ok()
     })
     .await;
     gateway.signal(Signal::HUP);
-    request.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.expect("answered");
+    request
+        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+        .await
+        .expect("answered");
     assert_eq!(gateway.end(), Some(0));
-    assert_eq!((attempts(&pool).await, count(&pool, "jobs").await), (tried(&["ok"]), 0));
+    assert_eq!(
+        (attempts(&pool).await, count(&pool, "jobs").await),
+        (tried(&["ok"]), 0)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -238,19 +312,33 @@ async fn a_service_without_a_terminal_reloads_on_sighup() {
     let status = async |secret: &str| {
         let mut headers = Headers::new();
         headers.push("x-github-event", "push");
-        Signed::new("shop", "github", secret, headers, "1", b"{}".to_vec()).send(ingest).await.status
+        Signed::new("shop", "github", secret, headers, "1", b"{}".to_vec())
+            .send(ingest)
+            .await
+            .status
     };
-    assert_eq!((status("the first one").await, status("another one").await), (202, 401));
-    let write = |file: &str, text: &str| std::fs::write(gateway.folder.path().join(file), text).expect("written");
+    assert_eq!(
+        (status("the first one").await, status("another one").await),
+        (202, 401)
+    );
+    let write = |file: &str, text: &str| {
+        std::fs::write(gateway.folder.path().join(file), text).expect("written")
+    };
     write(".env", "SHOP='another one'\n");
     gateway.signal(Signal::HUP);
-    eventually("the new secret is in force", 202, async || status("another one").await).await;
+    eventually("the new secret is in force", 202, async || {
+        status("another one").await
+    })
+    .await;
     assert_eq!(status("the first one").await, 401);
 
     write("hookgate.toml", "[source");
     gateway.signal(Signal::HUP);
     let log = BufReader::new(gateway.child.stderr.take().expect("its log"));
-    let refused = log.lines().map_while(Result::ok).find(|line| line.contains("config.reload_refused"));
+    let refused = log
+        .lines()
+        .map_while(Result::ok)
+        .find(|line| line.contains("config.reload_refused"));
     assert!(refused.expect("it says so").contains("hookgate.toml:1"));
     assert_eq!(status("another one").await, 202, "nothing changed");
     gateway.signal(Signal::TERM);

@@ -17,8 +17,12 @@ const PUBLIC_URL: &str = "https://hooks.example.com";
 /// Creates a folder whose configuration has a source for each tested provider. All sources use the secret [`LIVE`].
 fn configured() -> TempDir {
     let folder = folder();
-    let source = |name: &str| format!("[source.{name}]\nprovider = \"{name}\"\nsecrets = [{{ env = \"LIVE\" }}]\n");
-    let toml = ["stripe", "github", "twilio", "dropbox"].map(source).concat();
+    let source = |name: &str| {
+        format!("[source.{name}]\nprovider = \"{name}\"\nsecrets = [{{ env = \"LIVE\" }}]\n")
+    };
+    let toml = ["stripe", "github", "twilio", "dropbox"]
+        .map(source)
+        .concat();
     let toml = format!("[server]\npublic_url = \"{PUBLIC_URL}\"\n{toml}");
     std::fs::write(folder.path().join("hookgate.toml"), toml).expect("written");
     folder
@@ -26,13 +30,29 @@ fn configured() -> TempDir {
 
 /// The headers that a provider sends with this body.
 fn signed(provider: &str, secret: &str, url: &str, body: &str) -> Headers {
-    let content_type = if provider == "twilio" { "application/x-www-form-urlencoded" } else { "application/json" };
+    let content_type = if provider == "twilio" {
+        "application/x-www-form-urlencoded"
+    } else {
+        "application/json"
+    };
     let mut headers: Headers = [("content-type", content_type)].into_iter().collect();
     if provider == "github" {
         headers.push("x-github-event", "push");
     }
-    let unsigned = Unsigned { method: "POST", url, headers: &headers, body: body.as_bytes(), id: "0198-1", now: NOW };
-    let added = sign(find(provider).unwrap(), &unsigned, &Secret::new(secret).unwrap()).unwrap();
+    let unsigned = Unsigned {
+        method: "POST",
+        url,
+        headers: &headers,
+        body: body.as_bytes(),
+        id: "0198-1",
+        now: NOW,
+    };
+    let added = sign(
+        find(provider).unwrap(),
+        &unsigned,
+        &Secret::new(secret).unwrap(),
+    )
+    .unwrap();
     headers.extend(added.iter());
     headers
 }
@@ -50,12 +70,20 @@ fn explained(folder: &TempDir, line: &str, request: &[u8]) -> Output {
     std::fs::write(folder.path().join("captured.http"), request).expect("written");
     let line = format!("explain --request captured.http {line}");
     let mut command = hookgate(folder.path());
-    command.args(line.split_whitespace()).env("LIVE", LIVE).env("OLD", OLD);
+    command
+        .args(line.split_whitespace())
+        .env("LIVE", LIVE)
+        .env("OLD", OLD);
     command.output().expect("the binary runs")
 }
 
 fn codes(answer: &Value) -> Vec<&str> {
-    answer["reasons"].as_array().expect("a list").iter().map(|reason| reason["code"].as_str().expect("text")).collect()
+    answer["reasons"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|reason| reason["code"].as_str().expect("text"))
+        .collect()
 }
 
 const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid", "data": {"object": {"id": "in_1"}}}"#;
@@ -64,17 +92,48 @@ const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid", "data": {"object":
 fn each_kind_of_mistake_is_named_and_nothing_secret_is_printed() {
     let folder = configured();
     let stripe = |secret| signed("stripe", secret, "", BODY);
-    let without =
-        |headers: Headers, name: &str| -> Headers { headers.iter().filter(|(known, _)| *known != name).collect() };
+    let without = |headers: Headers, name: &str| -> Headers {
+        headers.iter().filter(|(known, _)| *known != name).collect()
+    };
     let reserialised = BODY.replace(": ", ":").replace(", ", ",");
     let form = "MessageSid=SM1&MessageStatus=delivered";
     let table: Vec<(&str, &str, Headers, &str, &str)> = vec![
         ("as sent", "--source stripe", stripe(LIVE), BODY, ""),
-        ("an older secret", "--source stripe --old-secret-env OLD", stripe(OLD), BODY, "retired_secret"),
-        ("another secret", "--source stripe", stripe("whsec_of_another_endpoint"), BODY, "wrong_secret"),
-        ("printed again", "--source stripe", stripe(LIVE), &reserialised, "body_changed"),
-        ("another provider", "--source stripe", signed("github", LIVE, "", BODY), BODY, "another_provider"),
-        ("unsigned", "--source stripe", without(stripe(LIVE), "stripe-signature"), BODY, "missing"),
+        (
+            "an older secret",
+            "--source stripe --old-secret-env OLD",
+            stripe(OLD),
+            BODY,
+            "retired_secret",
+        ),
+        (
+            "another secret",
+            "--source stripe",
+            stripe("whsec_of_another_endpoint"),
+            BODY,
+            "wrong_secret",
+        ),
+        (
+            "printed again",
+            "--source stripe",
+            stripe(LIVE),
+            &reserialised,
+            "body_changed",
+        ),
+        (
+            "another provider",
+            "--source stripe",
+            signed("github", LIVE, "", BODY),
+            BODY,
+            "another_provider",
+        ),
+        (
+            "unsigned",
+            "--source stripe",
+            without(stripe(LIVE), "stripe-signature"),
+            BODY,
+            "missing",
+        ),
         (
             "behind a proxy",
             "--source twilio",
@@ -90,20 +149,39 @@ fn each_kind_of_mistake_is_named_and_nothing_secret_is_printed() {
         let answer = explained(&folder, &format!("{at} --json"), &request);
         let told = json(&answer);
         if what == "as sent" {
-            assert_eq!((code(&answer), &told["accepted"]), (0, &true.into()), "{told}");
+            assert_eq!(
+                (code(&answer), &told["accepted"]),
+                (0, &true.into()),
+                "{told}"
+            );
         } else {
-            assert_eq!((code(&answer), &told["accepted"]), (1, &false.into()), "{what}: {told}");
-            assert!(codes(&told).first().is_some_and(|first| *first == reason), "{what}: {told}");
+            assert_eq!(
+                (code(&answer), &told["accepted"]),
+                (1, &false.into()),
+                "{what}: {told}"
+            );
+            assert!(
+                codes(&told).first().is_some_and(|first| *first == reason),
+                "{what}: {told}"
+            );
         }
         let text = explained(&folder, &at, &request);
         assert_eq!(code(&text), code(&answer), "{what}");
         for shown in [out(&answer), out(&text), err(&answer), err(&text)] {
-            let signature = headers.iter().filter(|(name, _)| name.contains("signature"));
-            for secret in signature.map(|(_, value)| String::from_utf8_lossy(value)).chain([LIVE.into(), OLD.into()]) {
+            let signature = headers
+                .iter()
+                .filter(|(name, _)| name.contains("signature"));
+            for secret in signature
+                .map(|(_, value)| String::from_utf8_lossy(value))
+                .chain([LIVE.into(), OLD.into()])
+            {
                 let mac = secret.rsplit(['=', ',']).next().unwrap_or_default();
                 assert!(mac.len() < 8 || !shown.contains(mac), "{what}: {shown}");
             }
-            assert!(!shown.contains("in_1"), "{what}: a part of the body: {shown}");
+            assert!(
+                !shown.contains("in_1"),
+                "{what}: a part of the body: {shown}"
+            );
         }
     }
 }
@@ -114,31 +192,71 @@ fn the_time_is_that_of_receipt_whoever_says_it() {
     let headers = signed("stripe", LIVE, "", BODY);
     let request = http("/in/stripe", &headers, BODY);
     let late = json(&explained(&folder, "--source stripe --json", &request));
-    assert_eq!((codes(&late), &late["received_at_from"]), (vec!["clock"], &"now".into()), "{late}");
+    assert_eq!(
+        (codes(&late), &late["received_at_from"]),
+        (vec!["clock"], &"now".into()),
+        "{late}"
+    );
     let three_days = NOW + 3 * 86_400;
-    let late = json(&explained(&folder, &format!("--source stripe --json --at {three_days}"), &request));
-    assert!(late["reasons"][0]["sentence"].as_str().is_some_and(|text| text.contains("3 days")), "{late}");
+    let late = json(&explained(
+        &folder,
+        &format!("--source stripe --json --at {three_days}"),
+        &request,
+    ));
+    assert!(
+        late["reasons"][0]["sentence"]
+            .as_str()
+            .is_some_and(|text| text.contains("3 days")),
+        "{late}"
+    );
     let mut dated = headers;
     dated.push("date", "Sun, 30 Nov 2025 22:13:25 GMT");
-    let fresh = json(&explained(&folder, "--source stripe --json", &http("/in/stripe", &dated, BODY)));
-    assert_eq!((&fresh["accepted"], &fresh["received_at"]), (&true.into(), &"2025-11-30T22:13:25Z".into()), "{fresh}");
+    let fresh = json(&explained(
+        &folder,
+        "--source stripe --json",
+        &http("/in/stripe", &dated, BODY),
+    ));
+    assert_eq!(
+        (&fresh["accepted"], &fresh["received_at"]),
+        (&true.into(), &"2025-11-30T22:13:25Z".into()),
+        "{fresh}"
+    );
 }
 
 #[test]
 fn line_ends_chunks_and_standard_input_make_no_difference() {
     let folder = configured();
     let headers = signed("github", LIVE, "", BODY);
-    let line_feeds = String::from_utf8(http("/in/github", &headers, BODY)).unwrap().replace("\r\n", "\n");
+    let line_feeds = String::from_utf8(http("/in/github", &headers, BODY))
+        .unwrap()
+        .replace("\r\n", "\n");
     let answer = explained(&folder, "--source github --json", line_feeds.as_bytes());
     assert_eq!(code(&answer), 0, "{}{}", out(&answer), err(&answer));
 
     let head = String::from_utf8(http("/in/github", &headers, "")).unwrap();
     let head = head.replace("Content-Length: 0", "Transfer-Encoding: chunked");
-    let chunked = format!("{head}{:x}\r\n{}\r\n{:x}\r\n{}\r\n0\r\n\r\n", 10, &BODY[..10], BODY.len() - 10, &BODY[10..]);
+    let chunked = format!(
+        "{head}{:x}\r\n{}\r\n{:x}\r\n{}\r\n0\r\n\r\n",
+        10,
+        &BODY[..10],
+        BODY.len() - 10,
+        &BODY[10..]
+    );
     let mut command = hookgate(folder.path());
-    command.args(["explain", "--source", "github", "--request", "-"]).env("LIVE", LIVE);
-    let mut running = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("runs");
-    running.stdin.take().expect("piped").write_all(chunked.as_bytes()).expect("written");
+    command
+        .args(["explain", "--source", "github", "--request", "-"])
+        .env("LIVE", LIVE);
+    let mut running = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("runs");
+    running
+        .stdin
+        .take()
+        .expect("piped")
+        .write_all(chunked.as_bytes())
+        .expect("written");
     let answer = running.wait_with_output().expect("ended");
     assert_eq!(code(&answer), 0, "{}", out(&answer));
     assert!(out(&answer).contains("it would be accepted"));
@@ -147,21 +265,39 @@ fn line_ends_chunks_and_standard_input_make_no_difference() {
 #[test]
 fn a_handshake_is_told_from_an_event() {
     let folder = configured();
-    let answer =
-        explained(&folder, "--source dropbox --json", b"GET /in/dropbox?challenge=abc HTTP/1.1\r\nhost: a\r\n\r\n");
-    assert_eq!((code(&answer), &json(&answer)["verdict"]), (0, &"handshake".into()));
+    let answer = explained(
+        &folder,
+        "--source dropbox --json",
+        b"GET /in/dropbox?challenge=abc HTTP/1.1\r\nhost: a\r\n\r\n",
+    );
+    assert_eq!(
+        (code(&answer), &json(&answer)["verdict"]),
+        (0, &"handshake".into())
+    );
 }
 
 #[test]
 fn what_is_no_request_or_no_source_is_said_with_its_own_exit_code() {
     let folder = configured();
-    let curl = explained(&folder, "--source stripe", b"curl -X POST https://example.com\n");
+    let curl = explained(
+        &folder,
+        "--source stripe",
+        b"curl -X POST https://example.com\n",
+    );
     assert_eq!(code(&curl), 2);
-    assert!(err(&curl).contains("curl command") && err(&curl).contains("explain --help"), "{}", err(&curl));
+    assert!(
+        err(&curl).contains("curl command") && err(&curl).contains("explain --help"),
+        "{}",
+        err(&curl)
+    );
     let unknown = explained(&folder, "--source strpie", b"POST / HTTP/1.1\n\n");
     assert_eq!(code(&unknown), 5);
     assert!(err(&unknown).contains("stripe"), "{}", err(&unknown));
-    let unset = explained(&folder, "--source stripe --old-secret-env NOT_SET", b"POST / HTTP/1.1\n\n");
+    let unset = explained(
+        &folder,
+        "--source stripe --old-secret-env NOT_SET",
+        b"POST / HTTP/1.1\n\n",
+    );
     assert_eq!((code(&unset), err(&unset).contains("NOT_SET")), (2, true));
 }
 
@@ -170,20 +306,41 @@ fn a_wrong_description_of_a_sender_is_told_from_a_wrong_secret() {
     let folder = folder();
     let toml = "[source.shop]\nprovider = \"hmac\"\nsecrets = [{ env = \"LIVE\" }]\nhmac = { header = \"x-sig\" }\n";
     std::fs::write(folder.path().join("hookgate.toml"), toml).expect("written");
-    let truth =
-        "header = 'x-shop-mac'\nprefix = 'v1='\nsigns = ['timestamp', '.', 'body']\ntimestamp = 'header:x-shop-time'";
+    let truth = "header = 'x-shop-mac'\nprefix = 'v1='\nsigns = ['timestamp', '.', 'body']\ntimestamp = 'header:x-shop-time'";
     let truth = custom(&toml::from_str(truth).unwrap()).unwrap();
     let request = |secret: &str| {
         let headers = &Headers::new();
-        let unsigned = Unsigned { method: "POST", url: "", headers, body: BODY.as_bytes(), id: "", now: NOW };
-        http("/in/shop", &sign(&truth, &unsigned, &Secret::new(secret).unwrap()).unwrap(), BODY)
+        let unsigned = Unsigned {
+            method: "POST",
+            url: "",
+            headers,
+            body: BODY.as_bytes(),
+            id: "",
+            now: NOW,
+        };
+        http(
+            "/in/shop",
+            &sign(&truth, &unsigned, &Secret::new(secret).unwrap()).unwrap(),
+            BODY,
+        )
     };
     let told = explained(&folder, "--source shop", &request(LIVE));
     let said = out(&told);
-    assert!(said.contains("(certain) the secret is right") && said.contains("header = \"x-shop-mac\""), "{said}");
-    assert!(said.contains("prefix = \"v1=\"") && !said.contains(LIVE), "{said}");
+    assert!(
+        said.contains("(certain) the secret is right") && said.contains("header = \"x-shop-mac\""),
+        "{said}"
+    );
+    assert!(
+        said.contains("prefix = \"v1=\"") && !said.contains(LIVE),
+        "{said}"
+    );
     let told = explained(&folder, "--source shop --json", &request("another secret"));
-    assert_eq!(codes(&json(&told)).first(), Some(&"description"), "{}", out(&told));
+    assert_eq!(
+        codes(&json(&told)).first(),
+        Some(&"description"),
+        "{}",
+        out(&told)
+    );
 }
 
 #[test]
@@ -192,12 +349,27 @@ fn a_forgotten_prefix_or_encoding_is_blamed_on_the_description() {
     let toml = "[source.shop]\nprovider = \"hmac\"\nsecrets = [{ env = \"LIVE\" }]\nhmac = { header = \"x-sig\" }\n";
     std::fs::write(folder.path().join("hookgate.toml"), toml).expect("written");
     for setting in ["prefix = \"sha256=\"", "encoding = \"base64\""] {
-        let truth = custom(&toml::from_str(&format!("header = 'x-sig'\n{setting}")).unwrap()).unwrap();
+        let truth =
+            custom(&toml::from_str(&format!("header = 'x-sig'\n{setting}")).unwrap()).unwrap();
         let headers = &Headers::new();
-        let unsigned = Unsigned { method: "POST", url: "", headers, body: BODY.as_bytes(), id: "", now: NOW };
-        let request = http("/in/shop", &sign(&truth, &unsigned, &Secret::new(LIVE).unwrap()).unwrap(), BODY);
+        let unsigned = Unsigned {
+            method: "POST",
+            url: "",
+            headers,
+            body: BODY.as_bytes(),
+            id: "",
+            now: NOW,
+        };
+        let request = http(
+            "/in/shop",
+            &sign(&truth, &unsigned, &Secret::new(LIVE).unwrap()).unwrap(),
+            BODY,
+        );
         let told = explained(&folder, "--source shop", &request);
         let said = out(&told);
-        assert!(said.contains(setting) && !said.contains("configure proxies to forward"), "{said}");
+        assert!(
+            said.contains(setting) && !said.contains("configure proxies to forward"),
+            "{said}"
+        );
     }
 }

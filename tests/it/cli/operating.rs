@@ -14,13 +14,27 @@ async fn a_replay_takes_either_id_and_says_what_keeps_it_from_running() {
     let served = Served::start(&database, "").await;
     let sent = served.run("send github issues.opened --id gh-1").await;
     let line = out(&sent);
-    let delivery = line.split("delivery ").nth(1).and_then(|rest| rest.split(' ').next()).expect("its id").to_owned();
+    let delivery = line
+        .split("delivery ")
+        .nth(1)
+        .and_then(|rest| rest.split(' ').next())
+        .expect("its id")
+        .to_owned();
     assert!(line.contains("event gh-1"), "{line}");
     served.until("gh-1", "dead").await;
     assert_eq!(code(&served.run("pause --handler refuse").await), 0);
     let replayed = served.run("replay gh-1").await;
-    assert!(out(&replayed).contains(&delivery), "{}{}", out(&replayed), err(&replayed));
-    assert!(out(&replayed).contains("hookgate resume --handler refuse"), "{}", out(&replayed));
+    assert!(
+        out(&replayed).contains(&delivery),
+        "{}{}",
+        out(&replayed),
+        err(&replayed)
+    );
+    assert!(
+        out(&replayed).contains("hookgate resume --handler refuse"),
+        "{}",
+        out(&replayed)
+    );
     let body = served.run("deliveries body gh-1").await;
     assert!(!body.stdout.is_empty(), "{}", err(&body));
     assert_eq!(code(&served.run("replay gh-2").await), 5);
@@ -33,13 +47,28 @@ async fn many_deliveries_are_counted_and_then_replayed_by_one_command() {
     let pool = database.pool().await;
     let served = Served::start(&database, "").await;
     for id in ["gh-1", "gh-2"] {
-        assert_eq!(code(&served.run(&format!("send github issues.opened --id {id}")).await), 0);
+        assert_eq!(
+            code(
+                &served
+                    .run(&format!("send github issues.opened --id {id}"))
+                    .await
+            ),
+            0
+        );
     }
     eventually("both are dead", 2, async || count(&pool, "dead").await).await;
     let many = "replay --source github --state dead --since 1h";
     let planned = served.run(&format!("{many} --plan")).await;
-    assert!(out(&planned).contains("2 deliveries from"), "{}{}", out(&planned), err(&planned));
-    assert_eq!(json(&served.run(&format!("{many} --plan --json")).await)["deliveries"], 2);
+    assert!(
+        out(&planned).contains("2 deliveries from"),
+        "{}{}",
+        out(&planned),
+        err(&planned)
+    );
+    assert_eq!(
+        json(&served.run(&format!("{many} --plan --json")).await)["deliveries"],
+        2
+    );
     assert_eq!(count(&pool, "bulk_replays").await, 0);
 
     let replayed = served.run(many).await;
@@ -50,12 +79,29 @@ async fn many_deliveries_are_counted_and_then_replayed_by_one_command() {
         err(&replayed)
     );
     let listed = json(&served.run("replays list --json").await);
-    assert_eq!((&listed["items"][0]["state"], &listed["items"][0]["replayed"]), (&json!("done"), &json!(2)));
-    assert_eq!(code(&served.run("replays cancel 1").await), 1, "it has ended");
+    assert_eq!(
+        (
+            &listed["items"][0]["state"],
+            &listed["items"][0]["replayed"]
+        ),
+        (&json!("done"), &json!(2))
+    );
+    assert_eq!(
+        code(&served.run("replays cancel 1").await),
+        1,
+        "it has ended"
+    );
     assert_eq!(code(&served.run("replays pause 99").await), 5);
-    eventually("both are dead again", 2, async || count(&pool, "dead").await).await;
+    eventually("both are dead again", 2, async || {
+        count(&pool, "dead").await
+    })
+    .await;
     let unconfirmed = served.run("replay --source github --force").await;
-    assert!(code(&unconfirmed) == 1 && err(&unconfirmed).contains("--count 2"), "{}", err(&unconfirmed));
+    assert!(
+        code(&unconfirmed) == 1 && err(&unconfirmed).contains("--count 2"),
+        "{}",
+        err(&unconfirmed)
+    );
     served.running.shutdown().await;
 }
 
@@ -63,9 +109,17 @@ async fn many_deliveries_are_counted_and_then_replayed_by_one_command() {
 async fn a_replay_of_what_no_handler_takes_says_so() {
     let database = database().await;
     let served = Served::start(&database, "").await;
-    assert_eq!(code(&served.run("send github release.published --id gh-1").await), 0);
+    assert_eq!(
+        code(&served.run("send github release.published --id gh-1").await),
+        0
+    );
     let replayed = served.run("replay gh-1").await;
-    assert!(out(&replayed).contains("no handler subscribes to this event"), "{}{}", out(&replayed), err(&replayed));
+    assert!(
+        out(&replayed).contains("no handler subscribes to this event"),
+        "{}{}",
+        out(&replayed),
+        err(&replayed)
+    );
     served.running.shutdown().await;
 }
 
@@ -75,17 +129,41 @@ async fn lists_are_narrowed_by_age_and_turned_for_a_replay_in_order() {
     let pool = database.pool().await;
     let served = Served::start(&database, "").await;
     for id in ["gh-1", "gh-2"] {
-        assert_eq!(code(&served.run(&format!("send github issues.opened --id {id}")).await), 0);
+        assert_eq!(
+            code(
+                &served
+                    .run(&format!("send github issues.opened --id {id}"))
+                    .await
+            ),
+            0
+        );
     }
     eventually("both are dead", 2, async || count(&pool, "dead").await).await;
     let listed = async |line: &str| {
         let page = json(&served.run(line).await);
-        page["items"].as_array().expect("a list").iter().map(|item| item["provider_id"].clone()).collect::<Vec<_>>()
+        page["items"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|item| item["provider_id"].clone())
+            .collect::<Vec<_>>()
     };
-    assert_eq!(listed("deliveries list --state dead --all --json").await, ["gh-2", "gh-1"]);
-    assert_eq!(listed("deliveries list --state dead --all --oldest-first --since 1h --json").await, ["gh-1", "gh-2"]);
-    assert_eq!(listed("deliveries list --since 0s --json").await, Vec::<serde_json::Value>::new());
-    assert_eq!(listed("deliveries list --retrying --json").await, Vec::<serde_json::Value>::new());
+    assert_eq!(
+        listed("deliveries list --state dead --all --json").await,
+        ["gh-2", "gh-1"]
+    );
+    assert_eq!(
+        listed("deliveries list --state dead --all --oldest-first --since 1h --json").await,
+        ["gh-1", "gh-2"]
+    );
+    assert_eq!(
+        listed("deliveries list --since 0s --json").await,
+        Vec::<serde_json::Value>::new()
+    );
+    assert_eq!(
+        listed("deliveries list --retrying --json").await,
+        Vec::<serde_json::Value>::new()
+    );
     served.running.shutdown().await;
 }
 
@@ -94,8 +172,14 @@ async fn an_erasure_reaches_no_further_back_than_asked() {
     let database = database().await;
     let served = Served::start(&database, "").await;
     assert_eq!(code(&served.run("send github release.published").await), 0);
-    assert_eq!(json(&served.run("erase --since 0s --plan --json").await)["deliveries"], 0);
-    assert_eq!(json(&served.run("erase --since 1h --plan --json").await)["deliveries"], 1);
+    assert_eq!(
+        json(&served.run("erase --since 0s --plan --json").await)["deliveries"],
+        0
+    );
+    assert_eq!(
+        json(&served.run("erase --since 1h --plan --json").await)["deliveries"],
+        1
+    );
     served.running.shutdown().await;
 }
 
@@ -106,10 +190,20 @@ async fn refusals_are_listed_with_what_to_do() {
     assert!(out(&served.run("refusals").await).contains("refused nothing"));
     let mut forged = Signed::github("1", "push", "{}");
     forged.body = b"{ }".to_vec();
-    forged.send(served.running.ingest_addr().expect("listens")).await;
+    forged
+        .send(served.running.ingest_addr().expect("listens"))
+        .await;
     let listed = served.run("refusals").await;
-    assert!(out(&listed).contains("hookgate explain --source github"), "{}{}", out(&listed), err(&listed));
-    assert_eq!(json(&served.run("refusals --json").await)["items"][0]["reason"], json!("signature_mismatch"));
+    assert!(
+        out(&listed).contains("hookgate explain --source github"),
+        "{}{}",
+        out(&listed),
+        err(&listed)
+    );
+    assert_eq!(
+        json(&served.run("refusals --json").await)["items"][0]["reason"],
+        json!("signature_mismatch")
+    );
     served.running.shutdown().await;
 }
 
@@ -124,7 +218,11 @@ async fn commands_reach_a_gateway_whose_secrets_are_not_set_here() {
     std::fs::write(&file, text.replace(&secret, "{ env = 'NOT_SET_HERE' }")).expect("written");
     assert_eq!(code(&served.run("deliveries list").await), 0);
     let reload = served.run("reload").await;
-    assert!(code(&reload) == 1 && err(&reload).contains("reload_with"), "it has no file: {}", err(&reload));
+    assert!(
+        code(&reload) == 1 && err(&reload).contains("reload_with"),
+        "it has no file: {}",
+        err(&reload)
+    );
     served.running.shutdown().await;
 }
 
@@ -135,23 +233,53 @@ async fn one_look_says_what_needs_an_operator_and_the_next_one_why() {
     let forward = "[[forward]]\nname = \"app\"\nfrom = \"stripe\"\nto = \"http://127.0.0.1:1/\"\nsign = \"none\"\n";
     let served = Served::start(&database, forward).await;
     let calm = served.run("status").await;
-    assert!(code(&calm) == 0 && out(&calm).contains("Nothing needs attention"), "{}{}", out(&calm), err(&calm));
-    assert_eq!(code(&served.run("send github issues.opened --id gh-1").await), 0);
+    assert!(
+        code(&calm) == 0 && out(&calm).contains("Nothing needs attention"),
+        "{}{}",
+        out(&calm),
+        err(&calm)
+    );
+    assert_eq!(
+        code(&served.run("send github issues.opened --id gh-1").await),
+        0
+    );
     eventually("it is dead", 1, async || count(&pool, "dead").await).await;
 
     let status = served.run("status").await;
-    assert!(code(&status) == 1 && out(&status).contains("`hookgate failures`"), "{}{}", out(&status), err(&status));
+    assert!(
+        code(&status) == 1 && out(&status).contains("`hookgate failures`"),
+        "{}{}",
+        out(&status),
+        err(&status)
+    );
     let failures = json(&served.run("failures --since 1h --json").await);
     let failure = &failures["items"][0];
-    assert_eq!((&failure["handler"], &failure["state"]), (&json!("refuse"), &json!("dead")), "{failures}");
-    assert!(failure["error"].as_str().is_some_and(|error| !error.is_empty()), "{failures}");
+    assert_eq!(
+        (&failure["handler"], &failure["state"]),
+        (&json!("refuse"), &json!("dead")),
+        "{failures}"
+    );
+    assert!(
+        failure["error"]
+            .as_str()
+            .is_some_and(|error| !error.is_empty()),
+        "{failures}"
+    );
     assert!(out(&served.run("failures --source stripe").await).contains("No matching failures"));
     for command in ["failures", "deliveries list", "refusals list"] {
-        assert_eq!(code(&served.run(&format!("{command} --source strype")).await), 5, "{command}: no such source");
+        assert_eq!(
+            code(&served.run(&format!("{command} --source strype")).await),
+            5,
+            "{command}: no such source"
+        );
     }
 
     let opened = json(&served.run("breakers open app --for 5m --json").await);
-    assert_eq!(opened["breakers"], json!(["http://127.0.0.1:1#app"]), "a forward's name stands for its breaker");
+    assert_eq!(
+        opened["breakers"],
+        json!(["http://127.0.0.1:1#app"]),
+        "a forward's name stands for its breaker"
+    );
     assert!(!out(&served.run("breakers open app").await).contains("no effect"));
     assert!(out(&served.run("breakers open ledger").await).contains("no effect"));
     served.running.shutdown().await;

@@ -13,25 +13,55 @@ const URL: &str = "postgres://app:swordfish@127.0.0.1:1/app";
 fn check_migrate_and_serve_say_that_database_url_is_not_used_and_go_on() {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
-    std::fs::write(folder.join("hookgate.toml"), "[server]\ningest = '127.0.0.1:0'\noperator = '127.0.0.1:0'").unwrap();
+    std::fs::write(
+        folder.join("hookgate.toml"),
+        "[server]\ningest = '127.0.0.1:0'\noperator = '127.0.0.1:0'",
+    )
+    .unwrap();
     std::fs::write(folder.join("variables"), format!("DATABASE_URL={URL}")).unwrap();
-    let is_told = |said: &str| said.contains("DATABASE_URL is set, but") && !said.contains("swordfish");
+    let is_told =
+        |said: &str| said.contains("DATABASE_URL is set, but") && !said.contains("swordfish");
     for command in ["check", "migrate"] {
-        let done = hookgate(&folder).arg(command).env("DATABASE_URL", URL).output().unwrap();
+        let done = hookgate(&folder)
+            .arg(command)
+            .env("DATABASE_URL", URL)
+            .output()
+            .unwrap();
         let said = out(&done) + &err(&done);
         assert!(code(&done) == 0 && is_told(&said), "{command}: {said}");
     }
     let mut serve = hookgate(&folder);
-    serve.args(["serve", "--env-file", "variables"]).env_remove("DATABASE_URL");
-    let mut gateway = serve.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    serve
+        .args(["serve", "--env-file", "variables"])
+        .env_remove("DATABASE_URL");
+    let mut gateway = serve
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut line = String::new();
-    BufReader::new(gateway.stdout.take().unwrap()).read_line(&mut line).unwrap();
+    BufReader::new(gateway.stdout.take().unwrap())
+        .read_line(&mut line)
+        .unwrap();
     gateway.kill().unwrap();
     let said = err(&gateway.wait_with_output().unwrap());
     assert!(line.starts_with("ingest") && is_told(&said), "{line}{said}");
 
     // The manual suggests this value for sqlx's tools. It names the database that is in use.
-    let own = format!("postgres://hookgate@localhost/hookgate?host={}/hookgate-data/socket", folder.display());
-    let checked = hookgate(&folder).args(["check", "--json"]).env("DATABASE_URL", own).output().unwrap();
-    assert!(!json(&checked)["problems"].to_string().contains("DATABASE_URL"), "{}", out(&checked));
+    let own = format!(
+        "postgres://hookgate@localhost/hookgate?host={}/hookgate-data/socket",
+        folder.display()
+    );
+    let checked = hookgate(&folder)
+        .args(["check", "--json"])
+        .env("DATABASE_URL", own)
+        .output()
+        .unwrap();
+    assert!(
+        !json(&checked)["problems"]
+            .to_string()
+            .contains("DATABASE_URL"),
+        "{}",
+        out(&checked)
+    );
 }

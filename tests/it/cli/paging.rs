@@ -32,7 +32,9 @@ async fn paged(line: &str, item: Value) -> (Output, HashSet<String>) {
     let seen = Arc::clone(&starts);
     let list = get(move |Query(query): Query<HashMap<String, String>>| {
         seen.lock().unwrap().extend(query.get("after").cloned());
-        let page = query.get("cursor").map_or(1, |cursor| cursor.parse::<u32>().unwrap());
+        let page = query
+            .get("cursor")
+            .map_or(1, |cursor| cursor.parse::<u32>().unwrap());
         std::future::ready(Json(if page < PAGES {
             json!({"items": [], "next": (page + 1).to_string()})
         } else {
@@ -41,12 +43,25 @@ async fn paged(line: &str, item: Value) -> (Output, HashSet<String>) {
     });
     let router = Router::new()
         .route("/api/v1/{list}", list)
-        .route(&format!("/api/v1/deliveries/{DELIVERY}"), get(async || Json(delivery())))
-        .route(&format!("/api/v1/deliveries/{DELIVERY}/body"), get(async || "the body"));
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let line = format!("{line} --api http://{}", listener.local_addr().expect("an address"));
+        .route(
+            &format!("/api/v1/deliveries/{DELIVERY}"),
+            get(async || Json(delivery())),
+        )
+        .route(
+            &format!("/api/v1/deliveries/{DELIVERY}/body"),
+            get(async || "the body"),
+        );
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port");
+    let line = format!(
+        "{line} --api http://{}",
+        listener.local_addr().expect("an address")
+    );
     tokio::spawn(async move { axum::serve(listener, router).await });
-    let output = tokio::task::spawn_blocking(move || run(folder().path(), &line)).await.expect("joined");
+    let output = tokio::task::spawn_blocking(move || run(folder().path(), &line))
+        .await
+        .expect("joined");
     assert_eq!(code(&output), 0, "{}", err(&output));
     let starts = starts.lock().unwrap().clone();
     (output, starts)
@@ -61,7 +76,10 @@ async fn an_export_asks_for_the_same_start_on_every_page() {
 
 #[tokio::test]
 async fn a_providers_id_is_found_after_empty_pages() {
-    assert_eq!(paged("deliveries body evt_1", delivery()).await.0.stdout, b"the body");
+    assert_eq!(
+        paged("deliveries body evt_1", delivery()).await.0.stdout,
+        b"the body"
+    );
 }
 
 #[tokio::test]

@@ -14,7 +14,9 @@ use crate::support::postgres::{TestDatabase, database};
 use crate::support::rows::count;
 
 fn signers() -> impl Iterator<Item = &'static Provider> {
-    ALL.iter().copied().filter(|provider| provider.scheme.signs_url())
+    ALL.iter()
+        .copied()
+        .filter(|provider| provider.scheme.signs_url())
 }
 
 /// The URL that the provider has.
@@ -27,38 +29,77 @@ fn secret(provider: &Provider) -> String {
     let rsa = include_str!("../../../providers/tests/keys/rsa_1.pem").trim();
     let google = format!("a@demo.iam.gserviceaccount.com\n{rsa}");
     let can_sign = |text: &&str| {
-        provider.check_secret(&Secret::new(*text).unwrap()).is_ok() && request(provider, text, "").is_some()
+        provider.check_secret(&Secret::new(*text).unwrap()).is_ok()
+            && request(provider, text, "").is_some()
     };
-    ["0123456789abcdef0123456789abcdef", "key:MDEyMzQ1Njc4OWFiY2RlZg==", &google, rsa]
-        .into_iter()
-        .find(can_sign)
-        .unwrap_or_else(|| panic!("no secret for {}", provider.name))
-        .to_owned()
+    [
+        "0123456789abcdef0123456789abcdef",
+        "key:MDEyMzQ1Njc4OWFiY2RlZg==",
+        &google,
+        rsa,
+    ]
+    .into_iter()
+    .find(can_sign)
+    .unwrap_or_else(|| panic!("no secret for {}", provider.name))
+    .to_owned()
 }
 
 fn request(provider: &Provider, secret: &str, to: &str) -> Option<reqwest::RequestBuilder> {
     let now = chrono::Utc::now().timestamp();
     let (headers, body) = provider.samples[0].render("id-1", now);
-    let unsigned = Unsigned { method: "POST", url: &url(provider), headers: &headers, body: &body, id: "id-1", now };
+    let unsigned = Unsigned {
+        method: "POST",
+        url: &url(provider),
+        headers: &headers,
+        body: &body,
+        id: "id-1",
+        now,
+    };
     let added = sign(provider, &unsigned, &Secret::new(secret).ok()?).ok()?;
-    let request = client().post(format!("http://{to}/in/{}", provider.name)).body(body);
-    Some(headers.iter().chain(added.iter()).fold(request, |request, (name, value)| request.header(name, value)))
+    let request = client()
+        .post(format!("http://{to}/in/{}", provider.name))
+        .body(body);
+    Some(
+        headers
+            .iter()
+            .chain(added.iter())
+            .fold(request, |request, (name, value)| {
+                request.header(name, value)
+            }),
+    )
 }
 
 async fn is_accepted(provider: &Provider, gateway: &Running) -> bool {
     let to = gateway.ingest_addr().unwrap().to_string();
-    request(provider, &secret(provider), &to).unwrap().send().await.unwrap().status().is_success()
+    request(provider, &secret(provider), &to)
+        .unwrap()
+        .send()
+        .await
+        .unwrap()
+        .status()
+        .is_success()
 }
 
 /// The value that `said` tells the user to give `option`.
 fn followed(said: &str, option: &str, provider: &Provider) -> String {
-    let advice = said.split_once(&format!("set {option} to the part of ")).unwrap_or_else(|| panic!("{said}")).1;
-    let end = advice.split_once(" URL before ").unwrap().1.split(',').next().unwrap();
+    let advice = said
+        .split_once(&format!("set {option} to the part of "))
+        .unwrap_or_else(|| panic!("{said}"))
+        .1;
+    let end = advice
+        .split_once(" URL before ")
+        .unwrap()
+        .1
+        .split(',')
+        .next()
+        .unwrap();
     url(provider).split_once(end).unwrap().0.to_owned()
 }
 
 fn secrets() -> BTreeMap<String, String> {
-    signers().map(|provider| (format!("{}_SECRET", variable(provider)), secret(provider))).collect()
+    signers()
+        .map(|provider| (format!("{}_SECRET", variable(provider)), secret(provider)))
+        .collect()
 }
 
 fn variable(provider: &Provider) -> String {
@@ -66,12 +107,23 @@ fn variable(provider: &Provider) -> String {
 }
 
 /// Runs the file that `init` wrote, with more options in `env`.
-async fn serve(folder: &Path, database: &TestDatabase, mut env: BTreeMap<String, String>) -> Running {
+async fn serve(
+    folder: &Path,
+    database: &TestDatabase,
+    mut env: BTreeMap<String, String>,
+) -> Running {
     env.extend(secrets());
     env.insert("HOOKGATE__DATABASE__URL".into(), database.url());
-    env.extend(["INGEST", "OPERATOR"].map(|port| (format!("HOOKGATE__SERVER__{port}"), "127.0.0.1:0".into())));
+    env.extend(
+        ["INGEST", "OPERATOR"]
+            .map(|port| (format!("HOOKGATE__SERVER__{port}"), "127.0.0.1:0".into())),
+    );
     let text = std::fs::read_to_string(folder.join("hookgate.toml")).unwrap();
-    start_with(Config::from_toml(&text, &env, Mode::Dev).unwrap(), Vec::new()).await
+    start_with(
+        Config::from_toml(&text, &env, Mode::Dev).unwrap(),
+        Vec::new(),
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,8 +144,12 @@ async fn the_advice_of_init_and_of_refusals_show_makes_signed_urls_verify() {
     }
     gateway.shutdown().await;
 
-    let whole: BTreeMap<_, _> = signers().map(|provider| (own(provider), url(provider))).collect();
-    let other = signers().map(|provider| (own(provider), "https://former.example.com/x".to_owned())).collect();
+    let whole: BTreeMap<_, _> = signers()
+        .map(|provider| (own(provider), url(provider)))
+        .collect();
+    let other = signers()
+        .map(|provider| (own(provider), "https://former.example.com/x".to_owned()))
+        .collect();
     for wrong in [whole, other] {
         let database = database().await;
         let gateway = serve(folder.path(), &database, wrong).await;
@@ -101,15 +157,32 @@ async fn the_advice_of_init_and_of_refusals_show_makes_signed_urls_verify() {
             assert!(!is_accepted(provider, &gateway).await, "{}", provider.name);
         }
         let (pool, all) = (database.pool().await, signers().count());
-        eventually("all are kept", all as i64, async || count(&pool, "refusals").await).await;
+        eventually("all are kept", all as i64, async || {
+            count(&pool, "refusals").await
+        })
+        .await;
         let ask = |gateway: &Running, line: &str| {
-            run(folder.path(), &format!("refusals {line} --api http://{}", gateway.operator_addr().unwrap()))
+            run(
+                folder.path(),
+                &format!(
+                    "refusals {line} --api http://{}",
+                    gateway.operator_addr().unwrap()
+                ),
+            )
         };
         let (kept, mut advised) = (json(&ask(&gateway, "list --json")), BTreeMap::new());
         for refusal in kept["items"].as_array().unwrap() {
-            let provider = signers().find(|provider| refusal["source"] == provider.name).unwrap();
-            let said = out(&ask(&gateway, &format!("show {}", refusal["id"].as_str().unwrap())));
-            advised.insert(own(provider), followed(&said, "the source's public_url", provider));
+            let provider = signers()
+                .find(|provider| refusal["source"] == provider.name)
+                .unwrap();
+            let said = out(&ask(
+                &gateway,
+                &format!("show {}", refusal["id"].as_str().unwrap()),
+            ));
+            advised.insert(
+                own(provider),
+                followed(&said, "the source's public_url", provider),
+            );
         }
         gateway.shutdown().await;
         let gateway = serve(folder.path(), &database, advised).await;
@@ -134,12 +207,21 @@ fn check_warns_of_a_public_url_with_a_sources_path() {
     ] {
         for option in ["SERVER", "SOURCE__TWILIO"] {
             let mut check = hookgate(folder.path());
-            check.args(["check", "--json"]).env("TWILIO_SECRET", "token");
-            let checked = check.env(format!("HOOKGATE__{option}__PUBLIC_URL"), format!("https://a.example{path}"));
+            check
+                .args(["check", "--json"])
+                .env("TWILIO_SECRET", "token");
+            let checked = check.env(
+                format!("HOOKGATE__{option}__PUBLIC_URL"),
+                format!("https://a.example{path}"),
+            );
             let checked = checked.output().unwrap();
             assert_eq!(code(&checked), 0, "{}", err(&checked));
             let problems = json(&checked)["problems"].to_string();
-            assert_eq!(problems.contains("public_url` has /in"), is_wrong, "{path}: {problems}");
+            assert_eq!(
+                problems.contains("public_url` has /in"),
+                is_wrong,
+                "{path}: {problems}"
+            );
             assert!(!problems.contains("0123456789abcdef"), "{problems}");
         }
     }

@@ -23,10 +23,18 @@ async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a
     let second = site.follow(first, "second", "");
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let ports = format!("{},{second},{first}", silent.local_addr().unwrap().port());
-    let toml = format!("database.url = 'host=127.0.0.1,127.0.0.1,127.0.0.1 port={ports} user=postgres'");
+    let toml =
+        format!("database.url = 'host=127.0.0.1,127.0.0.1,127.0.0.1 port={ports} user=postgres'");
     let mut config = config(&database().await, "");
-    config.database.url = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database.url;
-    Gateway::builder().config(config.clone()).migrate().await.unwrap();
+    config.database.url = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+        .unwrap()
+        .database
+        .url;
+    Gateway::builder()
+        .config(config.clone())
+        .migrate()
+        .await
+        .unwrap();
     site.sql(first, "create table booked (round int)");
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
     let gateway = start_with(config, vec![handler]).await;
@@ -38,14 +46,25 @@ async fn every_pool_and_the_listener_follow_the_primary_past_a_silent_host_and_a
             site.run("touch first/standby.signal; pg_ctl -D first -l first.log -w start");
         }
         let event = Signed::stripe_event(&format!("evt_{round}"), "a.b", "in_1");
-        eventually("it is accepted", 202, async || event.send(gateway.ingest_addr().unwrap()).await.status).await;
+        eventually("it is accepted", 202, async || {
+            event.send(gateway.ingest_addr().unwrap()).await.status
+        })
+        .await;
         let call = calls.next().await;
-        call.execute(&format!("insert into booked values ({round})")).await.unwrap();
+        call.execute(&format!("insert into booked values ({round})"))
+            .await
+            .unwrap();
         call.succeed();
         let listeners = "select count(*) > 0 from pg_stat_activity where query like 'LISTEN%'";
-        eventually("it listens", "t".to_owned(), async || site.sql(primary, listeners)).await;
+        eventually("it listens", "t".to_owned(), async || {
+            site.sql(primary, listeners)
+        })
+        .await;
         let booked = (round + 1).to_string();
-        eventually("it is booked", booked, async || site.sql(primary, "select count(*) from booked")).await;
+        eventually("it is booked", booked, async || {
+            site.sql(primary, "select count(*) from booked")
+        })
+        .await;
     }
     gateway.shutdown().await;
 }
@@ -83,24 +102,47 @@ async fn follows_a_freeze_and_a_kill(has_one_address: bool) {
     site.create("first");
     let first = site.start("first", "");
     let url = |ports: &[u16]| {
-        let hosts: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let toml = format!("database.url = 'postgres://postgres@{}/postgres'", hosts.join(","));
-        Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database.url
+        let hosts: Vec<_> = ports
+            .iter()
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect();
+        let toml = format!(
+            "database.url = 'postgres://postgres@{}/postgres'",
+            hosts.join(",")
+        );
+        Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+            .unwrap()
+            .database
+            .url
     };
     let mut config = config(&database().await, "");
     config.database.url = url(&[first]);
-    Gateway::builder().config(config.clone()).migrate().await.unwrap();
+    Gateway::builder()
+        .config(config.clone())
+        .migrate()
+        .await
+        .unwrap();
     site.sql(first, "create table booked (server text)");
     let second = site.follow(first, "second", "");
     let third = site.follow(second, "third", "");
     let (target, targeted) = watch::channel(first);
-    config.database.url =
-        if has_one_address { url(&[address_in_front(targeted).await]) } else { url(&[third, first, second]) };
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").timeout(Duration::from_secs(300)));
+    config.database.url = if has_one_address {
+        url(&[address_in_front(targeted).await])
+    } else {
+        url(&[third, first, second])
+    };
+    let (handler, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("book")
+            .timeout(Duration::from_secs(300)),
+    );
     let gateway = start_with(config, vec![handler]).await;
     let mut run = async |id: &str| {
         let event = Signed::stripe_event(id, "a.b", id);
-        eventually("it is accepted", 202, async || event.send(gateway.ingest_addr().unwrap()).await.status).await;
+        eventually("it is accepted", 202, async || {
+            event.send(gateway.ingest_addr().unwrap()).await.status
+        })
+        .await;
         loop {
             // The interrupted job of an earlier round may come again.
             match calls.next().await {
@@ -110,27 +152,45 @@ async fn follows_a_freeze_and_a_kill(has_one_address: bool) {
         }
     };
 
-    for (lost, signal, name, port) in [("first", "STOP", "second", second), ("second", "KILL", "third", third)] {
+    for (lost, signal, name, port) in [
+        ("first", "STOP", "second", second),
+        ("second", "KILL", "third", third),
+    ] {
         let interrupted = run(lost).await;
         interrupted.execute("select").await.unwrap();
-        let is_there = format!("select count(*) from hookgate.deliveries where provider_id = '{lost}'");
-        eventually("the next primary has it", "1".to_owned(), async || site.sql(port, &is_there)).await;
+        let is_there =
+            format!("select count(*) from hookgate.deliveries where provider_id = '{lost}'");
+        eventually("the next primary has it", "1".to_owned(), async || {
+            site.sql(port, &is_there)
+        })
+        .await;
         site.signal(lost, signal);
         site.run(&format!("pg_ctl -D {name} -w promote"));
         target.send_replace(port);
         // No time limit of its own would end this statement while the test runs.
-        let ended = tokio::time::timeout(Duration::from_secs(40), interrupted.try_execute("select")).await;
-        assert!(!matches!(ended.expect("the statement is stuck"), Some(Ok(()))));
+        let ended =
+            tokio::time::timeout(Duration::from_secs(40), interrupted.try_execute("select")).await;
+        assert!(!matches!(
+            ended.expect("the statement is stuck"),
+            Some(Ok(()))
+        ));
         drop(interrupted);
 
         let call = run(&format!("after {lost}")).await;
-        call.execute(&format!("insert into booked values ('{name}')")).await.unwrap();
+        call.execute(&format!("insert into booked values ('{name}')"))
+            .await
+            .unwrap();
         call.succeed();
         let state = format!(
             "select exists (select from booked where server = '{name}')
                 and exists (select from pg_stat_activity where query like 'LISTEN%')"
         );
-        eventually("it is booked, and the gateway listens", "t".to_owned(), async || site.sql(port, &state)).await;
+        eventually(
+            "it is booked, and the gateway listens",
+            "t".to_owned(),
+            async || site.sql(port, &state),
+        )
+        .await;
     }
     gateway.shutdown().await;
 }

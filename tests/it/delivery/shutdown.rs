@@ -16,10 +16,18 @@ use crate::support::proxy::Proxy;
 /// Returns a handler that sends its attempt number to `told`. It then succeeds if `ends` is true, and otherwise hangs
 /// forever.
 fn credit(told: UnboundedSender<u32>, ends: bool) -> Handler {
-    on("stripe", &["invoice.*"]).name("credit").run(move |_: Raw, cx: &mut Context| {
-        let _ = told.send(cx.attempt());
-        async move { if ends { Ok::<_, HandlerError>(()) } else { pending().await } }
-    })
+    on("stripe", &["invoice.*"])
+        .name("credit")
+        .run(move |_: Raw, cx: &mut Context| {
+            let _ = told.send(cx.attempt());
+            async move {
+                if ends {
+                    Ok::<_, HandlerError>(())
+                } else {
+                    pending().await
+                }
+            }
+        })
 }
 
 #[tokio::test]
@@ -29,24 +37,36 @@ async fn a_job_that_outlives_the_grace_of_its_gateway_is_rescued_by_another() {
     let mut impatient = config(&database, "");
     impatient.server.shutdown_grace = Duration::from_millis(50);
     let first = start_with(impatient, vec![credit(told.clone(), false)]).await;
-    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(first.ingest_addr().unwrap()).await;
+    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(first.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.outcome(), "accepted");
     assert_eq!(attempts.recv().await, Some(1));
     first.shutdown().await;
 
     let second = start(&database, "", vec![credit(told, true)]).await;
     let again = tokio::time::timeout(Duration::from_secs(30), attempts.recv()).await;
-    assert_eq!(again, Ok(Some(2)), "the job is stuck with a worker that is gone");
+    assert_eq!(
+        again,
+        Ok(Some(2)),
+        "the job is stuck with a worker that is gone"
+    );
     second.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_gateway_that_is_dropped_takes_no_more_requests() {
     let gateway = start(&database().await, "", vec![]).await;
-    let ports = [gateway.ingest_addr().unwrap(), gateway.operator_addr().unwrap()];
+    let ports = [
+        gateway.ingest_addr().unwrap(),
+        gateway.operator_addr().unwrap(),
+    ];
     drop(gateway);
     for port in ports {
-        eventually("nobody listens", true, async || TcpStream::connect(port).await.is_err()).await;
+        eventually("nobody listens", true, async || {
+            TcpStream::connect(port).await.is_err()
+        })
+        .await;
     }
 }
 
@@ -60,9 +80,20 @@ async fn a_gateway_that_stops_does_not_wait_for_a_database_that_is_away() {
     let gateway = start_with(patient, vec![credit(unbounded_channel().0, true)]).await;
     proxy.silence();
     let ready = format!("http://{}/readyz", gateway.operator_addr().unwrap());
-    let is_ready = async || client().get(&ready).send().await.unwrap().status().is_success();
+    let is_ready = async || {
+        client()
+            .get(&ready)
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .is_success()
+    };
     eventually("it misses its database", false, is_ready).await;
-    assert_eq!(tokio::time::timeout(Duration::from_secs(24), gateway.shutdown()).await, Ok(()));
+    assert_eq!(
+        tokio::time::timeout(Duration::from_secs(24), gateway.shutdown()).await,
+        Ok(())
+    );
 }
 
 /// Channels for the `block` handler. It signals its start on the first, and then blocks until the test releases it
@@ -87,10 +118,18 @@ async fn a_handler_that_blocks_its_thread_does_not_keep_its_gateway_from_ending(
     let (release, released) = std::sync::mpsc::channel();
     let mut impatient = config(&database, "");
     impatient.server.shutdown_grace = Duration::from_millis(50);
-    let builder = gateway_builder().config(impatient).state(Block(told, Mutex::new(released)));
+    let builder = gateway_builder()
+        .config(impatient)
+        .state(Block(told, Mutex::new(released)));
     let blocking = on("stripe", &["invoice.*"]).name("credit").run(block);
-    let gateway = builder.handler(blocking).start().await.expect("start the gateway");
-    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let gateway = builder
+        .handler(blocking)
+        .start()
+        .await
+        .expect("start the gateway");
+    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.outcome(), "accepted");
     assert_eq!(begun.recv().await, Some(()));
     let ended = tokio::time::timeout(Duration::from_secs(30), gateway.shutdown()).await;

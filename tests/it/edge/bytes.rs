@@ -33,13 +33,24 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
     ];
     for body in bodies {
         let [_, event_type, _] = found(&mut passage, body, body).await;
-        assert!(!event_type.as_str().unwrap_or_default().contains('\0'), "{event_type}");
+        assert!(
+            !event_type.as_str().unwrap_or_default().contains('\0'),
+            "{event_type}"
+        );
     }
     let pool = passage.database.pool().await;
-    assert_eq!(count(&pool, r"deliveries where event_type = 'a\u0000b'").await, 1, "six characters are no NUL");
-    for question in
-        ["deliveries?id=%00", "deliveries?event=a%00*", "deliveries?source=%00", "lanes?key=x%00y", "sources/%00"]
-    {
+    assert_eq!(
+        count(&pool, r"deliveries where event_type = 'a\u0000b'").await,
+        1,
+        "six characters are no NUL"
+    );
+    for question in [
+        "deliveries?id=%00",
+        "deliveries?event=a%00*",
+        "deliveries?source=%00",
+        "lanes?key=x%00y",
+        "sources/%00",
+    ] {
         let status = passage.asked(question).await;
         assert!((400..500).contains(&status), "{question}: {status}");
     }
@@ -50,22 +61,49 @@ async fn a_nul_anywhere_loses_neither_the_event_nor_a_search_for_it() {
 #[tokio::test]
 async fn bytes_that_are_no_text_come_out_as_they_went_in() {
     let mut passage = Passage::open(SHOP).await;
-    let utf16 =
-        |bom: &str| format!("{bom}{{\"id\":\"a\"}}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let utf16 = |bom: &str| {
+        format!("{bom}{{\"id\":\"a\"}}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<u8>>()
+    };
     let png = b"--b\r\ncontent-type: image/png\r\n\r\n\x89PNG\r\n\x1a\n\0\0\0\r\n--b--\r\n";
-    let noise: Vec<u8> = (0..65_536_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
+    let noise: Vec<u8> = (0..65_536_u32)
+        .map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8)
+        .collect();
     let bodies = [
-        ("Latin-1", "application/json", b"{\"name\":\"caf\xe9\"}".to_vec()),
+        (
+            "Latin-1",
+            "application/json",
+            b"{\"name\":\"caf\xe9\"}".to_vec(),
+        ),
         ("UTF-16", "application/json; charset=utf-16", utf16("")),
-        ("UTF-16 with its mark", "application/json", utf16("\u{feff}")),
+        (
+            "UTF-16 with its mark",
+            "application/json",
+            utf16("\u{feff}"),
+        ),
         ("multipart", "multipart/form-data; boundary=b", png.to_vec()),
         ("noise", "application/octet-stream", noise),
-        ("a form of no text", "application/x-www-form-urlencoded", b"payload=%ff%00&\xff=%zz".to_vec()),
-        ("half a character", "text/plain", "é".as_bytes()[..1].to_vec()),
+        (
+            "a form of no text",
+            "application/x-www-form-urlencoded",
+            b"payload=%ff%00&\xff=%zz".to_vec(),
+        ),
+        (
+            "half a character",
+            "text/plain",
+            "é".as_bytes()[..1].to_vec(),
+        ),
     ];
     for (what, content_type, body) in bodies {
-        let shown = passage.pass(what, &typed(shop(body), Some(content_type))).await;
-        assert!(!shown.to_string().contains('\u{fffd}'), "{what}: a character was replaced");
+        let shown = passage
+            .pass(what, &typed(shop(body), Some(content_type)))
+            .await;
+        assert!(
+            !shown.to_string().contains('\u{fffd}'),
+            "{what}: a character was replaced"
+        );
         assert_eq!(shown["body"]["parsed"], false, "{what}");
     }
     passage.gateway.shutdown().await;
@@ -75,18 +113,38 @@ async fn bytes_that_are_no_text_come_out_as_they_went_in() {
 /// (B14 in docs/CASES.md).
 #[tokio::test]
 async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() {
-    let mut passage = Passage::open(&format!("when = [{{ json = \"/go\", equals = 1 }}]\n{SHOP}")).await;
+    let mut passage = Passage::open(&format!(
+        "when = [{{ json = \"/go\", equals = 1 }}]\n{SHOP}"
+    ))
+    .await;
     let numbers = r#"{"id":9007199254740993,"type":1.10,"key":1e400,"go":1.0,"zero":-0}"#;
     let shown = passage.pass("numbers", &shop(numbers)).await;
     assert_eq!(shown["body"]["preview"], numbers);
     assert_eq!(shown["provider_id"], "9007199254740993");
-    assert_eq!((&shown["event_type"], &shown["ordering_key"]), (&json!("1.10"), &json!("1e400")));
+    assert_eq!(
+        (&shown["event_type"], &shown["ordering_key"]),
+        (&json!("1.10"), &json!("1e400"))
+    );
 
-    let repeated = r#"{"id":"no","id":"b","type":"no","key":"no","go":2,"go":1,"type":"t","\u006bey":"k"}"#;
-    assert_eq!(found(&mut passage, "repeated keys", repeated).await, ["b", "t", "k"].map(Value::from));
+    let repeated =
+        r#"{"id":"no","id":"b","type":"no","key":"no","go":2,"go":1,"type":"t","\u006bey":"k"}"#;
+    assert_eq!(
+        found(&mut passage, "repeated keys", repeated).await,
+        ["b", "t", "k"].map(Value::from)
+    );
     let copy = r#"{"id":"b","go":1}"#;
-    assert_eq!(passage.send(&shop(copy)).await.outcome(), "conflict", "another body under the id that counts");
-    assert_eq!(passage.send(&shop(r#"{"id":"c","go":1,"go":2}"#)).await.outcome(), "filtered");
+    assert_eq!(
+        passage.send(&shop(copy)).await.outcome(),
+        "conflict",
+        "another body under the id that counts"
+    );
+    assert_eq!(
+        passage
+            .send(&shop(r#"{"id":"c","go":1,"go":2}"#))
+            .await
+            .outcome(),
+        "filtered"
+    );
     passage.gateway.shutdown().await;
 }
 
@@ -94,19 +152,35 @@ async fn json_keeps_every_digit_and_a_repeated_key_has_one_meaning_everywhere() 
 #[tokio::test]
 #[ignore = "system: puts the gateway under load"]
 async fn a_hundred_thousand_brackets_harm_nobody() {
-    let mut passage = Passage::open(&format!("when = [{{ json = \"/id\", exists = false }}]\n{SHOP}")).await;
-    let nested = |open: &str, close: &str, n: usize| format!("{}{}", open.repeat(n), close.repeat(n));
+    let mut passage = Passage::open(&format!(
+        "when = [{{ json = \"/id\", exists = false }}]\n{SHOP}"
+    ))
+    .await;
+    let nested =
+        |open: &str, close: &str, n: usize| format!("{}{}", open.repeat(n), close.repeat(n));
     let bodies = [
         ("open arrays", nested("[", "", 100_000), false),
         ("open objects", nested("{\"a\":", "", 50_000), false),
         ("arrays", nested("[", "]", 100_000), true),
-        ("objects", format!("{}1{}", "{\"key\":".repeat(50_000), "}".repeat(50_000)), true),
-        ("more than is looked at to tell", nested("[", "]", 600_000), true),
+        (
+            "objects",
+            format!("{}1{}", "{\"key\":".repeat(50_000), "}".repeat(50_000)),
+            true,
+        ),
+        (
+            "more than is looked at to tell",
+            nested("[", "]", 600_000),
+            true,
+        ),
     ];
     for (what, body, is_json) in bodies {
         let parsed = passage.pass(what, &shop(body.clone())).await["body"]["parsed"].clone();
         let known = body.len() <= 1 << 20;
-        assert_eq!(parsed, if known { json!(is_json) } else { Value::Null }, "{what}");
+        assert_eq!(
+            parsed,
+            if known { json!(is_json) } else { Value::Null },
+            "{what}"
+        );
     }
     // A deeply nested sibling field must not prevent reading the event type.
     let deep = format!("{{\"x\":{},\"type\":\"t\"}}", nested("[", "]", 100_000));
@@ -119,20 +193,52 @@ async fn a_hundred_thousand_brackets_harm_nobody() {
 #[tokio::test]
 async fn odd_bodies_are_events_too() {
     let mut passage = Passage::open("order = \"lane\"\n").await;
-    let bodies =
-        ["", "null", "[]", "{}", "\"x\"", "0", "true", " ", "\n", "\u{feff}", "\u{feff}{\"type\":\"a\"}", "{}{}", "x"];
+    let bodies = [
+        "",
+        "null",
+        "[]",
+        "{}",
+        "\"x\"",
+        "0",
+        "true",
+        " ",
+        "\n",
+        "\u{feff}",
+        "\u{feff}{\"type\":\"a\"}",
+        "{}{}",
+        "x",
+    ];
     for (n, body) in bodies.into_iter().enumerate() {
-        passage.pass(&format!("{body:?}"), &Signed::standard(&format!("msg_{n}"), body)).await;
+        passage
+            .pass(
+                &format!("{body:?}"),
+                &Signed::standard(&format!("msg_{n}"), body),
+            )
+            .await;
     }
-    for (n, repository) in
-        ["", r#","repository":null"#, r#","repository":"o/r""#, r#","repository":[]"#].into_iter().enumerate()
+    for (n, repository) in [
+        "",
+        r#","repository":null"#,
+        r#","repository":"o/r""#,
+        r#","repository":[]"#,
+    ]
+    .into_iter()
+    .enumerate()
     {
         let push = format!("{{\"ref\":\"refs/heads/main\"{repository}}}");
-        let shown = passage.pass(&push, &Signed::github(&format!("id-{n}"), "push", push.as_str())).await;
+        let shown = passage
+            .pass(
+                &push,
+                &Signed::github(&format!("id-{n}"), "push", push.as_str()),
+            )
+            .await;
         assert_eq!(shown["event_type"], "push", "{push}");
     }
     let pool = passage.database.pool().await;
-    assert!(count(&pool, "lanes where label = '(no key)'").await > 0, "events without a key share a lane");
+    assert!(
+        count(&pool, "lanes where label = '(no key)'").await > 0,
+        "events without a key share a lane"
+    );
     passage.gateway.shutdown().await;
 }
 
@@ -141,7 +247,10 @@ async fn odd_bodies_are_events_too() {
 async fn a_byte_order_mark_is_kept_and_read_over() {
     let mut passage = Passage::open(SHOP).await;
     let marked = "\u{feff}{\"id\":\"a\",\"type\":\"t\",\"key\":\"k\"}";
-    assert_eq!(found(&mut passage, "a mark", marked).await, ["a", "t", "k"].map(Value::from));
+    assert_eq!(
+        found(&mut passage, "a mark", marked).await,
+        ["a", "t", "k"].map(Value::from)
+    );
     passage.gateway.shutdown().await;
 }
 
@@ -149,20 +258,55 @@ async fn a_byte_order_mark_is_kept_and_read_over() {
 /// errors (B17 in docs/CASES.md).
 #[tokio::test]
 async fn an_event_that_nobody_wants_is_taken_all_the_same() {
-    let woo = "[source.woo]\nprovider = \"woocommerce\"\nsecrets = [{ literal = \"woo-secret\" }]\n";
-    let mut passage =
-        Passage::open(&format!("events = [\"push\"]\nwhen = [{{ json = \"/go\", equals = true }}]\n{woo}")).await;
+    let woo =
+        "[source.woo]\nprovider = \"woocommerce\"\nsecrets = [{ literal = \"woo-secret\" }]\n";
+    let mut passage = Passage::open(&format!(
+        "events = [\"push\"]\nwhen = [{{ json = \"/go\", equals = true }}]\n{woo}"
+    ))
+    .await;
     let pool = passage.database.pool().await;
-    let ping = passage.send(&Signed::github("ping", "ping", r#"{"zen":"Keep it logically awesome."}"#)).await;
+    let ping = passage
+        .send(&Signed::github(
+            "ping",
+            "ping",
+            r#"{"zen":"Keep it logically awesome."}"#,
+        ))
+        .await;
     assert_eq!((ping.status, count(&pool, "deliveries").await), (200, 0));
-    let never_seen = passage.send(&Signed::github("new", "quantum_leap", "{}")).await;
-    assert_eq!((never_seen.status, never_seen.outcome()), (202, "unhandled"));
-    let filtered = passage.send(&Signed::github("kept", "push", r#"{"go":false}"#)).await;
+    let never_seen = passage
+        .send(&Signed::github("new", "quantum_leap", "{}"))
+        .await;
+    assert_eq!(
+        (never_seen.status, never_seen.outcome()),
+        (202, "unhandled")
+    );
+    let filtered = passage
+        .send(&Signed::github("kept", "push", r#"{"go":false}"#))
+        .await;
     assert_eq!((filtered.status, filtered.outcome()), (202, "filtered"));
-    passage.pass("a wanted one", &Signed::github("go", "push", r#"{"go":true}"#)).await;
-    assert_eq!(count(&pool, "deliveries").await, 3, "what nobody wants is there to be seen");
-    let saved = Signed { source: "woo", headers: Default::default(), body: b"webhook_id=1".to_vec() };
-    let saved = passage.send(&typed(saved, Some("application/x-www-form-urlencoded"))).await;
-    assert_eq!((saved.status, count(&pool, "deliveries").await), (200, 3), "WooCommerce asks whether anybody is there");
+    passage
+        .pass(
+            "a wanted one",
+            &Signed::github("go", "push", r#"{"go":true}"#),
+        )
+        .await;
+    assert_eq!(
+        count(&pool, "deliveries").await,
+        3,
+        "what nobody wants is there to be seen"
+    );
+    let saved = Signed {
+        source: "woo",
+        headers: Default::default(),
+        body: b"webhook_id=1".to_vec(),
+    };
+    let saved = passage
+        .send(&typed(saved, Some("application/x-www-form-urlencoded")))
+        .await;
+    assert_eq!(
+        (saved.status, count(&pool, "deliveries").await),
+        (200, 3),
+        "WooCommerce asks whether anybody is there"
+    );
     passage.gateway.shutdown().await;
 }

@@ -32,8 +32,11 @@ fn event(n: u32) -> Signed {
 
 /// The request as bytes of HTTP/1.1.
 fn bytes(signed: &Signed) -> Vec<u8> {
-    let mut request =
-        format!("POST /in/{} HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n", signed.source, signed.body.len());
+    let mut request = format!(
+        "POST /in/{} HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n",
+        signed.source,
+        signed.body.len()
+    );
     for (name, value) in signed.headers.iter() {
         request += &format!("{name}: {}\r\n", String::from_utf8_lossy(value));
     }
@@ -60,7 +63,9 @@ async fn hang_up(to: SocketAddr, part: &[u8], after: Duration, how: HangUp) {
 
 /// Sends a request over HTTP/2 and resets its stream a while later, unless it was answered.
 async fn reset_stream(over: &reqwest::Client, to: SocketAddr, signed: Signed, after: Duration) {
-    let mut request = over.post(format!("http://{to}/in/{}", signed.source)).body(signed.body);
+    let mut request = over
+        .post(format!("http://{to}/in/{}", signed.source))
+        .body(signed.body);
     for (name, value) in signed.headers.iter() {
         request = request.header(name, value);
     }
@@ -70,12 +75,20 @@ async fn reset_stream(over: &reqwest::Client, to: SocketAddr, signed: Signed, af
 /// Checks that no delivery was stored partially. Then resends all events, and checks that each is stored once.
 async fn all_balances(gateway: &Running, pool: &PgPool, sent: u32) {
     let (receipts, deliveries, jobs) = recorded(pool).await;
-    assert_eq!((receipts, receipts), (deliveries, jobs), "something is half");
+    assert_eq!(
+        (receipts, receipts),
+        (deliveries, jobs),
+        "something is half"
+    );
     println!("{receipts} of {sent} were recorded although nobody heard so");
     let to = gateway.ingest_addr().expect("an address");
-    let again = stream::iter((0..sent).map(async |n| event(n).send(to).await.status)).buffer_unordered(TOGETHER);
+    let again = stream::iter((0..sent).map(async |n| event(n).send(to).await.status))
+        .buffer_unordered(TOGETHER);
     assert_eq!(again.collect::<Vec<_>>().await, vec![202; sent as usize]);
-    assert_eq!(recorded(pool).await, (sent.into(), sent.into(), sent.into()));
+    assert_eq!(
+        recorded(pool).await,
+        (sent.into(), sent.into(), sent.into())
+    );
     assert_eq!(open_transactions(pool).await, 0);
 }
 
@@ -85,10 +98,20 @@ async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
-        start(&database, "", vec![witness(on("stripe", &["*"]).name("all").order(order)).0]).await.shutdown().await;
+        start(
+            &database,
+            "",
+            vec![witness(on("stripe", &["*"]).name("all").order(order)).0],
+        )
+        .await
+        .shutdown()
+        .await;
         let gateway = start_receiving(&database, "").await;
         let to = gateway.ingest_addr().unwrap();
-        let http2 = reqwest::Client::builder().http2_prior_knowledge().build().expect("a client");
+        let http2 = reqwest::Client::builder()
+            .http2_prior_knowledge()
+            .build()
+            .expect("a client");
         let cuts = (0..4 * STEPS).map(async |n| {
             let (request, after) = (bytes(&event(n)), STEP * (n / 4));
             match n % 4 {
@@ -97,12 +120,20 @@ async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
                 2 => reset_stream(&http2, to, event(n), after).await,
                 // Truncate the request at a varying offset, anywhere from the headers to the last byte of the body.
                 _ => {
-                    hang_up(to, &request[..request.len() - (n as usize * 7) % request.len() - 1], after, HangUp::Reset)
-                        .await
+                    hang_up(
+                        to,
+                        &request[..request.len() - (n as usize * 7) % request.len() - 1],
+                        after,
+                        HangUp::Reset,
+                    )
+                    .await
                 }
             }
         });
-        stream::iter(cuts).buffer_unordered(TOGETHER).collect::<Vec<()>>().await;
+        stream::iter(cuts)
+            .buffer_unordered(TOGETHER)
+            .collect::<Vec<()>>()
+            .await;
         // The gateway still stores events that were queued for writing when their sender disconnected. Wait until the
         // row counts stop changing.
         let seen = std::cell::Cell::new((-1, 0, 0));
@@ -120,12 +151,24 @@ async fn a_sender_that_hangs_up_leaves_a_whole_delivery_or_nothing() {
 async fn senders_that_leave_while_they_are_recorded_are_recorded() {
     let database = database().await;
     let pool = database.pool().await;
-    start(&database, "", vec![witness(on("stripe", &["*"]).name("all")).0]).await.shutdown().await;
+    start(
+        &database,
+        "",
+        vec![witness(on("stripe", &["*"]).name("all")).0],
+    )
+    .await
+    .shutdown()
+    .await;
     let gateway = start_receiving(&database, "").await;
     let to = gateway.ingest_addr().unwrap();
     let mut held = pool.begin().await.unwrap();
-    sqlx::query("lock table hookgate.receipts").execute(&mut *held).await.unwrap();
-    let senders: Vec<_> = (0..10).map(|n| tokio::spawn(async move { event(n).try_send(to).await })).collect();
+    sqlx::query("lock table hookgate.receipts")
+        .execute(&mut *held)
+        .await
+        .unwrap();
+    let senders: Vec<_> = (0..10)
+        .map(|n| tokio::spawn(async move { event(n).try_send(to).await }))
+        .collect();
     eventually("it is being recorded", true, async || {
         let sql =
             "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
@@ -134,7 +177,10 @@ async fn senders_that_leave_while_they_are_recorded_are_recorded() {
     .await;
     senders.iter().for_each(|sender| sender.abort());
     held.rollback().await.unwrap();
-    eventually("all are there", (10, 10, 10), async || recorded(&pool).await).await;
+    eventually("all are there", (10, 10, 10), async || {
+        recorded(&pool).await
+    })
+    .await;
     all_balances(&gateway, &pool, 10).await;
     gateway.shutdown().await;
 }
@@ -143,18 +189,35 @@ async fn senders_that_leave_while_they_are_recorded_are_recorded() {
 async fn an_operator_that_hangs_up_leaves_a_whole_replay_or_none_and_no_connection_dirty() {
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, "", vec![witness(on("stripe", &["*"]).name("all")).0]).await;
-    let (to, operator) = (gateway.ingest_addr().unwrap(), gateway.operator_addr().unwrap());
+    let gateway = start(
+        &database,
+        "",
+        vec![witness(on("stripe", &["*"]).name("all")).0],
+    )
+    .await;
+    let (to, operator) = (
+        gateway.ingest_addr().unwrap(),
+        gateway.operator_addr().unwrap(),
+    );
     let id = event(0).send(to).await.id().to_owned();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     let cuts = (0..STEPS).map(async |n| {
         let url = format!("http://{operator}/api/v1/deliveries/{id}");
-        let replay = client().post(format!("{url}/replay")).json(&json!({"force": true})).send();
+        let replay = client()
+            .post(format!("{url}/replay"))
+            .json(&json!({"force": true}))
+            .send();
         let look = client().get(url).send();
         let _ = tokio::time::timeout(10 * STEP * n, async { tokio::join!(replay, look) }).await;
     });
-    stream::iter(cuts).buffer_unordered(TOGETHER).collect::<Vec<()>>().await;
-    eventually("no transaction stays open", 0, async || open_transactions(&pool).await).await;
+    stream::iter(cuts)
+        .buffer_unordered(TOGETHER)
+        .collect::<Vec<()>>()
+        .await;
+    eventually("no transaction stays open", 0, async || {
+        open_transactions(&pool).await
+    })
+    .await;
     eventually("the worker is heard", true, async || {
         number(&pool, "select count(*) from hookgate.workers where heartbeat_at > now() - interval '1 second'").await
             == 1
@@ -165,11 +228,20 @@ async fn an_operator_that_hangs_up_leaves_a_whole_replay_or_none_and_no_connecti
     let counts = "select (select count(*) from hookgate.jobs),
                          (select coalesce(sum(jsonb_array_length(detail->'result'->'queued')), 0)::bigint from hookgate.audit),
                          (select count(*) from hookgate.attempts where run > 0 and outcome = 'ok')";
-    let read = async || sqlx::query_as::<_, (i64, i64, i64)>(counts).fetch_one(&pool).await.expect("the counts");
-    eventually("no job is left, and each replay ran once", (0, 0), async || {
-        let (jobs, replays, runs) = read().await;
-        (jobs, replays - runs)
-    })
+    let read = async || {
+        sqlx::query_as::<_, (i64, i64, i64)>(counts)
+            .fetch_one(&pool)
+            .await
+            .expect("the counts")
+    };
+    eventually(
+        "no job is left, and each replay ran once",
+        (0, 0),
+        async || {
+            let (jobs, replays, runs) = read().await;
+            (jobs, replays - runs)
+        },
+    )
     .await;
     let (_, replays, _) = read().await;
     println!("{replays} of {STEPS} replays took place");
@@ -197,12 +269,20 @@ async fn what_a_handler_sets_and_locks_for_its_session_ends_with_its_run() {
             "select pg_advisory_lock(7)",
         ];
         for statement in statements {
-            assert_eq!(call.try_execute(statement).await, Some(Ok(())), "run {n}: {statement}");
+            assert_eq!(
+                call.try_execute(statement).await,
+                Some(Ok(())),
+                "run {n}: {statement}"
+            );
         }
         call.succeed();
         eventually("it is done", 0, async || unfinished(&pool).await).await;
         eventually("nothing is locked", 0, async || {
-            number(&pool, "select count(*) from pg_locks where locktype = 'advisory' and objid = 7").await
+            number(
+                &pool,
+                "select count(*) from pg_locks where locktype = 'advisory' and objid = 7",
+            )
+            .await
         })
         .await;
     }

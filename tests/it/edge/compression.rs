@@ -38,14 +38,22 @@ fn zlib(plain: &str) -> Vec<u8> {
 /// A zstd frame with one block that is not compressed, which the format allows.
 fn zstd(plain: &str) -> Vec<u8> {
     let block = (1 | (plain.len() as u32) << 3).to_le_bytes();
-    [&[0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x10], &block[..3], plain.as_bytes()].concat()
+    [
+        &[0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x10],
+        &block[..3],
+        plain.as_bytes(),
+    ]
+    .concat()
 }
 
 /// Builds a 320 kB zstd decompression bomb that expands to 10 GB of spaces. Each block expands to 128 KiB.
 fn bomb() -> Vec<u8> {
     let block = |last: u32| [&(last | 1 << 1 | (128 << 10) << 3).to_le_bytes()[..3], b" "].concat();
     let blocks = (0..80_000).map(|_| block(0)).chain([block(1)]);
-    std::iter::once(vec![0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x38]).chain(blocks).flatten().collect()
+    std::iter::once(vec![0x28, 0xb5, 0x2f, 0xfd, 0x00, 0x38])
+        .chain(blocks)
+        .flatten()
+        .collect()
 }
 
 fn encoded(coding: &str, body: Vec<u8>) -> Signed {
@@ -56,12 +64,26 @@ fn encoded(coding: &str, body: Vec<u8>) -> Signed {
 /// from the decompressed body (B05 in docs/CASES.md).
 #[tokio::test]
 async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_found() {
-    let mut passage = Passage::open("when = [{ json = \"/data/object/paid\", equals = true }]\n").await;
-    let plain = r#"{"id":"evt_1","type":"invoice.paid","data":{"object":{"id":"in_7","paid":true}}}"#;
+    let mut passage =
+        Passage::open("when = [{ json = \"/data/object/paid\", equals = true }]\n").await;
+    let plain =
+        r#"{"id":"evt_1","type":"invoice.paid","data":{"object":{"id":"in_7","paid":true}}}"#;
     let shown = passage.pass("gzip", &encoded("gzip", gzip(plain))).await;
-    assert_eq!((&shown["provider_id"], &shown["event_type"]), (&json!("evt_1"), &json!("invoice.paid")));
-    assert!(shown["ordering_key"].as_str().unwrap_or_default().contains("in_7"), "{shown}");
-    assert_eq!((&shown["body"]["preview"], &shown["body"]["parsed"]), (&json!(plain), &json!(true)));
+    assert_eq!(
+        (&shown["provider_id"], &shown["event_type"]),
+        (&json!("evt_1"), &json!("invoice.paid"))
+    );
+    assert!(
+        shown["ordering_key"]
+            .as_str()
+            .unwrap_or_default()
+            .contains("in_7"),
+        "{shown}"
+    );
+    assert_eq!(
+        (&shown["body"]["preview"], &shown["body"]["parsed"]),
+        (&json!(plain), &json!(true))
+    );
     let again = [
         ("deflate", zlib(plain)),
         ("br", hex::decode(BROTLI).unwrap()),
@@ -73,10 +95,18 @@ async fn a_compressed_body_is_passed_on_as_it_came_and_its_type_id_and_key_are_f
     ];
     for (coding, body) in again {
         let answer = passage.send(&encoded(coding, body)).await;
-        assert_eq!(answer.outcome(), "duplicate", "{coding}: the same event was not recognised");
+        assert_eq!(
+            answer.outcome(),
+            "duplicate",
+            "{coding}: the same event was not recognised"
+        );
     }
     let unpaid = gzip(&plain.replace("evt_1", "evt_2").replace("true", "false"));
-    assert_eq!(passage.send(&encoded("gzip", unpaid)).await.outcome(), "filtered", "its condition was not read");
+    assert_eq!(
+        passage.send(&encoded("gzip", unpaid)).await.outcome(),
+        "filtered",
+        "its condition was not read"
+    );
     passage.gateway.shutdown().await;
 }
 
@@ -92,22 +122,47 @@ struct Invoice {
 async fn a_handler_gets_the_payload_decoded_and_its_place_from_it() {
     let database = database().await;
     let (told, mut runs) = unbounded_channel();
-    let handler = on("stripe", &["*"]).name("book").order(Order::Lane).ordering_key(&["json:/customer"]);
+    let handler = on("stripe", &["*"])
+        .name("book")
+        .order(Order::Lane)
+        .ordering_key(&["json:/customer"]);
     let handler = handler.run(move |invoice: Invoice, cx: &mut Context| {
-        let _ = told.send((invoice.id, invoice.customer, cx.delivery().ordering_key().map(str::to_owned)));
+        let _ = told.send((
+            invoice.id,
+            invoice.customer,
+            cx.delivery().ordering_key().map(str::to_owned),
+        ));
         async { Ok(()) }
     });
     let gateway = start(&database, "", vec![handler]).await;
     let sent = encoded("gzip", gzip(r#"{"id":"evt_1","customer":"cus_3"}"#));
-    assert_eq!(sent.send(gateway.ingest_addr().unwrap()).await.outcome(), "accepted");
-    let run = tokio::time::timeout(std::time::Duration::from_secs(20), runs.recv()).await.expect("it ran").unwrap();
-    assert_eq!(run, ("evt_1".to_owned(), "cus_3".to_owned(), Some("cus_3".to_owned())));
+    assert_eq!(
+        sent.send(gateway.ingest_addr().unwrap()).await.outcome(),
+        "accepted"
+    );
+    let run = tokio::time::timeout(std::time::Duration::from_secs(20), runs.recv())
+        .await
+        .expect("it ran")
+        .unwrap();
+    assert_eq!(
+        run,
+        (
+            "evt_1".to_owned(),
+            "cus_3".to_owned(),
+            Some("cus_3".to_owned())
+        )
+    );
     gateway.shutdown().await;
 }
 
 /// A request that is signed over the plain body and sent with the compressed one.
 fn signed_before(source: &'static str, plain: &str, coding: &str, body: Vec<u8>) -> Signed {
-    Signed { body, ..Signed::stripe(plain).to(source).with("content-encoding", coding) }
+    Signed {
+        body,
+        ..Signed::stripe(plain)
+            .to(source)
+            .with("content-encoding", coding)
+    }
 }
 
 /// With `signed = "decoded"`, only a signature over the decompressed body is accepted (B05 in docs/CASES.md).
@@ -118,23 +173,46 @@ async fn a_source_may_sign_what_it_compresses_afterwards() {
     );
     let mut passage = Passage::open(&source).await;
     let plain = r#"{"id":"evt_1","type":"a.b"}"#;
-    let shown = passage.pass("gzip", &signed_before("before", plain, "gzip", gzip(plain))).await;
+    let shown = passage
+        .pass("gzip", &signed_before("before", plain, "gzip", gzip(plain)))
+        .await;
     assert_eq!(shown["provider_id"], "evt_1");
-    passage.pass("not compressed", &Signed::stripe(plain.replace('1', "2")).to("before")).await;
+    passage
+        .pass(
+            "not compressed",
+            &Signed::stripe(plain.replace('1', "2")).to("before"),
+        )
+        .await;
 
     let pool = passage.database.pool().await;
     let before = every_count(&pool).await;
     let blanks = " ".repeat(1 << 20);
     let refused = [
-        ("signed compressed", encoded("gzip", gzip(plain)).to("before")),
-        ("damaged", signed_before("before", plain, "gzip", gzip(plain)[..20].to_vec())),
-        ("with a tail", signed_before("before", plain, "gzip", [gzip(plain), gzip("x")].concat())),
-        ("not what it says", signed_before("before", plain, "br", gzip(plain))),
+        (
+            "signed compressed",
+            encoded("gzip", gzip(plain)).to("before"),
+        ),
+        (
+            "damaged",
+            signed_before("before", plain, "gzip", gzip(plain)[..20].to_vec()),
+        ),
+        (
+            "with a tail",
+            signed_before("before", plain, "gzip", [gzip(plain), gzip("x")].concat()),
+        ),
+        (
+            "not what it says",
+            signed_before("before", plain, "br", gzip(plain)),
+        ),
         ("a bomb", signed_before("before", &blanks, "zstd", bomb())),
     ];
     for (what, sent) in refused {
         let answer = passage.send(&sent).await;
-        assert_eq!((answer.status, answer.text.as_str()), (401, "unauthorized"), "{what}");
+        assert_eq!(
+            (answer.status, answer.text.as_str()),
+            (401, "unauthorized"),
+            "{what}"
+        );
     }
     assert_eq!(every_count(&pool).await, before, "a refusal left a row");
     passage.gateway.shutdown().await;
@@ -151,20 +229,33 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
     );
     let gateway = start_receiving(&database, &source).await;
     let to = gateway.ingest_addr().unwrap();
-    let mut strangers: JoinSet<_> =
-        (0..24).map(|_| async move { encoded("zstd", bomb()).to("before").send(to).await.status }).collect();
+    let mut strangers: JoinSet<_> = (0..24)
+        .map(|_| async move { encoded("zstd", bomb()).to("before").send(to).await.status })
+        .collect();
     // By the time that one bomb has been opened and refused, the others wait for their turn.
     let first = strangers.join_next().await.unwrap().unwrap();
     let asked = Instant::now();
     for n in 0..5 {
-        let (other, small) = (format!(r#"{{"id":"evt_{n}"}}"#), format!(r#"{{"id":"evt_{n}{n}"}}"#));
+        let (other, small) = (
+            format!(r#"{{"id":"evt_{n}"}}"#),
+            format!(r#"{{"id":"evt_{n}{n}"}}"#),
+        );
         assert_eq!(Signed::stripe(other).send(to).await.status, 202);
-        let answer = signed_before("before", &small, "gzip", gzip(&small)).send(to).await;
+        let answer = signed_before("before", &small, "gzip", gzip(&small))
+            .send(to)
+            .await;
         assert_eq!(answer.status, 202, "not even at the same source");
     }
-    assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());
+    assert!(
+        asked.elapsed() < Duration::from_secs(5),
+        "{:?}",
+        asked.elapsed()
+    );
     let answers = [vec![first], strangers.join_all().await].concat();
-    assert!(answers.iter().all(|status| matches!(status, 401 | 503)), "{answers:?}");
+    assert!(
+        answers.iter().all(|status| matches!(status, 401 | 503)),
+        "{answers:?}"
+    );
     gateway.shutdown().await;
 }
 
@@ -173,11 +264,17 @@ async fn whoever_has_bombs_opened_keeps_nobody_else_waiting() {
 async fn a_damaged_body_and_a_bomb_are_kept_and_noted_as_not_parsed() {
     let mut passage = Passage::open("").await;
     let damaged = gzip(r#"{"id":"evt_1","type":"a.b"}"#)[..20].to_vec();
-    for (what, coding, body) in
-        [("damaged", "gzip", damaged), ("no gzip", "gzip", b"\0\xff".to_vec()), ("a bomb", "zstd", bomb())]
-    {
+    for (what, coding, body) in [
+        ("damaged", "gzip", damaged),
+        ("no gzip", "gzip", b"\0\xff".to_vec()),
+        ("a bomb", "zstd", bomb()),
+    ] {
         let shown = passage.pass(what, &encoded(coding, body)).await;
-        assert_eq!((&shown["event_type"], &shown["body"]["parsed"]), (&json!(null), &json!(false)), "{what}");
+        assert_eq!(
+            (&shown["event_type"], &shown["body"]["parsed"]),
+            (&json!(null), &json!(false)),
+            "{what}"
+        );
     }
     passage.gateway.shutdown().await;
 }
@@ -198,7 +295,9 @@ async fn an_unknown_coding_and_one_on_top_of_another_are_415() {
         "content-encoding: aws-chunked",
         "content-encoding: \u{e9}",
     ] {
-        let request = format!("POST /in/stripe HTTP/1.1\r\nhost: x\r\n{lines}\r\ncontent-length: 1000\r\n\r\n");
+        let request = format!(
+            "POST /in/stripe HTTP/1.1\r\nhost: x\r\n{lines}\r\ncontent-length: 1000\r\n\r\n"
+        );
         let answer = exchange(to, request.as_bytes()).await;
         assert_eq!(
             (answer.status, answer.header("accept-encoding")),
@@ -207,18 +306,31 @@ async fn an_unknown_coding_and_one_on_top_of_another_are_415() {
         );
     }
     assert_eq!(every_count(&pool).await, before);
-    let twice: Headers = [("content-encoding", "identity"), ("content-encoding", "gzip")].into_iter().collect();
+    let twice: Headers = [
+        ("content-encoding", "identity"),
+        ("content-encoding", "gzip"),
+    ]
+    .into_iter()
+    .collect();
     let mut sent = Signed::stripe(gzip(r#"{"id":"evt_1"}"#));
     sent.headers.extend(twice.iter());
     assert_eq!(sent.send(to).await.status, 202, "identity is none");
-    assert_eq!(count(&pool, "deliveries where provider_id = 'evt_1'").await, 1);
+    assert_eq!(
+        count(&pool, "deliveries where provider_id = 'evt_1'").await,
+        1
+    );
     gateway.shutdown().await;
 }
 
 /// A few kilobytes that unpack to this many megabytes.
 fn padded(id: &str, megabytes: usize) -> Signed {
     let padding = " ".repeat(megabytes << 20);
-    encoded("gzip", gzip(&format!(r#"{{"id":"{id}","type":"a.b","data":{{"object":{{"id":"{id}"}}}}{padding}}}"#)))
+    encoded(
+        "gzip",
+        gzip(&format!(
+            r#"{{"id":"{id}","type":"a.b","data":{{"object":{{"id":"{id}"}}}}{padding}}}"#
+        )),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -233,17 +345,30 @@ async fn limits_on_memory_count_a_body_as_large_as_it_is_unpacked() {
     let gateway = start_with(config, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     assert_eq!(padded("evt_huge", 4).send(to).await.status, 503);
-    let forged = Signed { body: padded("evt_forged", 4).body, ..padded("evt_1", 1) };
-    assert_eq!(forged.send(to).await.status, 401, "a forgery is not unpacked");
+    let forged = Signed {
+        body: padded("evt_forged", 4).body,
+        ..padded("evt_1", 1)
+    };
+    assert_eq!(
+        forged.send(to).await.status,
+        401,
+        "a forgery is not unpacked"
+    );
 
     assert_eq!(padded("evt_1", 1).send(to).await.status, 202);
     let first = calls.next().await;
     assert_eq!(padded("evt_2", 1).send(to).await.status, 202);
-    eventually("both are claimed", 2, async || count(&pool, "jobs where state = 'running'").await).await;
+    eventually("both are claimed", 2, async || {
+        count(&pool, "jobs where state = 'running'").await
+    })
+    .await;
     for id in ["evt_3", "evt_4", "evt_5"] {
         assert_eq!(padded(id, 0).send(to).await.status, 202);
         let small = calls.next().await;
-        assert_eq!(small.object, id, "the second large one waits for memory, and no small one does");
+        assert_eq!(
+            small.object, id,
+            "the second large one waits for memory, and no small one does"
+        );
         small.succeed();
     }
     first.succeed();

@@ -36,10 +36,16 @@ type Got = Arc<Mutex<BTreeMap<String, u32>>>;
 async fn flaky_destination() -> (String, Got) {
     let got = Got::default();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}/hooks", listener.local_addr().expect("an address"));
+    let url = format!(
+        "http://{}/hooks",
+        listener.local_addr().expect("an address")
+    );
     let seen = Arc::clone(&got);
     let answer = async move |headers: HeaderMap, _: Bytes| {
-        let id = headers["hookgate-delivery-id"].to_str().expect("text").to_owned();
+        let id = headers["hookgate-delivery-id"]
+            .to_str()
+            .expect("text")
+            .to_owned();
         let times = {
             let mut seen = seen.lock().expect("no panic");
             let times = seen.entry(id).or_default();
@@ -57,7 +63,9 @@ async fn flaky_destination() -> (String, Got) {
 }
 
 fn forward(to: &str) -> String {
-    format!("[[forward]]\nname = \"onward\"\nfrom = \"stripe\"\nto = {to:?}\nsign = \"none\"\nconcurrency = 20\n")
+    format!(
+        "[[forward]]\nname = \"onward\"\nfrom = \"stripe\"\nto = {to:?}\nsign = \"none\"\nconcurrency = 20\n"
+    )
 }
 
 /// The 99th percentile of these times, and the longest.
@@ -73,10 +81,12 @@ async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
     let database = database().await;
     let pool = database.pool().await;
     let (url, got) = flaky_destination().await;
-    let never = on("stripe", &["*"]).name("never").run(async |_: Raw, _: &mut Context| {
-        pending::<()>().await;
-        Ok::<_, HandlerError>(())
-    });
+    let never = on("stripe", &["*"])
+        .name("never")
+        .run(async |_: Raw, _: &mut Context| {
+            pending::<()>().await;
+            Ok::<_, HandlerError>(())
+        });
     let mut config = config(&database, &forward(&url));
     config.server.shutdown_grace = Duration::from_millis(100);
     let gateway = start_with(config, vec![never]).await;
@@ -91,14 +101,27 @@ async fn an_acknowledgement_waits_neither_for_handlers_nor_for_destinations() {
             (answer.status, asked.elapsed())
         }));
     }
-    let answers: Vec<_> = join_all(sending).await.into_iter().map(|sent| sent.expect("no panic")).collect();
-    assert!(answers.iter().all(|(status, _)| *status == 202), "{answers:?}");
+    let answers: Vec<_> = join_all(sending)
+        .await
+        .into_iter()
+        .map(|sent| sent.expect("no panic"))
+        .collect();
+    assert!(
+        answers.iter().all(|(status, _)| *status == 202),
+        "{answers:?}"
+    );
     println!("the first after {:?}", answers[0].1);
     let (p99, longest) = p99_and_longest(answers.into_iter().map(|(_, after)| after).collect());
     println!("300 acknowledgements in 5 s: p99 {p99:?}, longest {longest:?}");
     assert!(longest < HANDLER_TIMEOUT);
-    eventually("as many as may wait for it", 20, async || got.lock().unwrap().len()).await;
-    eventually("no transaction is open while they do", 0, async || open_transactions(&pool).await).await;
+    eventually("as many as may wait for it", 20, async || {
+        got.lock().unwrap().len()
+    })
+    .await;
+    eventually("no transaction is open while they do", 0, async || {
+        open_transactions(&pool).await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -112,7 +135,11 @@ async fn at_once(to: SocketAddr, events: Range<usize>) -> Vec<(Answer, Duration)
             Some((event.try_send(to).await?, asked.elapsed()))
         })
     });
-    join_all(sending).await.into_iter().filter_map(|sent| sent.expect("no panic")).collect()
+    join_all(sending)
+        .await
+        .into_iter()
+        .filter_map(|sent| sent.expect("no panic"))
+        .collect()
 }
 
 /// Every request in a burst is either stored or refused, even while workers and dashboards load the database
@@ -125,20 +152,31 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
     let database = database().await;
     let pool = database.pool().await;
     // This handler never returns, so each of its jobs holds a database connection until the gateway stops.
-    let greedy = on("stripe", &["*"]).name("greedy").concurrency(10).run(async |_: Raw, cx: &mut Context| {
-        cx.tx().await?;
-        pending::<()>().await;
-        Ok::<_, HandlerError>(())
-    });
+    let greedy = on("stripe", &["*"]).name("greedy").concurrency(10).run(
+        async |_: Raw, cx: &mut Context| {
+            cx.tx().await?;
+            pending::<()>().await;
+            Ok::<_, HandlerError>(())
+        },
+    );
     let mut config: Config = config(&database, "");
-    (config.database.ingest_connections, config.database.worker_connections) = (2, 5);
+    (
+        config.database.ingest_connections,
+        config.database.worker_connections,
+    ) = (2, 5);
     config.server.shutdown_grace = Duration::from_millis(100);
     let gateway = start_with(config, vec![greedy]).await;
-    let (to, operator) = (gateway.ingest_addr().unwrap(), gateway.operator_addr().unwrap());
+    let (to, operator) = (
+        gateway.ingest_addr().unwrap(),
+        gateway.operator_addr().unwrap(),
+    );
     let stop = CancellationToken::new();
     let dashboards: Vec<_> = (0..20)
         .map(|n| {
-            let url = format!("http://{operator}/api/v1/{}", ["deliveries", "jobs", "handlers"][n % 3]);
+            let url = format!(
+                "http://{operator}/api/v1/{}",
+                ["deliveries", "jobs", "handlers"][n % 3]
+            );
             let stopped = stop.clone();
             let poll = async move {
                 loop {
@@ -153,18 +191,32 @@ async fn each_of_a_burst_is_recorded_or_refused_whatever_workers_and_dashboards_
         times.push(after);
         match answer.status {
             202 => assert!(acknowledged.insert(answer.id().to_owned())),
-            other => assert_eq!((other, answer.headers.contains_key("retry-after")), (503, true)),
+            other => assert_eq!(
+                (other, answer.headers.contains_key("retry-after")),
+                (503, true)
+            ),
         }
     }
     let (p99, longest) = p99_and_longest(times);
-    println!("{} of {BURST} at once acknowledged; answered: p99 {p99:?}, longest {longest:?}", acknowledged.len());
+    println!(
+        "{} of {BURST} at once acknowledged; answered: p99 {p99:?}, longest {longest:?}",
+        acknowledged.len()
+    );
     // How many get in at once depends on the machine. One that tries again does, whatever holds the other connections.
     let again = event(BURST + FEWER).insist(to).await;
     assert!(matches!(again.status, 200 | 202), "{}", again.status);
     acknowledged.insert(again.id().to_owned());
-    assert_eq!(at_once(to, BURST..BURST + FEWER).await.len(), FEWER, "afterwards, every request is answered");
+    assert_eq!(
+        at_once(to, BURST..BURST + FEWER).await.len(),
+        FEWER,
+        "afterwards, every request is answered"
+    );
     for id in &acknowledged {
-        assert_eq!(count(&pool, &format!("deliveries where id = '{id}'")).await, 1, "{id} is not stored");
+        assert_eq!(
+            count(&pool, &format!("deliveries where id = '{id}'")).await,
+            1,
+            "{id} is not stored"
+        );
     }
     eventually("its worker is not taken for dead", true, async || {
         number(&pool, "select count(*) from hookgate.workers where heartbeat_at > now() - interval '1 second'").await
@@ -190,22 +242,52 @@ async fn a_stop_amid_requests_and_forwards_loses_none_and_repeats_only_what_it_c
     let to = first.ingest_addr().unwrap();
     let mut cut = BTreeSet::new();
     for n in 0..10 {
-        cut.insert(event(n).with("x-moody", "yes").send(to).await.id().to_owned());
+        cut.insert(
+            event(n)
+                .with("x-moody", "yes")
+                .send(to)
+                .await
+                .id()
+                .to_owned(),
+        );
     }
-    eventually("ten wait for their answer", 10, async || got.lock().unwrap().len()).await;
-    let sending: Vec<_> =
-        (10..110).map(|n| tokio::spawn(async move { event(n).with("x-moody", "no").try_send(to).await })).collect();
-    eventually("some are under way", true, async || got.lock().unwrap().len() > 10).await;
+    eventually("ten wait for their answer", 10, async || {
+        got.lock().unwrap().len()
+    })
+    .await;
+    let sending: Vec<_> = (10..110)
+        .map(|n| tokio::spawn(async move { event(n).with("x-moody", "no").try_send(to).await }))
+        .collect();
+    eventually("some are under way", true, async || {
+        got.lock().unwrap().len() > 10
+    })
+    .await;
     first.shutdown().await;
-    let answers = join_all(sending).await.into_iter().filter_map(|sent| sent.expect("no panic"));
-    let acknowledged: BTreeSet<String> = answers.filter(|a| a.status == 202).map(|a| a.id().to_owned()).collect();
+    let answers = join_all(sending)
+        .await
+        .into_iter()
+        .filter_map(|sent| sent.expect("no panic"));
+    let acknowledged: BTreeSet<String> = answers
+        .filter(|a| a.status == 202)
+        .map(|a| a.id().to_owned())
+        .collect();
     println!("{} of 100 were acknowledged", acknowledged.len());
 
     let second = start(&database, &forward(&url), Vec::new()).await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     let got = got.lock().unwrap().clone();
-    assert!(acknowledged.iter().chain(&cut).all(|id| got.contains_key(id)), "an acknowledged event is lost");
-    let repeated: BTreeSet<String> = got.into_iter().filter(|(_, times)| *times > 1).map(|(id, _)| id).collect();
+    assert!(
+        acknowledged
+            .iter()
+            .chain(&cut)
+            .all(|id| got.contains_key(id)),
+        "an acknowledged event is lost"
+    );
+    let repeated: BTreeSet<String> = got
+        .into_iter()
+        .filter(|(_, times)| *times > 1)
+        .map(|(id, _)| id)
+        .collect();
     assert_eq!(repeated, cut);
     second.shutdown().await;
 }
@@ -225,10 +307,16 @@ async fn a_log_that_can_not_be_written_does_not_have_a_delivery_sent_again() {
          create trigger refuse before insert on hookgate.attempts for each row execute function refuse()",
     )
     .await;
-    let sent = event(1).with("x-moody", "no").send(gateway.ingest_addr().unwrap()).await;
+    let sent = event(1)
+        .with("x-moody", "no")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     eventually("it is sent", 1, async || got.lock().unwrap().len()).await;
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!(*got.lock().unwrap(), BTreeMap::from([(sent.id().to_owned(), 1)]));
+    assert_eq!(
+        *got.lock().unwrap(),
+        BTreeMap::from([(sent.id().to_owned(), 1)])
+    );
     gateway.shutdown().await;
 }
 
@@ -243,12 +331,19 @@ async fn a_stop_answers_those_whose_bodies_are_still_on_their_way() {
     for n in 0..10 {
         let head = Signed::github(&format!("id-{n}"), "push", "{}").head();
         let mut sender = Connection::open(to).await;
-        sender.say(format!("{head}expect: 100-continue\r\ncontent-length: 2\r\n\r\n")).await;
+        sender
+            .say(format!(
+                "{head}expect: 100-continue\r\ncontent-length: 2\r\n\r\n"
+            ))
+            .await;
         assert_eq!(sender.hear().await.status, 100);
         senders.push(sender);
     }
     let stopping = tokio::spawn(gateway.shutdown());
-    eventually("nobody new gets in", true, async || TcpStream::connect(to).await.is_err()).await;
+    eventually("nobody new gets in", true, async || {
+        TcpStream::connect(to).await.is_err()
+    })
+    .await;
     for sender in &mut senders {
         sender.say("{}").await;
         assert_eq!(sender.hear().await.status, 202);

@@ -22,8 +22,14 @@ fn forward(name: &str, to: &str, more: &str) -> String {
 /// Loads a configuration with this forward. Returns the error, or an empty string if the configuration is valid.
 fn refusal(forward: &str) -> String {
     let source = "[source.stripe]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_x' }]\n";
-    let config = Config::from_toml(&format!("{forward}{source}"), &Default::default(), Mode::Dev);
-    config.and_then(|config| config.refuse_contradictions()).map_or_else(|why| why.to_string(), |_| String::new())
+    let config = Config::from_toml(
+        &format!("{forward}{source}"),
+        &Default::default(),
+        Mode::Dev,
+    );
+    config
+        .and_then(|config| config.refuse_contradictions())
+        .map_or_else(|why| why.to_string(), |_| String::new())
 }
 
 /// The outcomes of a handler's attempts, in order, with their errors.

@@ -14,11 +14,14 @@ use crate::support::witness::witness;
 #[tokio::test]
 async fn a_retry_whose_first_try_never_came_is_new() {
     let database = database().await;
-    let slack = "[source.slack]\nprovider = \"slack\"\nsecrets = [{ literal = \"slack-secret\" }]\n";
+    let slack =
+        "[source.slack]\nprovider = \"slack\"\nsecrets = [{ literal = \"slack-secret\" }]\n";
     let (handler, mut ran) = witness(on("*", &["*"]).name("all"));
     let gateway = start(&database, slack, vec![handler]).await;
     let retry = Signed::stripe_event("evt_1", "a.b", "o_1").with("x-slack-retry-num", "1");
-    let retry = retry.with("x-slack-retry-reason", "http_timeout").with("x-github-redelivery", "true");
+    let retry = retry
+        .with("x-slack-retry-reason", "http_timeout")
+        .with("x-github-redelivery", "true");
     let answer = retry.send(gateway.ingest_addr().unwrap()).await;
     assert_eq!(answer.outcome(), "accepted");
     assert_eq!(ran.next().await, answer.id());
@@ -38,12 +41,27 @@ async fn ids_that_differ_in_a_letter_s_case_or_a_blank_are_different() {
         "5b6f0d6e77aa4d6e9d1f0c7e6f6a2b11",
     ];
     for id in ids {
-        assert_eq!(Signed::github(id, "push", "{}").send(to).await.outcome(), "unhandled", "{id}");
+        assert_eq!(
+            Signed::github(id, "push", "{}").send(to).await.outcome(),
+            "unhandled",
+            "{id}"
+        );
     }
     for id in ["1", "01", "1.0", "1 ", "\u{ff11}"] {
-        assert_eq!(Signed::stripe(format!("{{\"id\":{id:?}}}")).send(to).await.outcome(), "unhandled", "{id:?}");
+        assert_eq!(
+            Signed::stripe(format!("{{\"id\":{id:?}}}"))
+                .send(to)
+                .await
+                .outcome(),
+            "unhandled",
+            "{id:?}"
+        );
     }
-    assert_eq!(Signed::stripe(r#"{"id":1}"#).send(to).await.outcome(), "conflict", "1 is written as \"1\" is");
+    assert_eq!(
+        Signed::stripe(r#"{"id":1}"#).send(to).await.outcome(),
+        "conflict",
+        "1 is written as \"1\" is"
+    );
     assert_eq!(count(&pool, "receipts").await, 8);
     gateway.shutdown().await;
 }
@@ -56,12 +74,22 @@ async fn an_id_that_every_event_has_raises_an_alarm_and_floods_no_log() {
     let (database, _pool) = database_with_ledger().await;
     let gateway = Ledger::start(&database);
     for n in 0..70 {
-        let answer = Signed::github("config", "push", format!("{{\"n\":{n}}}")).send(gateway.ingest()).await;
-        assert_eq!(answer.outcome() == "conflict", n > 0, "{n}: {}", answer.text);
+        let answer = Signed::github("config", "push", format!("{{\"n\":{n}}}"))
+            .send(gateway.ingest())
+            .await;
+        assert_eq!(
+            answer.outcome() == "conflict",
+            n > 0,
+            "{n}: {}",
+            answer.text
+        );
     }
     let log = gateway.log();
     let told = |word| log.lines().filter(|line| line.contains(word)).count();
-    assert!((1..=6).contains(&told("delivery.id_reused")) && told("delivery.conflict") < 10, "{log}");
+    assert!(
+        (1..=6).contains(&told("delivery.id_reused")) && told("delivery.conflict") < 10,
+        "{log}"
+    );
 }
 
 /// A sender without ids may send an empty string, spaces or null. Such events are not duplicates of each other
@@ -72,7 +100,15 @@ async fn a_blank_id_is_none() {
     let pool = database.pool().await;
     let gateway = start(&database, "", vec![]).await;
     let to = gateway.ingest_addr().unwrap();
-    let blanks = [r#""""#, r#""  ""#, r#""\t\n""#, "null", "{}", "[]", r#""\ud800""#];
+    let blanks = [
+        r#""""#,
+        r#""  ""#,
+        r#""\t\n""#,
+        "null",
+        "{}",
+        "[]",
+        r#""\ud800""#,
+    ];
     for id in blanks.into_iter().chain(blanks) {
         let answer = Signed::stripe(format!("{{\"id\":{id}}}")).send(to).await;
         assert_eq!(answer.outcome(), "unhandled", "{id}");
@@ -82,7 +118,10 @@ async fn a_blank_id_is_none() {
         sent.headers.push("x-github-delivery", " ");
         assert_eq!(sent.send(to).await.outcome(), "unhandled");
     }
-    assert_eq!(count(&pool, "deliveries where no_dedup").await, 2 * blanks.len() as i64 + 2);
+    assert_eq!(
+        count(&pool, "deliveries where no_dedup").await,
+        2 * blanks.len() as i64 + 2
+    );
     gateway.shutdown().await;
 }
 
@@ -98,12 +137,25 @@ async fn a_forged_an_oversize_and_a_cut_request_reserve_no_id() {
     let to = gateway.ingest_addr().unwrap();
     let before = every_count(&pool).await;
     let real = Signed::github("X", "push", r#"{"real":true}"#).to("small");
-    let forged = Signed { body: br#"{"real":false}"#.to_vec(), ..real.clone() };
+    let forged = Signed {
+        body: br#"{"real":false}"#.to_vec(),
+        ..real.clone()
+    };
     assert_eq!(forged.send(to).await.status, 401);
-    assert_eq!(Signed::github("X", "push", "x".repeat(2_000)).to("small").send(to).await.status, 413);
+    assert_eq!(
+        Signed::github("X", "push", "x".repeat(2_000))
+            .to("small")
+            .send(to)
+            .await
+            .status,
+        413
+    );
     assert_eq!(every_count(&pool).await, before);
     let answer = real.send(to).await;
-    assert_eq!((answer.outcome(), ran.next().await.as_str()), ("accepted", answer.id()));
+    assert_eq!(
+        (answer.outcome(), ran.next().await.as_str()),
+        ("accepted", answer.id())
+    );
     gateway.shutdown().await;
 }
 

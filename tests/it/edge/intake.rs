@@ -11,7 +11,9 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use crate::support::eventually::eventually;
-use crate::support::gateway::{Answer, Signed, config, gateway_builder, start, start_receiving, toml};
+use crate::support::gateway::{
+    Answer, Signed, config, gateway_builder, start, start_receiving, toml,
+};
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::proxy::Proxy;
@@ -46,8 +48,19 @@ impl Site {
         let database = database().await;
         let pool = database.pool().await;
         let (proxy, through) = Proxy::before(&database).await;
-        let s3 = if log == Log::Bucket { Some(S3::start().await) } else { None };
-        Self { database, pool, proxy, through, folder: fresh_folder(), s3 }
+        let s3 = if log == Log::Bucket {
+            Some(S3::start().await)
+        } else {
+            None
+        };
+        Self {
+            database,
+            pool,
+            proxy,
+            through,
+            folder: fresh_folder(),
+            s3,
+        }
     }
 
     pub(super) fn s3(&self) -> &S3 {
@@ -66,7 +79,10 @@ impl Site {
     /// The configuration of the log. `more` continues the table `[intake]`.
     pub(super) fn settings(&self, more: &str) -> String {
         match &self.s3 {
-            None => format!("[intake]\nlog = \"local\"\nfolder = {:?}\n{more}", self.folder),
+            None => format!(
+                "[intake]\nlog = \"local\"\nfolder = {:?}\n{more}",
+                self.folder
+            ),
             Some(s3) => format!(
                 "{}[secrets]\nsealing_key = {SEALING_KEY:?}\n[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n{more}",
                 s3.section()
@@ -74,9 +90,18 @@ impl Site {
         }
     }
 
-    pub(super) fn loaded(&self, database: &TestDatabase, more: &str, variables: &[(&str, &str)]) -> Settings {
-        let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Settings::from_toml(&toml(database, &self.settings(more)), &variables, Mode::Dev).expect("the settings")
+    pub(super) fn loaded(
+        &self,
+        database: &TestDatabase,
+        more: &str,
+        variables: &[(&str, &str)],
+    ) -> Settings {
+        let variables = variables
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        Settings::from_toml(&toml(database, &self.settings(more)), &variables, Mode::Dev)
+            .expect("the settings")
     }
 
     /// Starts a gateway that has the intake log enabled, with these variables in its environment.
@@ -105,7 +130,9 @@ impl Site {
     pub(super) async fn left_in_log(&self) -> Uuid {
         let gateway = self.start("", Vec::new()).await;
         self.proxy.cut();
-        let answer = event("in_1", 1).send(gateway.ingest_addr().expect("an address")).await;
+        let answer = event("in_1", 1)
+            .send(gateway.ingest_addr().expect("an address"))
+            .await;
         assert_spooled(&answer);
         gateway.shutdown().await;
         assert_eq!(recorded(&self.pool).await.1, 0);
@@ -120,13 +147,22 @@ impl Site {
         // If an operator has requested the delivery's erasure, the gateway records it, erases it, and only then removes
         // it from the intake log. So wait until the log is empty. Stopping earlier could postpone the erasure until the
         // next start.
-        eventually("the log is empty", json!(0), async || get(&gateway, "intake").await["deliveries"].clone()).await;
+        eventually("the log is empty", json!(0), async || {
+            get(&gateway, "intake").await["deliveries"].clone()
+        })
+        .await;
         gateway.shutdown().await;
     }
 
     pub(super) async fn all_done(&self, deliveries: i64) {
-        eventually("all is recorded", deliveries, async || count(&self.pool, "deliveries").await).await;
-        eventually("all is handled", 0, async || count(&self.pool, "jobs").await).await;
+        eventually("all is recorded", deliveries, async || {
+            count(&self.pool, "deliveries").await
+        })
+        .await;
+        eventually("all is handled", 0, async || {
+            count(&self.pool, "jobs").await
+        })
+        .await;
     }
 }
 
@@ -144,7 +180,12 @@ pub(crate) fn event(key: &str, n: i64) -> Signed {
 }
 
 pub(super) fn assert_spooled(answer: &Answer) {
-    assert_eq!((answer.status, answer.outcome()), (202, "spooled"), "{}", answer.text);
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "spooled"),
+        "{}",
+        answer.text
+    );
     assert_eq!(answer.headers["hookgate-delivery-id"], answer.id());
 }
 
@@ -152,13 +193,28 @@ pub(super) fn assert_spooled(answer: &Answer) {
 /// `sent` lists the delivery ids and whether the response said `spooled`.
 pub(crate) fn ran_as_sent(runs: &mut Runs, sent: &[Vec<(String, bool)>]) {
     let ran: Vec<String> = std::iter::from_fn(|| runs.another()).collect();
-    assert_eq!(ran.len(), sent.iter().map(Vec::len).sum::<usize>(), "each ran once");
-    let spooled = sent.iter().flatten().filter(|(_, spooled)| *spooled).count();
-    assert!((1..ran.len()).contains(&spooled), "{spooled} of {} went through the log", ran.len());
+    assert_eq!(
+        ran.len(),
+        sent.iter().map(Vec::len).sum::<usize>(),
+        "each ran once"
+    );
+    let spooled = sent
+        .iter()
+        .flatten()
+        .filter(|(_, spooled)| *spooled)
+        .count();
+    assert!(
+        (1..ran.len()).contains(&spooled),
+        "{spooled} of {} went through the log",
+        ran.len()
+    );
     for (key, sent) in sent.iter().enumerate() {
         let sent: Vec<&String> = sent.iter().map(|(id, _)| id).collect();
         let ran: Vec<&String> = ran.iter().filter(|id| sent.contains(id)).collect();
-        assert_eq!(ran, sent, "key {key} ran as it was sent, under the ids it was answered with");
+        assert_eq!(
+            ran, sent,
+            "key {key} ran as it was sent, under the ids it was answered with"
+        );
     }
 }
 
@@ -177,7 +233,11 @@ async fn once_the_database_is_known_to_be_away_nobody_waits_to_find_out_again() 
     // The first request had to wait before the gateway detected the outage. Later requests must be spooled without that
     // wait, even for a source that has no entries in the intake log yet.
     assert_spooled(&Signed::github("1", "push", "{}").send(to).await);
-    assert!(began.elapsed() < found_out / 2, "{:?} after {found_out:?}", began.elapsed());
+    assert!(
+        began.elapsed() < found_out / 2,
+        "{:?} after {found_out:?}",
+        began.elapsed()
+    );
     gateway.shutdown().await;
 }
 
@@ -187,8 +247,13 @@ pub(super) struct SmallDisk<'f>(&'f Path);
 impl<'f> SmallDisk<'f> {
     /// Mounts a 3 MiB tmpfs at `folder`. Returns `None` if mounting fails, as it does without root privileges.
     pub(super) fn at(folder: &'f Path) -> Option<Self> {
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=3m", "tmpfs"]).arg(folder).output();
-        mounted.is_ok_and(|done| done.status.success()).then_some(Self(folder))
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=3m", "tmpfs"])
+            .arg(folder)
+            .output();
+        mounted
+            .is_ok_and(|done| done.status.success())
+            .then_some(Self(folder))
     }
 }
 
@@ -209,7 +274,8 @@ async fn a_full_disk_is_503_and_keeps_nobody_from_emptying_the_log() {
     let gateway = site.start("", Vec::new()).await;
     let to = gateway.ingest_addr().expect("an address");
     let large = |n: i64| {
-        let body = serde_json::json!({"id": format!("evt_{n}"), "type": "big", "pad": "x".repeat(30_000)});
+        let body =
+            serde_json::json!({"id": format!("evt_{n}"), "type": "big", "pad": "x".repeat(30_000)});
         Signed::stripe(body.to_string())
     };
     site.proxy.cut();
@@ -220,13 +286,23 @@ async fn a_full_disk_is_503_and_keeps_nobody_from_emptying_the_log() {
     assert!((10..100).contains(&spooled), "{spooled} of 30 kB on 3 MB");
 
     site.proxy.open();
-    eventually("all of it is recorded", true, async || count(&site.pool, "deliveries").await >= spooled).await;
+    eventually("all of it is recorded", true, async || {
+        count(&site.pool, "deliveries").await >= spooled
+    })
+    .await;
     eventually("the log is left", "unhandled".to_owned(), async || {
-        large(1000).send(to).await.outcome().replace("duplicate", "unhandled")
+        large(1000)
+            .send(to)
+            .await
+            .outcome()
+            .replace("duplicate", "unhandled")
     })
     .await;
     site.proxy.cut();
-    eventually("it takes requests again", 202, async || large(1001).send(to).await.status).await;
+    eventually("it takes requests again", 202, async || {
+        large(1001).send(to).await.status
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -235,8 +311,16 @@ async fn two_gateways_share_no_log() {
     let site = Site::new().await;
     let gateway = site.start("", Vec::new()).await;
     let second = config(&site.through, &site.settings(""));
-    let error = gateway_builder().config(second).start().await.expect_err("it is in use").to_string();
-    assert!(error.contains("another process uses it") && error.contains("intake.folder"), "{error}");
+    let error = gateway_builder()
+        .config(second)
+        .start()
+        .await
+        .expect_err("it is in use")
+        .to_string();
+    assert!(
+        error.contains("another process uses it") && error.contains("intake.folder"),
+        "{error}"
+    );
     gateway.shutdown().await;
 }
 
@@ -245,29 +329,44 @@ async fn a_source_whose_provider_never_sends_again_is_a_reason_for_the_log() {
     let site = Site::new().await;
     let warned = |settings: &str| {
         let found = config(&site.database, settings).contradictions();
-        found.iter().any(|problem| problem.severity == Severity::Warning && problem.sentence.contains("`intake.log`"))
+        found.iter().any(|problem| {
+            problem.severity == Severity::Warning && problem.sentence.contains("`intake.log`")
+        })
     };
     assert!(warned(""));
     assert!(!warned(&site.settings("")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and_is_not_the_latest() {
+async fn what_comes_late_from_a_gateway_that_was_cut_off_is_told_by_its_time_and_is_not_the_latest()
+{
     let site = Site::new().await;
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("newest").order(Order::Latest));
     let near = start(&site.database, "", vec![handler]).await;
     let cut_off = start_receiving(&site.through, &site.settings("")).await;
     site.proxy.cut();
-    let old = event("in_1", 1).send(cut_off.ingest_addr().expect("an address")).await;
+    let old = event("in_1", 1)
+        .send(cut_off.ingest_addr().expect("an address"))
+        .await;
     assert_spooled(&old);
-    let new = event("in_1", 2).send(near.ingest_addr().expect("an address")).await;
+    let new = event("in_1", 2)
+        .send(near.ingest_addr().expect("an address"))
+        .await;
     assert_eq!(runs.next().await, new.id());
 
     site.proxy.open();
     site.all_done(2).await;
-    assert_eq!(runs.another(), None, "the older version came later and is not handled");
+    assert_eq!(
+        runs.another(),
+        None,
+        "the older version came later and is not handled"
+    );
     let late = "deliveries where recorded_at > (select recorded_at from hookgate.deliveries order by id desc limit 1)";
-    assert_eq!(count(&site.pool, late).await, 1, "the first by its id was recorded last");
+    assert_eq!(
+        count(&site.pool, late).await,
+        1,
+        "the first by its id was recorded last"
+    );
     near.shutdown().await;
     cut_off.shutdown().await;
 }
@@ -288,14 +387,23 @@ pub(super) async fn replace_in_log(folder: &Path, from: &str, to: &str) {
     // A process that another test is starting holds this one's files, and their locks, for a moment.
     let log = std::sync::OnceLock::new();
     let open = || redb::Database::open(folder.join("intake.redb"));
-    eventually("the log is free", true, async || open().is_ok_and(|opened| log.set(opened).is_ok())).await;
+    eventually("the log is free", true, async || {
+        open().is_ok_and(|opened| log.set(opened).is_ok())
+    })
+    .await;
     let log = log.get().expect("the log");
     let tx = log.begin_write().expect("begin");
     {
         let mut table = tx.open_table(BYTES).expect("its entries");
-        let (position, entry) =
-            table.pop_first().expect("read").map(|(at, entry)| (at.value(), entry.value().to_vec())).expect("one");
-        let at = entry.windows(from.len()).position(|text| text == from.as_bytes()).expect("its id");
+        let (position, entry) = table
+            .pop_first()
+            .expect("read")
+            .map(|(at, entry)| (at.value(), entry.value().to_vec()))
+            .expect("one");
+        let at = entry
+            .windows(from.len())
+            .position(|text| text == from.as_bytes())
+            .expect("its id");
         let changed = [&entry[..at], to.as_bytes(), &entry[at + from.len()..]].concat();
         table.insert(position, changed.as_slice()).expect("write");
     }

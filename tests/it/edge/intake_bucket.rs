@@ -18,7 +18,9 @@ use crate::support::s3::{Action, Fault, Quirk};
 use crate::support::witness::witness;
 
 pub(super) async fn send(gateway: &Running, key: &str, n: i64) -> Answer {
-    event(key, n).send(gateway.ingest_addr().expect("an address")).await
+    event(key, n)
+        .send(gateway.ingest_addr().expect("an address"))
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,7 +29,10 @@ async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_
     const KEYS: usize = 4;
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
-    let gateways = [site.start("", vec![handler]).await, site.start("", Vec::new()).await];
+    let gateways = [
+        site.start("", vec![handler]).await,
+        site.start("", Vec::new()).await,
+    ];
     site.proxy.cut();
 
     let sent = join_all((0..KEYS).map(async |key| {
@@ -42,7 +47,11 @@ async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_
                 site.proxy.open();
             }
             let answer = send(&gateways[(key + n) % 2], &format!("in_{key}"), n as i64).await;
-            assert_eq!(answer.status, 202, "event {n} of key {key}: {}", answer.text);
+            assert_eq!(
+                answer.status, 202,
+                "event {n} of key {key}: {}",
+                answer.text
+            );
             let is_spooled = answer.outcome() == "spooled";
             direct += usize::from(!is_spooled);
             sent.push((answer.id().to_owned(), is_spooled));
@@ -50,7 +59,8 @@ async fn gateways_that_take_a_keys_events_in_turn_keep_their_order_until_direct_
         sent
     }))
     .await;
-    site.all_done(sent.iter().map(Vec::len).sum::<usize>() as i64).await;
+    site.all_done(sent.iter().map(Vec::len).sum::<usize>() as i64)
+        .await;
 
     ran_as_sent(&mut runs, &sent);
     assert_eq!(count(&site.pool, "attempts where out_of_order").await, 0);
@@ -71,7 +81,8 @@ async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_orde
     site.all_done(1).await;
 
     // Slow reads keep each object in the bucket until well after its request was acknowledged.
-    site.s3().fault(|request| (request.action == Action::Get).then_some(Fault::Delay(millis(600))));
+    site.s3()
+        .fault(|request| (request.action == Action::Get).then_some(Fault::Delay(millis(600))));
     for (n, gateway) in (1..).zip([&cut_off, &near, &cut_off, &near]) {
         let answer = send(gateway, "in_1", n).await;
         sent.push((answer.id().to_owned(), answer.outcome() == "spooled"));
@@ -90,7 +101,14 @@ async fn a_gateway_that_is_cut_off_from_the_database_keeps_its_place_in_the_orde
 async fn a_bucket_that_is_slow_to_store_is_not_passed_by() {
     let site = Site::with(Log::Bucket).await;
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
-    let gateway = site.start_on(&site.through, "", &[("HOOKGATE__RECORDER__TIMEOUT", "20s")], vec![handler]).await;
+    let gateway = site
+        .start_on(
+            &site.through,
+            "",
+            &[("HOOKGATE__RECORDER__TIMEOUT", "20s")],
+            vec![handler],
+        )
+        .await;
     site.proxy.cut();
     let first = send(&gateway, "in_1", 1).await;
     let readable = CancellationToken::new();
@@ -104,7 +122,10 @@ async fn a_bucket_that_is_slow_to_store_is_not_passed_by() {
     let second = send(&gateway, "in_1", 2).await;
     assert_spooled(&second);
     readable.cancel();
-    assert_eq!([runs.next().await, runs.next().await], [first.id(), second.id()]);
+    assert_eq!(
+        [runs.next().await, runs.next().await],
+        [first.id(), second.id()]
+    );
     gateway.shutdown().await;
 }
 
@@ -134,7 +155,10 @@ async fn a_request_is_refused_only_if_the_bucket_and_the_database_are_both_away(
 
     site.proxy.cut();
     let refused = send_next().await;
-    assert_eq!((refused.status, refused.headers.contains_key("retry-after")), (503, true));
+    assert_eq!(
+        (refused.status, refused.headers.contains_key("retry-after")),
+        (503, true)
+    );
     site.s3().resume();
     let spooled = send_next().await;
     assert_spooled(&spooled);
@@ -145,7 +169,10 @@ async fn a_request_is_refused_only_if_the_bucket_and_the_database_are_both_away(
     eventually("requests are taken", 202, async || send_next().await.status).await;
     site.s3().resume();
     let here = format!("deliveries where id = '{}'", spooled.id());
-    eventually("the request is recorded", 1, async || count(&site.pool, &here).await).await;
+    eventually("the request is recorded", 1, async || {
+        count(&site.pool, &here).await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -153,7 +180,8 @@ async fn a_request_is_refused_only_if_the_bucket_and_the_database_are_both_away(
 async fn an_object_whose_write_was_not_confirmed_makes_the_retry_a_duplicate() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;
-    site.s3().fault(|request| (request.action == Action::Put).then_some(Fault::LoseAnswer));
+    site.s3()
+        .fault(|request| (request.action == Action::Put).then_some(Fault::LoseAnswer));
     site.proxy.cut();
     assert_eq!(send(&gateway, "in_1", 1).await.status, 503);
     site.s3().heal();
@@ -162,17 +190,31 @@ async fn an_object_whose_write_was_not_confirmed_makes_the_retry_a_duplicate() {
 
     site.proxy.open();
     site.bucket_empties().await;
-    assert_eq!((count(&site.pool, "deliveries").await, count(&site.pool, "copies").await), (1, 1));
+    assert_eq!(
+        (
+            count(&site.pool, "deliveries").await,
+            count(&site.pool, "copies").await
+        ),
+        (1, 1)
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_write_that_hangs_refuses_no_request() {
     let site = Site::with(Log::Bucket).await;
-    let gateway = site.start_on(&site.through, "", &[("HOOKGATE__RECORDER__TIMEOUT", "20s")], Vec::new()).await;
+    let gateway = site
+        .start_on(
+            &site.through,
+            "",
+            &[("HOOKGATE__RECORDER__TIMEOUT", "20s")],
+            Vec::new(),
+        )
+        .await;
     let mut hang = Some(Fault::Hang);
-    site.s3()
-        .fault(move |request| hang.take_if(|_| request.action == Action::Put && request.name.contains("/waiting/")));
+    site.s3().fault(move |request| {
+        hang.take_if(|_| request.action == Action::Put && request.name.contains("/waiting/"))
+    });
     site.proxy.cut();
     assert_spooled(&send(&gateway, "in_1", 1).await);
     site.proxy.open();
@@ -183,12 +225,20 @@ async fn one_write_that_hangs_refuses_no_request() {
 #[ignore = "system: waits through an outage"]
 async fn requests_that_wait_together_share_objects_which_any_gateway_counts() {
     let site = Site::with(Log::Bucket).await;
-    let gateways = [site.start("", Vec::new()).await, site.start("", Vec::new()).await];
+    let gateways = [
+        site.start("", Vec::new()).await,
+        site.start("", Vec::new()).await,
+    ];
     site.proxy.cut();
-    join_all((0..40).map(|n| send(&gateways[0], "in_1", n))).await.iter().for_each(assert_spooled);
+    join_all((0..40).map(|n| send(&gateways[0], "in_1", n)))
+        .await
+        .iter()
+        .for_each(assert_spooled);
     assert!(site.waiting().len() < 40);
-    eventually("the other counts them", json!(40), async || get(&gateways[1], "intake").await["deliveries"].clone())
-        .await;
+    eventually("the other counts them", json!(40), async || {
+        get(&gateways[1], "intake").await["deliveries"].clone()
+    })
+    .await;
     site.proxy.open();
     site.all_done(40).await;
     join_all(gateways.map(Running::shutdown)).await;
@@ -199,7 +249,9 @@ async fn requests_that_wait_together_share_objects_which_any_gateway_counts() {
 async fn an_object_that_cannot_be_deleted_holds_up_nothing_and_goes_later() {
     let site = Site::with(Log::Bucket).await;
     let gateway = site.start("", Vec::new()).await;
-    site.s3().fault(|request| (request.action == Action::Delete).then_some(Fault::Refuse(403, "AccessDenied")));
+    site.s3().fault(|request| {
+        (request.action == Action::Delete).then_some(Fault::Refuse(403, "AccessDenied"))
+    });
     for n in 1..=2 {
         site.proxy.cut();
         assert_spooled(&send(&gateway, "in_1", n).await);
@@ -216,14 +268,25 @@ async fn an_object_that_cannot_be_deleted_holds_up_nothing_and_goes_later() {
 #[ignore = "system: needs PgBouncer"]
 async fn a_gateway_behind_a_pooler_empties_the_bucket_and_keeps_no_lock() {
     let site = Site::with(Log::Bucket).await;
-    let Some(pooler) = pgbouncer::before(&site.database) else { return };
+    let Some(pooler) = pgbouncer::before(&site.database) else {
+        return;
+    };
     site.left_in_log().await;
-    let pooled = [("HOOKGATE__DATABASE__POOLER", "true"), ("HOOKGATE__DATABASE__LISTEN", "false")];
+    let pooled = [
+        ("HOOKGATE__DATABASE__POOLER", "true"),
+        ("HOOKGATE__DATABASE__LISTEN", "false"),
+    ];
     let gateway = site.start_on(&pooler, "", &pooled, Vec::new()).await;
     site.all_done(1).await;
     site.bucket_empties().await;
     let free = "select pg_try_advisory_xact_lock(hashtext('hookgate.intake'))";
-    eventually("the lock is free", true, async || sqlx::query_scalar(free).fetch_one(&site.pool).await.unwrap()).await;
+    eventually("the lock is free", true, async || {
+        sqlx::query_scalar(free)
+            .fetch_one(&site.pool)
+            .await
+            .unwrap()
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -231,9 +294,14 @@ async fn a_gateway_behind_a_pooler_empties_the_bucket_and_keeps_no_lock() {
 async fn a_lasting_fault_of_the_bucket_stops_the_start_and_its_absence_does_not() {
     let site = Site::with(Log::Bucket).await;
     site.s3().quirk(Quirk::Versioning);
-    let starting = gateway_builder().settings(site.loaded(&site.database, "", &[])).start();
+    let starting = gateway_builder()
+        .settings(site.loaded(&site.database, "", &[]))
+        .start();
     let error = starting.await.expect_err("versioning is on").to_string();
-    assert!(error.contains("s3://hooks/intake") && error.contains("versioning"), "{error}");
+    assert!(
+        error.contains("s3://hooks/intake") && error.contains("versioning"),
+        "{error}"
+    );
 
     site.s3().heal();
     site.s3().stop();

@@ -18,7 +18,9 @@ const EVENTS: i64 = 5;
 
 /// Starts a process that only receives, and has it spool [`EVENTS`] events. Returns it with their ids, sorted.
 async fn spooler(site: &Site) -> (Child, Vec<String>) {
-    let to: SocketAddr = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port");
+    let to: SocketAddr = TcpListener::bind("127.0.0.1:0")
+        .and_then(|free| free.local_addr())
+        .expect("a free port");
     let file = format!(
         "[server]\ningest = '{to}'\noperator = '127.0.0.1:0'\n[database]\nurl = {{ env = 'DATABASE_URL' }}\n\
          [source.stripe]\nprovider = 'stripe'\nsecrets = [{{ env = 'STRIPE' }}]\n\
@@ -27,10 +29,25 @@ async fn spooler(site: &Site) -> (Child, Vec<String>) {
     );
     std::fs::write(site.folder.join("hookgate.toml"), file).expect("write the configuration");
     let mut serve = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    serve.args(["serve", "--roles", "ingest"]).current_dir(&site.folder).env_clear();
-    serve.envs([("DATABASE_URL", &*site.through.url()), ("STRIPE", STRIPE_SECRET), ("KEY", SEALING_KEY)]);
-    let process = serve.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("it starts");
-    eventually("it listens", true, async || client().get(format!("http://{to}/")).send().await.is_ok()).await;
+    serve
+        .args(["serve", "--roles", "ingest"])
+        .current_dir(&site.folder)
+        .env_clear();
+    serve.envs([
+        ("DATABASE_URL", &*site.through.url()),
+        ("STRIPE", STRIPE_SECRET),
+        ("KEY", SEALING_KEY),
+    ]);
+    let process = serve
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("it starts");
+    eventually("it listens", true, async || {
+        client().get(format!("http://{to}/")).send().await.is_ok()
+    })
+    .await;
 
     site.proxy.cut();
     let mut ids = Vec::new();
@@ -57,27 +74,50 @@ async fn another_gateway_runs_each_event_once(end: End) {
     let (mut process, ids) = spooler(&site).await;
     let mut holding = site.pool.begin().await.expect("a transaction");
     if end == End::KilledBetweenCommitAndDelete {
-        let is_it = |request: &Request| request.action == Action::Delete && request.name.contains("/waiting/");
-        site.s3().fault(move |request| is_it(request).then_some(Fault::Hang));
+        let is_it = |request: &Request| {
+            request.action == Action::Delete && request.name.contains("/waiting/")
+        };
+        site.s3()
+            .fault(move |request| is_it(request).then_some(Fault::Hang));
         site.proxy.open();
-        eventually("it is at that step", true, async || site.s3().requests().iter().any(is_it)).await;
+        eventually("it is at that step", true, async || {
+            site.s3().requests().iter().any(is_it)
+        })
+        .await;
     } else if end == End::FrozenDuringItsTurn {
-        sqlx::query("lock table hookgate.deliveries in share mode").execute(&mut *holding).await.expect("locked");
+        sqlx::query("lock table hookgate.deliveries in share mode")
+            .execute(&mut *holding)
+            .await
+            .expect("locked");
         site.proxy.open();
         let is_free = "select pg_try_advisory_xact_lock(hashtext('hookgate.intake'))";
-        let is_free = async || sqlx::query_scalar(is_free).fetch_one(&site.pool).await.expect("an answer");
+        let is_free = async || {
+            sqlx::query_scalar(is_free)
+                .fetch_one(&site.pool)
+                .await
+                .expect("an answer")
+        };
         eventually("it has the turn", false, is_free).await;
     }
     if end == End::FrozenDuringItsTurn {
-        let pid = process.id().and_then(|id| Pid::from_raw(id as i32)).expect("it runs");
+        let pid = process
+            .id()
+            .and_then(|id| Pid::from_raw(id as i32))
+            .expect("it runs");
         kill_process(pid, Signal::STOP).expect("freeze it");
     } else {
         process.kill().await.expect("kill it");
     }
-    let left: Vec<_> =
-        std::fs::read_dir(&site.folder).expect("its folder").flatten().map(|it| it.file_name()).collect();
+    let left: Vec<_> = std::fs::read_dir(&site.folder)
+        .expect("its folder")
+        .flatten()
+        .map(|it| it.file_name())
+        .collect();
     assert_eq!(left, ["hookgate.toml"], "it keeps nothing on its disk");
-    assert_eq!(count(&site.pool, "deliveries").await > 0, end == End::KilledBetweenCommitAndDelete);
+    assert_eq!(
+        count(&site.pool, "deliveries").await > 0,
+        end == End::KilledBetweenCommitAndDelete
+    );
     holding.rollback().await.expect("unlocked");
     site.s3().heal();
 

@@ -19,12 +19,20 @@ async fn direct_writes_resume_everywhere_before_anything_is_deleted_and_without_
     let site = Site::with(Log::Bucket).await;
     let (handler, _runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
     let reader = site.start("", vec![handler]).await;
-    let blind =
-        site.start_on(&site.through, "", &[("HOOKGATE__S3__ACCESS_KEY_ID", "test-key-blind")], Vec::new()).await;
+    let blind = site
+        .start_on(
+            &site.through,
+            "",
+            &[("HOOKGATE__S3__ACCESS_KEY_ID", "test-key-blind")],
+            Vec::new(),
+        )
+        .await;
     site.s3().fault(|request| match request.action {
         _ if !request.name.contains("/waiting/") => None,
         Action::Delete => Some(Fault::Hang),
-        Action::Get if request.key_id.ends_with("blind") => Some(Fault::Refuse(403, "AccessDenied")),
+        Action::Get if request.key_id.ends_with("blind") => {
+            Some(Fault::Refuse(403, "AccessDenied"))
+        }
         _ => None,
     });
     site.proxy.cut();
@@ -52,11 +60,24 @@ async fn one_ordered_request_causes_one_listing() {
     let site = Site::with(Log::Bucket).await;
     let (handler, _runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
     let gateway = site.start("", vec![handler]).await;
-    let listings = || site.s3().requests().iter().filter(|it| it.name == "intake/waiting/").count();
+    let listings = || {
+        site.s3()
+            .requests()
+            .iter()
+            .filter(|it| it.name == "intake/waiting/")
+            .count()
+    };
     let (before, began) = (listings(), Instant::now());
     send(&gateway, "in_1", 1).await;
     // Besides that one, there is one every two seconds and a survey now and then.
-    eventually("the bucket is listed", true, async || listings() >= before + 5).await;
-    assert!(began.elapsed().as_secs() >= 2, "five listings in {:?}", began.elapsed());
+    eventually("the bucket is listed", true, async || {
+        listings() >= before + 5
+    })
+    .await;
+    assert!(
+        began.elapsed().as_secs() >= 2,
+        "five listings in {:?}",
+        began.elapsed()
+    );
     gateway.shutdown().await;
 }

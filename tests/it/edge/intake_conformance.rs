@@ -68,7 +68,11 @@ async fn an_outage_costs_no_event_and_no_order(log: Log) {
                 _ => {}
             }
             let answer = event(&format!("in_{key}"), n).send(to).await;
-            assert_eq!(answer.status, 202, "event {n} of key {key}: {}", answer.text);
+            assert_eq!(
+                answer.status, 202,
+                "event {n} of key {key}: {}",
+                answer.text
+            );
             sent.push((answer.id().to_owned(), answer.outcome() == "spooled"));
         }
         sent
@@ -86,7 +90,9 @@ async fn what_a_gateway_leaves_in_its_log_its_next_start_records(log: Log) {
     site.the_next_start_records(id).await;
 }
 
-async fn of_two_bodies_under_one_id_that_wait_the_first_counts_and_the_other_is_the_conflict(log: Log) {
+async fn of_two_bodies_under_one_id_that_wait_the_first_counts_and_the_other_is_the_conflict(
+    log: Log,
+) {
     const IDS: i64 = 8;
     let site = Site::with(log).await;
     let gateway = site.start("", Vec::new()).await;
@@ -94,13 +100,18 @@ async fn of_two_bodies_under_one_id_that_wait_the_first_counts_and_the_other_is_
     site.proxy.cut();
     for body in ["first", "second"] {
         join_all((0..IDS).map(async |id| {
-            let event = format!(r#"{{"id":"evt_{id}","type":"invoice.paid","data":{{"object":{{"id":"{body}"}}}}}}"#);
+            let event = format!(
+                r#"{{"id":"evt_{id}","type":"invoice.paid","data":{{"object":{{"id":"{body}"}}}}}}"#
+            );
             assert_spooled(&Signed::stripe(event).send(to).await);
         }))
         .await;
     }
     site.proxy.open();
-    eventually("all is recorded", 2 * IDS, async || count(&site.pool, "deliveries").await).await;
+    eventually("all is recorded", 2 * IDS, async || {
+        count(&site.pool, "deliveries").await
+    })
+    .await;
     let first = "deliveries where conflict_with is null and ordering_key = 'first'";
     assert_eq!(count(&site.pool, first).await, IDS);
     gateway.shutdown().await;
@@ -116,10 +127,18 @@ async fn an_object_that_returns_to_an_earlier_state_during_an_outage_loses_no_ev
     site.proxy.cut();
     for status in ["open", "open", "pending", "open", "open"] {
         let ticket = json!({"id": "4711", "status": status}).to_string();
-        assert_spooled(&Signed::github("unused", "issues", ticket).to("desk").send(to).await);
+        assert_spooled(
+            &Signed::github("unused", "issues", ticket)
+                .to("desk")
+                .send(to)
+                .await,
+        );
     }
     site.proxy.open();
-    eventually("both retries are noted", true, async || acts(&site.pool).await.len() >= 2).await;
+    eventually("both retries are noted", true, async || {
+        acts(&site.pool).await.len() >= 2
+    })
+    .await;
     assert_eq!(count(&site.pool, "deliveries").await, 3);
     gateway.shutdown().await;
 }
@@ -132,15 +151,24 @@ async fn what_comes_again_while_it_waits_is_a_copy_all_the_same(log: Log) {
     assert_eq!(event("in_0", 0).send(to).await.outcome(), "accepted");
     site.proxy.cut();
     let first = event("in_1", 1).send(to).await;
-    for answer in [&first, &event("in_1", 1).send(to).await, &event("in_0", 0).send(to).await] {
+    for answer in [
+        &first,
+        &event("in_1", 1).send(to).await,
+        &event("in_0", 0).send(to).await,
+    ] {
         assert_spooled(answer);
     }
-    let other = Signed::stripe(r#"{"id":"evt_in_1_1","type":"invoice.paid","data":{"object":{"id":"another body"}}}"#);
+    let other = Signed::stripe(
+        r#"{"id":"evt_in_1_1","type":"invoice.paid","data":{"object":{"id":"another body"}}}"#,
+    );
     assert_spooled(&other.send(to).await);
 
     site.proxy.open();
     site.all_done(3).await;
-    eventually("both copies are noted", 2, async || acts(&site.pool).await.len()).await;
+    eventually("both copies are noted", 2, async || {
+        acts(&site.pool).await.len()
+    })
+    .await;
     eventually("the other body is a conflict", 1, async || {
         count(&site.pool, "deliveries where conflict_with is not null").await
     })
@@ -168,27 +196,41 @@ async fn what_the_database_never_takes_is_set_aside_and_tried_again_at_the_next_
         assert_spooled(&event("in_1", n).send(to).await);
     }
     site.proxy.open();
-    eventually("the others are recorded", 4, async || count(&site.pool, "deliveries").await).await;
+    eventually("the others are recorded", 4, async || {
+        count(&site.pool, "deliveries").await
+    })
+    .await;
     eventually("nothing is held up", "accepted".to_owned(), async || {
-        event("in_1", 6).send(to).await.outcome().replace("duplicate", "accepted").replace("unhandled", "accepted")
+        event("in_1", 6)
+            .send(to)
+            .await
+            .outcome()
+            .replace("duplicate", "accepted")
+            .replace("unhandled", "accepted")
     })
     .await;
     gateway.shutdown().await;
 
     execute(&site.pool, "drop trigger poison on hookgate.deliveries").await;
     let gateway = site.start("", Vec::new()).await;
-    eventually("it is recorded after all", 1, async || count(&site.pool, "deliveries where version = 3").await).await;
+    eventually("it is recorded after all", 1, async || {
+        count(&site.pool, "deliveries where version = 3").await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
 async fn a_full_log_is_503_and_keeps_what_it_has(log: Log) {
     let site = Site::with(log).await;
     let small_bodies = [("HOOKGATE__SERVER__MAX_BODY", "16kB")];
-    let gateway = site.start_on(&site.through, "size = '64kB'", &small_bodies, Vec::new()).await;
+    let gateway = site
+        .start_on(&site.through, "size = '64kB'", &small_bodies, Vec::new())
+        .await;
     let to = gateway.ingest_addr().expect("an address");
     site.proxy.cut();
     let large = |n: i64| {
-        let body = serde_json::json!({"id": format!("evt_{n}"), "type": "big", "pad": "x".repeat(10_000)});
+        let body =
+            serde_json::json!({"id": format!("evt_{n}"), "type": "big", "pad": "x".repeat(10_000)});
         Signed::stripe(body.to_string())
     };
     let mut spooled = 0;
@@ -205,8 +247,14 @@ async fn a_full_log_is_503_and_keeps_what_it_has(log: Log) {
     assert_eq!(spooled, 6, "64 kB of them");
 
     site.proxy.open();
-    eventually("all of it is recorded", spooled, async || count(&site.pool, "deliveries").await).await;
-    eventually("and there is room again", 202, async || large(99).send(to).await.status).await;
+    eventually("all of it is recorded", spooled, async || {
+        count(&site.pool, "deliveries").await
+    })
+    .await;
+    eventually("and there is room again", 202, async || {
+        large(99).send(to).await.status
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -217,7 +265,9 @@ async fn who_asks_for_an_answer_is_told_to_ask_again(log: Log) {
     let to = gateway.ingest_addr().expect("an address");
     site.proxy.cut();
     assert_spooled(&event("in_1", 1).send(to).await);
-    let asked = Signed::standard("msg_1", r#"{"type":"ask"}"#).send(to).await;
+    let asked = Signed::standard("msg_1", r#"{"type":"ask"}"#)
+        .send(to)
+        .await;
     assert_eq!(asked.status, 503, "{}", asked.text);
     gateway.shutdown().await;
 }
@@ -236,7 +286,10 @@ async fn a_database_that_is_too_slow_for_many_at_once_gets_a_few(log: Log) {
     site.proxy.cut();
     join_all((0..30).map(async |n| assert_spooled(&event("in_1", n).send(to).await))).await;
     site.proxy.open();
-    eventually("all are recorded", 30, async || count(&site.pool, "deliveries").await).await;
+    eventually("all are recorded", 30, async || {
+        count(&site.pool, "deliveries").await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -253,21 +306,36 @@ async fn a_write_that_was_given_up_and_commits_after_all_doubles_nothing(log: Lo
     assert_spooled(&answer);
     site.proxy.open();
     assert_eq!(runs.next().await, answer.id());
-    eventually("the log is empty", json!(0), async || get(&gateway, "intake").await["deliveries"].clone()).await;
+    eventually("the log is empty", json!(0), async || {
+        get(&gateway, "intake").await["deliveries"].clone()
+    })
+    .await;
     site.all_done(2).await;
-    assert_eq!((runs.another(), count(&site.pool, "copies").await), (None, 0));
+    assert_eq!(
+        (runs.another(), count(&site.pool, "copies").await),
+        (None, 0)
+    );
     gateway.shutdown().await;
 }
 
 async fn a_burst_that_the_recorder_has_no_place_for_waits_in_the_log_if_that_is_wanted(log: Log) {
     let site = Site::with(log).await;
-    let narrow = ["QUEUE", "BATCH", "WRITERS"].map(|option| format!("HOOKGATE__RECORDER__{option}"));
+    let narrow =
+        ["QUEUE", "BATCH", "WRITERS"].map(|option| format!("HOOKGATE__RECORDER__{option}"));
     let narrow = narrow.each_ref().map(|option| (option.as_str(), "1"));
-    let gateway = site.start_on(&site.through, "overload = true", &narrow, Vec::new()).await;
+    let gateway = site
+        .start_on(&site.through, "overload = true", &narrow, Vec::new())
+        .await;
     let to = gateway.ingest_addr().expect("an address");
     let answers = join_all((0..30).map(async |n| event("in_1", n).send(to).await)).await;
-    assert!(answers.iter().all(|answer| answer.status == 202), "{answers:?}");
-    assert!(answers.iter().any(|answer| answer.outcome() == "spooled"), "there was no burst");
+    assert!(
+        answers.iter().all(|answer| answer.status == 202),
+        "{answers:?}"
+    );
+    assert!(
+        answers.iter().any(|answer| answer.outcome() == "spooled"),
+        "there was no burst"
+    );
     site.all_done(30).await;
     gateway.shutdown().await;
 }
@@ -275,23 +343,52 @@ async fn a_burst_that_the_recorder_has_no_place_for_waits_in_the_log_if_that_is_
 async fn a_batch_of_events_and_an_event_by_get_come_out_whole(log: Log) {
     let site = Site::with(log).await;
     let source = |name, provider| {
-        format!("[source.{name}]\nprovider = '{provider}'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n")
+        format!(
+            "[source.{name}]\nprovider = '{provider}'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
+        )
     };
     let (handler, mut runs) = witness(on("gocardless", &["*"]).name("each"));
-    let gateway = site.start(&(source("gocardless", "gocardless") + &source("gitea", "gitea")), vec![handler]).await;
+    let gateway = site
+        .start(
+            &(source("gocardless", "gocardless") + &source("gitea", "gitea")),
+            vec![handler],
+        )
+        .await;
     let to = gateway.ingest_addr().expect("an address");
     site.proxy.cut();
-    let events = [1, 2, 3].map(|n| json!({"id": format!("EV{n}"), "resource_type": "payments", "action": "paid"}));
-    let batch = Signed::gocardless(json!({ "events": events }).to_string()).send(to).await;
-    let mac = Hmac::<Sha256>::new_from_slice(GITHUB_SECRET.as_bytes()).unwrap().chain_update("{}");
+    let events = [1, 2, 3]
+        .map(|n| json!({"id": format!("EV{n}"), "resource_type": "payments", "action": "paid"}));
+    let batch = Signed::gocardless(json!({ "events": events }).to_string())
+        .send(to)
+        .await;
+    let mac = Hmac::<Sha256>::new_from_slice(GITHUB_SECRET.as_bytes())
+        .unwrap()
+        .chain_update("{}");
     let by_get = client().get(format!("http://{to}/in/gitea?payload=%7B%7D"));
-    let by_get = by_get.header("x-gitea-signature", hex::encode(mac.finalize().into_bytes())).send().await.unwrap();
-    assert!(batch.status < 300 && by_get.status().is_success(), "{batch:?} {by_get:?}");
+    let by_get = by_get
+        .header(
+            "x-gitea-signature",
+            hex::encode(mac.finalize().into_bytes()),
+        )
+        .send()
+        .await
+        .unwrap();
+    assert!(
+        batch.status < 300 && by_get.status().is_success(),
+        "{batch:?} {by_get:?}"
+    );
 
     site.proxy.open();
     site.all_done(2).await;
     assert_eq!(std::iter::from_fn(|| runs.another()).count(), 3);
-    assert_eq!(count(&site.pool, "deliveries where method = 'GET' and target = '/in/gitea?payload=%7B%7D'").await, 1);
+    assert_eq!(
+        count(
+            &site.pool,
+            "deliveries where method = 'GET' and target = '/in/gitea?payload=%7B%7D'"
+        )
+        .await,
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -309,17 +406,30 @@ async fn the_largest_body_comes_out_as_it_went_in() {
 
 async fn comes_out_whole(log: Log, size: usize) {
     let site = Site::with(log).await;
-    let gateway = site.start_on(&site.through, "", &[("HOOKGATE__RECORDER__TIMEOUT", "60s")], Vec::new()).await;
+    let gateway = site
+        .start_on(
+            &site.through,
+            "",
+            &[("HOOKGATE__RECORDER__TIMEOUT", "60s")],
+            Vec::new(),
+        )
+        .await;
     site.proxy.cut();
     let request = Signed::github("1", "push", vec![b' '; size]);
-    assert_spooled(&request.send(gateway.ingest_addr().expect("an address")).await);
+    assert_spooled(
+        &request
+            .send(gateway.ingest_addr().expect("an address"))
+            .await,
+    );
     site.proxy.open();
     let recorded = async {
         while count(&site.pool, "deliveries").await == 0 {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20 + size as u64 / 100_000), recorded).await.expect("it is recorded");
+    tokio::time::timeout(Duration::from_secs(20 + size as u64 / 100_000), recorded)
+        .await
+        .expect("it is recorded");
     assert_eq!(deliveries(&site.pool).await[0].sha256, request.sha256());
     gateway.shutdown().await;
 }

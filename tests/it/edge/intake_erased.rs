@@ -18,7 +18,10 @@ async fn what_waited_in_a_log_is_erased_once_it_is_recorded() {
     let site = Site::new().await;
     let id = site.left_in_log().await;
     let operator = start(&site.database, "", Vec::new()).await;
-    assert_eq!(erase(&operator, json!({"filter": {"source": "stripe"}})).await["erased"], 0);
+    assert_eq!(
+        erase(&operator, json!({"filter": {"source": "stripe"}})).await["erased"],
+        0
+    );
     site.the_next_start_records(id).await;
     let erased = format!("deliveries where id = '{id}' and erased_at is not null and body = ''");
     eventually("it is erased", 1, async || count(&site.pool, &erased).await).await;
@@ -32,11 +35,28 @@ async fn an_erasure_that_a_log_restarts_counts_a_held_delivery_once() {
     let id = site.left_in_log().await;
     let operator = start(&site.database, "", Vec::new()).await;
     let to = operator.ingest_addr().expect("an address");
-    assert_eq!(Signed::stripe_event("evt_held", "a.b", "cus_held").send(to).await.status, 202);
-    post(&operator, "legal-holds", json!({"filter": {"ordering_key": "cus_held"}, "reason": "case 12"})).await;
-    assert_eq!(erase(&operator, json!({"filter": {"source": "stripe"}})).await["left_held"], 1);
+    assert_eq!(
+        Signed::stripe_event("evt_held", "a.b", "cus_held")
+            .send(to)
+            .await
+            .status,
+        202
+    );
+    post(
+        &operator,
+        "legal-holds",
+        json!({"filter": {"ordering_key": "cus_held"}, "reason": "case 12"}),
+    )
+    .await;
+    assert_eq!(
+        erase(&operator, json!({"filter": {"source": "stripe"}})).await["left_held"],
+        1
+    );
     site.the_next_start_records(id).await;
-    eventually("it is done", 1, async || count(&site.pool, "erasures where state = 'done' and erased = 1").await).await;
+    eventually("it is done", 1, async || {
+        count(&site.pool, "erasures where state = 'done' and erased = 1").await
+    })
+    .await;
     assert_eq!(count(&site.pool, "erasures where left_held = 1").await, 1);
     operator.shutdown().await;
 }
@@ -54,28 +74,44 @@ async fn what_was_set_aside_goes_at_the_next_start_if_an_erasure_covers_it() {
     )
     .await;
     site.proxy.cut();
-    assert_spooled(&event("in_1", 1).send(gateway.ingest_addr().expect("an address")).await);
+    assert_spooled(
+        &event("in_1", 1)
+            .send(gateway.ingest_addr().expect("an address"))
+            .await,
+    );
     site.proxy.open();
-    eventually("it is set aside", json!(1), async || get(&gateway, "intake").await["set_aside"].clone()).await;
+    eventually("it is set aside", json!(1), async || {
+        get(&gateway, "intake").await["set_aside"].clone()
+    })
+    .await;
     erase(&gateway, json!({"filter": {"source": "stripe"}})).await;
     gateway.shutdown().await;
 
     // Restart the gateway. At startup, it retries the intake log entries that it had set aside.
     let gateway = site.start("", Vec::new()).await;
-    eventually("the log is empty", json!(0), async || get(&gateway, "intake").await["deliveries"].clone()).await;
+    eventually("the log is empty", json!(0), async || {
+        get(&gateway, "intake").await["deliveries"].clone()
+    })
+    .await;
     assert_eq!(get(&gateway, "intake").await["set_aside"], 0);
     gateway.shutdown().await;
     execute(&site.pool, "drop trigger poison on hookgate.deliveries").await;
     let gateway = site.start("", Vec::new()).await;
     assert_eq!(get(&gateway, "intake").await["deliveries"], 0);
     assert_eq!(count(&site.pool, "deliveries").await, 0);
-    assert_eq!(count(&site.pool, "erased_events").await, 1, "so that repair leaves it alone");
+    assert_eq!(
+        count(&site.pool, "erased_events").await,
+        1,
+        "so that repair leaves it alone"
+    );
     gateway.shutdown().await;
 }
 
 /// Whether any file in the folder contains `text`, in a page that is in use or in a free one.
 fn is_in(folder: &Path, text: &str) -> bool {
-    let mut files = fs::read_dir(folder).expect("the folder").filter_map(|file| fs::read(file.ok()?.path()).ok());
+    let mut files = fs::read_dir(folder)
+        .expect("the folder")
+        .filter_map(|file| fs::read(file.ok()?.path()).ok());
     files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
 }
 
@@ -101,7 +137,10 @@ async fn what_was_recorded_is_in_no_file_of_the_log_and_what_was_set_aside_stays
     assert!(is_in(&site.folder, "in_private"));
     site.proxy.open();
     site.all_done(20).await;
-    eventually("no file has them", false, async || is_in(&site.folder, "in_private")).await;
+    eventually("no file has them", false, async || {
+        is_in(&site.folder, "in_private")
+    })
+    .await;
 
     site.proxy.cut();
     assert_spooled(&event("in_later", 1).send(to).await);
@@ -118,7 +157,10 @@ async fn what_was_recorded_is_in_no_file_of_the_log_and_what_was_set_aside_stays
 async fn a_deleted_tenants_request_is_erased_when_it_leaves_the_log() {
     let site = Site::new().await;
     let gateway = site.start(SHOP, Vec::new()).await;
-    let customers = [Customer::of(&gateway, "shop.acme").await, Customer::of(&gateway, "shop.globex").await];
+    let customers = [
+        Customer::of(&gateway, "shop.acme").await,
+        Customer::of(&gateway, "shop.globex").await,
+    ];
     for customer in &customers {
         assert_eq!(customer.send(&gateway, "before").await.status, 202);
     }
@@ -128,14 +170,24 @@ async fn a_deleted_tenants_request_is_erased_when_it_leaves_the_log() {
     }
     gateway.shutdown().await;
     let operator = crate::support::endpoints::start(&site.database, SHOP, Vec::new()).await;
-    assert_eq!(post(&operator, "tenants/acme/delete", json!({"erase": true})).await.1["content"]["deliveries"], 1);
-    eventually("it is done", 1, async || count(&site.pool, "erasures where state = 'done'").await).await;
+    assert_eq!(
+        post(&operator, "tenants/acme/delete", json!({"erase": true}))
+            .await
+            .1["content"]["deliveries"],
+        1
+    );
+    eventually("it is done", 1, async || {
+        count(&site.pool, "erasures where state = 'done'").await
+    })
+    .await;
     site.proxy.open();
     let gateway = site.start(SHOP, Vec::new()).await;
-    let of_globex =
-        "deliveries where erased_at is null and source = (select id from hookgate.sources where tenant = 'globex')";
+    let of_globex = "deliveries where erased_at is null and source = (select id from hookgate.sources where tenant = 'globex')";
     let counts = async || {
-        (count(&site.pool, "deliveries where erased_at is not null").await, count(&site.pool, of_globex).await)
+        (
+            count(&site.pool, "deliveries where erased_at is not null").await,
+            count(&site.pool, of_globex).await,
+        )
     };
     eventually("only the tenant's are erased", (2, 2), counts).await;
     futures_util::future::join_all([operator, gateway].map(hookgate::Running::shutdown)).await;

@@ -26,7 +26,12 @@ impl Site {
     async fn new() -> Self {
         let (database, pool) = database_with_ledger().await;
         let (proxy, through) = Proxy::before(&database).await;
-        Self { pool, proxy, through, folder: fresh_folder() }
+        Self {
+            pool,
+            proxy,
+            through,
+            folder: fresh_folder(),
+        }
     }
 
     fn start(&self) -> Ledger {
@@ -38,7 +43,11 @@ impl Site {
             // Raise the crash limit, so that the repeated kills don't get any job marked dead as `poison`.
             ("HOOKGATE__WORKER__RESCUES", "1000"),
         ];
-        Ledger::start_with(&self.through, r#"["ingest", "worker", "operator"]"#, &settings)
+        Ledger::start_with(
+            &self.through,
+            r#"["ingest", "worker", "operator"]"#,
+            &settings,
+        )
     }
 
     async fn recorded(&self) -> i64 {
@@ -48,10 +57,16 @@ impl Site {
     async fn each_booked_once(&self, payments: &[String]) {
         let payments_recorded = format!(
             "select count(*) from hookgate.deliveries where provider_id in ({})",
-            payments.iter().map(|id| format!("'evt_{id}'")).collect::<Vec<_>>().join(", ")
+            payments
+                .iter()
+                .map(|id| format!("'evt_{id}'"))
+                .collect::<Vec<_>>()
+                .join(", ")
         );
-        eventually("all are recorded", payments.len() as i64, async || number(&self.pool, &payments_recorded).await)
-            .await;
+        eventually("all are recorded", payments.len() as i64, async || {
+            number(&self.pool, &payments_recorded).await
+        })
+        .await;
         eventually("no job is left", 0, async || unfinished(&self.pool).await).await;
         for payment in payments {
             assert_eq!(booked(&self.pool, payment).await, 1, "{payment}");
@@ -76,7 +91,12 @@ async fn spool(to: &Ledger, ids: impl Iterator<Item = String>) -> Vec<String> {
     let mut spooled = Vec::new();
     for id in ids {
         let answer = payment(&id).send(to.ingest()).await;
-        assert_eq!((answer.status, answer.outcome()), (202, "spooled"), "{}", answer.text);
+        assert_eq!(
+            (answer.status, answer.outcome()),
+            (202, "spooled"),
+            "{}",
+            answer.text
+        );
         spooled.push(id);
     }
     spooled
@@ -84,7 +104,8 @@ async fn spool(to: &Ledger, ids: impl Iterator<Item = String>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_takes_out_it_books_each_once() {
+async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_takes_out_it_books_each_once()
+ {
     let site = Site::new().await;
     let mut gateway = site.start();
     site.proxy.cut();
@@ -102,7 +123,10 @@ async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_
     .await;
     let mut gateway = site.start();
     let dawdles = "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'";
-    eventually("it records", true, async || number(&site.pool, dawdles).await > 0).await;
+    eventually("it records", true, async || {
+        number(&site.pool, dawdles).await > 0
+    })
+    .await;
     site.proxy.silence();
     eventually("the database committed", 20, async || site.recorded().await).await;
     gateway.kill();
@@ -112,12 +136,16 @@ async fn killed_with_a_full_log_and_killed_again_between_the_commit_and_what_it_
     site.each_booked_once(&spooled).await;
     // Some events were committed just before the kill, but not yet removed from the intake log. The restarted gateway
     // wrote them again. Their sender sent them only once, so they must not be counted as duplicates.
-    assert_eq!(number(&site.pool, "select count(*) from hookgate.copies").await, 0);
+    assert_eq!(
+        number(&site.pool, "select count(*) from hookgate.copies").await,
+        0
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_loses_and_doubles_nothing() {
+async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_loses_and_doubles_nothing()
+ {
     let site = Site::new().await;
     let mut acknowledged = Vec::new();
     let mut gateway = site.start();
@@ -129,9 +157,15 @@ async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_l
         let sending: Vec<_> = (0..60)
             .map(|n| {
                 let id = format!("r{round}_{n}");
-                tokio::spawn(
-                    async move { (payment(&id).try_send(to).await.is_some_and(|answer| answer.status == 202), id) },
-                )
+                tokio::spawn(async move {
+                    (
+                        payment(&id)
+                            .try_send(to)
+                            .await
+                            .is_some_and(|answer| answer.status == 202),
+                        id,
+                    )
+                })
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(20 + 30 * round)).await;
@@ -139,7 +173,9 @@ async fn killed_at_any_moment_while_it_appends_and_while_it_empties_the_log_it_l
         // The port is free now, so a late request can reach another test's listener, which may never answer.
         let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
         for sent in sending {
-            let Ok(ended) = tokio::time::timeout_at(deadline, sent).await else { continue };
+            let Ok(ended) = tokio::time::timeout_at(deadline, sent).await else {
+                continue;
+            };
             let (is_acknowledged, id) = ended.expect("no panic");
             acknowledged.extend(is_acknowledged.then_some(id));
         }

@@ -18,13 +18,14 @@ fn handler(name: &str, order: Order) -> (Handler, Runs) {
 
 /// An event of the one object that these tests have. All have the same version, so only their order counts.
 fn event(n: usize) -> Signed {
-    let body =
-        serde_json::json!({"id": format!("evt_{n}"), "type": "a.b", "created": 1, "data": {"object": {"id": "in_1"}}});
+    let body = serde_json::json!({"id": format!("evt_{n}"), "type": "a.b", "created": 1, "data": {"object": {"id": "in_1"}}});
     Signed::stripe(body.to_string())
 }
 
 async fn spool(gateway: &Running, n: usize) -> String {
-    let answer = event(n).send(gateway.ingest_addr().expect("an address")).await;
+    let answer = event(n)
+        .send(gateway.ingest_addr().expect("an address"))
+        .await;
     assert_spooled(&answer);
     answer.id().to_owned()
 }
@@ -37,10 +38,18 @@ fn ran(runs: &mut Runs) -> Vec<String> {
 #[ignore = "system: waits through an outage"]
 async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
     let site = Site::new().await;
-    start(&site.database, "", vec![handler("all", Order::Lane).0]).await.shutdown().await;
-    let other = format!("[intake]\nlog = \"local\"\nfolder = {:?}", site.folder.join("other"));
-    let gateways =
-        [start_receiving(&site.through, &site.settings("")).await, start_receiving(&site.through, &other).await];
+    start(&site.database, "", vec![handler("all", Order::Lane).0])
+        .await
+        .shutdown()
+        .await;
+    let other = format!(
+        "[intake]\nlog = \"local\"\nfolder = {:?}",
+        site.folder.join("other")
+    );
+    let gateways = [
+        start_receiving(&site.through, &site.settings("")).await,
+        start_receiving(&site.through, &other).await,
+    ];
     site.proxy.cut();
     let mut sent = Vec::new();
     for n in 0..6 {
@@ -49,7 +58,10 @@ async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     }
     site.proxy.open();
-    eventually("all is recorded", 6, async || count(&site.pool, "jobs").await).await;
+    eventually("all is recorded", 6, async || {
+        count(&site.pool, "jobs").await
+    })
+    .await;
 
     let (all, mut runs) = handler("all", Order::Lane);
     let worker = start(&site.database, "", vec![all]).await;
@@ -59,8 +71,14 @@ async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
 
     let attention = get(&worker, "attention").await;
     let findings = attention["findings"].as_array().expect("findings");
-    let found = findings.iter().find(|finding| finding["kind"] == "intake.not_shared").expect("the advice");
-    assert!(found["severity"] == "info" && found["advice"].to_string().contains("s3"), "{found}");
+    let found = findings
+        .iter()
+        .find(|finding| finding["kind"] == "intake.not_shared")
+        .expect("the advice");
+    assert!(
+        found["severity"] == "info" && found["advice"].to_string().contains("s3"),
+        "{found}"
+    );
     for gateway in gateways.into_iter().chain([worker]) {
         gateway.shutdown().await;
     }
@@ -69,13 +87,20 @@ async fn events_from_two_logs_that_have_not_run_yet_take_their_places() {
 /// A silent line keeps the write that the gateway gave up, and passes it on before the log's copy comes.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_from_a_write_that_was_given_up() {
+async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_from_a_write_that_was_given_up()
+ {
     for is_silent in [false, true] {
         let site = Site::new().await;
-        let ((all, mut runs), (newest, mut newest_runs)) =
-            (handler("all", Order::Lane), handler("newest", Order::Latest));
+        let ((all, mut runs), (newest, mut newest_runs)) = (
+            handler("all", Order::Lane),
+            handler("newest", Order::Latest),
+        );
         let near = start(&site.database, "", vec![all, newest]).await;
-        let cut_off = start_receiving(&site.through, &site.settings("[recorder]\ntimeout = \"1s\"")).await;
+        let cut_off = start_receiving(
+            &site.through,
+            &site.settings("[recorder]\ntimeout = \"1s\""),
+        )
+        .await;
         if is_silent {
             site.proxy.silence()
         } else {
@@ -84,14 +109,22 @@ async fn an_overtaken_event_is_marked_or_stale_whether_it_comes_from_the_log_or_
         let old = spool(&cut_off, 1).await;
         // The gateways' estimates of the database's clock differ, the more the busier the machine is.
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-        let new = event(2).insist(near.ingest_addr().expect("an address")).await.id().to_owned();
+        let new = event(2)
+            .insist(near.ingest_addr().expect("an address"))
+            .await
+            .id()
+            .to_owned();
         site.all_done(1).await;
 
         site.proxy.open();
         site.all_done(2).await;
-        assert_eq!((ran(&mut runs), ran(&mut newest_runs)), (vec![new.clone(), old.clone()], vec![new]));
+        assert_eq!(
+            (ran(&mut runs), ran(&mut newest_runs)),
+            (vec![new.clone(), old.clone()], vec![new])
+        );
         assert_eq!(count(&site.pool, "attempts where out_of_order").await, 1);
-        let told = format!("attempts where delivery = '{old}' and (out_of_order or outcome = 'stale')");
+        let told =
+            format!("attempts where delivery = '{old}' and (out_of_order or outcome = 'stale')");
         assert_eq!(count(&site.pool, &told).await, 2);
         near.shutdown().await;
         cut_off.shutdown().await;
@@ -106,15 +139,30 @@ async fn an_event_that_repair_asked_for_is_late_although_it_waited_in_the_log() 
     let near = start(&site.database, "", vec![newest]).await;
     let cut_off = start_receiving(&site.through, &site.settings("")).await;
     repaired_since(&site.pool, "'epoch'").await;
-    miss(&site.pool, "evt_1", Utc::now() - chrono::TimeDelta::minutes(10)).await;
-    let new = event(2).insist(near.ingest_addr().expect("an address")).await.id().to_owned();
+    miss(
+        &site.pool,
+        "evt_1",
+        Utc::now() - chrono::TimeDelta::minutes(10),
+    )
+    .await;
+    let new = event(2)
+        .insist(near.ingest_addr().expect("an address"))
+        .await
+        .id()
+        .to_owned();
     site.all_done(1).await;
 
     site.proxy.cut();
     spool(&cut_off, 1).await;
     site.proxy.open();
     site.all_done(2).await;
-    assert_eq!((ran(&mut runs), count(&site.pool, "attempts where outcome = 'stale'").await), (vec![new], 1));
+    assert_eq!(
+        (
+            ran(&mut runs),
+            count(&site.pool, "attempts where outcome = 'stale'").await
+        ),
+        (vec![new], 1)
+    );
     near.shutdown().await;
     cut_off.shutdown().await;
 }
@@ -124,9 +172,17 @@ async fn a_write_that_was_given_up_stays_ahead_of_what_its_gateway_spooled_next(
     let site = Site::new().await;
     let (all, mut runs) = handler("all", Order::Lane);
     let worker = start(&site.database, "", vec![all]).await;
-    let gateway = start_receiving(&site.through, &site.settings("[recorder]\ntimeout = \"1s\"")).await;
+    let gateway = start_receiving(
+        &site.through,
+        &site.settings("[recorder]\ntimeout = \"1s\""),
+    )
+    .await;
     site.proxy.silence();
-    let sent = [spool(&gateway, 1).await, spool(&gateway, 2).await, spool(&gateway, 3).await];
+    let sent = [
+        spool(&gateway, 1).await,
+        spool(&gateway, 2).await,
+        spool(&gateway, 3).await,
+    ];
     site.proxy.open();
     site.all_done(3).await;
     assert_eq!(ran(&mut runs), sent);
@@ -139,7 +195,10 @@ async fn a_write_that_was_given_up_stays_ahead_of_what_its_gateway_spooled_next(
 #[ignore = "system: waits through an outage"]
 async fn after_a_long_wait_an_event_is_marked_only_if_a_forgotten_lane_may_have_run_a_newer_one() {
     let site = Site::new().await;
-    start(&site.database, "", vec![handler("all", Order::Lane).0]).await.shutdown().await;
+    start(&site.database, "", vec![handler("all", Order::Lane).0])
+        .await
+        .shutdown()
+        .await;
     for (n, marked) in [(1, 0), (2, 1)] {
         let gateway = start_receiving(&site.through, &site.settings("")).await;
         site.proxy.cut();
@@ -147,7 +206,12 @@ async fn after_a_long_wait_an_event_is_marked_only_if_a_forgotten_lane_may_have_
         gateway.shutdown().await;
         // Each was answered years ago, and is a delivery of two hours ago once it is recorded.
         let answered_in = |year: i32| format!("\"answered_at\":\"{year}");
-        replace_in_log(&site.folder, &answered_in(Utc::now().year()), &answered_in(2020)).await;
+        replace_in_log(
+            &site.folder,
+            &answered_in(Utc::now().year()),
+            &answered_in(2020),
+        )
+        .await;
         let old = Uuid::from_u128(id.as_u128() - ((2 * 3_600_000) << 80));
         replace_in_log(&site.folder, &id.to_string(), &old.to_string()).await;
         site.the_next_start_records(old).await;

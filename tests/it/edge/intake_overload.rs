@@ -16,7 +16,8 @@ const EVENTS: i64 = 10;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: puts the gateway under load"]
-async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_and_is_recorded_in_order() {
+async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_and_is_recorded_in_order()
+ {
     for overload in [false, true] {
         let site = Site::new().await;
         // Slow down inserts, but not enough to cause timeouts. Eight concurrent senders then overload the recorder,
@@ -28,8 +29,15 @@ async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_a
         )
         .await;
         let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
-        let mut config = config(&site.database, &site.settings(&format!("overload = {overload}")));
-        (config.recorder.queue, config.recorder.batch, config.recorder.writers) = (1, 1, 1);
+        let mut config = config(
+            &site.database,
+            &site.settings(&format!("overload = {overload}")),
+        );
+        (
+            config.recorder.queue,
+            config.recorder.batch,
+            config.recorder.writers,
+        ) = (1, 1, 1);
         let gateway = start_with(config, vec![handler]).await;
         let to = gateway.ingest_addr().expect("an address");
         let sent = join_all((0..KEYS).map(async |key| {
@@ -38,7 +46,10 @@ async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_a
                 let answer = event(&format!("in_{key}"), n).send(to).await;
                 match answer.status {
                     202 => sent.push((answer.id().to_owned(), answer.outcome() == "spooled")),
-                    other => assert_eq!((other, answer.headers.contains_key("retry-after")), (503, true)),
+                    other => assert_eq!(
+                        (other, answer.headers.contains_key("retry-after")),
+                        (503, true)
+                    ),
                 }
             }
             sent
@@ -51,7 +62,10 @@ async fn what_the_recorder_has_no_place_for_waits_on_disk_where_that_is_wanted_a
             ran_as_sent(&mut runs, &sent);
         } else {
             assert!(acknowledged < KEYS * EVENTS as usize, "there was no burst");
-            assert!(sent.iter().flatten().all(|(_, spooled)| !spooled), "{sent:?}");
+            assert!(
+                sent.iter().flatten().all(|(_, spooled)| !spooled),
+                "{sent:?}"
+            );
         }
         gateway.shutdown().await;
     }
@@ -69,20 +83,46 @@ async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
              create trigger slow before insert on hookgate.deliveries for each row execute function hookgate.slow();",
         )
         .await;
-        let mut config = config(&site.database, &if log { site.settings("") } else { String::new() });
+        let mut config = config(
+            &site.database,
+            &if log {
+                site.settings("")
+            } else {
+                String::new()
+            },
+        );
         // The queue has room for two large events and nothing else.
-        (config.recorder.batch_bytes, config.recorder.queue_bytes, config.server.max_body) =
-            (100_000, 392 << 10, 300_000);
+        (
+            config.recorder.batch_bytes,
+            config.recorder.queue_bytes,
+            config.server.max_body,
+        ) = (100_000, 392 << 10, 300_000);
         let gateway = start_with(config, Vec::new()).await;
         let to = gateway.ingest_addr().expect("an address");
         let large = async |n: usize| {
             let padding = "x".repeat(200_000);
-            Signed::stripe(format!(r#"{{"id":"evt_{n}","type":"a.b","pad":"{padding}"}}"#)).send(to).await
+            Signed::stripe(format!(
+                r#"{{"id":"evt_{n}","type":"a.b","pad":"{padding}"}}"#
+            ))
+            .send(to)
+            .await
         };
         let small_one_is_recorded = async |n: usize| {
-            let answer = Signed::github(&format!("small-{n}"), "push", "{}").send(to).await;
-            assert_eq!((answer.status, answer.outcome()), (202, "unhandled"), "{}", answer.text);
-            let ready = client().get(format!("http://{}/readyz", gateway.operator_addr().unwrap())).send();
+            let answer = Signed::github(&format!("small-{n}"), "push", "{}")
+                .send(to)
+                .await;
+            assert_eq!(
+                (answer.status, answer.outcome()),
+                (202, "unhandled"),
+                "{}",
+                answer.text
+            );
+            let ready = client()
+                .get(format!(
+                    "http://{}/readyz",
+                    gateway.operator_addr().unwrap()
+                ))
+                .send();
             assert_eq!(ready.await.expect("an answer").status(), 200);
         };
         let mut sent = pin!(join_all((0..3).map(large)));
@@ -102,7 +142,14 @@ async fn large_events_that_wait_in_vain_keep_no_small_one_out() {
         }
         let mut statuses: Vec<u16> = answers.iter().map(|answer| answer.status).collect();
         statuses.sort_unstable();
-        assert_eq!(statuses, if log { [202, 202, 503] } else { [202, 503, 503] });
+        assert_eq!(
+            statuses,
+            if log {
+                [202, 202, 503]
+            } else {
+                [202, 503, 503]
+            }
+        );
         assert!(small > 1, "no small event came while the large ones waited");
         gateway.shutdown().await;
     }

@@ -17,16 +17,34 @@ async fn restart_during_a_scrub(variables: &[(&str, &str)]) {
     site.start("", Vec::new()).await.shutdown().await;
     // Opening a pipe for writing blocks until somebody opens it for reading.
     let elsewhere = tempfile::tempdir().expect("a folder");
-    let (pipe, new_file) = (elsewhere.path().join("pipe"), site.folder.join("intake.redb.new"));
-    assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs").success());
+    let (pipe, new_file) = (
+        elsewhere.path().join("pipe"),
+        site.folder.join("intake.redb.new"),
+    );
+    assert!(
+        Command::new("mkfifo")
+            .arg(&pipe)
+            .status()
+            .expect("mkfifo runs")
+            .success()
+    );
     symlink(&pipe, &new_file).expect("a link");
-    let gateway = site.start_on(&site.database, "", variables, Vec::new()).await;
+    let gateway = site
+        .start_on(&site.database, "", variables, Vec::new())
+        .await;
     tokio::time::sleep(HANG).await;
     // A thread owns the pipe, because even a test that has failed waits for whatever hangs there.
     let disk = std::thread::spawn(move || {
         std::thread::sleep(HANG);
         let _ = fs::remove_file(new_file);
-        (File::options().read(true).write(true).open(pipe).expect("the pipe"), elsewhere)
+        (
+            File::options()
+                .read(true)
+                .write(true)
+                .open(pipe)
+                .expect("the pipe"),
+            elsewhere,
+        )
     });
     gateway.shutdown().await;
     site.start("", Vec::new()).await.shutdown().await;

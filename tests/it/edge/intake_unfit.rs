@@ -18,30 +18,53 @@ use crate::support::witness::witness;
 /// Waits for a finding with these words. That takes up to a minute, which is too long for `eventually`.
 async fn names(gateway: &Running, kind: &str, words: &str) {
     let named = async {
-        while !finding(gateway, kind).await.is_some_and(|found| found["summary"].to_string().contains(words)) {
+        while !finding(gateway, kind)
+            .await
+            .is_some_and(|found| found["summary"].to_string().contains(words))
+        {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(90), named).await.unwrap_or_else(|_| panic!("no {kind} with {words}"));
+    tokio::time::timeout(Duration::from_secs(90), named)
+        .await
+        .unwrap_or_else(|_| panic!("no {kind} with {words}"));
 }
 
 async fn a_bucket_refuses(action: Action, code: &'static str, words: &str) {
     let site = Site::with(Log::Bucket).await;
     let (alerts, mut alerted) = witness(on("hookgate", &["intake.bucket_away"]).name("alerts"));
-    let gateway = site.start("[archive]\nurl = 's3://hooks/archive'", vec![alerts]).await;
-    site.s3().fault(move |request| (request.action == action).then_some(Fault::Refuse(403, code)));
+    let gateway = site
+        .start("[archive]\nurl = 's3://hooks/archive'", vec![alerts])
+        .await;
+    site.s3()
+        .fault(move |request| (request.action == action).then_some(Fault::Refuse(403, code)));
     names(&gateway, "intake.bucket_away", words).await;
     names(&gateway, "maintenance.failing", "s3://hooks/archive").await;
     alerted.next().await;
-    eventually("the database takes requests", true, async || is_ready(&gateway).await).await;
+    eventually("the database takes requests", true, async || {
+        is_ready(&gateway).await
+    })
+    .await;
 
     site.proxy.cut();
     let can_buffer = action != Action::Put;
-    assert_eq!((send(&gateway, "in_1", 1).await.status == 202, is_ready(&gateway).await), (can_buffer, can_buffer));
+    assert_eq!(
+        (
+            send(&gateway, "in_1", 1).await.status == 202,
+            is_ready(&gateway).await
+        ),
+        (can_buffer, can_buffer)
+    );
     site.proxy.open();
     site.s3().heal();
-    eventually("the archive is well", 0, async || count(&site.pool, "failing_steps").await).await;
-    eventually("the log is well", None, async || finding(&gateway, "intake.bucket_away").await).await;
+    eventually("the archive is well", 0, async || {
+        count(&site.pool, "failing_steps").await
+    })
+    .await;
+    eventually("the log is well", None, async || {
+        finding(&gateway, "intake.bucket_away").await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -61,21 +84,43 @@ async fn any_process_names_a_disk_that_fails_and_its_gateway_is_ready_only_with_
     let site = Site::new().await;
     let disk = SmallDisk::at(&site.folder);
     let gateway = site.start("", Vec::new()).await;
-    let operator = site.start_on(&site.database, "", &OPERATOR, Vec::new()).await;
+    let operator = site
+        .start_on(&site.database, "", &OPERATOR, Vec::new())
+        .await;
     // It takes root to make a small disk. Otherwise the folder is lost.
-    let (filler, words) = (site.folder.join("filler"), if disk.is_some() { "No space" } else { "was deleted" });
+    let (filler, words) = (
+        site.folder.join("filler"),
+        if disk.is_some() {
+            "No space"
+        } else {
+            "was deleted"
+        },
+    );
     match disk {
         Some(_) => drop(std::fs::write(&filler, vec![1; 4 << 20]).expect_err("it is full")),
         None => std::fs::remove_dir_all(&site.folder).expect("removed"),
     }
     names(&operator, "intake.disk_failing", words).await;
-    eventually("the database takes requests", true, async || is_ready(&gateway).await).await;
+    eventually("the database takes requests", true, async || {
+        is_ready(&gateway).await
+    })
+    .await;
     site.proxy.cut();
-    eventually("nothing takes them", false, async || is_ready(&gateway).await).await;
-    assert!(get(&gateway, "intake").await["disk_fault"].to_string().contains(words));
+    eventually("nothing takes them", false, async || {
+        is_ready(&gateway).await
+    })
+    .await;
+    assert!(
+        get(&gateway, "intake").await["disk_fault"]
+            .to_string()
+            .contains(words)
+    );
     if disk.is_some() {
         std::fs::remove_file(filler).expect("removed");
-        eventually("the disk takes them", true, async || is_ready(&gateway).await).await;
+        eventually("the disk takes them", true, async || {
+            is_ready(&gateway).await
+        })
+        .await;
     }
     join_all([gateway, operator].map(Running::shutdown)).await;
 }
@@ -86,13 +131,19 @@ async fn a_bucket_that_demands_an_encryption_header_gets_it_or_the_option_is_nam
     let site = Site::with(Log::Bucket).await;
     let demanded = ["aws:kms", "the-key"].map(|value| Some(value.to_owned()));
     site.s3().fault(move |request| {
-        (request.action == Action::Put && request.encryption != demanded).then_some(Fault::Refuse(403, "AccessDenied"))
+        (request.action == Action::Put && request.encryption != demanded)
+            .then_some(Fault::Refuse(403, "AccessDenied"))
     });
-    let starting = gateway_builder().settings(site.loaded(&site.database, "", &[])).start();
+    let starting = gateway_builder()
+        .settings(site.loaded(&site.database, "", &[]))
+        .start();
     let error = starting.await.expect_err("it is refused").to_string();
     assert!(error.contains("set `s3.encryption`"), "{error}");
 
-    let options = [("HOOKGATE__S3__ENCRYPTION", "aws:kms"), ("HOOKGATE__S3__KMS_KEY", "the-key")];
+    let options = [
+        ("HOOKGATE__S3__ENCRYPTION", "aws:kms"),
+        ("HOOKGATE__S3__KMS_KEY", "the-key"),
+    ];
     let gateway = site.start_on(&site.through, "", &options, Vec::new()).await;
     site.proxy.cut();
     assert_spooled(&send(&gateway, "in_1", 1).await);

@@ -20,7 +20,11 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
     );
     let mut config = config(&database, &limited);
     // Raise the timeouts, because hashing 25 MB is slow in a debug build on a busy machine.
-    for time in [&mut config.server.body_timeout, &mut config.server.stall_timeout, &mut config.recorder.timeout] {
+    for time in [
+        &mut config.server.body_timeout,
+        &mut config.server.stall_timeout,
+        &mut config.recorder.timeout,
+    ] {
         *time = Duration::from_secs(120);
     }
     let gateway = start_with(config, vec![]).await;
@@ -39,12 +43,23 @@ async fn bodies_are_taken_up_to_the_limit_and_a_byte_more_is_413() {
     for (source, limit) in [("github", 25 << 20), ("limited", 100 << 10)] {
         let mut sender = Connection::open(to).await;
         let chunk = format!("{:x}\r\n{}\r\n", limit + 1, body(limit + 1));
-        sender.say(format!("POST /in/{source} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n{chunk}")).await;
+        sender
+            .say(format!(
+                "POST /in/{source} HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n{chunk}"
+            ))
+            .await;
         assert_eq!(sender.hear().await.status, 413, "{source}");
     }
-    let kept: Vec<_> = deliveries(&database.pool().await).await.into_iter().map(|stored| stored.sha256).collect();
+    let kept: Vec<_> = deliveries(&database.pool().await)
+        .await
+        .into_iter()
+        .map(|stored| stored.sha256)
+        .collect();
     assert_eq!(kept, sent);
-    assert_eq!(metric::counter("hookgate_refusals_total{source=\"limited\",reason=\"too_large\"}"), 1);
+    assert_eq!(
+        metric::counter("hookgate_refusals_total{source=\"limited\",reason=\"too_large\"}"),
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -57,14 +72,21 @@ async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() 
     let gateway = start_with(config, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
     let forged = |sent: usize| {
-        format!("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 32768\r\n\r\n{}", "x".repeat(sent))
+        format!(
+            "POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 32768\r\n\r\n{}",
+            "x".repeat(sent)
+        )
     };
     let mut holds = Connection::open(to).await;
     holds.say(forged(30 << 10)).await;
     let whole = forged(32 << 10);
     let status = async || exchange(to, whole.as_bytes()).await.status;
     eventually("there is no room for another", 503, status).await;
-    assert_eq!(Signed::github("small", "push", "{}").send(to).await.status, 202, "small ones are not kept out");
+    assert_eq!(
+        Signed::github("small", "push", "{}").send(to).await.status,
+        202,
+        "small ones are not kept out"
+    );
     drop(holds);
     eventually("there is room again", 401, status).await;
     gateway.shutdown().await;
@@ -76,15 +98,28 @@ async fn a_body_that_the_memory_for_all_has_no_room_for_is_503_until_there_is() 
 async fn the_largest_body_reaches_its_destination_intact() {
     let database = database().await;
     let mut destination = Destination::answering(&[]).await;
-    let forward =
-        format!("[[forward]]\nname = \"app\"\nfrom = \"github\"\nto = {:?}\nsign = \"none\"\n", destination.url());
+    let forward = format!(
+        "[[forward]]\nname = \"app\"\nfrom = \"github\"\nto = {:?}\nsign = \"none\"\n",
+        destination.url()
+    );
     let mut config = config(&database, &forward);
-    for time in [&mut config.server.body_timeout, &mut config.server.stall_timeout, &mut config.recorder.timeout] {
+    for time in [
+        &mut config.server.body_timeout,
+        &mut config.server.stall_timeout,
+        &mut config.recorder.timeout,
+    ] {
         *time = Duration::from_secs(120);
     }
     let gateway = start_with(config, vec![]).await;
-    let sent = Signed::github("largest", "push", format!("\"{}\"", "x".repeat((25 << 20) - 2)));
-    assert_eq!(sent.insist(gateway.ingest_addr().unwrap()).await.status, 202);
+    let sent = Signed::github(
+        "largest",
+        "push",
+        format!("\"{}\"", "x".repeat((25 << 20) - 2)),
+    );
+    assert_eq!(
+        sent.insist(gateway.ingest_addr().unwrap()).await.status,
+        202
+    );
     assert_eq!(destination.next().await.sha256(), sent.sha256());
     gateway.shutdown().await;
 }

@@ -48,11 +48,23 @@ impl Scene {
     /// Registers a handler, then starts a gateway without workers. Jobs therefore stay queued, and tests can count
     /// them.
     async fn over(database: &TestDatabase) -> Self {
-        start(database, "", vec![witness(on("stripe", &["*"]).name("all")).0]).await.shutdown().await;
+        start(
+            database,
+            "",
+            vec![witness(on("stripe", &["*"]).name("all")).0],
+        )
+        .await
+        .shutdown()
+        .await;
         let mut config = config(database, "");
         config.server.roles = [ProcessRole::Ingest, ProcessRole::Operator].into();
         let gateway = start_with(config, Vec::new()).await;
-        Self { gateway, pool: database.pool().await, acknowledged: BTreeSet::new(), waiting: BTreeSet::new() }
+        Self {
+            gateway,
+            pool: database.pool().await,
+            acknowledged: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+        }
     }
 
     /// Sends three new events and all that were refused before. Returns how many were acknowledged.
@@ -66,7 +78,11 @@ impl Scene {
         });
         let mut taken = 0;
         for (n, answer, after) in join_all(answers).await {
-            assert!(after < IN_TIME, "answered {} after {after:?}", answer.status);
+            assert!(
+                after < IN_TIME,
+                "answered {} after {after:?}",
+                answer.status
+            );
             match answer.status {
                 202 => {
                     taken += 1;
@@ -82,21 +98,35 @@ impl Scene {
 
     async fn is_ready(&self) -> bool {
         let asked = Instant::now();
-        let url = format!("http://{}/readyz", self.gateway.operator_addr().expect("an address"));
+        let url = format!(
+            "http://{}/readyz",
+            self.gateway.operator_addr().expect("an address")
+        );
         let answer = client().get(url).send().await.expect("an answer");
-        assert!(asked.elapsed() < IN_TIME / 2, "readiness took {:?}", asked.elapsed());
+        assert!(
+            asked.elapsed() < IN_TIME / 2,
+            "readiness took {:?}",
+            asked.elapsed()
+        );
         answer.status() == 200
     }
 
     /// Sends events during the outage that `trouble` causes, and retries until all are acknowledged. Asserts that some
     /// were refused at first.
     async fn through(&mut self, name: &str, trouble: impl Future<Output = ()> + Send + 'static) {
-        assert!(self.refused_in(name, trouble).await > 0, "{name}: nothing was proved, all were acknowledged");
+        assert!(
+            self.refused_in(name, trouble).await > 0,
+            "{name}: nothing was proved, all were acknowledged"
+        );
     }
 
     /// Sends rounds of events during the outage that `trouble` causes. Returns the number of rounds in which no event
     /// was acknowledged.
-    async fn refused_in(&mut self, name: &str, trouble: impl Future<Output = ()> + Send + 'static) -> usize {
+    async fn refused_in(
+        &mut self,
+        name: &str,
+        trouble: impl Future<Output = ()> + Send + 'static,
+    ) -> usize {
         eventually("it is ready", true, async || self.is_ready().await).await;
         let mut trouble = tokio::spawn(trouble);
         let mut refused = 0;
@@ -105,17 +135,25 @@ impl Scene {
                 refused += 1;
                 if self.is_ready().await {
                     let over = tokio::time::timeout(Duration::from_secs(1), &mut trouble).await;
-                    over.unwrap_or_else(|_| panic!("{name}: ready, though nothing is recorded")).expect("no panic");
+                    over.unwrap_or_else(|_| panic!("{name}: ready, though nothing is recorded"))
+                        .expect("no panic");
                     break;
                 }
             }
         }
         let over = Instant::now();
         while !self.waiting.is_empty() {
-            assert!(over.elapsed() < SOON, "{name}: {} are still refused", self.waiting.len());
+            assert!(
+                over.elapsed() < SOON,
+                "{name}: {} are still refused",
+                self.waiting.len()
+            );
             self.send().await;
         }
-        println!("{name}: {refused} rounds refused, all acknowledged {:?} after its end", over.elapsed());
+        println!(
+            "{name}: {refused} rounds refused, all acknowledged {:?} after its end",
+            over.elapsed()
+        );
         eventually("it is ready again", true, async || self.is_ready().await).await;
         let all = self.acknowledged.len() as i64;
         assert_eq!(recorded(&self.pool).await, (all, all, all), "{name}");
@@ -132,28 +170,53 @@ async fn a_server_that_restarts_crashes_hangs_or_is_full_costs_503_in_time_and_n
     let mut scene = Scene::over(&server.as_test_database()).await;
     for (name, how) in [("a restart", Stop::Fast), ("SIGKILL", Stop::Kill)] {
         let server = Arc::clone(&server);
-        scene.through(name, async move { server.restart(how, LASTS).await }).await;
+        scene
+            .through(name, async move { server.restart(how, LASTS).await })
+            .await;
     }
-    let (frozen, full, read_only) = (Arc::clone(&server), Arc::clone(&server), Arc::clone(&server));
-    scene.through("SIGSTOP", async move { frozen.freeze(LASTS).await }).await;
+    let (frozen, full, read_only) = (
+        Arc::clone(&server),
+        Arc::clone(&server),
+        Arc::clone(&server),
+    );
+    scene
+        .through("SIGSTOP", async move { frozen.freeze(LASTS).await })
+        .await;
     // This outage may cause no refusal, because the gateway may get a connection before the test has taken them all. So
     // call `refused_in`, which unlike `through` does not require a refusal.
-    scene.refused_in("no connection is free", async move { full.fill_slots(LASTS).await }).await;
-    scene.through("read-only", async move { read_only.read_only(LASTS).await }).await;
+    scene
+        .refused_in("no connection is free", async move {
+            full.fill_slots(LASTS).await
+        })
+        .await;
+    scene
+        .through("read-only", async move { read_only.read_only(LASTS).await })
+        .await;
     let pool = scene.pool.clone();
     let no_standby = async move {
-        execute(&pool, "alter system set synchronous_standby_names = 'nobody'").await;
+        execute(
+            &pool,
+            "alter system set synchronous_standby_names = 'nobody'",
+        )
+        .await;
         execute(&pool, "select pg_reload_conf()").await;
         tokio::time::sleep(LASTS).await;
         execute(&pool, "alter system reset synchronous_standby_names").await;
         execute(&pool, "select pg_reload_conf()").await;
     };
-    scene.through("no standby confirms a commit", no_standby).await;
+    scene
+        .through("no standby confirms a commit", no_standby)
+        .await;
     let disk = SmallDisk::of_the_owner_of(&folder).map(Arc::new);
     if let Some(disk) = disk.clone() {
         let today = chrono::Utc::now().format("%Y%m%d");
-        execute(&scene.pool, &format!("create tablespace small location '{}'", disk.0.display())).await;
-        let moved = format!("alter table hookgate.deliveries_standard_{today} set tablespace small");
+        execute(
+            &scene.pool,
+            &format!("create tablespace small location '{}'", disk.0.display()),
+        )
+        .await;
+        let moved =
+            format!("alter table hookgate.deliveries_standard_{today} set tablespace small");
         execute(&scene.pool, &moved).await;
         let full = async move {
             disk.fill();
@@ -175,7 +238,10 @@ impl SmallDisk {
     /// Mounts the disk. If this user may not mount file systems, prints the reason and returns `None`.
     fn of_the_owner_of(folder: &Path) -> Option<Self> {
         let disk = fresh_folder();
-        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"]).arg(&disk).status();
+        let mount = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"])
+            .arg(&disk)
+            .status();
         if !mount.is_ok_and(|status| status.success()) {
             eprintln!("skipped: a full disk, since this user may not mount one");
             return None;
@@ -210,7 +276,10 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
     let pool = scene.pool.clone();
     let locked = async move {
         let mut lock = pool.begin().await.expect("begin");
-        sqlx::query("lock table hookgate.lanes, hookgate.receipts").execute(&mut *lock).await.expect("lock");
+        sqlx::query("lock table hookgate.lanes, hookgate.receipts")
+            .execute(&mut *lock)
+            .await
+            .expect("lock");
         tokio::time::sleep(LASTS).await;
         lock.rollback().await.expect("unlock");
     };
@@ -227,7 +296,9 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
          create trigger trouble before insert on hookgate.jobs for each row execute function trouble();",
     )
     .await;
-    let raise = |code: &str| format!("do $do$ begin raise 'as the test told it' using errcode = '{code}'; end $do$");
+    let raise = |code: &str| {
+        format!("do $do$ begin raise 'as the test told it' using errcode = '{code}'; end $do$")
+    };
     for (name, sql) in [
         ("a slow disk", "select pg_sleep(10)".to_owned()),
         ("a refusing disk", raise("disk_full")),
@@ -235,7 +306,11 @@ async fn a_locked_table_a_slow_disk_and_one_that_refuses_cost_503_in_time_and_no
     ] {
         let pool = scene.pool.clone();
         let trouble = async move {
-            sqlx::query("insert into trouble values ($1)").bind(sql).execute(&pool).await.expect("begin");
+            sqlx::query("insert into trouble values ($1)")
+                .bind(sql)
+                .execute(&pool)
+                .await
+                .expect("begin");
             tokio::time::sleep(LASTS).await;
             execute(&pool, "truncate trouble").await;
         };
@@ -261,19 +336,36 @@ async fn connections_that_lead_to_a_standby_are_given_up_for_the_new_primary() {
         // Simulate a standby: make new sessions read-only, and end the gateway's sessions so that it reconnects. The
         // new sessions stay read-only even after the setting is reverted.
         let name = database.name();
-        execute(&pool, &format!("alter database {name} set default_transaction_read_only = on")).await;
+        execute(
+            &pool,
+            &format!("alter database {name} set default_transaction_read_only = on"),
+        )
+        .await;
         let sessions = "pg_stat_activity where datname = current_database() and application_name like 'hookgate %'";
-        execute(&pool, &format!("select pg_terminate_backend(pid) from {sessions}")).await;
+        execute(
+            &pool,
+            &format!("select pg_terminate_backend(pid) from {sessions}"),
+        )
+        .await;
         assert_eq!(event(2).send(to).await.status, 503);
         let url = format!("http://{}/readyz", gateway.operator_addr().unwrap());
-        assert_eq!(client().get(url).send().await.expect("an answer").status(), 503);
+        assert_eq!(
+            client().get(url).send().await.expect("an answer").status(),
+            503
+        );
         let silent = "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '2 s'";
-        eventually("its worker tried again and again", 1, async || number(&pool, silent).await).await;
+        eventually("its worker tried again and again", 1, async || {
+            number(&pool, silent).await
+        })
+        .await;
         execute(&pool, &format!("begin read write; alter database {name} reset default_transaction_read_only; commit"))
             .await;
 
         let over = Instant::now();
-        eventually("it is recorded", 202, async || event(2).send(to).await.status).await;
+        eventually("it is recorded", 202, async || {
+            event(2).send(to).await.status
+        })
+        .await;
         runs.next().await;
         assert!(over.elapsed() < SOON, "after {:?}", over.elapsed());
         gateway.shutdown().await;
@@ -297,11 +389,23 @@ async fn an_outage_is_told_of_when_it_begins_and_when_it_is_over_and_not_at_ever
         }
     }
     proxy.open();
-    eventually("it says that it is over", true, async || gateway.log().contains("database.back")).await;
+    eventually("it says that it is over", true, async || {
+        gateway.log().contains("database.back")
+    })
+    .await;
     let log = gateway.log().split_off(before);
     // sqlx logs one line for each connection that was in use when the proxy closed it. Count those lines separately.
-    let (cut, lines): (Vec<&str>, Vec<&str>) =
-        log.lines().filter(|line| !line.contains("DEBUG")).partition(|line| line.contains("on-release"));
+    let (cut, lines): (Vec<&str>, Vec<&str>) = log
+        .lines()
+        .filter(|line| !line.contains("DEBUG"))
+        .partition(|line| line.contains("on-release"));
     assert!(lines.len() < 5 && cut.len() <= 10, "{log}");
-    assert_eq!(lines.iter().filter(|line| line.contains("database.away")).count(), 1, "{log}");
+    assert_eq!(
+        lines
+            .iter()
+            .filter(|line| line.contains("database.away"))
+            .count(),
+        1,
+        "{log}"
+    );
 }

@@ -20,35 +20,71 @@ impl Passage {
     pub(super) async fn open(more: &str) -> Self {
         let database = database().await;
         let destination = Destination::answering(&[]).await;
-        let forward =
-            format!("[[forward]]\nname = \"app\"\nfrom = \"*\"\nto = {:?}\nsign = \"none\"\n", destination.url());
+        let forward = format!(
+            "[[forward]]\nname = \"app\"\nfrom = \"*\"\nto = {:?}\nsign = \"none\"\n",
+            destination.url()
+        );
         let gateway = start(&database, &format!("{forward}{more}"), vec![]).await;
-        Self { gateway, destination, database }
+        Self {
+            gateway,
+            destination,
+            database,
+        }
     }
 
     pub(super) async fn send(&self, sent: &Signed) -> Answer {
-        sent.send(self.gateway.ingest_addr().expect("it receives")).await
+        sent.send(self.gateway.ingest_addr().expect("it receives"))
+            .await
     }
 
     /// Sends a request and checks that it reaches the destination unchanged. Also checks the API's list, search,
     /// download and detail endpoints, and returns the delivery's details.
     pub(super) async fn pass(&mut self, what: &str, sent: &Signed) -> Value {
         let answer = self.send(sent).await;
-        assert!((200..300).contains(&answer.status), "{what}: {} {}", answer.status, answer.text);
+        assert!(
+            (200..300).contains(&answer.status),
+            "{what}: {} {}",
+            answer.status,
+            answer.text
+        );
         let arrived = self.destination.next().await;
-        assert_eq!(arrived.sha256(), sent.sha256(), "{what}: other bytes arrived");
+        assert_eq!(
+            arrived.sha256(),
+            sent.sha256(),
+            "{what}: other bytes arrived"
+        );
         for name in ["content-type", "content-encoding"] {
-            assert_eq!(arrived.headers.single(name), sent.headers.single(name), "{what}: another {name} arrived");
+            assert_eq!(
+                arrived.headers.single(name),
+                sent.headers.single(name),
+                "{what}: another {name} arrived"
+            );
         }
-        let id = answer.headers["hookgate-delivery-id"].to_str().expect("an id").to_owned();
+        let id = answer.headers["hookgate-delivery-id"]
+            .to_str()
+            .expect("an id")
+            .to_owned();
         let shown = self.read(what, &format!("deliveries/{id}")).await;
-        assert_eq!(shown["body"]["sha256"], hex::encode(sent.sha256()), "{what}");
+        assert_eq!(
+            shown["body"]["sha256"],
+            hex::encode(sent.sha256()),
+            "{what}"
+        );
         let event = shown["event_type"].as_str().unwrap_or("*").to_owned();
-        for query in ["limit=1".to_owned(), format!("id={id}"), format!("event={}&limit=1", escaped(&event))] {
+        for query in [
+            "limit=1".to_owned(),
+            format!("id={id}"),
+            format!("event={}&limit=1", escaped(&event)),
+        ] {
             let listed = self.read(what, &format!("deliveries?{query}")).await;
             assert_eq!(listed["items"][0]["id"], id.as_str(), "{what}: {query}");
         }
-        let download = self.get(&format!("deliveries/{id}/body")).await.bytes().await.expect("the body");
+        let download = self
+            .get(&format!("deliveries/{id}/body"))
+            .await
+            .bytes()
+            .await
+            .expect("the body");
         assert_eq!(download, sent.body, "{what}: another download");
         shown
     }
@@ -66,7 +102,11 @@ impl Passage {
 
     async fn get(&self, path: &str) -> reqwest::Response {
         let operator = self.gateway.operator_addr().expect("it has operators");
-        client().get(format!("http://{operator}/api/v1/{path}")).send().await.expect("an answer")
+        client()
+            .get(format!("http://{operator}/api/v1/{path}"))
+            .send()
+            .await
+            .expect("an answer")
     }
 }
 
@@ -83,5 +123,8 @@ pub(super) fn typed(sent: Signed, content_type: Option<&str>) -> Signed {
 
 /// The request's headers without this one.
 pub(super) fn without(sent: &Signed, header: &str) -> hookgate_providers::Headers {
-    sent.headers.iter().filter(|(name, _)| *name != header).collect()
+    sent.headers
+        .iter()
+        .filter(|(name, _)| *name != header)
+        .collect()
 }

@@ -38,8 +38,13 @@ const SECRETS: [(&str, &str); 9] = [
 ];
 
 /// Credentials in incoming requests. The operator API must never reveal them.
-const BROUGHT: [&str; 5] =
-    ["h01-authorization", "h01-cookie", "h01-token-in-the-query", "h01-wrong-key-in-the-url", "h01-wrong-operator"];
+const BROUGHT: [&str; 5] = [
+    "h01-authorization",
+    "h01-cookie",
+    "h01-token-in-the-query",
+    "h01-wrong-key-in-the-url",
+    "h01-wrong-operator",
+];
 
 /// Markers in a delivery's payload. The API shows them only to a caller that asks for that particular delivery.
 const PAYLOAD: [&str; 3] = ["h01p-in-the-body", "h01p-in-a-header", "h01p-in-the-query"];
@@ -50,7 +55,9 @@ fn found<'m>(markers: impl IntoIterator<Item = &'m str>, text: &str) -> Vec<&'m 
         let marker = marker.trim_start_matches("verify:");
         let base64 = BASE64_STANDARD.encode(marker);
         let base64 = &base64[..marker.len() / 3 * 4];
-        [marker, &hex::encode(marker), base64].iter().any(|form| text.contains(*form))
+        [marker, &hex::encode(marker), base64]
+            .iter()
+            .any(|form| text.contains(*form))
     };
     markers.into_iter().filter(is_in).collect()
 }
@@ -61,10 +68,20 @@ fn secrets() -> impl Iterator<Item = &'static str> {
 
 /// The environment variables to which the configuration refers for its secrets.
 fn environment(database: &TestDatabase) -> BTreeMap<String, String> {
-    let mut env: BTreeMap<String, String> =
-        SECRETS.iter().map(|(name, value)| (format!("H01_{name}"), (*value).to_owned())).collect();
-    env.insert("H01_SEALING".to_owned(), BASE64_STANDARD.encode(SECRETS[8].1));
-    env.insert("H01_DATABASE".to_owned(), database.url().replacen('@', &format!(":{}@", SECRETS[7].1), 1));
+    let mut env: BTreeMap<String, String> = SECRETS
+        .iter()
+        .map(|(name, value)| (format!("H01_{name}"), (*value).to_owned()))
+        .collect();
+    env.insert(
+        "H01_SEALING".to_owned(),
+        BASE64_STANDARD.encode(SECRETS[8].1),
+    );
+    env.insert(
+        "H01_DATABASE".to_owned(),
+        database
+            .url()
+            .replacen('@', &format!(":{}@", SECRETS[7].1), 1),
+    );
     env
 }
 
@@ -132,20 +149,32 @@ fn text(Raw(body): Raw) -> String {
 fn handlers() -> Vec<Handler> {
     let named = |name: &str| on("github", &["*"]).name(name).attempts(1);
     vec![
-        named("panics").run(async |event: Raw, _: &mut Context| -> Result<(), HandlerError> {
-            panic!("what is this: {}", text(event))
-        }),
-        named("fails").run(async |event: Raw, _: &mut Context| -> Result<(), HandlerError> {
-            Err(HandlerError::because(text(event)).permanent())
-        }),
+        named("panics").run(
+            async |event: Raw, _: &mut Context| -> Result<(), HandlerError> {
+                panic!("what is this: {}", text(event))
+            },
+        ),
+        named("fails").run(
+            async |event: Raw, _: &mut Context| -> Result<(), HandlerError> {
+                Err(HandlerError::because(text(event)).permanent())
+            },
+        ),
         named("asks-wrongly").run(async |event: Raw, cx: &mut Context| {
             // The payload appears in three places that could be logged: the statement's text, a notice and the error.
-            let statement = format!("do $$ begin raise notice 'got {0}'; perform '{0}'::int; end $$", text(event));
-            sqlx::raw_sql(AssertSqlSafe(statement)).execute(cx.tx().await?).await?;
+            let statement = format!(
+                "do $$ begin raise notice 'got {0}'; perform '{0}'::int; end $$",
+                text(event)
+            );
+            sqlx::raw_sql(AssertSqlSafe(statement))
+                .execute(cx.tx().await?)
+                .await?;
             Ok::<(), HandlerError>(())
         }),
         named("is-refused-at-the-end").run(async |event: Raw, cx: &mut Context| {
-            sqlx::query("insert into noted values ($1)").bind(text(event)).execute(cx.tx().await?).await?;
+            sqlx::query("insert into noted values ($1)")
+                .bind(text(event))
+                .execute(cx.tx().await?)
+                .await?;
             Ok::<(), HandlerError>(())
         }),
     ]
@@ -154,12 +183,22 @@ fn handlers() -> Vec<Handler> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "the process that the next test starts and listens to"]
 async fn a_gateway_that_logs_all_it_can() {
-    let Some(file) = std::env::var_os("H01_CONFIGURATION") else { return };
+    let Some(file) = std::env::var_os("H01_CONFIGURATION") else {
+        return;
+    };
     let config = Config::load(&LoadOptions::of_process(Some(file.into()), Mode::Serve)).unwrap();
     telemetry::init(telemetry::Format::Text, &config.log.level).unwrap();
-    let builder = handlers().into_iter().fold(Gateway::builder().config(config), |b, handler| b.handler(handler));
+    let builder = handlers()
+        .into_iter()
+        .fold(Gateway::builder().config(config), |b, handler| {
+            b.handler(handler)
+        });
     let running = builder.start().await.unwrap();
-    println!("\nready {} {}", running.ingest_addr().unwrap(), running.operator_addr().unwrap());
+    println!(
+        "\nready {} {}",
+        running.ingest_addr().unwrap(),
+        running.operator_addr().unwrap()
+    );
     std::future::pending::<()>().await;
 }
 
@@ -173,7 +212,12 @@ struct Chatty {
 impl Chatty {
     fn start(folder: &Path, env: &BTreeMap<String, String>) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--exact", "--nocapture", "edge::privacy_leaks::a_gateway_that_logs_all_it_can"])
+            .args([
+                "--ignored",
+                "--exact",
+                "--nocapture",
+                "edge::privacy_leaks::a_gateway_that_logs_all_it_can",
+            ])
             .envs(env)
             .env("H01_CONFIGURATION", folder.join("hookgate.toml"))
             .stdin(Stdio::null())
@@ -181,11 +225,20 @@ impl Chatty {
             .stderr(File::create(folder.join("log")).unwrap())
             .spawn()
             .unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let ready = lines.into_iter().find_map(|line| line.strip_prefix("ready ").map(str::to_owned));
-        let ready = ready.unwrap_or_else(|| panic!("{}", fs::read_to_string(folder.join("log")).unwrap()));
+        let lines = BufReader::new(child.stdout.take().unwrap())
+            .lines()
+            .map_while(Result::ok);
+        let ready = lines
+            .into_iter()
+            .find_map(|line| line.strip_prefix("ready ").map(str::to_owned));
+        let ready =
+            ready.unwrap_or_else(|| panic!("{}", fs::read_to_string(folder.join("log")).unwrap()));
         let (ingest, operator) = ready.split_once(' ').unwrap();
-        Self { child, ingest: ingest.parse().unwrap(), operator: operator.parse().unwrap() }
+        Self {
+            child,
+            ingest: ingest.parse().unwrap(),
+            operator: operator.parse().unwrap(),
+        }
     }
 
     /// Posts a GitHub event that is signed with `secret` and contains the markers that must not leak. Returns the
@@ -202,20 +255,40 @@ impl Chatty {
             id,
             now: chrono::Utc::now().timestamp(),
         };
-        let signed = sign(find("github").unwrap(), &unsigned, &Secret::new(secret).unwrap()).unwrap();
+        let signed = sign(
+            find("github").unwrap(),
+            &unsigned,
+            &Secret::new(secret).unwrap(),
+        )
+        .unwrap();
         headers.extend(signed.iter());
         headers.push("authorization", "Bearer h01-authorization");
         headers.push("cookie", "session=h01-cookie");
         headers.push("x-note", PAYLOAD[1]);
-        let request = headers.iter().fold(client().post(url), |request, (name, value)| request.header(name, value));
-        request.body(body.to_owned()).send().await.unwrap().text().await.unwrap()
+        let request = headers
+            .iter()
+            .fold(client().post(url), |request, (name, value)| {
+                request.header(name, value)
+            });
+        request
+            .body(body.to_owned())
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
     }
 
     /// The operator API's response for this path.
     async fn see(&self, path: &str, token: &str) -> String {
         let url = format!("http://{}{path}", self.operator);
         let answer = client().get(url).bearer_auth(token).send().await.unwrap();
-        format!("{:?} {}", answer.headers().clone(), answer.text().await.unwrap())
+        format!(
+            "{:?} {}",
+            answer.headers().clone(),
+            answer.text().await.unwrap()
+        )
     }
 }
 
@@ -258,7 +331,10 @@ async fn receive_everything(gateway: &Chatty) -> Vec<String> {
     let query = format!("github?token={}&note={}", BROUGHT[2], PAYLOAD[2]);
     let keyed = format!("keyed/{}", SECRETS[2].1);
     let wrong = format!("keyed/{}", BROUGHT[3]);
-    let handshake = format!("http://{}/in/meta?hub.mode=subscribe&hub.challenge=42&hub.verify_token=", gateway.ingest);
+    let handshake = format!(
+        "http://{}/in/meta?hub.mode=subscribe&hub.challenge=42&hub.verify_token=",
+        gateway.ingest
+    );
     let mut answers = Vec::new();
     for (path, id, secret, body) in [
         (&*query, "one", signing, body(1)),
@@ -272,7 +348,16 @@ async fn receive_everything(gateway: &Chatty) -> Vec<String> {
         answers.push(gateway.post(path, id, secret, &body).await);
     }
     for token in ["h01-verify-token", BROUGHT[2]] {
-        answers.push(client().get(format!("{handshake}{token}")).send().await.unwrap().text().await.unwrap());
+        answers.push(
+            client()
+                .get(format!("{handshake}{token}"))
+                .send()
+                .await
+                .unwrap()
+                .text()
+                .await
+                .unwrap(),
+        );
     }
     answers
 }
@@ -285,38 +370,83 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
     let mut destination = Destination::answering(&[]).await;
     let folder = tempfile::tempdir().unwrap();
     let env = environment(&database);
-    fs::write(folder.path().join("hookgate.toml"), configuration(&destination.url(), &echo().await)).unwrap();
+    fs::write(
+        folder.path().join("hookgate.toml"),
+        configuration(&destination.url(), &echo().await),
+    )
+    .unwrap();
     let gateway = Chatty::start(folder.path(), &env);
 
     let answers = receive_everything(&gateway).await;
-    assert!(answers[0].contains("accepted") && answers[2].contains("conflict") && answers[7] == "42", "{answers:?}");
-    assert_eq!(destination.next().await.header("authorization").unwrap(), "Bearer h01-token-of-a-destination");
+    assert!(
+        answers[0].contains("accepted") && answers[2].contains("conflict") && answers[7] == "42",
+        "{answers:?}"
+    );
+    assert_eq!(
+        destination.next().await.header("authorization").unwrap(),
+        "Bearer h01-token-of-a-destination"
+    );
     let ended = "select count(distinct subscription) from hookgate.attempts";
     eventually("every handler ran", 7, async || number(&pool, ended).await).await;
-    eventually("and ended", 0, async || number(&pool, "select count(*) from hookgate.jobs").await).await;
+    eventually("and ended", 0, async || {
+        number(&pool, "select count(*) from hookgate.jobs").await
+    })
+    .await;
 
     let token = SECRETS[3].1;
     let listed = gateway.see("/api/v1/deliveries?event=push", token).await;
-    let id = listed.split(r#""id":""#).last().and_then(|rest| rest.split('"').next()).unwrap().to_owned();
-    let one =
-        [format!("/api/v1/deliveries/{id}"), format!("/api/v1/deliveries/{id}/attempts"), "/api/v1/dead".to_owned()];
-    assert!(gateway.see("/api/v1/dead", token).await.contains(r#"[Some(\"***\"), Some(\"***\")]"#), "they were echoed");
+    let id = listed
+        .split(r#""id":""#)
+        .last()
+        .and_then(|rest| rest.split('"').next())
+        .unwrap()
+        .to_owned();
+    let one = [
+        format!("/api/v1/deliveries/{id}"),
+        format!("/api/v1/deliveries/{id}/attempts"),
+        "/api/v1/dead".to_owned(),
+    ];
+    assert!(
+        gateway
+            .see("/api/v1/dead", token)
+            .await
+            .contains(r#"[Some(\"***\"), Some(\"***\")]"#),
+        "they were echoed"
+    );
     for path in &one {
         let shown = gateway.see(path, token).await;
-        assert!(shown.contains(PAYLOAD[0]), "{path} shows what is asked for: {shown}");
+        assert!(
+            shown.contains(PAYLOAD[0]),
+            "{path} shows what is asked for: {shown}"
+        );
         assert_eq!(found(secrets(), &shown), [] as [&str; 0], "{path}: {shown}");
     }
     let mut public = answers;
     public.push(listed);
     public.push(gateway.see(&one[0], BROUGHT[4]).await);
-    for path in ["metrics", "readyz", "api/v1/refusals", "api/v1/sources/keyed", "api/v1/handlers", "api/v1/breakers"] {
+    for path in [
+        "metrics",
+        "readyz",
+        "api/v1/refusals",
+        "api/v1/sources/keyed",
+        "api/v1/handlers",
+        "api/v1/breakers",
+    ] {
         public.push(gateway.see(&format!("/{path}"), token).await);
     }
-    for path in ["api/v1/deliveries?h01-token-in-the-query=1", "api/v1/deliveries/x", "h01-token-in-the-query"] {
+    for path in [
+        "api/v1/deliveries?h01-token-in-the-query=1",
+        "api/v1/deliveries/x",
+        "h01-token-in-the-query",
+    ] {
         gateway.see(&format!("/{path}"), token).await;
     }
     for shown in public {
-        assert_eq!(found(secrets().chain(PAYLOAD), &shown), [] as [&str; 0], "{shown}");
+        assert_eq!(
+            found(secrets().chain(PAYLOAD), &shown),
+            [] as [&str; 0],
+            "{shown}"
+        );
     }
 
     let api = format!("http://{}", gateway.operator);
@@ -329,7 +459,11 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
         &format!("deliveries show {id}"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-        command.current_dir(folder.path()).envs(&env).env("HOOKGATE_TOKEN", token).args(line.split(' '));
+        command
+            .current_dir(folder.path())
+            .envs(&env)
+            .env("HOOKGATE_TOKEN", token)
+            .args(line.split(' '));
         if !line.starts_with("check") {
             command.args(["--api", &api]);
         }
@@ -341,15 +475,31 @@ async fn h01_no_secret_and_no_payload_gets_into_logs_metrics_answers_command_lin
     }
 
     for marker in secrets().chain(PAYLOAD) {
-        assert_eq!(tables_with(&pool, marker).await, [] as [&str; 0], "{marker}");
+        assert_eq!(
+            tables_with(&pool, marker).await,
+            [] as [&str; 0],
+            "{marker}"
+        );
     }
     drop(gateway);
     let log = fs::read_to_string(folder.path().join("log")).unwrap();
-    for told in ["DEBUG", "attempt.ended", r#"step="settle""#, "privacy_leaks.rs"] {
-        assert!(log.contains(told), "the log says too little to prove anything: no {told}");
+    for told in [
+        "DEBUG",
+        "attempt.ended",
+        r#"step="settle""#,
+        "privacy_leaks.rs",
+    ] {
+        assert!(
+            log.contains(told),
+            "the log says too little to prove anything: no {told}"
+        );
     }
     for line in log.lines() {
-        assert_eq!(found(secrets().chain(PAYLOAD), line), [] as [&str; 0], "{line}");
+        assert_eq!(
+            found(secrets().chain(PAYLOAD), line),
+            [] as [&str; 0],
+            "{line}"
+        );
     }
 }
 
@@ -362,8 +512,15 @@ async fn h01_without_sealing_credentials_stand_in_the_stored_request_alone() {
     let to = gateway.ingest_addr().unwrap();
     // Send a new event, an exact duplicate, and a request with the same id but a different body.
     for body in ["{}", "{}", "[]"] {
-        let sent = Signed::github("one", "push", body).with("authorization", "Bearer h01-authorization");
-        assert_eq!(sent.with("cookie", "session=h01-cookie").send(to).await.status, 202);
+        let sent =
+            Signed::github("one", "push", body).with("authorization", "Bearer h01-authorization");
+        assert_eq!(
+            sent.with("cookie", "session=h01-cookie")
+                .send(to)
+                .await
+                .status,
+            202
+        );
     }
     for marker in ["h01-authorization", "h01-cookie"] {
         let tables = tables_with(&pool, marker).await;

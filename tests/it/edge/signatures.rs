@@ -39,7 +39,10 @@ async fn a_body_is_judged_and_passed_on_by_its_own_bytes_however_its_json_is_wri
         " \t{ \"id\" : \"7\" , \"type\" : \"\\u0061\" } ",
     ];
     for (n, body) in bodies.into_iter().enumerate() {
-        for sent in [Signed::github(&format!("id-{n}"), "push", body), Signed::stripe(body)] {
+        for sent in [
+            Signed::github(&format!("id-{n}"), "push", body),
+            Signed::stripe(body),
+        ] {
             passage.pass(body, &sent).await;
         }
     }
@@ -60,8 +63,15 @@ async fn a_text_beyond_ascii_is_authentic_in_the_spelling_that_was_signed_and_in
         let sent = Signed::github(&format!("id-{n}"), "push", spelling);
         passage.pass(spelling, &sent).await;
         for other in spellings.into_iter().filter(|other| *other != spelling) {
-            let crossed = Signed { body: other.into(), ..sent.clone() };
-            assert_eq!(passage.send(&crossed).await.status, 401, "{spelling} for {other}");
+            let crossed = Signed {
+                body: other.into(),
+                ..sent.clone()
+            };
+            assert_eq!(
+                passage.send(&crossed).await.status,
+                401,
+                "{spelling} for {other}"
+            );
         }
     }
     passage.gateway.shutdown().await;
@@ -76,7 +86,10 @@ async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
     let form = "payload=%7B%22ref%22%3A%22refs%2Fheads%2F%E2%84%A2+a%2Bb%22%2C%22repository%22%3A%7B%22id%22%3A7%2C%22full_name%22%3A%22o%2Fr%22%7D%7D";
     let cases = [
         (Some("application/x-www-form-urlencoded"), form),
-        (Some("application/x-www-form-urlencoded; charset=utf-8"), form),
+        (
+            Some("application/x-www-form-urlencoded; charset=utf-8"),
+            form,
+        ),
         (Some("application/json"), json),
         (Some("application/json; charset=UTF-8"), json),
         (Some("text/plain"), json),
@@ -84,7 +97,10 @@ async fn a_form_and_an_odd_content_type_hide_neither_type_nor_ordering_key() {
         (None, json),
     ];
     for (n, (content_type, body)) in cases.into_iter().enumerate() {
-        let sent = typed(Signed::github(&format!("id-{n}"), "push", body), content_type);
+        let sent = typed(
+            Signed::github(&format!("id-{n}"), "push", body),
+            content_type,
+        );
         let shown = passage.pass(&format!("{content_type:?}"), &sent).await;
         assert_eq!(shown["event_type"], "push", "{content_type:?}");
         let key = shown["ordering_key"].as_str().unwrap_or_default();
@@ -127,14 +143,25 @@ async fn a_malformed_signature_is_refused_like_a_wrong_one() {
     for signature in malformed {
         let shown = String::from_utf8_lossy(&signature[..signature.len().min(80)]).into_owned();
         let answer = github_with(signature).send(to).await;
-        assert_eq!((answer.status, answer.text.as_str()), (401, "unauthorized"), "{shown}");
+        assert_eq!(
+            (answer.status, answer.text.as_str()),
+            (401, "unauthorized"),
+            "{shown}"
+        );
     }
     // A valid legacy SHA-1 signature (computed with openssl) must not make up for a wrong SHA-256 signature.
     let downgrade = github_with(format!("sha256={}", "0".repeat(64)));
-    let downgrade = downgrade.with("x-hub-signature", "sha1=b7e00281b35415494471d73be6512a3ba454079d");
+    let downgrade = downgrade.with(
+        "x-hub-signature",
+        "sha1=b7e00281b35415494471d73be6512a3ba454079d",
+    );
     assert_eq!(downgrade.send(to).await.status, 401);
     assert_eq!(every_count(&pool).await, before, "a refusal left a row");
-    assert_eq!(github_with(format!("sha256={hex}")).send(to).await.status, 202, "the right one, by hand");
+    assert_eq!(
+        github_with(format!("sha256={hex}")).send(to).await.status,
+        202,
+        "the right one, by hand"
+    );
     gateway.shutdown().await;
 }
 
@@ -145,8 +172,15 @@ async fn what_is_signed_with_no_key_or_a_blank_one_is_refused() {
     let database = database().await;
     let gateway = start(&database, "", vec![]).await;
     for key in ["", " ", "null", "undefined", "\0"] {
-        let forged = github_with(format!("sha256={}", hex::encode(hmac(key.as_bytes(), r#"{"n":1}"#))));
-        assert_eq!(forged.send(gateway.ingest_addr().unwrap()).await.status, 401, "{key:?}");
+        let forged = github_with(format!(
+            "sha256={}",
+            hex::encode(hmac(key.as_bytes(), r#"{"n":1}"#))
+        ));
+        assert_eq!(
+            forged.send(gateway.ingest_addr().unwrap()).await.status,
+            401,
+            "{key:?}"
+        );
     }
     gateway.shutdown().await;
 }
@@ -154,46 +188,95 @@ async fn what_is_signed_with_no_key_or_a_blank_one_is_refused() {
 /// Builds a Stripe event with the current time. `entries` writes the signature header's entries, and is given a
 /// function that returns the `v1=` entry for a secret.
 fn stripe(id: &str, entries: impl Fn(&dyn Fn(&str) -> String) -> String) -> Signed {
-    let (now, body) = (Utc::now().timestamp(), format!("{{\"id\":{id:?},\"type\":\"a.b\"}}"));
-    let signature = |secret: &str| format!("v1={}", hex::encode(hmac(secret.as_bytes(), format!("{now}.{body}"))));
+    let (now, body) = (
+        Utc::now().timestamp(),
+        format!("{{\"id\":{id:?},\"type\":\"a.b\"}}"),
+    );
+    let signature = |secret: &str| {
+        format!(
+            "v1={}",
+            hex::encode(hmac(secret.as_bytes(), format!("{now}.{body}")))
+        )
+    };
     let header = format!("t={now},{}", entries(&signature));
-    Signed { source: "stripe", headers: [("stripe-signature", header)].into_iter().collect(), body: body.into() }
+    Signed {
+        source: "stripe",
+        headers: [("stripe-signature", header)].into_iter().collect(),
+        body: body.into(),
+    }
 }
 
 /// During secret rotation, a request is accepted only if at least one of its signatures matches an active secret
 /// (A08 in docs/CASES.md).
 #[tokio::test]
-async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_old_one_is_taken_out() {
+async fn in_a_rotation_any_live_secret_and_any_listed_signature_count_until_the_old_one_is_taken_out()
+ {
     let database = database().await;
     let pool = database.pool().await;
     let rotating = |secrets: &[&str]| {
-        let secrets: Vec<_> = secrets.iter().map(|secret| format!("{{ literal = {secret:?} }}")).collect();
-        format!("[source.rotating]\nprovider = \"stripe\"\nsecrets = [{}]\n", secrets.join(", "))
+        let secrets: Vec<_> = secrets
+            .iter()
+            .map(|secret| format!("{{ literal = {secret:?} }}"))
+            .collect();
+        format!(
+            "[source.rotating]\nprovider = \"stripe\"\nsecrets = [{}]\n",
+            secrets.join(", ")
+        )
     };
     let during = start(&database, &rotating(&["new-secret", "old-secret"]), vec![]).await;
-    let after = start(&database, &rotating(&["newer-secret", "new-secret"]), vec![]).await;
+    let after = start(
+        &database,
+        &rotating(&["newer-secret", "new-secret"]),
+        vec![],
+    )
+    .await;
     let wrong = format!("v1={}", "0".repeat(64));
     let status = async |gateway: &hookgate::Running, sent: Signed| {
-        sent.to("rotating").send(gateway.ingest_addr().unwrap()).await.status
+        sent.to("rotating")
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status
     };
-    for (n, (secret, number)) in [("new-secret", 0), ("old-secret", 1)].into_iter().enumerate() {
-        let ways: [&dyn Fn(String) -> String; 4] =
-            [&|right| right, &|right| format!("{wrong},{right}"), &|right| format!("{right},{wrong}"), &|right| {
-                format!("v0=abc,{wrong},{right},v2=x")
-            }];
+    for (n, (secret, number)) in [("new-secret", 0), ("old-secret", 1)]
+        .into_iter()
+        .enumerate()
+    {
+        let ways: [&dyn Fn(String) -> String; 4] = [
+            &|right| right,
+            &|right| format!("{wrong},{right}"),
+            &|right| format!("{right},{wrong}"),
+            &|right| format!("v0=abc,{wrong},{right},v2=x"),
+        ];
         for (way, written) in ways.into_iter().enumerate() {
             let id = format!("evt_{n}_{way}");
             let sent = stripe(&id, |sign| written(sign(secret)));
             assert_eq!(status(&during, sent).await, 202, "{secret}, way {way}");
-            let matched = count(&pool, &format!("deliveries where provider_id = '{id}' and secret = {number}")).await;
-            assert_eq!(matched, 1, "{secret}, way {way}: which secret it was is not recorded");
+            let matched = count(
+                &pool,
+                &format!("deliveries where provider_id = '{id}' and secret = {number}"),
+            )
+            .await;
+            assert_eq!(
+                matched, 1,
+                "{secret}, way {way}: which secret it was is not recorded"
+            );
         }
     }
-    let crowd = stripe("crowd", |sign| format!("{}{}", format!("{wrong},").repeat(200), sign("new-secret")));
+    let crowd = stripe("crowd", |sign| {
+        format!("{}{}", format!("{wrong},").repeat(200), sign("new-secret"))
+    });
     assert_eq!(status(&during, crowd).await, 401, "two hundred signatures");
-    for (secret, expected) in [("old-secret", 401), ("new-secret", 202), ("newer-secret", 202)] {
+    for (secret, expected) in [
+        ("old-secret", 401),
+        ("new-secret", 202),
+        ("newer-secret", 202),
+    ] {
         let sent = stripe(&format!("after-{secret}"), |sign| sign(secret));
-        assert_eq!(status(&after, sent).await, expected, "{secret} after the rotation");
+        assert_eq!(
+            status(&after, sent).await,
+            expected,
+            "{secret} after the rotation"
+        );
     }
     during.shutdown().await;
     after.shutdown().await;
@@ -208,33 +291,88 @@ async fn a_right_signature_over_a_wrong_time_is_refused() {
     let (now, body) = (Utc::now().timestamp(), r#"{"id":"evt_1","type":"a.b"}"#);
     let status = async |time: &str, header: &dyn Fn(&str) -> String| {
         let signature = hex::encode(hmac(STRIPE_SECRET.as_bytes(), format!("{time}.{body}")));
-        let headers = [("stripe-signature", header(&signature))].into_iter().collect();
-        Signed { source: "stripe", headers, body: body.into() }.send(gateway.ingest_addr().unwrap()).await.status
+        let headers = [("stripe-signature", header(&signature))]
+            .into_iter()
+            .collect();
+        Signed {
+            source: "stripe",
+            headers,
+            body: body.into(),
+        }
+        .send(gateway.ingest_addr().unwrap())
+        .await
+        .status
     };
     // Stripe's tolerance is 300 s. The offsets stay 30 s away from that limit, to allow for a busy machine.
-    for (off, expected) in [(-270, 202), (270, 202), (-330, 401), (330, 401), (-86_400, 401), (86_400 * 365, 401)] {
+    for (off, expected) in [
+        (-270, 202),
+        (270, 202),
+        (-330, 401),
+        (330, 401),
+        (-86_400, 401),
+        (86_400 * 365, 401),
+    ] {
         let time = (now + off).to_string();
-        assert_eq!(status(&time, &|signature| format!("t={time},v1={signature}")).await, expected, "{off} s");
+        assert_eq!(
+            status(&time, &|signature| format!("t={time},v1={signature}")).await,
+            expected,
+            "{off} s"
+        );
     }
-    let odd = ["abc", "12abc", "", "-1", "0", "9000000000000000000", "99999999999999999999999", "1e400", "1.7e9"];
-    let other = [(now * 1000).to_string(), format!("+{now}"), format!(" {now}"), format!("{now}.0")];
+    let odd = [
+        "abc",
+        "12abc",
+        "",
+        "-1",
+        "0",
+        "9000000000000000000",
+        "99999999999999999999999",
+        "1e400",
+        "1.7e9",
+    ];
+    let other = [
+        (now * 1000).to_string(),
+        format!("+{now}"),
+        format!(" {now}"),
+        format!("{now}.0"),
+    ];
     for time in odd.into_iter().chain(other.iter().map(String::as_str)) {
-        assert_eq!(status(time, &|signature| format!("t={time},v1={signature}")).await, 401, "t={time}");
+        assert_eq!(
+            status(time, &|signature| format!("t={time},v1={signature}")).await,
+            401,
+            "t={time}"
+        );
     }
     let twice = |signature: &str| format!("t={now},t={now},v1={signature}");
-    assert_eq!(status(&now.to_string(), &twice).await, 401, "the time twice");
+    assert_eq!(
+        status(&now.to_string(), &twice).await,
+        401,
+        "the time twice"
+    );
     gateway.shutdown().await;
 }
 
 /// Builds a LiveKit request with a JWT made from `header` and `claims`. The JWT is signed with HMAC, whichever
 /// algorithm `header` declares.
 fn livekit(header: &Value, claims: &Value, key: &str, body: &str) -> Signed {
-    let part = |json: &Value| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json.to_string());
+    let part =
+        |json: &Value| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json.to_string());
     let signed = format!("{}.{}", part(header), part(claims));
-    let signature = base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(hmac(key.as_bytes(), &signed));
-    let signature = if header["alg"] == "none" { String::new() } else { signature };
-    let headers: Headers = [("authorization", format!("{signed}.{signature}"))].into_iter().collect();
-    Signed { source: "calls", headers: headers.clone(), body: body.into() }
+    let signature =
+        base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(hmac(key.as_bytes(), &signed));
+    let signature = if header["alg"] == "none" {
+        String::new()
+    } else {
+        signature
+    };
+    let headers: Headers = [("authorization", format!("{signed}.{signature}"))]
+        .into_iter()
+        .collect();
+    Signed {
+        source: "calls",
+        headers: headers.clone(),
+        body: body.into(),
+    }
 }
 
 /// A JWT is valid only for the body whose hash it contains, and its `alg` header can't change the verification
@@ -244,7 +382,10 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
     let database = database().await;
     let source = "[source.calls]\nprovider = \"livekit\"\nsecrets = [{ literal = \"APIkey:s3cret-of-livekit\" }]\n";
     let gateway = start(&database, source, vec![]).await;
-    let (body, now) = (r#"{"id":"EV_1","event":"room_started"}"#, Utc::now().timestamp());
+    let (body, now) = (
+        r#"{"id":"EV_1","event":"room_started"}"#,
+        Utc::now().timestamp(),
+    );
     let hash = STANDARD.encode(Sha256::digest(body));
     let header = json!({"alg": "HS256", "typ": "JWT"});
     let claims = json!({"iss": "APIkey", "nbf": now - 5, "exp": now + 300, "sha256": hash});
@@ -256,18 +397,47 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
     let none = json!({"alg": "none"});
     let key = "s3cret-of-livekit";
     let refused = [
-        ("another body", livekit(&header, &claims, key, r#"{"id":"EV_2","event":"room_started"}"#)),
+        (
+            "another body",
+            livekit(
+                &header,
+                &claims,
+                key,
+                r#"{"id":"EV_2","event":"room_started"}"#,
+            ),
+        ),
         ("no algorithm", livekit(&none, &claims, key, body)),
-        ("another algorithm", livekit(&json!({"alg": "HS512"}), &claims, key, body)),
-        ("a public name for a key", livekit(&header, &claims, "APIkey", body)),
-        ("no hash of the body", livekit(&header, &with("sha256", Value::Null), key, body)),
-        ("past its end", livekit(&header, &with("exp", json!(now - 3600)), key, body)),
-        ("another issuer", livekit(&header, &with("iss", json!("other")), key, body)),
+        (
+            "another algorithm",
+            livekit(&json!({"alg": "HS512"}), &claims, key, body),
+        ),
+        (
+            "a public name for a key",
+            livekit(&header, &claims, "APIkey", body),
+        ),
+        (
+            "no hash of the body",
+            livekit(&header, &with("sha256", Value::Null), key, body),
+        ),
+        (
+            "past its end",
+            livekit(&header, &with("exp", json!(now - 3600)), key, body),
+        ),
+        (
+            "another issuer",
+            livekit(&header, &with("iss", json!("other")), key, body),
+        ),
     ];
     for (what, sent) in refused {
-        assert_eq!(sent.send(gateway.ingest_addr().unwrap()).await.status, 401, "{what}");
+        assert_eq!(
+            sent.send(gateway.ingest_addr().unwrap()).await.status,
+            401,
+            "{what}"
+        );
     }
-    let right = livekit(&header, &claims, key, body).send(gateway.ingest_addr().unwrap()).await;
+    let right = livekit(&header, &claims, key, body)
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(right.status, 200, "{}", right.text);
     gateway.shutdown().await;
 }
@@ -276,8 +446,10 @@ async fn a_token_fits_its_own_body_only_and_does_not_choose_its_algorithm() {
 /// second event with the same token therefore must not run (A12 in docs/CASES.md).
 #[tokio::test]
 async fn another_event_under_a_used_token_does_not_run() {
-    let mut passage =
-        Passage::open("[source.mail]\nprovider = \"mailgun\"\nsecrets = [{ literal = \"mailgun-key\" }]\n").await;
+    let mut passage = Passage::open(
+        "[source.mail]\nprovider = \"mailgun\"\nsecrets = [{ literal = \"mailgun-key\" }]\n",
+    )
+    .await;
     let (now, token) = (Utc::now().timestamp(), "a".repeat(50));
     let signature = hex::encode(hmac(b"mailgun-key", format!("{now}{token}")));
     let event = |event: &str| {
@@ -286,12 +458,20 @@ async fn another_event_under_a_used_token_does_not_run() {
             "event-data": {"event": event},
         });
         let headers = [("content-type", "application/json")].into_iter().collect();
-        Signed { source: "mail", headers, body: body.to_string().into() }
+        Signed {
+            source: "mail",
+            headers,
+            body: body.to_string().into(),
+        }
     };
     passage.pass("the first", &event("delivered")).await;
     assert_eq!(passage.send(&event("unsubscribed")).await.status, 200);
     let pool = passage.database.pool().await;
-    assert_eq!(count(&pool, "deliveries where conflict_with is not null").await, 1, "it is kept for an operator");
+    assert_eq!(
+        count(&pool, "deliveries where conflict_with is not null").await,
+        1,
+        "it is kept for an operator"
+    );
     passage.gateway.shutdown().await;
     assert!(!passage.destination.has_more(), "it was handled");
 }
@@ -301,7 +481,8 @@ async fn another_event_under_a_used_token_does_not_run() {
 #[tokio::test]
 async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
     let secret = "44782DEF547AAA06C910C43932B1EB0C71FC68D9D0C057550C48EC2ACF6BA056";
-    let source = format!("[source.pay]\nprovider = \"adyen\"\nsecrets = [{{ literal = {secret:?} }}]\n");
+    let source =
+        format!("[source.pay]\nprovider = \"adyen\"\nsecrets = [{{ literal = {secret:?} }}]\n");
     let mut passage = Passage::open(&source).await;
     let item = |reference: &str, signed: &str| {
         let message = format!("7914073381342284::Account:{signed}:1130:EUR:AUTHORISATION:true");
@@ -311,13 +492,20 @@ async fn a_reference_with_a_colon_and_a_backslash_is_signed_unescaped() {
             "amount": {"value": 1130, "currency": "EUR"}, "eventCode": "AUTHORISATION", "success": "true",
             "additionalData": {"hmacSignature": signature},
         });
-        let body = json!({"live": "false", "notificationItems": [{"NotificationRequestItem": item}]});
+        let body =
+            json!({"live": "false", "notificationItems": [{"NotificationRequestItem": item}]});
         let headers = [("content-type", "application/json")].into_iter().collect();
-        Signed { source: "pay", headers, body: body.to_string().into() }
+        Signed {
+            source: "pay",
+            headers,
+            body: body.to_string().into(),
+        }
     };
     let escaped = item(r"order:7\8", r"order\:7\\8");
     assert_eq!(passage.send(&escaped).await.status, 401);
-    passage.pass("as it is", &item(r"order:7\8", r"order:7\8")).await;
+    passage
+        .pass("as it is", &item(r"order:7\8", r"order:7\8"))
+        .await;
     passage.gateway.shutdown().await;
 }
 
@@ -329,19 +517,44 @@ async fn every_scheme_takes_bytes_that_are_no_text() {
     let providers = ["shopify", "slack", "svix", "gitlab"];
     let sources: String = providers
         .iter()
-        .map(|name| format!("[source.{name}]\nprovider = {name:?}\nsecrets = [{{ literal = {secret:?} }}]\n"))
+        .map(|name| {
+            format!(
+                "[source.{name}]\nprovider = {name:?}\nsecrets = [{{ literal = {secret:?} }}]\n"
+            )
+        })
         .collect();
     let mut passage = Passage::open(&sources).await;
     let ingest = passage.gateway.ingest_addr().unwrap();
     for source in providers {
         let body: Vec<u8> = (0..=255).cycle().take(5_000).collect();
-        let (url, secret) = (format!("http://{ingest}/in/{source}"), Secret::new(secret).unwrap());
+        let (url, secret) = (
+            format!("http://{ingest}/in/{source}"),
+            Secret::new(secret).unwrap(),
+        );
         let now = Utc::now().timestamp();
-        let mut headers: Headers = [("content-type", "application/octet-stream")].into_iter().collect();
-        let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: &body, id: "id-1", now };
+        let mut headers: Headers = [("content-type", "application/octet-stream")]
+            .into_iter()
+            .collect();
+        let unsigned = Unsigned {
+            method: "POST",
+            url: &url,
+            headers: &headers,
+            body: &body,
+            id: "id-1",
+            now,
+        };
         let added = sign(find(source).unwrap(), &unsigned, &secret).unwrap();
         headers.extend(added.iter());
-        passage.pass(source, &Signed { source, headers, body }).await;
+        passage
+            .pass(
+                source,
+                &Signed {
+                    source,
+                    headers,
+                    body,
+                },
+            )
+            .await;
     }
     passage.gateway.shutdown().await;
 }

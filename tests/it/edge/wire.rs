@@ -27,7 +27,12 @@ async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("waits", "push", "{}");
     let mut sender = Connection::open(to).await;
-    sender.say(format!("{}expect: 100-continue\r\ncontent-length: 2\r\n\r\n", event.head())).await;
+    sender
+        .say(format!(
+            "{}expect: 100-continue\r\ncontent-length: 2\r\n\r\n",
+            event.head()
+        ))
+        .await;
     assert_eq!(sender.hear().await.status, 100);
     sender.say("{}").await;
     assert_eq!(sender.hear().await.status, 202);
@@ -35,11 +40,20 @@ async fn a_sender_that_waits_for_100_gets_it_or_the_final_answer() {
         ("POST /in/nobody", "content-length: 2", 404),
         ("PUT /in/github", "content-length: 2", 405),
         ("POST /in/github", "content-length: 99000000", 413),
-        ("POST /in/github", "transfer-encoding: chunked\r\ncontent-length: 2", 400),
+        (
+            "POST /in/github",
+            "transfer-encoding: chunked\r\ncontent-length: 2",
+            400,
+        ),
     ];
     for (request, length, status) in refused {
-        let head = format!("{request} HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n{length}\r\n\r\n");
-        assert_eq!(exchange(to, head.as_bytes()).await.status, status, "{request}: nobody wants the body");
+        let head =
+            format!("{request} HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n{length}\r\n\r\n");
+        assert_eq!(
+            exchange(to, head.as_bytes()).await.status,
+            status,
+            "{request}: nobody wants the body"
+        );
     }
     assert_eq!(count(&pool, "deliveries").await, 1);
     gateway.shutdown().await;
@@ -68,9 +82,17 @@ async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
     ];
     for framing in framings {
         let mut sender = Connection::open(to).await;
-        sender.say(format!("{}{framing}\r\n\r\n2\r\n{{}}\r\n0\r\n\r\n", event.head())).await;
+        sender
+            .say(format!(
+                "{}{framing}\r\n\r\n2\r\n{{}}\r\n0\r\n\r\n",
+                event.head()
+            ))
+            .await;
         let said = sender.end().await;
-        assert!(said.starts_with("HTTP/1.1 400 ") && said.matches("HTTP/1.1").count() == 1, "{framing}: {said}");
+        assert!(
+            said.starts_with("HTTP/1.1 400 ") && said.matches("HTTP/1.1").count() == 1,
+            "{framing}: {said}"
+        );
     }
     assert_eq!(every_count(&pool).await, before);
     // The conflict must also be detected if `content-length` and `transfer-encoding` arrive separately. Send a complete
@@ -78,9 +100,16 @@ async fn a_body_with_two_lengths_is_refused_and_ends_the_connection() {
     // with `transfer-encoding`.
     let mut sender = Connection::open(to).await;
     let first = Signed::github("first", "push", "{}").head();
-    sender.say(format!("{first}content-length: 2\r\n\r\n{{}}{}content-length: 2\r\n", event.head())).await;
+    sender
+        .say(format!(
+            "{first}content-length: 2\r\n\r\n{{}}{}content-length: 2\r\n",
+            event.head()
+        ))
+        .await;
     assert_eq!(sender.hear().await.status, 202);
-    sender.say("transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n").await;
+    sender
+        .say("transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n")
+        .await;
     assert_eq!(sender.hear().await.status, 400);
     assert_eq!(count(&pool, "deliveries").await, 1);
     gateway.shutdown().await;
@@ -91,10 +120,20 @@ async fn a_chunked_body_may_have_extensions_and_trailers() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("chunked", "push", "{\"a\":1}");
     let mut sender = Connection::open(to).await;
-    let chunks = "3;name=\"a;b\"\r\n{\"a\r\n4 ; x\r\n\":1}\r\n000;last\r\nx-checksum: 1\r\nhost: y\r\n\r\n";
+    let chunks =
+        "3;name=\"a;b\"\r\n{\"a\r\n4 ; x\r\n\":1}\r\n000;last\r\nx-checksum: 1\r\nhost: y\r\n\r\n";
     for _ in 0..2 {
-        sender.say(format!("{}transfer-encoding: chunked\r\n\r\n{chunks}", event.head())).await;
-        assert_eq!(sender.hear().await.status, 202, "the connection goes on after the trailers");
+        sender
+            .say(format!(
+                "{}transfer-encoding: chunked\r\n\r\n{chunks}",
+                event.head()
+            ))
+            .await;
+        assert_eq!(
+            sender.hear().await.status,
+            202,
+            "the connection goes on after the trailers"
+        );
     }
     assert_eq!(count(&pool, "deliveries where body = '{\"a\":1}'").await, 1);
     gateway.shutdown().await;
@@ -127,8 +166,16 @@ async fn every_form_of_target_means_one_source_or_none() {
         ("TRACE /in/github", 405),
     ];
     for (target, status) in targets {
-        let answer = exchange(to, format!("{target} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await;
-        assert_eq!((answer.status, answer.header("location")), (status, None), "{target}");
+        let answer = exchange(
+            to,
+            format!("{target} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes(),
+        )
+        .await;
+        assert_eq!(
+            (answer.status, answer.header("location")),
+            (status, None),
+            "{target}"
+        );
     }
     assert_eq!(every_count(&pool).await, before);
     gateway.shutdown().await;
@@ -140,7 +187,9 @@ async fn http_1_0_is_answered_and_closed() {
     let event = Signed::github("old", "push", "{}");
     let mut sender = Connection::open(to).await;
     let head = event.head().replace("HTTP/1.1\r\nhost: x", "HTTP/1.0");
-    sender.say(format!("{head}content-length: 2\r\n\r\n{{}}")).await;
+    sender
+        .say(format!("{head}content-length: 2\r\n\r\n{{}}"))
+        .await;
     let said = sender.end().await;
     assert!(said.starts_with("HTTP/1.0 202 "), "{said}");
     assert_eq!(count(&pool, "deliveries").await, 1);
@@ -156,9 +205,22 @@ async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
     let many: String = (0..200).map(|n| format!("x-header-{n}: {n}\r\n")).collect();
     assert_eq!(exchange(to, with(&many).as_bytes()).await.status, 202);
     let large = |size| format!("x-large: {}\r\n", "x".repeat(size));
-    assert_eq!(exchange(to, with(&large(31_000)).as_bytes()).await.status, 202);
-    for more in [large(33_000), large(60_000), large(2_000_000), many.repeat(2)] {
-        assert_eq!(exchange(to, with(&more).as_bytes()).await.status, 431, "{} bytes", more.len());
+    assert_eq!(
+        exchange(to, with(&large(31_000)).as_bytes()).await.status,
+        202
+    );
+    for more in [
+        large(33_000),
+        large(60_000),
+        large(2_000_000),
+        many.repeat(2),
+    ] {
+        assert_eq!(
+            exchange(to, with(&more).as_bytes()).await.status,
+            431,
+            "{} bytes",
+            more.len()
+        );
     }
     assert_eq!(count(&pool, "deliveries").await, 1);
     gateway.shutdown().await;
@@ -170,7 +232,12 @@ async fn two_hundred_headers_pass_and_a_head_without_end_does_not() {
 async fn a_repeated_header_that_counts_is_refused_in_any_order() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("once", "push", "{}");
-    let signature = |head: &str| head.lines().find(|line| line.starts_with("x-hub-signature-256")).unwrap().to_owned();
+    let signature = |head: &str| {
+        head.lines()
+            .find(|line| line.starts_with("x-hub-signature-256"))
+            .unwrap()
+            .to_owned()
+    };
     let good = signature(&event.head());
     let bad = format!("x-hub-signature-256: sha256={}", "0".repeat(64));
     let before = every_count(&pool).await;
@@ -178,15 +245,31 @@ async fn a_repeated_header_that_counts_is_refused_in_any_order() {
         (good.clone(), format!("{good}\r\n{bad}")),
         (good.clone(), format!("{bad}\r\n{good}")),
         (good.clone(), format!("{good}\r\n{good}")),
-        (good.clone(), format!("{good},{}", &bad["x-hub-signature-256: ".len()..])),
-        ("x-github-delivery: once".to_owned(), "x-github-delivery: once\r\nX-GitHub-Delivery: twice".to_owned()),
-        ("x-github-delivery: once".to_owned(), "x-github-delivery: twice\r\nx-github-delivery: once".to_owned()),
+        (
+            good.clone(),
+            format!("{good},{}", &bad["x-hub-signature-256: ".len()..]),
+        ),
+        (
+            "x-github-delivery: once".to_owned(),
+            "x-github-delivery: once\r\nX-GitHub-Delivery: twice".to_owned(),
+        ),
+        (
+            "x-github-delivery: once".to_owned(),
+            "x-github-delivery: twice\r\nx-github-delivery: once".to_owned(),
+        ),
     ];
     for (line, lines) in repeated {
         let head = event.head();
         assert!(head.contains(&line), "{head}");
-        let request = format!("{}content-length: 2\r\n\r\n{{}}", head.replace(&line, &lines));
-        assert_eq!(exchange(to, request.as_bytes()).await.status, 401, "{lines}");
+        let request = format!(
+            "{}content-length: 2\r\n\r\n{{}}",
+            head.replace(&line, &lines)
+        );
+        assert_eq!(
+            exchange(to, request.as_bytes()).await.status,
+            401,
+            "{lines}"
+        );
     }
     assert_eq!(every_count(&pool).await, before);
     assert_eq!(event.send(to).await.status, 202);
@@ -198,10 +281,14 @@ async fn header_values_may_be_any_bytes() {
     let (pool, gateway, to) = gateway("").await;
     let event = Signed::github("latin", "push", "{}");
     let mut request = event.head().into_bytes();
-    request.extend(b"x-name: J\xf6rg \xff\xfe\r\nx-utf8: \xe2\x82\xac\r\ncontent-length: 2\r\n\r\n{}");
+    request
+        .extend(b"x-name: J\xf6rg \xff\xfe\r\nx-utf8: \xe2\x82\xac\r\ncontent-length: 2\r\n\r\n{}");
     assert_eq!(exchange(to, &request).await.status, 202);
     assert_eq!(count(&pool, "deliveries").await, 1);
-    let control = format!("{}x-name: a\x01b\r\ncontent-length: 2\r\n\r\n{{}}", event.head());
+    let control = format!(
+        "{}x-name: a\x01b\r\ncontent-length: 2\r\n\r\n{{}}",
+        event.head()
+    );
     assert_eq!(exchange(to, control.as_bytes()).await.status, 400);
     gateway.shutdown().await;
 }
@@ -212,19 +299,30 @@ async fn header_values_may_be_any_bytes() {
 async fn a_sender_that_closes_its_half_after_the_request_gets_its_answer() {
     let (pool, gateway, to) = gateway("").await;
     // A table lock delays storing the event, so that the sender half-closes the connection well before the response.
-    for (n, coding) in ["content-length: 2\r\n\r\n{}", "transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"]
-        .into_iter()
-        .enumerate()
+    for (n, coding) in [
+        "content-length: 2\r\n\r\n{}",
+        "transfer-encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n",
+    ]
+    .into_iter()
+    .enumerate()
     {
         let mut held = pool.begin().await.expect("begin");
-        sqlx::query("lock table hookgate.receipts").execute(&mut *held).await.expect("lock");
+        sqlx::query("lock table hookgate.receipts")
+            .execute(&mut *held)
+            .await
+            .expect("lock");
         let event = Signed::github(&format!("half-{n}"), "push", "{}");
         let mut sender = TcpStream::connect(to).await.expect("connect");
-        sender.write_all(format!("{}{coding}", event.head()).as_bytes()).await.expect("send");
+        sender
+            .write_all(format!("{}{coding}", event.head()).as_bytes())
+            .await
+            .expect("send");
         sender.shutdown().await.expect("close one half");
-        let waits =
-            "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
-        eventually("it is being recorded", true, async || number(&pool, waits).await > 0).await;
+        let waits = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
+        eventually("it is being recorded", true, async || {
+            number(&pool, waits).await > 0
+        })
+        .await;
         held.rollback().await.expect("unlock");
         let mut answer = String::new();
         sender.read_to_string(&mut answer).await.expect("an answer");

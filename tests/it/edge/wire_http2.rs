@@ -18,7 +18,10 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 const SOON: Duration = Duration::from_millis(300);
 
 /// A client and its connection, which ends when the gateway closes it.
-async fn client(to: SocketAddr, builder: &Builder) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
+async fn client(
+    to: SocketAddr,
+    builder: &Builder,
+) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
     let stream = TcpStream::connect(to).await.expect("connect");
     let (client, connection) = builder.handshake(stream).await.expect("HTTP/2");
     (client, tokio::spawn(connection))
@@ -26,13 +29,27 @@ async fn client(to: SocketAddr, builder: &Builder) -> (SendRequest<Bytes>, JoinH
 
 fn post(event: &Signed) -> http::request::Builder {
     let request = Request::post(format!("http://x/in/{}", event.source));
-    event.headers.iter().fold(request, |request, (name, value)| request.header(name, value))
+    event
+        .headers
+        .iter()
+        .fold(request, |request, (name, value)| {
+            request.header(name, value)
+        })
 }
 
-async fn send(client: &mut SendRequest<Bytes>, request: Request<()>, body: &[u8]) -> Response<h2::RecvStream> {
+async fn send(
+    client: &mut SendRequest<Bytes>,
+    request: Request<()>,
+    body: &[u8],
+) -> Response<h2::RecvStream> {
     let (answer, mut stream) = client.send_request(request, false).expect("send");
-    stream.send_data(Bytes::copy_from_slice(body), true).expect("send the body");
-    tokio::time::timeout(TIME_LIMIT, answer).await.expect("an answer in time").expect("an answer")
+    stream
+        .send_data(Bytes::copy_from_slice(body), true)
+        .expect("send the body");
+    tokio::time::timeout(TIME_LIMIT, answer)
+        .await
+        .expect("an answer in time")
+        .expect("an answer")
 }
 
 /// Signature headers must also be found over HTTP/2, where header names are always lower-case (B09 in docs/CASES.md).
@@ -45,10 +62,15 @@ async fn events_come_over_http2_many_at_once() {
         let mut client = client.clone();
         async move {
             let event = Signed::github(&format!("id-{n}"), "push", "{}");
-            send(&mut client, post(&event).body(()).unwrap(), &event.body).await.status()
+            send(&mut client, post(&event).body(()).unwrap(), &event.body)
+                .await
+                .status()
         }
     });
-    assert_eq!(futures_util::future::join_all(sent).await, [StatusCode::ACCEPTED; 20]);
+    assert_eq!(
+        futures_util::future::join_all(sent).await,
+        [StatusCode::ACCEPTED; 20]
+    );
     assert_eq!(count(&database.pool().await, "deliveries").await, 20);
     gateway.shutdown().await;
 }
@@ -60,9 +82,19 @@ async fn too_large_a_head_is_431_and_two_hundred_headers_are_not() {
     let gateway = start_receiving(&database, "").await;
     let (mut client, _connection) = client(gateway.ingest_addr().unwrap(), &Builder::new()).await;
     let event = Signed::github("many", "push", "{}");
-    let many = (0..200).fold(post(&event), |request, n| request.header(format!("x-header-{n}"), n));
-    assert_eq!(send(&mut client, many.body(()).unwrap(), b"{}").await.status(), 202);
-    let large = post(&event).header("x-large", "x".repeat(60_000)).body(()).unwrap();
+    let many = (0..200).fold(post(&event), |request, n| {
+        request.header(format!("x-header-{n}"), n)
+    });
+    assert_eq!(
+        send(&mut client, many.body(()).unwrap(), b"{}")
+            .await
+            .status(),
+        202
+    );
+    let large = post(&event)
+        .header("x-large", "x".repeat(60_000))
+        .body(())
+        .unwrap();
     let (answer, _stream) = client.send_request(large, true).unwrap();
     assert_eq!(answer.await.unwrap().status(), 431);
     gateway.shutdown().await;
@@ -74,12 +106,20 @@ async fn an_early_answer_needs_no_body_and_leaves_the_connection_alone() {
     let gateway = start_receiving(&database, "").await;
     let (mut client, _connection) = client(gateway.ingest_addr().unwrap(), &Builder::new()).await;
     for (path, status) in [("nobody", 404), ("github", 413)] {
-        let request = Request::post(format!("http://x/in/{path}")).header("content-length", 99_000_000_u64);
-        let (answer, _body) = client.send_request(request.body(()).unwrap(), false).unwrap();
+        let request =
+            Request::post(format!("http://x/in/{path}")).header("content-length", 99_000_000_u64);
+        let (answer, _body) = client
+            .send_request(request.body(()).unwrap(), false)
+            .unwrap();
         assert_eq!(answer.await.unwrap().status(), status);
     }
     let event = Signed::github("after", "push", "{}");
-    assert_eq!(send(&mut client, post(&event).body(()).unwrap(), b"{}").await.status(), 202);
+    assert_eq!(
+        send(&mut client, post(&event).body(()).unwrap(), b"{}")
+            .await
+            .status(),
+        202
+    );
     gateway.shutdown().await;
 }
 
@@ -96,12 +136,25 @@ async fn heads_that_wait_for_their_bodies_are_counted_like_bodies() {
     let mut waiting = Vec::new();
     for _ in 0..50 {
         stranger = stranger.ready().await.unwrap();
-        let request = Request::post("http://x/in/github").header("x-large", "x".repeat(25_000)).body(()).unwrap();
+        let request = Request::post("http://x/in/github")
+            .header("x-large", "x".repeat(25_000))
+            .body(())
+            .unwrap();
         waiting.push(stranger.send_request(request, false).unwrap());
     }
     let (last, _body) = waiting.pop().unwrap();
-    assert_eq!(tokio::time::timeout(TIME_LIMIT, last).await.expect("in time").unwrap().status(), 503);
-    assert_eq!(Signed::github("other", "push", "{}").send(to).await.status, 202);
+    assert_eq!(
+        tokio::time::timeout(TIME_LIMIT, last)
+            .await
+            .expect("in time")
+            .unwrap()
+            .status(),
+        503
+    );
+    assert_eq!(
+        Signed::github("other", "push", "{}").send(to).await.status,
+        202
+    );
     gateway.shutdown().await;
 }
 
@@ -114,11 +167,19 @@ async fn a_client_that_takes_no_answer_or_asks_nothing_is_closed() {
     let gateway = start_with(config, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
     let (mut takes_none, taking) = client(to, Builder::new().initial_window_size(0)).await;
-    let (answer, _) = takes_none.send_request(Request::get("http://x/in/nobody").body(()).unwrap(), true).unwrap();
-    assert_eq!(answer.await.unwrap().status(), 404, "the head needs no window");
+    let (answer, _) = takes_none
+        .send_request(Request::get("http://x/in/nobody").body(()).unwrap(), true)
+        .unwrap();
+    assert_eq!(
+        answer.await.unwrap().status(),
+        404,
+        "the head needs no window"
+    );
     let (_asks_nothing, asking) = client(to, &Builder::new()).await;
     for connection in [taking, asking] {
-        let _ = tokio::time::timeout(TIME_LIMIT, connection).await.expect("closed in time");
+        let _ = tokio::time::timeout(TIME_LIMIT, connection)
+            .await
+            .expect("closed in time");
     }
     gateway.shutdown().await;
 }
@@ -130,9 +191,13 @@ async fn an_idle_client_is_closed_although_it_answers_pings() {
     (config.server.header_timeout, config.server.keep_alive) = (SOON, SOON * 4);
     let gateway = start_with(config, vec![]).await;
     let (mut idle, connection) = client(gateway.ingest_addr().unwrap(), &Builder::new()).await;
-    let (answer, _) = idle.send_request(Request::get("http://x/in/nobody").body(()).unwrap(), true).unwrap();
+    let (answer, _) = idle
+        .send_request(Request::get("http://x/in/nobody").body(()).unwrap(), true)
+        .unwrap();
     assert_eq!(answer.await.unwrap().status(), 404);
-    let _ = tokio::time::timeout(TIME_LIMIT, connection).await.expect("closed in time");
+    let _ = tokio::time::timeout(TIME_LIMIT, connection)
+        .await
+        .expect("closed in time");
     gateway.shutdown().await;
 }
 
@@ -146,7 +211,16 @@ async fn a_head_in_endless_parts_is_cut_off() {
     let mut sender = Connection::open(gateway.ingest_addr().unwrap()).await;
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     let headers_without_end = [0, 0, 1, 1, 0, 0, 0, 0, 1, 0x82];
-    sender.say([&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &settings, &headers_without_end].concat()).await;
+    sender
+        .say(
+            [
+                &b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..],
+                &settings,
+                &headers_without_end,
+            ]
+            .concat(),
+        )
+        .await;
     sender.end().await;
     gateway.shutdown().await;
 }
@@ -160,16 +234,29 @@ async fn a_flood_of_resets_keeps_nobody_out() {
     let (flooding, _connection) = client(to, &Builder::new()).await;
     let flood = tokio::spawn(async move {
         for _ in 0..20_000 {
-            let Ok(mut client) = flooding.clone().ready().await else { return };
+            let Ok(mut client) = flooding.clone().ready().await else {
+                return;
+            };
             let request = Request::post("http://x/in/github").body(()).unwrap();
-            let Ok((_, mut stream)) = client.send_request(request, false) else { return };
+            let Ok((_, mut stream)) = client.send_request(request, false) else {
+                return;
+            };
             stream.send_reset(h2::Reason::CANCEL);
         }
     });
     for n in 0..5 {
-        assert_eq!(Signed::github(&format!("id-{n}"), "push", "{}").send(to).await.status, 202);
+        assert_eq!(
+            Signed::github(&format!("id-{n}"), "push", "{}")
+                .send(to)
+                .await
+                .status,
+            202
+        );
     }
     flood.await.unwrap();
-    assert_eq!(Signed::github("after", "push", "{}").send(to).await.status, 202);
+    assert_eq!(
+        Signed::github("after", "push", "{}").send(to).await.status,
+        202
+    );
     gateway.shutdown().await;
 }

@@ -20,9 +20,12 @@ const NEVER: Duration = Duration::from_secs(600);
 async fn gateway(hurry: impl FnOnce(&mut Server)) -> (Running, SocketAddr) {
     let mut config = config(&database().await, "");
     let server = &mut config.server;
-    for time in
-        [&mut server.header_timeout, &mut server.body_timeout, &mut server.stall_timeout, &mut server.keep_alive]
-    {
+    for time in [
+        &mut server.header_timeout,
+        &mut server.body_timeout,
+        &mut server.stall_timeout,
+        &mut server.keep_alive,
+    ] {
         *time = NEVER;
     }
     hurry(server);
@@ -38,12 +41,26 @@ async fn gateway(hurry: impl FnOnce(&mut Server)) -> (Running, SocketAddr) {
 async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let mut slow = Vec::new();
-    for begun in ["", "P", "PRI * HT", "POST /in/github HTTP/1.1\r\nhost: x\r\nx-y", "\r\n\r\n"].repeat(40) {
+    for begun in [
+        "",
+        "P",
+        "PRI * HT",
+        "POST /in/github HTTP/1.1\r\nhost: x\r\nx-y",
+        "\r\n\r\n",
+    ]
+    .repeat(40)
+    {
         let mut sender = Connection::open(to).await;
         sender.say(begun).await;
         slow.push(sender);
     }
-    assert_eq!(Signed::github("meanwhile", "push", "{}").send(to).await.status, 202);
+    assert_eq!(
+        Signed::github("meanwhile", "push", "{}")
+            .send(to)
+            .await
+            .status,
+        202
+    );
     for sender in slow {
         sender.end().await;
     }
@@ -56,7 +73,9 @@ async fn a_head_that_does_not_come_ends_the_connection_and_nobody_elses() {
 async fn a_head_that_comes_byte_by_byte_is_cut_off_all_the_same() {
     let (gateway, to) = gateway(|server| server.header_timeout = SOON).await;
     let mut sender = Connection::open(to).await;
-    sender.say("POST /in/github HTTP/1.1\r\nhost: x\r\nx-slow: ").await;
+    sender
+        .say("POST /in/github HTTP/1.1\r\nhost: x\r\nx-slow: ")
+        .await;
     while sender.try_say("x").await.is_ok() {
         tokio::time::sleep(SOON / 10).await;
     }
@@ -83,7 +102,9 @@ async fn a_second_head_has_its_own_deadline_and_an_idle_connection_another() {
 async fn an_idle_connection_is_closed_in_the_end() {
     let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
     let mut sender = Connection::open(to).await;
-    sender.say("GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n").await;
+    sender
+        .say("GET /in/nobody HTTP/1.1\r\nhost: x\r\n\r\n")
+        .await;
     assert_eq!(sender.hear().await.status, 404);
     assert_eq!(sender.end().await, "");
     gateway.shutdown().await;
@@ -98,9 +119,14 @@ async fn a_body_that_stands_still_or_never_ends_is_408() {
     for hurry in [stalls, trickles] {
         let (gateway, to) = gateway(hurry).await;
         let mut sender = Connection::open(to).await;
-        sender.say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n{").await;
+        sender
+            .say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n{")
+            .await;
         let answer = sender.hear().await;
-        assert_eq!((answer.status, answer.header("connection")), (408, Some("close")));
+        assert_eq!(
+            (answer.status, answer.header("connection")),
+            (408, Some("close"))
+        );
         gateway.shutdown().await;
     }
 }
@@ -124,7 +150,11 @@ async fn an_early_answer_reaches_a_sender_that_sends_its_whole_body_first() {
     for (source, status) in [("nobody", 404), ("github", 413)] {
         let mut sender = Connection::open(to).await;
         let size = 40 << 20;
-        sender.say(format!("POST /in/{source} HTTP/1.1\r\nhost: x\r\ncontent-length: {size}\r\n\r\n")).await;
+        sender
+            .say(format!(
+                "POST /in/{source} HTTP/1.1\r\nhost: x\r\ncontent-length: {size}\r\n\r\n"
+            ))
+            .await;
         let part = vec![b'x'; 1 << 20];
         for _ in 0..size / part.len() {
             sender.say(&part).await;
@@ -138,8 +168,15 @@ async fn an_early_answer_reaches_a_sender_that_sends_its_whole_body_first() {
 async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
     const LENGTH: usize = 20 << 20;
     let (gateway, to) = gateway(|server| server.keep_alive = SOON).await;
-    let id = Signed::github("long", "push", vec![b'x'; LENGTH]).insist(to).await.id().to_owned();
-    let url = format!("http://{}/api/v1/deliveries/{id}/body", gateway.operator_addr().expect("an address"));
+    let id = Signed::github("long", "push", vec![b'x'; LENGTH])
+        .insist(to)
+        .await
+        .id()
+        .to_owned();
+    let url = format!(
+        "http://{}/api/v1/deliveries/{id}/body",
+        gateway.operator_addr().expect("an address")
+    );
     let mut answer = client().get(url).send().await.expect("an answer");
     let (began, mut read) = (Instant::now(), 0);
     while let Some(part) = answer.chunk().await.expect("all of it") {
@@ -158,12 +195,18 @@ async fn a_long_answer_may_take_longer_than_an_idle_connection_is_kept() {
 async fn a_body_that_comes_byte_by_byte_is_cut_off_all_the_same() {
     // Each byte arrives within `stall_timeout`, so only `body_timeout` expires. After responding, the gateway discards
     // further bytes for at most `stall_timeout`. It then closes the connection, which ends the loop below.
-    let (gateway, to) = gateway(|server| (server.body_timeout, server.stall_timeout) = (SOON * 2, SOON)).await;
+    let (gateway, to) =
+        gateway(|server| (server.body_timeout, server.stall_timeout) = (SOON * 2, SOON)).await;
     let mut sender = Connection::open(to).await;
-    sender.say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n").await;
+    sender
+        .say("POST /in/github HTTP/1.1\r\nhost: x\r\ncontent-length: 100000\r\n\r\n")
+        .await;
     let began = Instant::now();
     while sender.try_say("x").await.is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(20), "each byte gave it more time");
+        assert!(
+            began.elapsed() < Duration::from_secs(20),
+            "each byte gave it more time"
+        );
         tokio::time::sleep(SOON / 10).await;
     }
     gateway.shutdown().await;

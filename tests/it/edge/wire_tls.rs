@@ -30,7 +30,11 @@ async fn gateway() -> (TempDir, CertificateDer<'static>, Running, SocketAddr) {
     let folder = tempfile::tempdir().unwrap();
     let trusted = renew(folder.path());
     let file = |name: &str| folder.path().join(name).display().to_string();
-    let tls = format!("[server.tls]\ncert = {{ file = {:?} }}\nkey = {{ file = {:?} }}\n", file("cert"), file("key"));
+    let tls = format!(
+        "[server.tls]\ncert = {{ file = {:?} }}\nkey = {{ file = {:?} }}\n",
+        file("cert"),
+        file("key")
+    );
     let mut config = config(&database().await, &tls);
     config.server.header_timeout = Duration::from_secs(2);
     let gateway = start_with(config, vec![]).await;
@@ -45,18 +49,24 @@ async fn connect(
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.clone()).unwrap();
-    let mut client = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let mut client =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
     client.alpn_protocols = vec![alpn.into()];
     let stream = TcpStream::connect(to).await?;
-    TlsConnector::from(Arc::new(client)).connect(ServerName::try_from("hooks.test").unwrap(), stream).await
+    TlsConnector::from(Arc::new(client))
+        .connect(ServerName::try_from("hooks.test").unwrap(), stream)
+        .await
 }
 
 fn event(id: &str) -> String {
-    format!("{}content-length: 2\r\n\r\n{{}}", Signed::github(id, "push", "{}").head())
+    format!(
+        "{}content-length: 2\r\n\r\n{{}}",
+        Signed::github(id, "push", "{}").head()
+    )
 }
 
 #[tokio::test]
@@ -69,8 +79,19 @@ async fn events_come_over_tls_in_both_versions_of_http() {
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let (mut client, connection) = h2::client::handshake(stream).await.unwrap();
     tokio::spawn(connection);
-    let request = http::Request::get("https://hooks.test/in/nobody").body(()).unwrap();
-    assert_eq!(client.send_request(request, true).unwrap().0.await.unwrap().status(), 404);
+    let request = http::Request::get("https://hooks.test/in/nobody")
+        .body(())
+        .unwrap();
+    assert_eq!(
+        client
+            .send_request(request, true)
+            .unwrap()
+            .0
+            .await
+            .unwrap()
+            .status(),
+        404
+    );
     gateway.shutdown().await;
 }
 
@@ -81,7 +102,10 @@ async fn a_renewed_certificate_is_shown_and_no_connection_dropped() {
     sender.say(event("before")).await;
     assert_eq!(sender.hear().await.status, 202);
     let new = renew(folder.path());
-    eventually("the new certificate", true, async || connect(to, &new, "http/1.1").await.is_ok()).await;
+    eventually("the new certificate", true, async || {
+        connect(to, &new, "http/1.1").await.is_ok()
+    })
+    .await;
     assert!(connect(to, &old, "http/1.1").await.is_err());
     sender.say(event("after")).await;
     assert_eq!(sender.hear().await.status, 202);
@@ -91,7 +115,11 @@ async fn a_renewed_certificate_is_shown_and_no_connection_dropped() {
 #[tokio::test]
 async fn who_speaks_no_tls_or_does_not_finish_is_closed() {
     let (_folder, _, gateway, to) = gateway().await;
-    for begun in ["GET /in/github HTTP/1.1\r\nhost: x\r\n\r\n", "\x16\x03\x01\x02", ""] {
+    for begun in [
+        "GET /in/github HTTP/1.1\r\nhost: x\r\n\r\n",
+        "\x16\x03\x01\x02",
+        "",
+    ] {
         let mut sender = Connection::open(to).await;
         sender.say(begun).await;
         assert!(!sender.end().await.contains("HTTP"), "{begun:?}");

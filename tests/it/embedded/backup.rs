@@ -22,7 +22,10 @@ use crate::support::skipped::skipped;
 impl Place {
     fn hookgate(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-        command.current_dir(&self.folder).args(line.split_whitespace()).env_remove("HOOKGATE_CONFIG");
+        command
+            .current_dir(&self.folder)
+            .args(line.split_whitespace())
+            .env_remove("HOOKGATE_CONFIG");
         command.env("HOOKGATE__DATABASE__DATA", "data");
         if let Some(later) = std::env::var_os("HOOKGATE_RESTORE_PG_BIN")
             && (line.starts_with("restore") || self.has("restored"))
@@ -34,7 +37,11 @@ impl Place {
 
     fn done(&self, line: &str) -> Value {
         let ended = self.hookgate(line).arg("--json").output().unwrap();
-        assert!(ended.status.success(), "{line}: {}", String::from_utf8_lossy(&ended.stderr));
+        assert!(
+            ended.status.success(),
+            "{line}: {}",
+            String::from_utf8_lossy(&ended.stderr)
+        );
         if line.starts_with("restore") {
             fs::write(self.folder.join("restored"), "").unwrap();
         }
@@ -45,7 +52,11 @@ impl Place {
     fn refused(&self, line: &str, why: &str) {
         let ended = self.hookgate(line).output().unwrap();
         let said = String::from_utf8_lossy(&ended.stderr);
-        assert!(ended.status.code() == Some(1) && said.contains(why), "{line}: {}, {said}", ended.status);
+        assert!(
+            ended.status.code() == Some(1) && said.contains(why),
+            "{line}: {}, {said}",
+            ended.status
+        );
     }
 
     fn has(&self, path: &str) -> bool {
@@ -54,10 +65,15 @@ impl Place {
 
     /// The entries of the data folder that have to do with clusters.
     fn clusters(&self) -> Vec<String> {
-        let names = fs::read_dir(self.folder.join("data")).unwrap().map(|entry| entry.unwrap().file_name());
+        let names = fs::read_dir(self.folder.join("data"))
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
         let names = names.map(|name| name.into_string().unwrap());
-        let is_other =
-            |name: &str| name.ends_with(".lock") || name.ends_with(".log") || ["socket", ".gitignore"].contains(&name);
+        let is_other = |name: &str| {
+            name.ends_with(".lock")
+                || name.ends_with(".log")
+                || ["socket", ".gitignore"].contains(&name)
+        };
         names.filter(|name| !is_other(name)).collect()
     }
 
@@ -70,8 +86,18 @@ impl Place {
             .spawn()
             .unwrap();
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        Served { ingest: line.split('/').nth(2).expect("the gateway starts").parse().unwrap(), child }
+        BufReader::new(child.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        Served {
+            ingest: line
+                .split('/')
+                .nth(2)
+                .expect("the gateway starts")
+                .parse()
+                .unwrap(),
+            child,
+        }
     }
 
     async fn server(&self) -> Embedded {
@@ -104,7 +130,13 @@ impl Drop for Served {
 }
 
 async fn execute(options: &PgConnectOptions, statements: &str) {
-    options.connect().await.unwrap().execute(AssertSqlSafe(statements)).await.unwrap();
+    options
+        .connect()
+        .await
+        .unwrap()
+        .execute(AssertSqlSafe(statements))
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +150,8 @@ async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the
         destination.url()
     );
     fs::write(place.folder.join("hookgate.toml"), toml).unwrap();
-    let [before, after] = ["1", "2"].map(|n| Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}")));
+    let [before, after] =
+        ["1", "2"].map(|n| Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}")));
     let gateway = place.serve();
     assert_eq!(before.send(gateway.ingest).await.outcome(), "accepted");
     destination.next().await;
@@ -126,7 +159,11 @@ async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the
     write_a_row(&server).await;
     let unfinished = async || -> i64 {
         let mut connection = server.connect_options().connect().await.unwrap();
-        connection.fetch_one("select count(*) from hookgate.jobs").await.unwrap().get(0)
+        connection
+            .fetch_one("select count(*) from hookgate.jobs")
+            .await
+            .unwrap()
+            .get(0)
     };
     eventually("the job's result is stored", 0, unfinished).await;
     let pid = postmaster_pid(&server);
@@ -134,24 +171,43 @@ async fn a_backup_of_a_running_gateway_comes_back_with_its_receipts_keys_and_the
 
     let backup = place.done("backup b.dump");
     let file = fs::metadata(place.folder.join("b.dump")).unwrap();
-    assert_eq!((file.mode() & 0o777, file.nlink(), Some(file.len())), (0o600, 1, backup["bytes"].as_u64()));
-    assert_eq!(after.send(gateway.ingest).await.outcome(), "accepted", "the gateway keeps its server");
+    assert_eq!(
+        (file.mode() & 0o777, file.nlink(), Some(file.len())),
+        (0o600, 1, backup["bytes"].as_u64())
+    );
+    assert_eq!(
+        after.send(gateway.ingest).await.outcome(),
+        "accepted",
+        "the gateway keeps its server"
+    );
     let key = destination.next().await.header("idempotency-key").unwrap();
     place.refused("restore --replace b.dump", "running gateway");
     drop(gateway);
     place.refused("restore b.dump", "--replace");
 
     let restored = place.done("restore --replace b.dump");
-    assert!(!is_running(pid) && restored["taken_at"].is_string(), "{restored}");
-    assert!(place.has(&format!("{}/PG_VERSION", restored["set_aside"].as_str().unwrap())));
+    assert!(
+        !is_running(pid) && restored["taken_at"].is_string(),
+        "{restored}"
+    );
+    assert!(place.has(&format!(
+        "{}/PG_VERSION",
+        restored["set_aside"].as_str().unwrap()
+    )));
     assert_eq!(place.clusters().len(), 2, "{:?}", place.clusters());
     if std::env::var_os("HOOKGATE_RESTORE_PG_BIN").is_some() {
-        assert!(restored["postgres"].as_u64() > backup["postgres"].as_u64(), "{backup} {restored}");
+        assert!(
+            restored["postgres"].as_u64() > backup["postgres"].as_u64(),
+            "{backup} {restored}"
+        );
     }
     let gateway = place.serve();
     assert_eq!(before.send(gateway.ingest).await.outcome(), "duplicate");
     assert_eq!(after.send(gateway.ingest).await.outcome(), "accepted");
-    assert_eq!(destination.next().await.header("idempotency-key"), Some(key));
+    assert_eq!(
+        destination.next().await.header("idempotency-key"),
+        Some(key)
+    );
     assert_eq!(rows_kept(&place.server().await).await, 1);
 }
 
@@ -163,7 +219,11 @@ fn without_a_database_of_its_own_nothing_is_created() {
     fs::write(place.folder.join("notes"), "select 1;").unwrap();
     place.refused("restore notes", "is no backup of hookgate");
     assert!(!place.has("data") && !place.has("b.dump"));
-    fs::write(place.folder.join("hookgate.toml"), "[database]\nurl = 'postgres://app@127.0.0.1:1/app'").unwrap();
+    fs::write(
+        place.folder.join("hookgate.toml"),
+        "[database]\nurl = 'postgres://app@127.0.0.1:1/app'",
+    )
+    .unwrap();
     place.refused("backup b.dump", "pg_dump");
     place.refused("restore notes", "pg_restore");
 }
@@ -176,7 +236,10 @@ async fn neither_a_file_nor_a_database_is_lost_to_a_mistake() {
     place.refused("backup b.dump", "--overwrite");
     assert_eq!(fs::read(place.folder.join("b.dump")).unwrap(), b"earlier");
     place.done("backup --overwrite b.dump");
-    assert!(!place.has("data/postgres/postmaster.pid"), "the server that it started is stopped");
+    assert!(
+        !place.has("data/postgres/postmaster.pid"),
+        "the server that it started is stopped"
+    );
 
     let whole = fs::read(place.folder.join("b.dump")).unwrap();
     for length in [100, whole.len() - 3] {
@@ -188,18 +251,33 @@ async fn neither_a_file_nor_a_database_is_lost_to_a_mistake() {
     // Killed while its own server runs.
     let mut restore = place.hookgate("restore --replace b.dump").spawn().unwrap();
     let pid = || {
-        let unfinished = place.clusters().into_iter().find(|name| name.starts_with("restoring-"))?;
-        let file = fs::read_to_string(place.folder.join(format!("data/{unfinished}/postgres/postmaster.pid"))).ok()?;
+        let unfinished = place
+            .clusters()
+            .into_iter()
+            .find(|name| name.starts_with("restoring-"))?;
+        let file = fs::read_to_string(
+            place
+                .folder
+                .join(format!("data/{unfinished}/postgres/postmaster.pid")),
+        )
+        .ok()?;
         file.lines().next()?.parse::<i32>().ok()
     };
     eventually("the new cluster runs", true, async || pid().is_some()).await;
     let pid = pid().unwrap();
     restore.kill().unwrap();
     restore.wait().unwrap();
-    eventually("nothing is left", (false, 1), async || (is_running(pid), place.clusters().len())).await;
+    eventually("nothing is left", (false, 1), async || {
+        (is_running(pid), place.clusters().len())
+    })
+    .await;
 
     // Killed between setting the previous cluster aside and moving the new one into place.
-    fs::rename(place.folder.join("data/postgres"), place.folder.join("data/postgres.restored")).unwrap();
+    fs::rename(
+        place.folder.join("data/postgres"),
+        place.folder.join("data/postgres.restored"),
+    )
+    .unwrap();
     assert_eq!(rows_kept(&place.server().await).await, 1);
     assert_eq!(place.clusters(), ["postgres"]);
 }
@@ -207,13 +285,22 @@ async fn neither_a_file_nor_a_database_is_lost_to_a_mistake() {
 #[tokio::test]
 #[ignore = "system: starts or restores a Postgres of its own"]
 async fn an_older_schema_is_backed_up_as_it_is_and_migrated_by_the_restore() {
-    let place =
-        Place::with_a_row("drop table hookgate.failing_steps; delete from hookgate.migrations where version = 36")
-            .await;
+    let place = Place::with_a_row(
+        "drop table hookgate.failing_steps; delete from hookgate.migrations where version = 36",
+    )
+    .await;
     let has_table = async || -> bool {
         let server = place.server().await;
         let query = "select to_regclass('hookgate.failing_steps') is not null";
-        let found = server.connect_options().connect().await.unwrap().fetch_one(query).await.unwrap().get(0);
+        let found = server
+            .connect_options()
+            .connect()
+            .await
+            .unwrap()
+            .fetch_one(query)
+            .await
+            .unwrap()
+            .get(0);
         server.stop().await.unwrap();
         found
     };
@@ -239,10 +326,17 @@ async fn what_root_restores_into_a_users_folder_is_that_users() {
 
     // The user may have no access to the build folder.
     let program = place.folder.join("hookgate");
-    let copied = Command::new("cp").arg(env!("CARGO_BIN_EXE_hookgate")).arg(&program).status().unwrap();
+    let copied = Command::new("cp")
+        .arg(env!("CARGO_BIN_EXE_hookgate"))
+        .arg(&program)
+        .status()
+        .unwrap();
     assert!(copied.success());
     let mut backup = Command::new(program);
-    backup.current_dir(&place.folder).args(["backup", "b.dump"]).env("HOOKGATE__DATABASE__DATA", "data");
+    backup
+        .current_dir(&place.folder)
+        .args(["backup", "b.dump"])
+        .env("HOOKGATE__DATABASE__DATA", "data");
     let ended = backup.uid(USER).gid(USER).output().unwrap();
     assert!(ended.status.success() && place.has("b.dump"), "{ended:?}");
 }

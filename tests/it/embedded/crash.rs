@@ -33,12 +33,17 @@ async fn a_server_outlives_its_killed_gateway_and_is_reused_and_then_stopped() {
     gateway.wait().expect("the gateway's end");
     assert!(is_running(pid));
 
-    let server = Embedded::start(&place.options()).await.expect("start again");
+    let server = Embedded::start(&place.options())
+        .await
+        .expect("start again");
     assert!(server.attached());
     assert_eq!(postmaster_pid(&server), pid);
     assert_eq!(rows_kept(&server).await, 1);
     server.stop().await.expect("stop");
-    eventually("the killed gateway no longer counts", false, async || is_running(pid)).await;
+    eventually("the killed gateway no longer counts", false, async || {
+        is_running(pid)
+    })
+    .await;
 }
 
 const GATEWAY_FOLDER: &str = "HOOKGATE_TEST_GATEWAY_FOLDER";
@@ -46,12 +51,22 @@ const GATEWAY_FOLDER: &str = "HOOKGATE_TEST_GATEWAY_FOLDER";
 /// Runs this test binary as another process, which starts the server and keeps running.
 fn spawn_gateway(place: &Place) -> Child {
     let mut gateway = Command::new(std::env::current_exe().expect("this program"));
-    gateway.args(["--exact", "embedded::crash::a_gateway_that_stays", "--ignored", "--nocapture"]);
-    gateway.env(GATEWAY_FOLDER, place.options().data).process_group(0);
+    gateway.args([
+        "--exact",
+        "embedded::crash::a_gateway_that_stays",
+        "--ignored",
+        "--nocapture",
+    ]);
+    gateway
+        .env(GATEWAY_FOLDER, place.options().data)
+        .process_group(0);
     gateway.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut gateway = gateway.spawn().expect("start the gateway");
     let output = BufReader::new(gateway.stdout.take().expect("its output"));
-    let ready = output.lines().map_while(Result::ok).any(|line| line.ends_with("gateway is ready"));
+    let ready = output
+        .lines()
+        .map_while(Result::ok)
+        .any(|line| line.ends_with("gateway is ready"));
     assert!(ready, "the gateway ended before it was ready");
     gateway
 }
@@ -78,15 +93,16 @@ async fn a_killed_postmaster_is_recovered_with_its_data_while_its_backends_still
     // shared memory in use. The next start must succeed all the same.
     let mut busy = connect(&server).await;
     // It ends by the clock, so that it takes no longer on a busy machine.
-    let spin =
-        "do $$ begin while clock_timestamp() < statement_timestamp() + interval '4 seconds' loop end loop; end $$";
+    let spin = "do $$ begin while clock_timestamp() < statement_timestamp() + interval '4 seconds' loop end loop; end $$";
     let work = tokio::spawn(async move { busy.execute(spin).await });
     wait_until_busy(&server).await;
     let pid = postmaster_pid(&server);
     assert!(signal("-KILL", pid));
     drop(server);
 
-    let server = Embedded::start(&place.options()).await.expect("start again");
+    let server = Embedded::start(&place.options())
+        .await
+        .expect("start again");
     assert!(!server.attached());
     assert_ne!(postmaster_pid(&server), pid);
     assert_eq!(rows_kept(&server).await, 1);
@@ -102,7 +118,11 @@ async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
     let mut config = config(&TestDatabase::at("unused", elsewhere), "");
     (config.database.url, config.database.data) = (None, place.options().data);
     let gateway = start_with(config, Vec::new()).await;
-    let send = async |id: &str| Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let send = async |id: &str| {
+        Signed::stripe_event(id, "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await
+    };
     assert_eq!(send("evt_1").await.status, 202);
     let server = Embedded::start(&place.options()).await.expect("attach");
     assert!(signal("-KILL", postmaster_pid(&server)));
@@ -110,7 +130,12 @@ async fn a_running_gateway_starts_its_killed_server_again_and_goes_on() {
     eventually("it is taken", 202, async || send("evt_2").await.status).await;
     // Retry the request, because Postgres may be too slow right after crash recovery.
     let again = async || send("evt_1").await.outcome().to_owned();
-    eventually("what was acknowledged is still there", "duplicate".to_owned(), again).await;
+    eventually(
+        "what was acknowledged is still there",
+        "duplicate".to_owned(),
+        again,
+    )
+    .await;
     gateway.shutdown().await;
 }
 
@@ -133,8 +158,14 @@ async fn a_pid_file_that_names_a_stranger_does_not_keep_the_server_from_starting
     }
     let mut stranger = stranger.spawn().expect("start a stranger");
     let (_, rest) = pid_file.split_once('\n').expect("lines");
-    fs::write(cluster.join("postmaster.pid"), format!("{}\n{rest}", stranger.id())).expect("write");
-    let server = Embedded::start(&place.options()).await.expect("start again");
+    fs::write(
+        cluster.join("postmaster.pid"),
+        format!("{}\n{rest}", stranger.id()),
+    )
+    .expect("write");
+    let server = Embedded::start(&place.options())
+        .await
+        .expect("start again");
     assert_eq!(rows_kept(&server).await, 1);
     server.stop().await.expect("stop");
     stranger.kill().expect("end the stranger");
@@ -157,7 +188,13 @@ async fn wait_until_busy(server: &Embedded) {
     let mut connection = connect(server).await;
     let busy = "select count(*) from pg_stat_activity where state = 'active' and query like '%end loop%' \
                 and pid <> pg_backend_pid()";
-    while connection.fetch_one(busy).await.expect("look").get::<i64, _>(0) == 0 {
+    while connection
+        .fetch_one(busy)
+        .await
+        .expect("look")
+        .get::<i64, _>(0)
+        == 0
+    {
         tokio::task::yield_now().await;
     }
 }

@@ -8,12 +8,14 @@ use sqlx::PgPool;
 use uuid::Uuid;
 
 use super::{
-    TOKEN, all_done, command, former_key, former_worker_starts, former_worker_stops, forward, operate, replay_first,
-    send, source, url,
+    TOKEN, all_done, command, former_key, former_worker_starts, former_worker_stops, forward,
+    operate, replay_first, send, source, url,
 };
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{GITHUB_SECRET, Signed, client, enable_housekeeping, start, start_receiving};
+use crate::support::gateway::{
+    GITHUB_SECRET, Signed, client, enable_housekeeping, start, start_receiving,
+};
 use crate::support::postgres::database;
 use crate::support::rows::count;
 use crate::support::work::{execute, let_time_pass};
@@ -23,7 +25,12 @@ async fn key(app: &mut Destination) -> String {
 }
 
 async fn stripe(gateway: &Running) -> Uuid {
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await
+        .id()
+        .parse()
+        .unwrap()
 }
 
 /// Publishes its own key and the key of a step, so that the test sees both.
@@ -35,12 +42,20 @@ async fn tell_keys(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 
 /// Sends an event and a command to an empty database, and returns every key that comes of them.
 async fn keys_in_a_new_database() -> Vec<String> {
-    let (mut app, mut messages) = (Destination::answering(&[]).await, Destination::answering(&[]).await);
+    let (mut app, mut messages) = (
+        Destination::answering(&[]).await,
+        Destination::answering(&[]).await,
+    );
     let more = source("pay", "api", "")
         + &forward("*", &app)
         + &forward("@outbox", &messages).replace("'app'", "'messages'")
         + "[[pull]]\nname = 'agent'\nfrom = 'stripe'\n";
-    let gateway = start(&database().await, &more, vec![on("stripe", &["*"]).name("rust").run(tell_keys)]).await;
+    let gateway = start(
+        &database().await,
+        &more,
+        vec![on("stripe", &["*"]).name("rust").run(tell_keys)],
+    )
+    .await;
     stripe(&gateway).await;
     let mut keys = vec![key(&mut app).await];
     send(command(&gateway, "/in/pay/charge", "order-7")).await;
@@ -49,7 +64,12 @@ async fn keys_in_a_new_database() -> Vec<String> {
     keys.extend(message.header("webhook-id"));
     keys.extend(serde_json::from_slice::<Vec<String>>(&message.body).unwrap());
     let claimed = operate(&gateway, "pull/agent/claim", json!({ "claim": "1" })).await;
-    keys.push(claimed["jobs"][0]["idempotency_key"].as_str().unwrap().to_owned());
+    keys.push(
+        claimed["jobs"][0]["idempotency_key"]
+            .as_str()
+            .unwrap()
+            .to_owned(),
+    );
     gateway.shutdown().await;
     keys
 }
@@ -64,24 +84,36 @@ async fn what_is_resent_to_a_database_that_never_saw_it_has_the_same_keys() {
 #[tokio::test]
 async fn different_work_has_different_keys_even_if_one_database_does_not_know_of_the_other() {
     let mut app = Destination::answering(&[]).await;
-    let batches =
-        format!("[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n");
+    let batches = format!(
+        "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
+    );
     let more = batches.clone()
         + &batches.replace("source.gocardless", "source.other")
         + &source("hub", "docker-hub", "")
         + &forward("*", &app)
         + "[source_defaults]\non_conflict = 'process'\n";
-    let batch = |second: &str| Signed::gocardless(json!({ "events": [{ "id": "EV1" }, { "id": second }] }).to_string());
+    let batch = |second: &str| {
+        Signed::gocardless(json!({ "events": [{ "id": "EV1" }, { "id": second }] }).to_string())
+    };
     let mut keys = BTreeSet::new();
     for round in ["EV2", "EV3"] {
         let gateway = start(&database().await, &more, vec![]).await;
-        let conflicts = [1, 2].map(|n| Signed::github("same-id", "push", json!([round, n]).to_string()));
-        for signed in conflicts.into_iter().chain([batch(round), batch(round).to("other")]) {
+        let conflicts =
+            [1, 2].map(|n| Signed::github("same-id", "push", json!([round, n]).to_string()));
+        for signed in conflicts
+            .into_iter()
+            .chain([batch(round), batch(round).to("other")])
+        {
             signed.send(gateway.ingest_addr().unwrap()).await;
             assert!(keys.insert(key(&mut app).await), "{signed:?}");
         }
         for _ in 0..2 {
-            send(client().post(url(&gateway, &format!("/in/hub?token={TOKEN}"))).json(&json!({}))).await;
+            send(
+                client()
+                    .post(url(&gateway, &format!("/in/hub?token={TOKEN}")))
+                    .json(&json!({})),
+            )
+            .await;
             assert!(keys.insert(key(&mut app).await), "an event without an id");
         }
         gateway.shutdown().await;
@@ -91,8 +123,13 @@ async fn different_work_has_different_keys_even_if_one_database_does_not_know_of
 /// Gives all receipts a delivery id from 2004.
 async fn expire_receipts(pool: &PgPool, round: u8) {
     all_done(pool).await;
-    execute(pool, &format!("update hookgate.receipts set delivery = '01000000-0000-7000-8000-00000000000{round}'"))
-        .await;
+    execute(
+        pool,
+        &format!(
+            "update hookgate.receipts set delivery = '01000000-0000-7000-8000-00000000000{round}'"
+        ),
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -100,7 +137,9 @@ async fn an_id_that_is_used_again_after_its_receipt_expired_has_a_new_key() {
     enable_housekeeping();
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    let more = source("pay", "api", "") + &forward("*", &app) + "[source_defaults]\non_conflict = 'process'\n";
+    let more = source("pay", "api", "")
+        + &forward("*", &app)
+        + "[source_defaults]\non_conflict = 'process'\n";
     let mut gateway = start(&database, &more, vec![]).await;
     let mut keys = BTreeSet::new();
     for round in 0..3 {
@@ -108,12 +147,20 @@ async fn an_id_that_is_used_again_after_its_receipt_expired_has_a_new_key() {
             // This time maintenance deletes the receipts, and not the request that meets them.
             gateway.shutdown().await;
             gateway = start(&database, &more, vec![]).await;
-            eventually("the receipts are purged", 0, async || count(&pool, "receipts").await).await;
+            eventually("the receipts are purged", 0, async || {
+                count(&pool, "receipts").await
+            })
+            .await;
         }
         send(command(&gateway, "/in/pay/charge", "monthly")).await;
-        assert!(keys.insert(key(&mut app).await), "the command of round {round}");
+        assert!(
+            keys.insert(key(&mut app).await),
+            "the command of round {round}"
+        );
         for body in ["[1]", "[2]"] {
-            Signed::github("same-id", "push", body).send(gateway.ingest_addr().unwrap()).await;
+            Signed::github("same-id", "push", body)
+                .send(gateway.ingest_addr().unwrap())
+                .await;
             assert!(keys.insert(key(&mut app).await), "{body} of round {round}");
         }
         expire_receipts(&pool, round).await;
@@ -130,7 +177,10 @@ async fn what_is_recorded_beside_a_former_worker_keeps_that_workers_key() {
     let former = former_key(stripe(&gateway).await, "app").to_string();
     assert_eq!(key(&mut app).await, former);
     former_worker_stops(&pool).await;
-    eventually("it waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
+    eventually("it waits", 1, async || {
+        count(&pool, "jobs where state = 'waiting'").await
+    })
+    .await;
     let_time_pass(&pool).await;
     assert_eq!(key(&mut app).await, former, "the retry");
     replay_first(&gateway, &pool).await;
@@ -164,7 +214,8 @@ async fn a_job_that_a_former_worker_began_keeps_that_workers_key() {
     let failed = "update hookgate.jobs set attempt = 1;
         insert into hookgate.attempts (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at, worker)
         select retention, delivery, event, subscription, run, 1, 'failed', now(), now(), gen_random_uuid() from hookgate.jobs";
-    let crashed = "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
+    let crashed =
+        "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
         values (gen_random_uuid(), 'former', 0, '', '{app}', now() - interval '1 hour');
         update hookgate.jobs set attempt = 1, state = 'running', claim = 1, started_at = now(),
                                  worker = (select id from hookgate.workers where host = 'former')";

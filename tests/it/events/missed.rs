@@ -21,7 +21,8 @@ use crate::support::work::execute;
 
 /// The key of an id's receipt.
 fn receipt_key(id: &str) -> Vec<u8> {
-    let parts = ["id", id].map(|part| [&(part.len() as u64).to_be_bytes()[..], part.as_bytes()].concat());
+    let parts =
+        ["id", id].map(|part| [&(part.len() as u64).to_be_bytes()[..], part.as_bytes()].concat());
     Sha256::digest(parts.concat())[..16].to_vec()
 }
 
@@ -36,7 +37,12 @@ pub(crate) async fn repaired_since(pool: &PgPool, time: &str) {
 /// Lists an event as missing at every source.
 pub(crate) async fn miss(pool: &PgPool, id: &str, at: DateTime<Utc>) {
     let sql = "insert into hookgate.missing_events (source, key, happened_at) select id, $1, $2 from hookgate.sources";
-    sqlx::query(sql).bind(receipt_key(id)).bind(at).execute(pool).await.expect("insert");
+    sqlx::query(sql)
+        .bind(receipt_key(id))
+        .bind(at)
+        .execute(pool)
+        .await
+        .expect("insert");
 }
 
 fn ago(minutes: i64) -> DateTime<Utc> {
@@ -45,11 +51,17 @@ fn ago(minutes: i64) -> DateTime<Utc> {
 
 /// A push has no version, so only its place says how new it is.
 fn push(id: &str, branch: &str, text: &str) -> Signed {
-    Signed::github(id, "push", json!({ "repository": { "id": 1 }, "ref": branch, "text": [id, text] }).to_string())
+    Signed::github(
+        id,
+        "push",
+        json!({ "repository": { "id": 1 }, "ref": branch, "text": [id, text] }).to_string(),
+    )
 }
 
 async fn send(gateway: &Running, event: Signed) -> (String, String) {
-    let answer = event.insist(gateway.ingest_addr().expect("an address")).await;
+    let answer = event
+        .insist(gateway.ingest_addr().expect("an address"))
+        .await;
     (answer.outcome().to_owned(), answer.id().to_owned())
 }
 
@@ -57,8 +69,12 @@ async fn send(gateway: &Running, event: Signed) -> (String, String) {
 async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_one() {
     let database = database().await;
     let (all, mut runs) = witness(on("github", &["*"]).name("all").order(Order::Lane));
-    let (newest, mut newest_runs) = witness(on("github", &["*"]).name("newest").order(Order::Latest));
-    let (gateway, pool) = (start(&database, "", vec![all, newest]).await, database.pool().await);
+    let (newest, mut newest_runs) =
+        witness(on("github", &["*"]).name("newest").order(Order::Latest));
+    let (gateway, pool) = (
+        start(&database, "", vec![all, newest]).await,
+        database.pool().await,
+    );
     repaired_since(&pool, "'epoch'").await;
     for (id, minutes) in [("first", 30), ("second", 20), ("third", 10), ("fourth", 5)] {
         miss(&pool, id, ago(minutes)).await;
@@ -68,8 +84,14 @@ async fn a_resent_event_never_overrides_a_newer_one_and_does_override_an_older_o
         sent.push(send(&gateway, push(id, "main", "")).await.1);
         all_done(&pool).await;
     }
-    assert_eq!(std::iter::from_fn(|| runs.another()).collect::<Vec<_>>(), sent);
-    assert_eq!(std::iter::from_fn(|| newest_runs.another()).collect::<Vec<_>>(), [0, 2, 3].map(|n| sent[n].clone()));
+    assert_eq!(
+        std::iter::from_fn(|| runs.another()).collect::<Vec<_>>(),
+        sent
+    );
+    assert_eq!(
+        std::iter::from_fn(|| newest_runs.another()).collect::<Vec<_>>(),
+        [0, 2, 3].map(|n| sent[n].clone())
+    );
     let marked = "select delivery::text from hookgate.attempts where out_of_order and outcome = 'ok' order by ended_at";
     let marked: Vec<String> = sqlx::query_scalar(marked).fetch_all(&pool).await.unwrap();
     assert_eq!(marked, [1, 4].map(|n| sent[n].clone()));
@@ -95,15 +117,27 @@ async fn a_resent_event_is_marked_if_a_newer_delivery_has_expired() {
         execute(&pool, &rows).await;
         let (all, _runs) = witness(on("github", &["*"]).name("all").order(Order::Lane));
         let gateway = start(&database, "", vec![all]).await;
-        eventually("the day has expired", i64::from(has_hold), async || count(&pool, "deliveries").await).await;
+        eventually("the day has expired", i64::from(has_hold), async || {
+            count(&pool, "deliveries").await
+        })
+        .await;
 
         repaired_since(&pool, "'epoch'").await;
         for (id, hour, marked) in [("older", 11, 1), ("newer", 13, 0)] {
-            miss(&pool, id, day(1).and_time(NaiveTime::MIN).and_utc() + TimeDelta::hours(hour)).await;
+            miss(
+                &pool,
+                id,
+                day(1).and_time(NaiveTime::MIN).and_utc() + TimeDelta::hours(hour),
+            )
+            .await;
             let delivery = send(&gateway, push(id, id, "")).await.1;
             all_done(&pool).await;
             let attempts = format!("attempts where delivery = '{delivery}' and out_of_order");
-            assert_eq!(count(&pool, &attempts).await, marked, "the {id} event, with a hold: {has_hold}");
+            assert_eq!(
+                count(&pool, &attempts).await,
+                marked,
+                "the {id} event, with a hold: {has_hold}"
+            );
         }
         gateway.shutdown().await;
     }
@@ -122,12 +156,22 @@ async fn a_webhook_that_shares_a_commit_with_a_resent_one_keeps_the_place_of_its
         miss(&pool, &format!("2-{branch}"), ago(10)).await;
     }
     for together in [&[3, 1][..], &[2]] {
-        let events = branches.iter().flat_map(|to| together.iter().map(move |n| push(&format!("{n}-{to}"), to, "")));
+        let events = branches.iter().flat_map(|to| {
+            together
+                .iter()
+                .map(move |n| push(&format!("{n}-{to}"), to, ""))
+        });
         join_all(events.map(|event| send(&gateway, event))).await;
     }
     let orders = "select distinct string_agg(left(d.provider_id, 1), '' order by j.seq, d.provider_id desc)
                     from hookgate.jobs j join hookgate.deliveries d on d.id = j.delivery group by j.lane";
-    assert_eq!(sqlx::query_scalar::<_, String>(orders).fetch_all(&pool).await.unwrap(), ["123"]);
+    assert_eq!(
+        sqlx::query_scalar::<_, String>(orders)
+            .fetch_all(&pool)
+            .await
+            .unwrap(),
+        ["123"]
+    );
     gateway.shutdown().await;
 }
 
@@ -148,10 +192,19 @@ async fn only_an_event_that_repair_asked_for_is_a_duplicate_whatever_its_bytes()
     miss(&pool, "resent-last", ago(1)).await;
     assert_eq!(outcome("resent-last", "[REDACTED]").await, "duplicate");
 
-    assert_eq!([outcome("reused", "one").await, outcome("reused", "another").await], ["accepted", "conflict"]);
+    assert_eq!(
+        [
+            outcome("reused", "one").await,
+            outcome("reused", "another").await
+        ],
+        ["accepted", "conflict"]
+    );
     let mut keys = std::collections::BTreeSet::new();
     for _ in 0..4 {
-        assert!(keys.insert(app.next().await.header("idempotency-key")), "a conflict has a key of its own");
+        assert!(
+            keys.insert(app.next().await.header("idempotency-key")),
+            "a conflict has a key of its own"
+        );
     }
     assert_eq!(count(&pool, "deliveries").await, 4);
     gateway.shutdown().await;
@@ -160,7 +213,10 @@ async fn only_an_event_that_repair_asked_for_is_a_duplicate_whatever_its_bytes()
 /// The downstream key of one id in a new database.
 async fn key(since: &str, is_missed: bool, text: &str) -> Option<String> {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
-    let (gateway, pool) = (start(&database, &forward("github", &app), vec![]).await, database.pool().await);
+    let (gateway, pool) = (
+        start(&database, &forward("github", &app), vec![]).await,
+        database.pool().await,
+    );
     repaired_since(&pool, since).await;
     if is_missed {
         miss(&pool, "id", ago(10)).await;
@@ -174,10 +230,17 @@ async fn key(since: &str, is_missed: bool, text: &str) -> Option<String> {
 #[tokio::test]
 async fn an_event_has_the_key_that_it_had_before_a_backup_was_restored_whenever_repair_was_added() {
     let (early, late) = ("now() - interval '1 hour'", "now() - interval '1 minute'");
-    let (with, without) = (key(early, false, "whole").await, key("null", false, "whole").await);
+    let (with, without) = (
+        key(early, false, "whole").await,
+        key("null", false, "whole").await,
+    );
     assert_ne!(with, without);
     assert_eq!(key(early, true, "[REDACTED]").await, with);
-    assert_eq!(key(late, true, "whole").await, without, "it happened before the source had repair");
+    assert_eq!(
+        key(late, true, "whole").await,
+        without,
+        "it happened before the source had repair"
+    );
 }
 
 #[tokio::test]
@@ -185,7 +248,11 @@ async fn a_source_that_never_had_repair_does_not_look_for_missing_events() {
     use_fresh_databases();
     let database = database().await;
     let (gateway, pool) = (start_receiving(&database, "").await, database.pool().await);
-    execute(&pool, "alter table hookgate.missing_events rename to hidden").await;
+    execute(
+        &pool,
+        "alter table hookgate.missing_events rename to hidden",
+    )
+    .await;
     assert_eq!(send(&gateway, push("id", "main", "")).await.0, "unhandled");
     gateway.shutdown().await;
 }
@@ -198,7 +265,13 @@ async fn an_erased_id_is_forgotten_when_no_provider_lists_it_any_more() {
                 select 1, decode(md5(n::text), 'hex'), now() + n * interval '1 day' from unnest(array[-2, -1, 1]) n";
     execute(&pool, rows).await;
     let gateway = maintained(&database).await;
-    eventually("two are deleted", 1, async || count(&pool, "erased_events").await).await;
-    assert_eq!(count(&pool, "erased_events where forget_at > now()").await, 1);
+    eventually("two are deleted", 1, async || {
+        count(&pool, "erased_events").await
+    })
+    .await;
+    assert_eq!(
+        count(&pool, "erased_events where forget_at > now()").await,
+        1
+    );
     gateway.shutdown().await;
 }

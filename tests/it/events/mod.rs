@@ -42,7 +42,11 @@ fn url(gateway: &Running, target: &str) -> String {
 
 /// Builds a command of the caller `support-bot`.
 fn command(gateway: &Running, target: &str, key: &str) -> reqwest::RequestBuilder {
-    client().post(url(gateway, target)).bearer_auth(TOKEN).header("idempotency-key", key).json(&json!({ "cents": 500 }))
+    client()
+        .post(url(gateway, target))
+        .bearer_auth(TOKEN)
+        .header("idempotency-key", key)
+        .json(&json!({ "cents": 500 }))
 }
 
 /// Sends a request that must be acknowledged.
@@ -54,29 +58,46 @@ async fn send(request: reqwest::RequestBuilder) {
 /// Posts to the operator API.
 async fn operate(gateway: &Running, path: &str, body: Value) -> Value {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
-    let answer = client().post(url).json(&body).send().await.expect("an answer");
-    assert!(answer.status().is_success(), "{}", answer.text().await.expect("a body"));
+    let answer = client()
+        .post(url)
+        .json(&body)
+        .send()
+        .await
+        .expect("an answer");
+    assert!(
+        answer.status().is_success(),
+        "{}",
+        answer.text().await.expect("a body")
+    );
     answer.json().await.expect("JSON")
 }
 
 /// Waits until no job or message is left.
 async fn all_done(pool: &PgPool) {
-    let left = "select (select count(*) from hookgate.jobs) + (select count(*) from hookgate.outbox)";
+    let left =
+        "select (select count(*) from hookgate.jobs) + (select count(*) from hookgate.outbox)";
     eventually("all is done", 0, async || number(pool, left).await).await;
 }
 
 /// Waits until all is done, and then runs the handlers of the first delivery again. Returns the delivery's id.
 async fn replay_first(gateway: &Running, pool: &PgPool) -> Uuid {
     all_done(pool).await;
-    let first = sqlx::query_scalar("select id from hookgate.deliveries order by id limit 1").fetch_one(pool);
+    let first = sqlx::query_scalar("select id from hookgate.deliveries order by id limit 1")
+        .fetch_one(pool);
     let first: Uuid = first.await.expect("a delivery");
-    operate(gateway, &format!("deliveries/{first}/replay"), json!({ "force": true })).await;
+    operate(
+        gateway,
+        &format!("deliveries/{first}/replay"),
+        json!({ "force": true }),
+    )
+    .await;
     first
 }
 
 /// Registers a worker in the way of a release that derives keys from delivery ids. The worker stays alive for an hour.
 async fn former_worker_starts(pool: &PgPool) {
-    let worker = "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
+    let worker =
+        "insert into hookgate.workers (id, host, release, config_hash, handlers, heartbeat_at)
                   values (gen_random_uuid(), 'former', 0, '', '{}', now() + interval '1 hour')";
     execute(pool, worker).await;
 }
@@ -87,9 +108,15 @@ async fn former_worker_stops(pool: &PgPool) {
 
 /// The downstream key that such a release gives to the first event of a delivery.
 fn former_key(delivery: Uuid, handler: &str) -> Uuid {
-    key_of(&[b"hookgate downstream key 1\0", delivery.as_bytes(), &[0; 8], handler.as_bytes()])
+    key_of(&[
+        b"hookgate downstream key 1\0",
+        delivery.as_bytes(),
+        &[0; 8],
+        handler.as_bytes(),
+    ])
 }
 
 fn key_of(parts: &[&[u8]]) -> Uuid {
-    uuid::Builder::from_custom_bytes(Sha256::digest(parts.concat())[..16].try_into().unwrap()).into_uuid()
+    uuid::Builder::from_custom_bytes(Sha256::digest(parts.concat())[..16].try_into().unwrap())
+        .into_uuid()
 }

@@ -12,25 +12,38 @@ fn text(value: &Value) -> &str {
 
 #[test]
 fn the_shared_vectors_hold() {
-    let vectors: Value = serde_json::from_str(include_str!("../../../packages/vectors.json")).unwrap();
+    let vectors: Value =
+        serde_json::from_str(include_str!("../../../packages/vectors.json")).unwrap();
     let key = SharedKey::parse(text(&vectors["secret"]).as_bytes()).unwrap();
     for request in vectors["requests"].as_array().unwrap() {
         let given = request["headers"].as_object().unwrap();
         let now = text(&given["webhook-timestamp"]).parse().unwrap();
         assert_eq!(
-            key.sign(text(&given["webhook-id"]), now, text(&request["body"]).as_bytes()),
+            key.sign(
+                text(&given["webhook-id"]),
+                now,
+                text(&request["body"]).as_bytes()
+            ),
             given["webhook-signature"]
         );
-        let mut headers: HeaderMap =
-            given.iter().map(|(name, value)| (name.parse().unwrap(), text(value).parse().unwrap())).collect();
+        let mut headers: HeaderMap = given
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), text(value).parse().unwrap()))
+            .collect();
         let expected = headers.remove("hookgate-signature").unwrap();
         sign_headers(&key, &mut headers, now);
         assert_eq!(headers["hookgate-signature"], expected);
     }
     for step in vectors["steps"].as_array().unwrap() {
-        assert_eq!(of_step(text(&step["job"]).parse().unwrap(), text(&step["name"])).to_string(), step["key"]);
+        assert_eq!(
+            of_step(text(&step["job"]).parse().unwrap(), text(&step["name"])).to_string(),
+            step["key"]
+        );
     }
     for once in vectors["once"].as_array().unwrap() {
-        assert_eq!(of_once(text(&once["scope"]), text(&once["id"])).to_string(), once["key"]);
+        assert_eq!(
+            of_once(text(&once["scope"]), text(&once["id"])).to_string(),
+            once["key"]
+        );
     }
 }

@@ -10,14 +10,35 @@ async fn the_demo_runs_at_the_configured_ports_in_the_given_database_and_again_o
     use_fresh_databases();
     let url = empty_database().await.url();
     let (ingest, operator) = (free_address(), free_address());
-    let file = format!("[server]\ningest = '{ingest}'\noperator = '{operator}'\n[database]\nurl = {{ env = 'UNSET' }}");
-    let (code, said) = run(&format!("dev --demo --exit --json --database {url}"), &[("HOOKGATE_TOML", &file)]).await;
-    assert!(code == 0 && said.contains(&ingest.to_string()) && said.contains(&operator.to_string()), "{said}");
+    let file = format!(
+        "[server]\ningest = '{ingest}'\noperator = '{operator}'\n[database]\nurl = {{ env = 'UNSET' }}"
+    );
+    let (code, said) = run(
+        &format!("dev --demo --exit --json --database {url}"),
+        &[("HOOKGATE_TOML", &file)],
+    )
+    .await;
+    assert!(
+        code == 0 && said.contains(&ingest.to_string()) && said.contains(&operator.to_string()),
+        "{said}"
+    );
 
     let port = ingest.port().to_string();
-    let (code, said) =
-        run("dev --demo --exit", &[("HOOKGATE_PLATFORM", "1"), ("PORT", &port), ("DATABASE_URL", &url)]).await;
-    assert!(code == 0 && said.contains(&format!("API: http://{ingest}")) && said.contains("need a token"), "{said}");
+    let (code, said) = run(
+        "dev --demo --exit",
+        &[
+            ("HOOKGATE_PLATFORM", "1"),
+            ("PORT", &port),
+            ("DATABASE_URL", &url),
+        ],
+    )
+    .await;
+    assert!(
+        code == 0
+            && said.contains(&format!("API: http://{ingest}"))
+            && said.contains("need a token"),
+        "{said}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,18 +49,47 @@ async fn the_demo_leaves_the_database_of_a_gateway_alone() {
     let (url, any) = (database.url(), "127.0.0.1:0");
     let (code, said) = run(&format!("dev --demo --exit --database {url}"), &[]).await;
     assert!(code == 1 && said.contains("belongs to a gateway"), "{said}");
-    let named =
-        [("HOOKGATE__DATABASE__URL", &*url), ("HOOKGATE__SERVER__INGEST", any), ("HOOKGATE__SERVER__OPERATOR", any)];
-    let (code, said) = run("dev --demo --exit", &[&named[..], &[("HOOKGATE_OWN_POSTGRES", "0")]].concat()).await;
+    let named = [
+        ("HOOKGATE__DATABASE__URL", &*url),
+        ("HOOKGATE__SERVER__INGEST", any),
+        ("HOOKGATE__SERVER__OPERATOR", any),
+    ];
+    let (code, said) = run(
+        "dev --demo --exit",
+        &[&named[..], &[("HOOKGATE_OWN_POSTGRES", "0")]].concat(),
+    )
+    .await;
     assert!(code == 1 && said.contains("belongs to a gateway"), "{said}");
 
     let folder = tempfile::tempdir().unwrap();
     // Under root, Postgres runs as another user.
-    std::fs::set_permissions(folder.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(
+        folder.path(),
+        std::os::unix::fs::PermissionsExt::from_mode(0o755),
+    )
+    .unwrap();
     let mut demo = tokio::process::Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    demo.current_dir(folder.path()).envs(named).env("HOOKGATE__DATABASE__POOLER", "true");
-    let done = demo.args(["dev", "--demo", "--exit"]).output().await.unwrap();
+    demo.current_dir(folder.path())
+        .envs(named)
+        .env("HOOKGATE__DATABASE__POOLER", "true");
+    let done = demo
+        .args(["dev", "--demo", "--exit"])
+        .output()
+        .await
+        .unwrap();
     let said = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
-    assert!(done.status.success() && said.contains("leaves it alone") && said.contains("its own Postgres"), "{said}");
-    assert_eq!(number(&database.pool().await, "select count(*) from hookgate.handlers").await, 0);
+    assert!(
+        done.status.success()
+            && said.contains("leaves it alone")
+            && said.contains("its own Postgres"),
+        "{said}"
+    );
+    assert_eq!(
+        number(
+            &database.pool().await,
+            "select count(*) from hookgate.handlers"
+        )
+        .await,
+        0
+    );
 }

@@ -15,17 +15,29 @@ use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::wire::{Connection, exchange};
 
 const SECRET: &str = "the-token-of-this-test";
-const TOKEN: &str = "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = 'the-token-of-this-test'\n";
+const TOKEN: &str =
+    "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = 'the-token-of-this-test'\n";
 
 /// `more` continues the table of the source `github`.
 fn settings(database: &TestDatabase, more: &str) -> Settings {
-    let toml = format!("[source.github]\nprovider = 'github'\nsecrets = [{GITHUB_SECRET:?}]\n{more}");
+    let toml =
+        format!("[source.github]\nprovider = 'github'\nsecrets = [{GITHUB_SECRET:?}]\n{more}");
     let url = database.url();
-    load(&[("HOOKGATE_PLATFORM", "1"), ("PORT", "0"), ("DATABASE_URL", &url), ("HOOKGATE_TOML", &toml)]).unwrap()
+    load(&[
+        ("HOOKGATE_PLATFORM", "1"),
+        ("PORT", "0"),
+        ("DATABASE_URL", &url),
+        ("HOOKGATE_TOML", &toml),
+    ])
+    .unwrap()
 }
 
 async fn start(database: &TestDatabase, more: &str) -> (Running, SocketAddr) {
-    let running = gateway_builder().settings(settings(database, more)).start().await.unwrap();
+    let running = gateway_builder()
+        .settings(settings(database, more))
+        .start()
+        .await
+        .unwrap();
     let at = address(&running);
     (running, at)
 }
@@ -36,10 +48,17 @@ fn address(running: &Running) -> SocketAddr {
 
 /// The method and path of every route of the operator listener, except the health checks.
 fn operator_routes() -> Vec<(String, String)> {
-    let paths = hookgate::admin::openapi()["paths"].as_object().unwrap().iter();
+    let paths = hookgate::admin::openapi()["paths"]
+        .as_object()
+        .unwrap()
+        .iter();
     let paths = paths.filter(|(path, _)| !["/healthz", "/readyz"].contains(&path.as_str()));
     let each = paths.flat_map(|(path, methods)| {
-        methods.as_object().unwrap().keys().map(move |method| (method.to_uppercase(), path.replace(['{', '}'], "")))
+        methods
+            .as_object()
+            .unwrap()
+            .keys()
+            .map(move |method| (method.to_uppercase(), path.replace(['{', '}'], "")))
     });
     each.chain([("GET".to_owned(), "/".to_owned())]).collect()
 }
@@ -47,20 +66,43 @@ fn operator_routes() -> Vec<(String, String)> {
 /// Asks as a local client does, which a gateway without tokens usually takes for an admin.
 async fn ask(at: SocketAddr, method: &str, path: &str) -> u16 {
     let head = "host: localhost\r\ncontent-type: application/json\r\ncontent-length: 0";
-    exchange(at, format!("{method} {path} HTTP/1.1\r\n{head}\r\n\r\n").as_bytes()).await.status
+    exchange(
+        at,
+        format!("{method} {path} HTTP/1.1\r\n{head}\r\n\r\n").as_bytes(),
+    )
+    .await
+    .status
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn several_gateways_migrate_an_empty_database_at_once_and_receive() {
     use_fresh_databases();
     let database = empty_database().await;
-    for (n, (running, at)) in join_all([(); 3].map(|()| start(&database, ""))).await.into_iter().enumerate() {
-        let answer = Signed::github(&format!("id-{n}"), "push", format!("{{\"n\":{n}}}")).insist(at).await;
+    for (n, (running, at)) in join_all([(); 3].map(|()| start(&database, "")))
+        .await
+        .into_iter()
+        .enumerate()
+    {
+        let answer = Signed::github(&format!("id-{n}"), "push", format!("{{\"n\":{n}}}"))
+            .insist(at)
+            .await;
         assert_eq!(answer.outcome(), "unhandled");
-        assert!(answer.headers["content-security-policy"].to_str().unwrap().starts_with("sandbox"));
+        assert!(
+            answer.headers["content-security-policy"]
+                .to_str()
+                .unwrap()
+                .starts_with("sandbox")
+        );
         assert_eq!(running.operator_addr(), None);
         if std::net::TcpListener::bind("[::1]:0").is_ok() {
-            assert_eq!(status((std::net::Ipv6Addr::LOCALHOST, at.port()).into(), "/healthz").await, 200);
+            assert_eq!(
+                status(
+                    (std::net::Ipv6Addr::LOCALHOST, at.port()).into(),
+                    "/healthz"
+                )
+                .await,
+                200
+            );
         }
         running.shutdown().await;
     }
@@ -72,28 +114,64 @@ async fn the_operator_side_needs_a_token_and_goes_with_the_last_one() {
     let next = Arc::new(Mutex::new(settings(&database, TOKEN)));
     let read = Arc::clone(&next);
     let builder = gateway_builder().settings(settings(&database, TOKEN));
-    let running = builder.reload_settings_with(move || Ok(read.lock().unwrap().clone())).start().await.unwrap();
+    let running = builder
+        .reload_settings_with(move || Ok(read.lock().unwrap().clone()))
+        .start()
+        .await
+        .unwrap();
     let at = address(&running);
     let open = ["/login", "/logout", "/oidc-start", "/oidc-finish"];
-    for (method, path) in operator_routes().iter().filter(|(_, path)| !open.contains(&path.as_str())) {
+    for (method, path) in operator_routes()
+        .iter()
+        .filter(|(_, path)| !open.contains(&path.as_str()))
+    {
         assert_eq!(ask(at, method, path).await, 401, "{method} {path}");
     }
     let get = |path: &str| client().get(format!("http://{at}{path}"));
     for path in ["/metrics", "/openapi.json", "/api/v1/deliveries"] {
-        assert_eq!(get(path).bearer_auth(SECRET).send().await.unwrap().status(), 200, "{path}");
+        assert_eq!(
+            get(path).bearer_auth(SECRET).send().await.unwrap().status(),
+            200,
+            "{path}"
+        );
     }
-    let page = async || get("/").header("accept", "text/html").send().await.unwrap().status().as_u16();
-    assert_eq!((page().await, status(at, "/dashboard/main.js").await, status(at, "/stripe").await), (200, 200, 404));
+    let page = async || {
+        get("/")
+            .header("accept", "text/html")
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .as_u16()
+    };
+    assert_eq!(
+        (
+            page().await,
+            status(at, "/dashboard/main.js").await,
+            status(at, "/stripe").await
+        ),
+        (200, 200, 404)
+    );
 
-    let login = client().post(format!("http://{at}/login")).json(&json!({ "token": SECRET }));
-    let login =
-        login.header("host", "app.example.com").header("origin", "https://app.example.com").send().await.unwrap();
+    let login = client()
+        .post(format!("http://{at}/login"))
+        .json(&json!({ "token": SECRET }));
+    let login = login
+        .header("host", "app.example.com")
+        .header("origin", "https://app.example.com")
+        .send()
+        .await
+        .unwrap();
     let cookie = login.headers()["set-cookie"].to_str().unwrap();
     assert!(cookie.contains("; Secure"), "{cookie}");
     let session = get("/api/v1/session").header("cookie", cookie.split(';').next().unwrap());
     assert_eq!(session.send().await.unwrap().status(), 200);
     let port = at.port().to_string();
-    let shell = [("HOOKGATE_PLATFORM", "1"), ("PORT", &port), ("HOOKGATE_TOKEN", SECRET)];
+    let shell = [
+        ("HOOKGATE_PLATFORM", "1"),
+        ("PORT", &port),
+        ("HOOKGATE_TOKEN", SECRET),
+    ];
     for command in ["deliveries list", "health"] {
         let (code, said) = run(command, &shell).await;
         assert_eq!(code, 0, "{command}: {said}");
@@ -104,7 +182,14 @@ async fn the_operator_side_needs_a_token_and_goes_with_the_last_one() {
     for (method, path) in operator_routes() {
         assert_eq!(ask(at, &method, &path).await, 404, "{method} {path}");
     }
-    assert_eq!((page().await, status(at, "/dashboard/main.js").await, status(at, "/healthz").await), (404, 404, 200));
+    assert_eq!(
+        (
+            page().await,
+            status(at, "/dashboard/main.js").await,
+            status(at, "/healthz").await
+        ),
+        (404, 404, 200)
+    );
     *next.lock().unwrap() = settings(&database, TOKEN);
     running.reload().await.unwrap();
     assert_eq!(page().await, 200);
@@ -114,7 +199,11 @@ async fn the_operator_side_needs_a_token_and_goes_with_the_last_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unfinished_login_is_cut_off() {
     let database = database().await;
-    let (running, at) = start(&database, &format!("[server]\nstall_timeout = '200ms'\n{TOKEN}")).await;
+    let (running, at) = start(
+        &database,
+        &format!("[server]\nstall_timeout = '200ms'\n{TOKEN}"),
+    )
+    .await;
     let mut connection = Connection::open(at).await;
     connection
         .say("POST /login HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\ncontent-length: 9\r\n\r\n{")
@@ -130,8 +219,12 @@ async fn a_long_poll_outlasts_the_deadlines_gets_its_job_and_ends_with_the_gatew
     let more = "[server]\nstall_timeout = '300ms'\nbody_timeout = '300ms'\n[[pull]]\nname = 'agent'\nfrom = 'github'\n";
     let (running, at) = start(&database, &format!("{more}{TOKEN}")).await;
     let claim = async |id: &str, seconds: u32| {
-        let request = client().post(format!("http://{at}/api/v1/pull/agent/claim")).bearer_auth(SECRET);
-        let request = request.header("prefer", format!("wait={seconds}")).json(&json!({ "claim": id.repeat(32) }));
+        let request = client()
+            .post(format!("http://{at}/api/v1/pull/agent/claim"))
+            .bearer_auth(SECRET);
+        let request = request
+            .header("prefer", format!("wait={seconds}"))
+            .json(&json!({ "claim": id.repeat(32) }));
         let answer: Value = request.send().await.ok()?.json().await.ok()?;
         answer["jobs"].as_array().map(Vec::len)
     };
@@ -151,21 +244,37 @@ async fn the_sender_is_the_one_that_the_router_reports() {
     let database = database().await;
     let listed = "allow_from = ['192.0.2.0/24']\n";
     let by_header = format!("{listed}[server]\nsender_header = 'Fly-Client-IP'\n");
-    for (more, header, other) in
-        [(listed, "x-forwarded-for", "fly-client-ip"), (&by_header, "fly-client-ip", "x-forwarded-for")]
-    {
+    for (more, header, other) in [
+        (listed, "x-forwarded-for", "fly-client-ip"),
+        (&by_header, "fly-client-ip", "x-forwarded-for"),
+    ] {
         let (running, at) = start(&database, more).await;
         let event = || Signed::github("one", "push", "{}");
         assert!(
-            event().with(header, "192.0.2.7").with(other, "198.51.100.1").insist(at).await.status < 300,
+            event()
+                .with(header, "192.0.2.7")
+                .with(other, "198.51.100.1")
+                .insist(at)
+                .await
+                .status
+                < 300,
             "{header}"
         );
         assert_eq!(
-            event().with(header, "198.51.100.1").with(other, "192.0.2.7").send(at).await.status,
+            event()
+                .with(header, "198.51.100.1")
+                .with(other, "192.0.2.7")
+                .send(at)
+                .await
+                .status,
             404,
             "{header}"
         );
-        assert_eq!(event().with(other, "192.0.2.7").send(at).await.status, 404, "{header}");
+        assert_eq!(
+            event().with(other, "192.0.2.7").send(at).await.status,
+            404,
+            "{header}"
+        );
         running.shutdown().await;
     }
 }
@@ -176,9 +285,17 @@ async fn a_worker_answers_the_health_checks_on_its_port_and_nothing_else() {
     let at = super::free_address();
     let (url, port) = (database.url(), at.port().to_string());
     let toml = format!("[server]\nplatform = true\nroles = ['worker']\n{TOKEN}");
-    let settings = load(&[("PORT", &port), ("DATABASE_URL", &url), ("HOOKGATE_TOML", &toml)]).unwrap();
+    let settings = load(&[
+        ("PORT", &port),
+        ("DATABASE_URL", &url),
+        ("HOOKGATE_TOML", &toml),
+    ])
+    .unwrap();
     let running = gateway_builder().settings(settings).start().await.unwrap();
     eventually("it is ready", 200, async || status(at, "/readyz").await).await;
-    assert_eq!((status(at, "/metrics").await, status(at, "/in/github").await), (404, 404));
+    assert_eq!(
+        (status(at, "/metrics").await, status(at, "/in/github").await),
+        (404, 404)
+    );
     running.shutdown().await;
 }

@@ -43,7 +43,11 @@ async fn shadowed() -> (TestDatabase, PgPool) {
     }
     execute(&pool, DEFAULTS).await;
     let name = database.name();
-    execute(&pool, &format!("alter database {name} set search_path = shadow, pg_catalog, public")).await;
+    execute(
+        &pool,
+        &format!("alter database {name} set search_path = shadow, pg_catalog, public"),
+    )
+    .await;
     (database, pool)
 }
 
@@ -58,7 +62,10 @@ async fn after_a_sleep_fresh_signatures_are_good_again_though_nothing_was_record
     execute(&pool, "update shadow.clock set ahead = '1 hour'").await;
     let an_hour_on = async || {
         let at = chrono::Utc::now().timestamp() + 3600;
-        Signed::stripe_at(r#"{"id": "evt_1", "type": "a.b"}"#, at).send(to).await.status
+        Signed::stripe_at(r#"{"id": "evt_1", "type": "a.b"}"#, at)
+            .send(to)
+            .await
+            .status
     };
     eventually("a fresh signature is good", 202, an_hour_on).await;
     gateway.shutdown().await;
@@ -72,7 +79,14 @@ async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_ga
         let (database, pool) = shadowed().await;
         execute(&pool, &format!("update shadow.clock set ahead = '{ahead}'")).await;
         let second = Duration::from_secs(1);
-        let named = |name: &str, order| puppet(on("stripe", &["*"]).name(name).order(order).retry(&[second]));
+        let named = |name: &str, order| {
+            puppet(
+                on("stripe", &["*"])
+                    .name(name)
+                    .order(order)
+                    .retry(&[second]),
+            )
+        };
         let ((alone, mut alone_calls), (lane, mut lane_calls)) =
             (named("alone", Order::None), named("lane", Order::Lane));
         let (paced, mut paced_calls) = puppet(on("stripe", &["*"]).name("paced").rate(1, second));
@@ -80,10 +94,15 @@ async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_ga
         let to = gateway.ingest_addr().unwrap();
         let send = async |id: &str| {
             let wrong: i64 = if ahead.starts_with('-') { -10 } else { 10 };
-            let days =
-                sqlx::query_scalar::<_, bool>("select ahead <> '0' from shadow.clock").fetch_one(&pool).await.unwrap();
+            let days = sqlx::query_scalar::<_, bool>("select ahead <> '0' from shadow.clock")
+                .fetch_one(&pool)
+                .await
+                .unwrap();
             let at = chrono::Utc::now().timestamp() + if days { wrong * 86_400 } else { 0 };
-            Signed::stripe_at(format!(r#"{{"id": "{id}", "type": "a.b"}}"#), at).send(to).await.status
+            Signed::stripe_at(format!(r#"{{"id": "{id}", "type": "a.b"}}"#), at)
+                .send(to)
+                .await
+                .status
         };
         eventually("it is recorded", 202, async || send("evt_1").await).await;
         alone_calls.next().await.end(HandlerError::because("down"));
@@ -98,7 +117,10 @@ async fn a_clock_that_was_wrong_and_is_set_right_keeps_no_work_waiting_and_no_ga
         lane_calls.next().await.succeed();
         paced_calls.next().await.succeed();
         let url = format!("http://{}/readyz", gateway.operator_addr().unwrap());
-        eventually("it is ready", 200, async || client().get(&url).send().await.unwrap().status().as_u16()).await;
+        eventually("it is ready", 200, async || {
+            client().get(&url).send().await.unwrap().status().as_u16()
+        })
+        .await;
         gateway.shutdown().await;
     }
 }

@@ -18,7 +18,10 @@ use crate::support::work::{attempts, database_with_effects, effects, execute, nu
 /// A transaction that blocks recording, so that requests queue up into batches.
 async fn nothing_is_recorded(pool: &sqlx::PgPool) -> sqlx::Transaction<'static, sqlx::Postgres> {
     let mut lock = pool.begin().await.expect("begin");
-    sqlx::query("lock table hookgate.receipts in share mode").execute(&mut *lock).await.expect("lock");
+    sqlx::query("lock table hookgate.receipts in share mode")
+        .execute(&mut *lock)
+        .await
+        .expect("lock");
     lock
 }
 
@@ -41,7 +44,10 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
         // ordering keys.
         for n in 0..40 {
             for (gateway, n) in [(0, n), (1, 39 - n)] {
-                for id in [format!("evt_{round}_{n}"), format!("evt_{round}_{n}_{gateway}")] {
+                for id in [
+                    format!("evt_{round}_{n}"),
+                    format!("evt_{round}_{n}_{gateway}"),
+                ] {
                     let event = Signed::stripe_event(&id, "a.b", &format!("in_{n}"));
                     sending.spawn(async move {
                         loop {
@@ -54,14 +60,28 @@ async fn batches_of_the_same_events_and_keys_in_opposite_order_never_deadlock() 
                 }
             }
         }
-        let waits =
-            "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
-        eventually("both wait with a batch", true, async || number(&pool, waits).await >= 2).await;
+        let waits = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'";
+        eventually("both wait with a batch", true, async || {
+            number(&pool, waits).await >= 2
+        })
+        .await;
         lock.rollback().await.expect("unlock");
-        assert!(sending.join_all().await.into_iter().all(|status| status == 202));
+        assert!(
+            sending
+                .join_all()
+                .await
+                .into_iter()
+                .all(|status| status == 202)
+        );
     }
-    assert_eq!(number(&pool, "select count(*) from hookgate.receipts").await, 4 * 120);
-    assert_eq!(number(&pool, "select sum(pending)::bigint from hookgate.lanes").await, 4 * 120);
+    assert_eq!(
+        number(&pool, "select count(*) from hookgate.receipts").await,
+        4 * 120
+    );
+    assert_eq!(
+        number(&pool, "select sum(pending)::bigint from hookgate.lanes").await,
+        4 * 120
+    );
     assert_eq!(number(&pool, deadlocks).await, 0);
     second.shutdown().await;
     first.shutdown().await;
@@ -80,7 +100,11 @@ async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_a
         running.book().await;
         // Simulates a server that became a standby: its sessions end, and new ones can only read.
         let name = database.name();
-        execute(&pool, &format!("alter database {name} set default_transaction_read_only = on")).await;
+        execute(
+            &pool,
+            &format!("alter database {name} set default_transaction_read_only = on"),
+        )
+        .await;
         let end = "select pg_terminate_backend(pid) from pg_stat_activity
                     where datname = current_database() and application_name like 'hookgate %'";
         execute(&pool, end).await;
@@ -90,7 +114,10 @@ async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_a
         assert_eq!(refused.status, 503, "{}", refused.text);
         assert!(refused.headers.contains_key("retry-after"));
         assert_eq!(
-            (effects(&pool, "in_1").await, number(&pool, "select count(*) from hookgate.deliveries").await),
+            (
+                effects(&pool, "in_1").await,
+                number(&pool, "select count(*) from hookgate.deliveries").await
+            ),
             (0, 1)
         );
         execute(&pool, &format!("begin read write; alter database {name} reset default_transaction_read_only; commit"))
@@ -100,12 +127,17 @@ async fn a_database_that_refuses_writes_costs_503_and_when_it_takes_them_again_a
         eventually("it is taken", 202, async || second.send(to).await.status).await;
         while unfinished(&pool).await > 0 {
             if let Some(call) = calls.taken() {
-                let _ = call.try_execute(&format!("insert into effect values ('{}', 0)", call.object)).await;
+                let _ = call
+                    .try_execute(&format!("insert into effect values ('{}', 0)", call.object))
+                    .await;
                 call.succeed();
             }
             tokio::task::yield_now().await;
         }
-        assert_eq!((effects(&pool, "in_1").await, effects(&pool, "in_2").await), (1, 1));
+        assert_eq!(
+            (effects(&pool, "in_1").await, effects(&pool, "in_2").await),
+            (1, 1)
+        );
         gateway.shutdown().await;
     }
 }
@@ -130,17 +162,27 @@ async fn gateways_an_hour_ahead_and_behind_take_fresh_signatures_and_keep_their_
     let start = |shift: &str| {
         let preload = library.to_str().expect("a path");
         // Only the wall clock is wrong. Intervals are measured correctly.
-        let settings = [("LD_PRELOAD", preload), ("FAKETIME", shift), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+        let settings = [
+            ("LD_PRELOAD", preload),
+            ("FAKETIME", shift),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+        ];
         Ledger::start_with(&database, r#"["ingest", "worker", "operator"]"#, &settings)
     };
     let gateways = [start("+1h"), start("-1h")];
     for n in 0..20 {
         let kind = ["payment_intent.succeeded", "charge.succeeded"][n / 2 % 2];
         let object = json!({"id": format!("p{n}"), "amount": 100});
-        let event =
-            json!({"id": format!("evt_{n}"), "type": kind, "created": 1_700_000_000, "data": {"object": object}});
-        let answer = Signed::stripe(event.to_string()).send(gateways[n % 2].ingest()).await;
-        assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+        let event = json!({"id": format!("evt_{n}"), "type": kind, "created": 1_700_000_000, "data": {"object": object}});
+        let answer = Signed::stripe(event.to_string())
+            .send(gateways[n % 2].ingest())
+            .await;
+        assert_eq!(
+            (answer.status, answer.outcome()),
+            (202, "accepted"),
+            "{}",
+            answer.text
+        );
     }
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     for n in 0..20 {
@@ -148,9 +190,18 @@ async fn gateways_an_hour_ahead_and_behind_take_fresh_signatures_and_keep_their_
     }
     // Every job succeeds on its first attempt. If leases used the gateways' skewed clocks, they would expire
     // immediately and cause retries.
-    assert!(attempts(&pool).await.iter().all(|(attempt, outcome)| (*attempt, outcome.as_str()) == (1, "ok")));
+    assert!(
+        attempts(&pool)
+            .await
+            .iter()
+            .all(|(attempt, outcome)| (*attempt, outcome.as_str()) == (1, "ok"))
+    );
     let stamped = "select count(*) from hookgate.deliveries where abs(extract(epoch from received_at - now())) > 300";
-    assert_eq!(number(&pool, stamped).await, 0, "stamped in the database's time");
+    assert_eq!(
+        number(&pool, stamped).await,
+        0,
+        "stamped in the database's time"
+    );
 }
 
 /// If a request gets an error while it waits in the write queue, it must not be stored later. Otherwise it could be
@@ -162,14 +213,29 @@ async fn what_was_refused_before_its_turn_came_leaves_no_trace() {
     config.recorder.writers = 1;
     config.recorder.timeout = Duration::from_millis(300);
     let gateway = start_with(config, vec![]).await;
-    let send = async |id| Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await.status;
+    let send = async |id| {
+        Signed::stripe_event(id, "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status
+    };
     let lock = nothing_is_recorded(&pool).await;
-    assert_eq!((send("evt_written").await, send("evt_waiting").await), (503, 503));
+    assert_eq!(
+        (send("evt_written").await, send("evt_waiting").await),
+        (503, 503)
+    );
     lock.rollback().await.expect("unlock");
     // The recorder stores requests in order. So once this request succeeds, no earlier request is still queued.
     eventually("it records again", 202, async || send("evt_next").await).await;
-    let of = |id: &str| format!("select count(*) from hookgate.deliveries where provider_id = '{id}'");
-    assert_eq!((number(&pool, &of("evt_next")).await, number(&pool, &of("evt_waiting")).await), (1, 0));
+    let of =
+        |id: &str| format!("select count(*) from hookgate.deliveries where provider_id = '{id}'");
+    assert_eq!(
+        (
+            number(&pool, &of("evt_next")).await,
+            number(&pool, &of("evt_waiting")).await
+        ),
+        (1, 0)
+    );
     gateway.shutdown().await;
 }
 
@@ -180,14 +246,21 @@ async fn a_look_that_fails_is_not_repeated_at_once() {
     let (handler, _calls) = puppet(on("stripe", &["*"]).name("book"));
     let gateway = start(&database, "", vec![handler]).await;
     let failures = || counter("hookgate_claim_failures_total");
-    let spoke = "select (extract(epoch from max(heartbeat_at)) * 1000)::bigint from hookgate.workers";
+    let spoke =
+        "select (extract(epoch from max(heartbeat_at)) * 1000)::bigint from hookgate.workers";
     execute(&pool, "alter table hookgate.lanes rename to away").await;
     let (before, began) = (failures(), number(&pool, spoke).await);
-    eventually("three seconds of it", true, async || number(&pool, spoke).await > began + 3000).await;
+    eventually("three seconds of it", true, async || {
+        number(&pool, spoke).await > began + 3000
+    })
+    .await;
     // Other tests in this process may add a few failures to the counter, but retrying without backoff would add
     // hundreds.
     let failed = failures() - before;
-    assert!((1..30).contains(&failed), "{failed} looks failed in three seconds");
+    assert!(
+        (1..30).contains(&failed),
+        "{failed} looks failed in three seconds"
+    );
     execute(&pool, "alter table hookgate.away rename to lanes").await;
     gateway.shutdown().await;
 }

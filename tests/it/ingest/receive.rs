@@ -43,7 +43,11 @@ async fn gateway_waiting(body_timeout: Duration) -> (PgPool, Running, SocketAddr
 }
 
 async fn post(to: SocketAddr, path: &str, more: &str) -> RawAnswer {
-    exchange(to, format!("POST {path} HTTP/1.1\r\nhost: x\r\n{more}").as_bytes()).await
+    exchange(
+        to,
+        format!("POST {path} HTTP/1.1\r\nhost: x\r\n{more}").as_bytes(),
+    )
+    .await
 }
 
 #[tokio::test]
@@ -51,11 +55,19 @@ async fn an_unknown_source_is_404_before_its_body_is_read() {
     let (pool, gateway, to) = gateway().await;
     let before = every_count(&pool).await;
     // Each request announces a body but sends none, so the gateway can respond only if it does not wait for the body.
-    for more in ["content-length: 10000000000\r\n\r\n", "transfer-encoding: chunked\r\n\r\n"] {
+    for more in [
+        "content-length: 10000000000\r\n\r\n",
+        "transfer-encoding: chunked\r\n\r\n",
+    ] {
         let answer = post(to, "/in/nobody", more).await;
         assert_eq!((answer.status, answer.body.as_str()), (404, "not found"));
     }
-    let answer = post(to, "/in/nobody", "expect: 100-continue\r\ncontent-length: 5\r\n\r\n").await;
+    let answer = post(
+        to,
+        "/in/nobody",
+        "expect: 100-continue\r\ncontent-length: 5\r\n\r\n",
+    )
+    .await;
     assert_eq!(answer.status, 404, "not 100: nobody wants the body");
     assert_eq!(every_count(&pool).await, before);
     gateway.shutdown().await;
@@ -66,11 +78,25 @@ async fn an_oversize_body_is_413_by_its_length_and_by_what_comes() {
     let (pool, gateway, to) = gateway().await;
     let answer = post(to, "/in/small", "content-length: 1025\r\n\r\n").await;
     assert_eq!(answer.status, 413, "before a byte of it came");
-    let chunks = format!("transfer-encoding: chunked\r\n\r\n401\r\n{}\r\n", "x".repeat(1025));
-    assert_eq!(post(to, "/in/small", &chunks).await.status, 413, "as soon as it is too large, not at its end");
+    let chunks = format!(
+        "transfer-encoding: chunked\r\n\r\n401\r\n{}\r\n",
+        "x".repeat(1025)
+    );
+    assert_eq!(
+        post(to, "/in/small", &chunks).await.status,
+        413,
+        "as soon as it is too large, not at its end"
+    );
     // A body of exactly the maximum size is accepted.
     let body = format!("\"{}\"", "x".repeat(1022));
-    assert_eq!(Signed::github("a", "push", body).to("small").send(to).await.outcome(), "unhandled");
+    assert_eq!(
+        Signed::github("a", "push", body)
+            .to("small")
+            .send(to)
+            .await
+            .outcome(),
+        "unhandled"
+    );
     assert_eq!(count(&pool, "deliveries").await, 1);
     gateway.shutdown().await;
 }
@@ -79,8 +105,22 @@ async fn an_oversize_body_is_413_by_its_length_and_by_what_comes() {
 async fn a_body_that_does_not_come_in_time_is_408() {
     let (pool, gateway, to) = gateway_waiting(Duration::from_millis(250)).await;
     let before = every_count(&pool).await;
-    assert_eq!(post(to, "/in/github", "content-length: 10\r\n\r\n123").await.status, 408);
-    assert_eq!(post(to, "/in/github", "transfer-encoding: chunked\r\n\r\n3\r\n123\r\n").await.status, 408);
+    assert_eq!(
+        post(to, "/in/github", "content-length: 10\r\n\r\n123")
+            .await
+            .status,
+        408
+    );
+    assert_eq!(
+        post(
+            to,
+            "/in/github",
+            "transfer-encoding: chunked\r\n\r\n3\r\n123\r\n"
+        )
+        .await
+        .status,
+        408
+    );
     assert_eq!(every_count(&pool).await, before);
     gateway.shutdown().await;
 }
@@ -89,8 +129,22 @@ async fn a_body_that_does_not_come_in_time_is_408() {
 async fn broken_framing_and_endless_headers_are_refused() {
     let (pool, gateway, to) = gateway().await;
     let before = every_count(&pool).await;
-    assert_eq!(post(to, "/in/github", "transfer-encoding: chunked\r\n\r\nzz\r\n").await.status, 400);
-    assert_eq!(post(to, "/in/github", "content-length: 1\r\ncontent-length: 2\r\n\r\n12").await.status, 400);
+    assert_eq!(
+        post(to, "/in/github", "transfer-encoding: chunked\r\n\r\nzz\r\n")
+            .await
+            .status,
+        400
+    );
+    assert_eq!(
+        post(
+            to,
+            "/in/github",
+            "content-length: 1\r\ncontent-length: 2\r\n\r\n12"
+        )
+        .await
+        .status,
+        400
+    );
     let endless = format!("x-long: {}\r\n\r\n", "x".repeat(1_000_000));
     assert_eq!(post(to, "/in/github", &endless).await.status, 431);
     assert_eq!(every_count(&pool).await, before);
@@ -102,8 +156,16 @@ async fn other_methods_are_405_and_say_what_is_allowed() {
     let (pool, gateway, to) = gateway().await;
     let before = every_count(&pool).await;
     for method in ["GET", "HEAD", "PUT", "DELETE", "PATCH", "OPTIONS", "FROB"] {
-        let answer = exchange(to, format!("{method} /in/github HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await;
-        assert_eq!((answer.status, answer.header("allow")), (405, Some("post")), "{method}");
+        let answer = exchange(
+            to,
+            format!("{method} /in/github HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes(),
+        )
+        .await;
+        assert_eq!(
+            (answer.status, answer.header("allow")),
+            (405, Some("post")),
+            "{method}"
+        );
     }
     assert_eq!(every_count(&pool).await, before);
     gateway.shutdown().await;
@@ -136,7 +198,11 @@ async fn odd_paths_are_404_and_never_a_redirect() {
     ];
     for path in paths {
         let answer = post(to, path, "content-length: 2\r\n\r\n{}").await;
-        assert_eq!((answer.status, answer.body.as_str()), (404, "not found"), "{path}");
+        assert_eq!(
+            (answer.status, answer.body.as_str()),
+            (404, "not found"),
+            "{path}"
+        );
         assert_eq!(answer.header("location"), None, "{path}");
     }
     assert_eq!(every_count(&pool).await, before);
@@ -147,7 +213,12 @@ async fn odd_paths_are_404_and_never_a_redirect() {
 #[tokio::test]
 async fn a_query_does_not_change_the_source() {
     let (pool, gateway, to) = gateway().await;
-    assert_eq!(post(to, "/in/github?token=x", "content-length: 2\r\n\r\n{}").await.status, 401);
+    assert_eq!(
+        post(to, "/in/github?token=x", "content-length: 2\r\n\r\n{}")
+            .await
+            .status,
+        401
+    );
     assert_eq!(count(&pool, "deliveries").await, 0);
     gateway.shutdown().await;
 }
@@ -159,11 +230,25 @@ async fn header_names_are_read_in_any_case() {
     let headers: String = sent
         .headers
         .iter()
-        .map(|(name, value)| format!("{}: {}\r\n", name.to_ascii_uppercase(), String::from_utf8_lossy(value)))
+        .map(|(name, value)| {
+            format!(
+                "{}: {}\r\n",
+                name.to_ascii_uppercase(),
+                String::from_utf8_lossy(value)
+            )
+        })
         .collect();
-    let answer = post(to, "/in/github", &format!("{headers}content-length: 2\r\n\r\n{{}}")).await;
+    let answer = post(
+        to,
+        "/in/github",
+        &format!("{headers}content-length: 2\r\n\r\n{{}}"),
+    )
+    .await;
     assert_eq!(answer.status, 202, "{}", answer.body);
-    assert_eq!(count(&pool, "deliveries where provider_id = 'mixed-case'").await, 1);
+    assert_eq!(
+        count(&pool, "deliveries where provider_id = 'mixed-case'").await,
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -189,7 +274,9 @@ async fn strangers_who_only_promise_bytes_cost_nobody_an_answer() {
         assert_eq!(String::from_utf8_lossy(&answer), "HTTP/1.1 100 Continue");
         strangers.push(stranger);
     }
-    let honest = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(to).await;
+    let honest = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(to)
+        .await;
     assert_eq!(honest.status, 202, "{}", honest.text);
     drop(strangers);
     gateway.shutdown().await;

@@ -37,7 +37,10 @@ impl Written {
         .fetch_all(pool)
         .await
         .expect("read the statistics");
-        let mut written = Self { tuples: 0, index_entries: 0 };
+        let mut written = Self {
+            tuples: 0,
+            index_entries: 0,
+        };
         for (table, tuples, moved) in tables {
             written.tuples += tuples;
             written.index_entries += index_entries(pool, &table, moved).await;
@@ -50,40 +53,57 @@ impl Written {
 /// its predicate, and one more for each update that was not heap-only (HOT). `moved` is the number of such updates.
 /// Counting the existing rows is enough, because the test deletes none.
 async fn index_entries(pool: &PgPool, table: &str, moved: i64) -> i64 {
-    let predicates: Vec<Option<String>> =
-        sqlx::query_scalar("select pg_get_expr(indpred, indrelid) from pg_index where indrelid = $1::regclass")
-            .bind(table)
-            .fetch_all(pool)
-            .await
-            .expect("list the indexes");
+    let predicates: Vec<Option<String>> = sqlx::query_scalar(
+        "select pg_get_expr(indpred, indrelid) from pg_index where indrelid = $1::regclass",
+    )
+    .bind(table)
+    .fetch_all(pool)
+    .await
+    .expect("list the indexes");
     let mut entries = moved * predicates.len() as i64;
     for predicate in predicates {
-        let sql = format!("select count(*) from {table} where {}", predicate.as_deref().unwrap_or("true"));
-        entries += sqlx::query_scalar::<_, i64>(AssertSqlSafe(sql)).fetch_one(pool).await.expect("count rows");
+        let sql = format!(
+            "select count(*) from {table} where {}",
+            predicate.as_deref().unwrap_or("true")
+        );
+        entries += sqlx::query_scalar::<_, i64>(AssertSqlSafe(sql))
+            .fetch_one(pool)
+            .await
+            .expect("count rows");
     }
     entries
 }
 
 async fn wal(pool: &PgPool) -> i64 {
     let sql = "select (pg_current_wal_insert_lsn() - '0/0')::bigint";
-    sqlx::query_scalar(sql).fetch_one(pool).await.expect("read the WAL's position")
+    sqlx::query_scalar(sql)
+        .fetch_one(pool)
+        .await
+        .expect("read the WAL's position")
 }
 
 /// Waits until the gateway's sessions have ended and their statistics are complete.
 async fn sessions_ended(pool: &PgPool) {
     eventually("the gateway's sessions end", 0i64, async || {
         let sql = "select count(*) from pg_stat_activity where application_name like 'hookgate %'";
-        sqlx::query_scalar(sql).fetch_one(pool).await.expect("read the sessions")
+        sqlx::query_scalar(sql)
+            .fetch_one(pool)
+            .await
+            .expect("read the sessions")
     })
     .await;
     // In Postgres 14 a separate process collects them, and shows them up to half a second later:
     // https://www.postgresql.org/docs/14/monitoring-stats.html#MONITORING-STATS-VIEWS
     eventually("the statistics count every receipt", 0i64, async || {
-        let sql = "select (select count(*) from hookgate.receipts) - coalesce(sum(n_tup_ins), 0)::bigint
+        let sql =
+            "select (select count(*) from hookgate.receipts) - coalesce(sum(n_tup_ins), 0)::bigint
                      from pg_stat_all_tables
                     where relid = 'hookgate.receipts'::regclass
                        or relid in (select relid from pg_partition_tree('hookgate.receipts'))";
-        sqlx::query_scalar(sql).fetch_one(pool).await.expect("read the statistics")
+        sqlx::query_scalar(sql)
+            .fetch_one(pool)
+            .await
+            .expect("read the statistics")
     })
     .await;
 }
@@ -93,7 +113,9 @@ fn document(event: usize, invoice: usize) -> Signed {
     let mut seed = event as u64 + 1;
     let mut next = || {
         // A linear congruential generator is enough, because the bodies only have to differ.
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        seed = seed
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         seed >> 16
     };
     let lines: Vec<_> = (0..11)
@@ -110,7 +132,11 @@ fn document(event: usize, invoice: usize) -> Signed {
         "data": {"object": {"id": format!("in_{invoice}"), "object": "invoice", "lines": lines}},
     });
     let body = body.to_string();
-    assert!((1_900..2_300).contains(&body.len()), "{} bytes are no 2 kB", body.len());
+    assert!(
+        (1_900..2_300).contains(&body.len()),
+        "{} bytes are no 2 kB",
+        body.len()
+    );
     Signed::stripe(body)
 }
 
@@ -126,7 +152,9 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
     let gateway = start_receiving(&database, "").await;
     for n in 0..SENT {
         let invoice = if known { n } else { SENT + n };
-        document(n, invoice).send(gateway.ingest_addr().expect("an address")).await;
+        document(n, invoice)
+            .send(gateway.ingest_addr().expect("an address"))
+            .await;
     }
     gateway.shutdown().await;
     sessions_ended(&pool).await;
@@ -135,7 +163,9 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
     let gateway = start_receiving(&database, "").await;
     let wal_before = wal(&pool).await;
     for n in 0..SENT {
-        let answer = document(SENT + n, n).send(gateway.ingest_addr().expect("an address")).await;
+        let answer = document(SENT + n, n)
+            .send(gateway.ingest_addr().expect("an address"))
+            .await;
         assert_eq!(answer.outcome(), "accepted");
     }
     let wal_bytes = wal(&pool).await - wal_before;
@@ -147,7 +177,11 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
     server.stop().await.expect("stop Postgres");
     drop(watchdog);
     let each = |before: i64, after: i64| {
-        assert_eq!((after - before) % SENT as i64, 0, "{before} … {after}: not each delivery costs the same");
+        assert_eq!(
+            (after - before) % SENT as i64,
+            0,
+            "{before} … {after}: not each delivery costs the same"
+        );
         (after - before) / SENT as i64
     };
     let written = Written {
@@ -161,10 +195,34 @@ async fn cost(order: Order, known: bool) -> (Written, i64) {
 #[ignore = "slow: .ci/long slow"]
 async fn one_delivery_for_one_handler_costs_at_most_four_tuples_and_six_index_entries() {
     let cases = [
-        ("unordered", Order::None, false, Written { tuples: 3, index_entries: 4 }),
-        ("ordered, a new lane", Order::Lane, false, Written { tuples: 4, index_entries: 6 }),
+        (
+            "unordered",
+            Order::None,
+            false,
+            Written {
+                tuples: 3,
+                index_entries: 4,
+            },
+        ),
+        (
+            "ordered, a new lane",
+            Order::Lane,
+            false,
+            Written {
+                tuples: 4,
+                index_entries: 6,
+            },
+        ),
         // The lane's row is updated in place, so its indexes do not change.
-        ("ordered, a known lane", Order::Lane, true, Written { tuples: 4, index_entries: 4 }),
+        (
+            "ordered, a known lane",
+            Order::Lane,
+            true,
+            Written {
+                tuples: 4,
+                index_entries: 4,
+            },
+        ),
     ];
     for (case, order, known, expected) in cases {
         let (written, wal_bytes) = cost(order, known).await;
@@ -184,7 +242,8 @@ async fn every_partition_compresses_bodies_with_lz4_whatever_the_servers_default
     let pool = database.pool().await;
     let methods: Vec<String> = sqlx::query_scalar(query).fetch_all(&pool).await.unwrap();
     // A server that was built without lz4 keeps its default.
-    let has_lz4 = "select 'lz4' = any(enumvals) from pg_settings where name = 'default_toast_compression'";
+    let has_lz4 =
+        "select 'lz4' = any(enumvals) from pg_settings where name = 'default_toast_compression'";
     let has_lz4: bool = sqlx::query_scalar(has_lz4).fetch_one(&pool).await.unwrap();
     assert_eq!(methods, [if has_lz4 { "l" } else { "" }]);
 }

@@ -14,23 +14,38 @@ use crate::support::postgres::{TestDatabase, database, use_fresh_databases};
 use crate::support::work::{SIMULATE_RESTORE, execute, number};
 
 /// Makes migration 36 pending again.
-const UNDO: &str = "drop table hookgate.failing_steps; delete from hookgate.migrations where version = 36";
-const NEWER: &str = "insert into hookgate.migrations values (9999, 'of a later release', now(), true, '', 1)";
+const UNDO: &str =
+    "drop table hookgate.failing_steps; delete from hookgate.migrations where version = 36";
+const NEWER: &str =
+    "insert into hookgate.migrations values (9999, 'of a later release', now(), true, '', 1)";
 
 async fn migrate(database: &TestDatabase) -> Result<(), hookgate::Error> {
-    Gateway::builder().config(config(database, "")).migrate().await
+    Gateway::builder()
+        .config(config(database, ""))
+        .migrate()
+        .await
 }
 
 fn spawn(database: &TestDatabase) -> Child {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-    command.arg("migrate").current_dir("/").env_remove("HOOKGATE_CONFIG");
+    command
+        .arg("migrate")
+        .current_dir("/")
+        .env_remove("HOOKGATE_CONFIG");
     command.env("HOOKGATE__DATABASE__URL", database.url());
-    command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
+    command
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
 }
 
 fn says(process: &mut Child, text: &str) {
     let mut lines = BufReader::new(process.stderr.as_mut().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap().contains(text)), "it ended without saying {text:?}");
+    assert!(
+        lines.any(|line| line.unwrap().contains(text)),
+        "it ended without saying {text:?}"
+    );
 }
 
 /// Lets the statement that creates this table of hookgate's take long.
@@ -57,7 +72,11 @@ async fn several_at_once_outlast_every_time_limit_also_behind_a_pooler() {
         slow_down(&pool, "registry", if is_pooled { 2 } else { 6 }).await;
         let limits = "select format('alter database %I set %s = 1500', current_database(), name) from pg_settings
                        where name in ('statement_timeout', 'lock_timeout', 'transaction_timeout')";
-        for limit in sqlx::query_scalar::<_, String>(limits).fetch_all(&pool).await.unwrap() {
+        for limit in sqlx::query_scalar::<_, String>(limits)
+            .fetch_all(&pool)
+            .await
+            .unwrap()
+        {
             execute(&pool, &limit).await;
         }
         let config = match is_pooled.then(|| before(&database)) {
@@ -66,8 +85,13 @@ async fn several_at_once_outlast_every_time_limit_also_behind_a_pooler() {
             Some(None) => return,
         };
         let builder = Gateway::builder().config(config);
-        futures_util::future::try_join_all([(); 4].map(|()| builder.migrate())).await.unwrap();
-        assert_eq!(number(&pool, "select count(*) from hookgate.failing_steps").await, 0);
+        futures_util::future::try_join_all([(); 4].map(|()| builder.migrate()))
+            .await
+            .unwrap();
+        assert_eq!(
+            number(&pool, "select count(*) from hookgate.failing_steps").await,
+            0
+        );
         let locks = "select count(*) from pg_locks l join pg_database d on d.oid = l.database
                       where locktype = 'advisory' and datname = current_database()";
         assert_eq!(number(&pool, locks).await, 0);
@@ -94,17 +118,29 @@ async fn it_goes_on_when_the_other_is_killed_in_a_long_statement() {
     execute(&pool, UNDO).await;
     slow_down(&pool, "failing_steps", 3600).await;
     let mut first = spawn(&database);
-    let sleeping =
-        "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'";
-    eventually("the first is in its statement", 1, async || number(&pool, sleeping).await).await;
-    execute(&pool, &format!("alter database {} set slow.down = no", database.name())).await;
+    let sleeping = "select count(*) from pg_stat_activity where datname = current_database() and wait_event = 'PgSleep'";
+    eventually("the first is in its statement", 1, async || {
+        number(&pool, sleeping).await
+    })
+    .await;
+    execute(
+        &pool,
+        &format!("alter database {} set slow.down = no", database.name()),
+    )
+    .await;
     let mut second = spawn(&database);
     says(&mut second, "another process is migrating");
     first.kill().unwrap();
     first.wait().unwrap();
-    eventually("the statement is ended", 0, async || number(&pool, sleeping).await).await;
+    eventually("the statement is ended", 0, async || {
+        number(&pool, sleeping).await
+    })
+    .await;
     assert!(second.wait().unwrap().success());
-    assert_eq!(number(&pool, "select count(*) from hookgate.failing_steps").await, 0);
+    assert_eq!(
+        number(&pool, "select count(*) from hookgate.failing_steps").await,
+        0
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,14 +151,19 @@ async fn webhooks_are_stored_while_a_migration_waits_for_their_table() {
     // Migration 10 alters a table to which every request is written. It will find its column, but only with the lock.
     execute(&pool, "delete from hookgate.migrations where version = 10").await;
     let mut backup = pool.begin().await.unwrap();
-    sqlx::raw_sql("lock hookgate.deliveries in access share mode").execute(&mut *backup).await.unwrap();
+    sqlx::raw_sql("lock hookgate.deliveries in access share mode")
+        .execute(&mut *backup)
+        .await
+        .unwrap();
     let mut waiting = spawn(&database);
     says(&mut waiting, "waiting for a table");
     let queued = "select count(*) from pg_locks where relation = 'hookgate.deliveries'::regclass and not granted
                      and mode = 'AccessExclusiveLock'
                      and database = (select oid from pg_database where datname = current_database())";
     eventually("it tries again", 1, async || number(&pool, queued).await).await;
-    let answer = Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let answer = Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 202, "{}", answer.text);
     backup.rollback().await.unwrap();
     says(&mut waiting, "already exists");
@@ -141,8 +182,14 @@ async fn a_newer_schema_is_accepted_and_another_history_is_not() {
             "insert into hookgate.migrations values (16, '', now(), true, '', 1)",
             Some("migration 16 was applied and is"),
         ),
-        ("delete from hookgate.migrations where version = 12", Some("migration 12 is missing in the database")),
-        ("update hookgate.migrations set success = false where version = 12", Some("migration 12 is marked as failed")),
+        (
+            "delete from hookgate.migrations where version = 12",
+            Some("migration 12 is missing in the database"),
+        ),
+        (
+            "update hookgate.migrations set success = false where version = 12",
+            Some("migration 12 is marked as failed"),
+        ),
     ];
     for (change, refusal) in cases {
         let database = database().await;
@@ -159,8 +206,16 @@ async fn a_newer_schema_is_accepted_and_another_history_is_not() {
 async fn an_approval_of_the_previous_release_outlasts_neither_the_upgrade_nor_a_later_restore() {
     use_fresh_databases();
     let pool = database().await.pool().await;
-    execute(&pool, "drop schema hookgate cascade; create schema hookgate").await;
-    execute(&pool, "create table hookgate.migrations as select 1::bigint as version").await;
+    execute(
+        &pool,
+        "drop schema hookgate cascade; create schema hookgate",
+    )
+    .await;
+    execute(
+        &pool,
+        "create table hookgate.migrations as select 1::bigint as version",
+    )
+    .await;
     let approve = "\
         with k as (insert into hookgate.proxy_keys (id, fingerprint, owner, lease_until)
                    values (gen_random_uuid(), '0123456789abcdef', gen_random_uuid(), 'infinity') returning id, owner)
@@ -173,7 +228,14 @@ async fn an_approval_of_the_previous_release_outlasts_neither_the_upgrade_nor_a_
         }
         execute(&pool, migration.sql.as_str()).await;
     }
-    assert_eq!(number(&pool, "select count(*) from hookgate.notices where kind = 'proxy.upgraded'").await, 1);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.notices where kind = 'proxy.upgraded'"
+        )
+        .await,
+        1
+    );
     let ended = "select count(*) from hookgate.proxy_keys where hookgate.doubt_parked(id, owner)";
     for (step, expected) in [("select", 1), (approve, 0), (SIMULATE_RESTORE, 1)] {
         execute(&pool, step).await;

@@ -14,29 +14,50 @@ fn assert_current(file: &str, (begin, end): (&str, &str), expected: &str) {
     if std::env::var_os("HOOKGATE_RENEW").is_some() {
         std::fs::write(path, [before, begin, expected, end, after].concat()).unwrap();
     } else {
-        assert_eq!(written, expected, "{file} is stale: run this test with HOOKGATE_RENEW=1");
+        assert_eq!(
+            written, expected,
+            "{file} is stale: run this test with HOOKGATE_RENEW=1"
+        );
     }
 }
 
 fn findings_of(incident: Option<IncidentKind>) -> impl Iterator<Item = &'static FindingKind> {
-    kinds::ALL.iter().copied().filter(move |kind| kind.incident == incident)
+    kinds::ALL
+        .iter()
+        .copied()
+        .filter(move |kind| kind.incident == incident)
 }
 
 fn rule_name(incident: IncidentKind) -> String {
-    let words: String = incident.name().split('_').map(|word| word[..1].to_uppercase() + &word[1..]).collect();
+    let words: String = incident
+        .name()
+        .split('_')
+        .map(|word| word[..1].to_uppercase() + &word[1..])
+        .collect();
     format!("Hookgate{words}")
 }
 
 fn table(incident: Option<IncidentKind>) -> String {
     let mut table =
-        "| Finding | Severity | Event | Meaning | What to do |\n| --- | --- | --- | --- | --- |\n".to_owned();
-    for FindingKind { name, severity, event_after, meaning, advice, .. } in findings_of(incident) {
+        "| Finding | Severity | Event | Meaning | What to do |\n| --- | --- | --- | --- | --- |\n"
+            .to_owned();
+    for FindingKind {
+        name,
+        severity,
+        event_after,
+        meaning,
+        advice,
+        ..
+    } in findings_of(incident)
+    {
         let event = match event_after {
             None => "No".to_owned(),
             Some(0) => "Yes".to_owned(),
             Some(seconds) => format!("After {seconds} s"),
         };
-        let advice = advice.replace("{about}", "NAME").replace("{delivery}", "ID");
+        let advice = advice
+            .replace("{about}", "NAME")
+            .replace("{delivery}", "ID");
         table += &format!("| `{name}` | {severity} | {event} | {meaning} | {advice}. |\n");
     }
     table
@@ -47,11 +68,16 @@ fn the_reference_lists_every_finding_under_its_incident() {
     let mut text = String::new();
     for incident in IncidentKind::ALL {
         let (title, name, rule) = (incident.title(), incident.name(), rule_name(incident));
-        text += &format!("\n### {title}\n\nIncident `{name}`, Prometheus alert `{rule}`.\n\n{}", table(Some(incident)));
+        text += &format!(
+            "\n### {title}\n\nIncident `{name}`, Prometheus alert `{rule}`.\n\n{}",
+            table(Some(incident))
+        );
     }
     text += &format!("\n### Notices\n\n{}\n", table(None));
-    let markers =
-        ("<!-- Generated from crates/config/src/findings/kinds.rs. -->\n", "<!-- End of the generated part. -->");
+    let markers = (
+        "<!-- Generated from crates/config/src/findings/kinds.rs. -->\n",
+        "<!-- End of the generated part. -->",
+    );
     assert_current("docs/reference/alerts-metrics.md", markers, &text);
 }
 
@@ -74,6 +100,9 @@ fn every_incident_has_a_prometheus_rule() {
 "#
         );
     }
-    let markers = ("# Generated from crates/config/src/findings.rs.\n", "\n      # End of the generated part.");
+    let markers = (
+        "# Generated from crates/config/src/findings.rs.\n",
+        "\n      # End of the generated part.",
+    );
     assert_current("deploy/prometheus/hookgate.rules.yml", markers, &text);
 }

@@ -50,20 +50,36 @@ impl Answer {
     }
 
     fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", |value| value.to_str().expect("a text header"))
+        self.headers
+            .get(name)
+            .map_or("", |value| value.to_str().expect("a text header"))
     }
 
     /// Returns the error type named in an `application/problem+json` response. Panics on any other response.
     fn problem(&self) -> String {
-        assert_eq!(self.header("content-type"), "application/problem+json", "{}", self.text());
+        assert_eq!(
+            self.header("content-type"),
+            "application/problem+json",
+            "{}",
+            self.text()
+        );
         let json = self.json();
         assert_eq!(json["status"], self.status.as_u16());
         for member in ["title", "detail", "action"] {
-            assert!(json[member].as_str().is_some_and(|text| text.len() > 5), "{json}");
+            assert!(
+                json[member].as_str().is_some_and(|text| text.len() > 5),
+                "{json}"
+            );
         }
         let kinds = hookgate::admin::openapi()["components"]["schemas"]["ProblemType"].to_string();
-        assert!(kinds.contains(&json["type"].to_string()), "/openapi.json lacks this type of problem: {json}");
-        json["type"].as_str().expect("a type").replace("urn:hookgate:problem:", "")
+        assert!(
+            kinds.contains(&json["type"].to_string()),
+            "/openapi.json lacks this type of problem: {json}"
+        );
+        json["type"]
+            .as_str()
+            .expect("a type")
+            .replace("urn:hookgate:problem:", "")
     }
 }
 
@@ -74,14 +90,20 @@ impl Api {
     }
 
     async fn with_tokens(tokens: Vec<OperatorToken>) -> Self {
-        Self::on(crate::support::postgres::database().await.pool().await, tokens)
+        Self::on(
+            crate::support::postgres::database().await.pool().await,
+            tokens,
+        )
     }
 
     fn on(pool: PgPool, tokens: Vec<OperatorToken>) -> Self {
         let operator = Arc::new(Operator {
             pool: pool.clone(),
             searches: Searches::in_half_of(&pool),
-            settings: Arc::new(ArcSwap::from_pointee(Settings { tokens, ..Settings::default() })),
+            settings: Arc::new(ArcSwap::from_pointee(Settings {
+                tokens,
+                ..Settings::default()
+            })),
             metrics: PrometheusBuilder::new().build_recorder().handle(),
             refusals: Arc::new(Refusals::default()),
             receiving: hookgate::admin::Receiving::default(),
@@ -94,18 +116,37 @@ impl Api {
             pulls: hookgate::admin::Pulls::default(),
             reload: Box::new(|_| Box::pin(async { Ok(Vec::new()) })),
         });
-        Self { router: router(operator.clone()), operator, pool }
+        Self {
+            router: router(operator.clone()),
+            operator,
+            pool,
+        }
     }
 
     async fn send(&self, request: Request<Body>) -> Answer {
-        let response = self.router.clone().oneshot(request).await.expect("no error but an answer");
+        let response = self
+            .router
+            .clone()
+            .oneshot(request)
+            .await
+            .expect("no error but an answer");
         let (parts, body) = response.into_parts();
-        let body = body.collect().await.expect("a whole body").to_bytes().to_vec();
-        Answer { status: parts.status, headers: parts.headers, body }
+        let body = body
+            .collect()
+            .await
+            .expect("a whole body")
+            .to_bytes()
+            .to_vec();
+        Answer {
+            status: parts.status,
+            headers: parts.headers,
+            body,
+        }
     }
 
     async fn get(&self, target: &str) -> Answer {
-        self.send(local("GET", target).body(Body::empty()).expect("a request")).await
+        self.send(local("GET", target).body(Body::empty()).expect("a request"))
+            .await
     }
 
     /// The JSON of a successful GET.
@@ -123,13 +164,23 @@ impl Api {
 
 fn ids(page: &Value) -> Vec<String> {
     let items = page["items"].as_array().expect("items");
-    items.iter().map(|item| item["id"].as_str().expect("an id").to_owned()).collect()
+    items
+        .iter()
+        .map(|item| item["id"].as_str().expect("an id").to_owned())
+        .collect()
 }
 
 fn local(method: &str, target: &str) -> http::request::Builder {
-    Request::builder().method(method).uri(target).header("host", "127.0.0.1:8081")
+    Request::builder()
+        .method(method)
+        .uri(target)
+        .header("host", "127.0.0.1:8081")
 }
 
 fn token(name: &str, role: Role) -> OperatorToken {
-    OperatorToken { name: name.to_owned(), role, secret: format!("{name}-secret").into() }
+    OperatorToken {
+        name: name.to_owned(),
+        role,
+        secret: format!("{name}-secret").into(),
+    }
 }

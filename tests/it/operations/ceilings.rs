@@ -23,18 +23,27 @@ async fn gateways_record_and_run_events_without_multixacts_of_shared_locks() {
     }
     // A gateway of the previous release records like this. Any other shared lock on the row would make a multixact.
     let mut former = pool.begin().await.unwrap();
-    sqlx::query("select from hookgate.registry for key share").execute(&mut *former).await.unwrap();
+    sqlx::query("select from hookgate.registry for key share")
+        .execute(&mut *former)
+        .await
+        .unwrap();
     let made = "select mxid_age('1')::bigint";
     let before = number(&pool, made).await;
     // Each gateway gets each event, so two of three requests are duplicates.
     let senders = gateways.iter().map(async |(gateway, _)| {
         for n in 0..30 {
             let event = Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{}", n % 3));
-            assert_eq!(event.insist(gateway.ingest_addr().unwrap()).await.status, 202);
+            assert_eq!(
+                event.insist(gateway.ingest_addr().unwrap()).await.status,
+                202
+            );
         }
     });
     join_all(senders).await;
-    eventually("all have run", 30, async || count(&pool, "attempts where outcome = 'ok'").await).await;
+    eventually("all have run", 30, async || {
+        count(&pool, "attempts where outcome = 'ok'").await
+    })
+    .await;
     let shared = format!(
         "select count(*) from generate_series({before} + 1, ({made})) n, pg_get_multixact_members(n::text::xid)
           where mode in ('keysh', 'sh')"
@@ -56,8 +65,9 @@ async fn recording_holds_off_a_change_of_the_registry_and_sees_one_that_it_waite
     start(&database, "", vec![handler]).await.shutdown().await;
     let gateway = start_receiving(&database, "").await;
     let send = async |n| {
-        let answer =
-            Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").insist(gateway.ingest_addr().unwrap()).await;
+        let answer = Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .insist(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(answer.status, 202);
     };
     let locks = "pg_locks where relation = 'hookgate.registry'::regclass and mode = 'RowShareLock'
@@ -82,10 +92,16 @@ async fn recording_holds_off_a_change_of_the_registry_and_sees_one_that_it_waite
     sqlx::raw_sql(retire).execute(&mut *change).await.unwrap();
     tokio::join!(send(24), async {
         let waiting = format!("select count(*) from {locks} and not granted");
-        eventually("the recording waits", true, async || number(&pool, &waiting).await > 0).await;
+        eventually("the recording waits", true, async || {
+            number(&pool, &waiting).await > 0
+        })
+        .await;
         change.commit().await.unwrap();
     });
-    assert_eq!((count(&pool, "receipts").await, count(&pool, "jobs").await), (25, 24));
+    assert_eq!(
+        (count(&pool, "receipts").await, count(&pool, "jobs").await),
+        (25, 24)
+    );
     gateway.shutdown().await;
 }
 
@@ -107,7 +123,12 @@ async fn one_round_deletes_more_lanes_than_fit_in_a_few_steps_and_keeps_the_rest
     );
     execute(&pool, &rows).await;
     let gateway = maintained(&database).await;
-    let left = async || (count(&pool, "lanes").await, count(&pool, "expired_receipts").await);
+    let left = async || {
+        (
+            count(&pool, "lanes").await,
+            count(&pool, "expired_receipts").await,
+        )
+    };
     eventually("only young and marked lanes are left", (2500, 500), left).await;
     gateway.shutdown().await;
 }

@@ -16,18 +16,34 @@ async fn as_another_role(database: &TestDatabase, pool: &PgPool) -> TestDatabase
     let role = format!("role_{}", database.name());
     let grants = ["tables", "sequences", "functions"]
         .map(|kind| format!("grant all on all {kind} in schema hookgate to {role}"));
-    execute(pool, &format!("create role {role} login; alter schema hookgate owner to {role}; {}", grants.join("; ")))
-        .await;
+    execute(
+        pool,
+        &format!(
+            "create role {role} login; alter schema hookgate owner to {role}; {}",
+            grants.join("; ")
+        ),
+    )
+    .await;
     TestDatabase::at(database.name(), database.options().username(&role))
 }
 
 async fn refusal(database: &TestDatabase) -> String {
-    let started = Gateway::builder().config(config(database, "")).start().await;
-    started.map(drop).expect_err("the gateway starts").to_string()
+    let started = Gateway::builder()
+        .config(config(database, ""))
+        .start()
+        .await;
+    started
+        .map(drop)
+        .expect_err("the gateway starts")
+        .to_string()
 }
 
 async fn migrate(database: &TestDatabase) {
-    Gateway::builder().config(config(database, "")).migrate().await.expect("migrate");
+    Gateway::builder()
+        .config(config(database, ""))
+        .migrate()
+        .await
+        .expect("migrate");
 }
 
 #[tokio::test]
@@ -38,15 +54,29 @@ async fn tables_of_another_role_are_refused_at_the_start_until_migrate_hands_the
     let pool = administrator.pool().await;
     let own = as_another_role(&administrator, &pool).await;
     let said = refusal(&own).await;
-    assert!(said.contains("does not own") && said.contains("`hookgate migrate`"), "{said}");
+    assert!(
+        said.contains("does not own") && said.contains("`hookgate migrate`"),
+        "{said}"
+    );
 
     migrate(&administrator).await;
-    let newest = "select max(relname::text) from pg_class where relname ~ '^copies_short_[0-9]{8}$'";
+    let newest =
+        "select max(relname::text) from pg_class where relname ~ '^copies_short_[0-9]{8}$'";
     let newest: String = sqlx::query_scalar(newest).fetch_one(&pool).await.unwrap();
     execute(&pool, &format!("drop table hookgate.{newest}")).await;
     let gateway = start(&own, "", Vec::new()).await;
-    assert_eq!(count(&pool, &newest).await, 0, "the gateway's role has made the partition again");
-    assert!(Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await.status < 300);
+    assert_eq!(
+        count(&pool, &newest).await,
+        0,
+        "the gateway's role has made the partition again"
+    );
+    assert!(
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status
+            < 300
+    );
     gateway.shutdown().await;
 }
 
@@ -59,12 +89,24 @@ async fn a_missing_privilege_is_named_at_the_start_with_the_statement_that_grant
     let own = as_another_role(&administrator, &pool).await;
     let role = own.options().get_username().to_owned();
     migrate(&administrator).await;
-    execute(&pool, "revoke execute on all functions in schema hookgate from public").await;
+    execute(
+        &pool,
+        "revoke execute on all functions in schema hookgate from public",
+    )
+    .await;
     let function = "execute on function hookgate.small_payloads";
-    for taken in ["create on schema hookgate", "usage on schema hookgate", "delete on hookgate.receipts", function] {
+    for taken in [
+        "create on schema hookgate",
+        "usage on schema hookgate",
+        "delete on hookgate.receipts",
+        function,
+    ] {
         execute(&pool, &format!("revoke {taken} from {role}")).await;
         let said = refusal(&own).await;
-        let statement = said.split('`').find(|part| part.starts_with("grant ")).unwrap_or_else(|| panic!("{said}"));
+        let statement = said
+            .split('`')
+            .find(|part| part.starts_with("grant "))
+            .unwrap_or_else(|| panic!("{said}"));
         execute(&pool, statement).await;
         start(&own, "", Vec::new()).await.shutdown().await;
     }
@@ -91,7 +133,10 @@ async fn a_publication_for_all_tables_does_not_stop_expiry() {
     )
     .await;
     let gateway = maintained(&database).await;
-    eventually("only the held delivery is left", 1, async || count(&pool, "deliveries").await).await;
+    eventually("only the held delivery is left", 1, async || {
+        count(&pool, "deliveries").await
+    })
+    .await;
     assert_eq!(count(&pool, "copies").await, 0);
     gateway.shutdown().await;
 }
@@ -113,21 +158,45 @@ async fn a_day_that_can_not_be_dropped_is_reported_with_its_cause_and_the_other_
     let pool = database.pool().await;
     old_day(&pool, "short", day(1)).await;
     old_day(&pool, "short", day(2)).await;
-    execute(&pool, "create view report as select id from hookgate.deliveries_short_20250101").await;
+    execute(
+        &pool,
+        "create view report as select id from hookgate.deliveries_short_20250101",
+    )
+    .await;
     let gateway = Told::start(&database);
-    eventually("the other day is gone", 0, async || tables(&pool, "short", day(2)).await).await;
-    let is_told = |line: &str| line.contains("step.failing") && line.contains("other objects depend on it");
-    eventually("the log names the cause", true, async || gateway.log().lines().any(is_told)).await;
+    eventually("the other day is gone", 0, async || {
+        tables(&pool, "short", day(2)).await
+    })
+    .await;
+    let is_told =
+        |line: &str| line.contains("step.failing") && line.contains("other objects depend on it");
+    eventually("the log names the cause", true, async || {
+        gateway.log().lines().any(is_told)
+    })
+    .await;
 }
 
 /// Returns the summaries of the findings of this kind in `hookgate status`, which must fail if there are any.
 async fn found(gateway: &hookgate::Running, kind: &str) -> Vec<String> {
     let mut status = tokio::process::Command::new(crate::support::built::hookgate());
-    status.args(["status", "--json", "--api", &format!("http://{}", gateway.operator_addr().unwrap())]);
-    let output = status.env_remove("HOOKGATE_CONFIG").env_remove("HOOKGATE_TOKEN").output().await.unwrap();
+    status.args([
+        "status",
+        "--json",
+        "--api",
+        &format!("http://{}", gateway.operator_addr().unwrap()),
+    ]);
+    let output = status
+        .env_remove("HOOKGATE_CONFIG")
+        .env_remove("HOOKGATE_TOKEN")
+        .output()
+        .await
+        .unwrap();
     let shown: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     let all = shown["findings"].as_array().into_iter().flatten();
-    let found: Vec<_> = all.filter(|it| it["kind"] == kind).map(|it| it["summary"].to_string()).collect();
+    let found: Vec<_> = all
+        .filter(|it| it["kind"] == kind)
+        .map(|it| it["summary"].to_string())
+        .collect();
     assert!(found.is_empty() || !output.status.success(), "{shown}");
     found
 }
@@ -142,9 +211,17 @@ async fn status_names_a_lost_privilege_and_missing_partitions_while_webhooks_sti
     migrate(&administrator).await;
     let gateway = start(&own, "", Vec::new()).await;
     assert_eq!(found(&gateway, "database.privilege").await, [""; 0]);
-    let tomorrow = chrono::Utc::now().date_naive().succ_opt().unwrap().format("%Y%m%d");
+    let tomorrow = chrono::Utc::now()
+        .date_naive()
+        .succ_opt()
+        .unwrap()
+        .format("%Y%m%d");
     let lose = "alter table hookgate.copies_long owner to current_user";
-    execute(&pool, &format!("{lose}; drop table hookgate.copies_long_{tomorrow}")).await;
+    execute(
+        &pool,
+        &format!("{lose}; drop table hookgate.copies_long_{tomorrow}"),
+    )
+    .await;
     for kind in ["database.privilege", "partitions.missing"] {
         eventually(kind, 1, async || found(&gateway, kind).await.len()).await;
     }
@@ -161,14 +238,25 @@ async fn status_names_expiry_that_can_not_delete_until_it_works_again() {
     let database = database().await;
     let pool = database.pool().await;
     old_day(&pool, "short", day(1)).await;
-    execute(&pool, "create view report as select id from hookgate.deliveries_short_20250101").await;
+    execute(
+        &pool,
+        "create view report as select id from hookgate.deliveries_short_20250101",
+    )
+    .await;
     let gateway = start(&database, "", Vec::new()).await;
-    let is_named =
-        async || found(&gateway, "maintenance.failing").await.concat().contains("other objects depend on it");
+    let is_named = async || {
+        found(&gateway, "maintenance.failing")
+            .await
+            .concat()
+            .contains("other objects depend on it")
+    };
     eventually("the cause is named", true, is_named).await;
     gateway.shutdown().await;
     execute(&pool, "drop view report").await;
     let gateway = start(&database, "", Vec::new()).await;
-    eventually("it is over", 0, async || count(&pool, "failing_steps").await).await;
+    eventually("it is over", 0, async || {
+        count(&pool, "failing_steps").await
+    })
+    .await;
     gateway.shutdown().await;
 }

@@ -13,7 +13,9 @@ use serde_json::json;
 
 use crate::operations::quarantine::{WRONG, shop};
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with};
+use crate::support::gateway::{
+    STRIPE_SECRET, Signed, config, enable_housekeeping, start, start_with,
+};
 use crate::support::operator::{call, erase, get, post};
 use crate::support::process::{Ledger, database_with_ledger};
 use crate::support::puppet::puppet;
@@ -24,7 +26,9 @@ use crate::support::work::{database_with_effects, deaths, execute, number, unfin
 const MARK: &str = "alice-liddell";
 
 async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
-    let answer = Signed::stripe_event(id, "a.b", key).send(gateway.ingest_addr().expect("listens")).await;
+    let answer = Signed::stripe_event(id, "a.b", key)
+        .send(gateway.ingest_addr().expect("listens"))
+        .await;
     assert_eq!(answer.status, 202, "{}", answer.text);
     answer.id().to_owned()
 }
@@ -33,10 +37,18 @@ async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
 /// an error.
 async fn leak_payload(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let text = String::from_utf8_lossy(&raw.0).into_owned();
-    let said: String = cx.step(format!("greet {MARK}"), async move |_| Ok(text)).await?;
-    cx.publish("greeted", json!({ "said": said })).key(MARK).await?;
+    let said: String = cx
+        .step(format!("greet {MARK}"), async move |_| Ok(text))
+        .await?;
+    cx.publish("greeted", json!({ "said": said }))
+        .key(MARK)
+        .await?;
     cx.respond(200, "text/plain", said.clone())?;
-    if cx.attempt() == 1 { Err(HandlerError::because(said)) } else { Ok(()) }
+    if cx.attempt() == 1 {
+        Err(HandlerError::because(said))
+    } else {
+        Ok(())
+    }
 }
 
 async fn hopeless(raw: Raw, _: &mut Context) -> Result<(), HandlerError> {
@@ -49,30 +61,66 @@ async fn hopeless(raw: Raw, _: &mut Context) -> Result<(), HandlerError> {
 async fn nothing_of_an_erased_request_is_left_in_any_table() {
     for seal in [false, true] {
         let (database, pool) = database_with_effects().await;
-        let sealing =
-            format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n", "A".repeat(43));
+        let sealing = format!(
+            "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
+            "A".repeat(43)
+        );
         let asks = format!(
             "[source.asks]\nprovider = 'stripe'\nsecrets = [{{ literal = '{STRIPE_SECRET}' }}]\nrespond_within = '1s'\n{}{}",
             shop(WRONG, ""),
             if seal { &sealing } else { "" }
         );
         let handlers = vec![
-            on("asks", &["*"]).name("talks").retry(&[Duration::from_millis(10)]).respond().run(leak_payload),
-            on("asks", &["*"]).name("dies").order(Order::Latest).run(hopeless),
-            on("@outbox", &["*"]).name("reads").order(Order::Lane).run(hopeless),
+            on("asks", &["*"])
+                .name("talks")
+                .retry(&[Duration::from_millis(10)])
+                .respond()
+                .run(leak_payload),
+            on("asks", &["*"])
+                .name("dies")
+                .order(Order::Latest)
+                .run(hopeless),
+            on("@outbox", &["*"])
+                .name("reads")
+                .order(Order::Lane)
+                .run(hopeless),
         ];
         let gateway = start(&database, &asks, handlers).await;
         let to = gateway.ingest_addr().expect("listens");
-        let request = |id: &str| Signed::stripe_event(id, "a.b", MARK).to("asks").with("x-person", MARK);
+        let request = |id: &str| {
+            Signed::stripe_event(id, "a.b", MARK)
+                .to("asks")
+                .with("x-person", MARK)
+        };
         let sent = request("evt_1").send(to).await;
         assert!([200, 202].contains(&sent.status), "{}", sent.text);
         let ended = vec!["permanent".to_owned(); 2];
         eventually("both dead jobs", ended, async || deaths(&pool).await).await;
         eventually("all is done", 0, async || unfinished(&pool).await).await;
-        assert_eq!(Signed::stripe_event("evt_2", "a.b", MARK).to("shop").send(to).await.status, 401);
-        eventually("the refused request is kept", 1, async || count(&pool, "refusals").await).await;
-        assert!(!tables_with(&pool, MARK).await.is_empty(), "there is something to erase");
-        let before = ["deliveries", "attempts", "receipts", "answers", "dead", "durable_steps"];
+        assert_eq!(
+            Signed::stripe_event("evt_2", "a.b", MARK)
+                .to("shop")
+                .send(to)
+                .await
+                .status,
+            401
+        );
+        eventually("the refused request is kept", 1, async || {
+            count(&pool, "refusals").await
+        })
+        .await;
+        assert!(
+            !tables_with(&pool, MARK).await.is_empty(),
+            "there is something to erase"
+        );
+        let before = [
+            "deliveries",
+            "attempts",
+            "receipts",
+            "answers",
+            "dead",
+            "durable_steps",
+        ];
         let counts = async || {
             let mut counts = Vec::new();
             for table in before {
@@ -96,10 +144,21 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
             (&json!(2), &json!(0), &json!(0)),
             "{plan}"
         );
-        assert_eq!(number(&pool, "select count(*) from hookgate.deliveries where erased_at is not null").await, 0);
+        assert_eq!(
+            number(
+                &pool,
+                "select count(*) from hookgate.deliveries where erased_at is not null"
+            )
+            .await,
+            0
+        );
         asked["plan"] = json!(false);
         let erasure = erase(&gateway, asked.clone()).await;
-        assert_eq!((&erasure["erased"], &erasure["refusals"]), (&json!(2), &json!(1)), "{erasure}");
+        assert_eq!(
+            (&erasure["erased"], &erasure["refusals"]),
+            (&json!(2), &json!(1)),
+            "{erasure}"
+        );
         assert_eq!(tables_with(&pool, MARK).await, Vec::<String>::new());
         assert_eq!(counts().await, there, "ids, times and outcomes stay");
 
@@ -107,24 +166,49 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
         // content is not stored again.
         let again = request("evt_1").send(to).await;
         assert!([200, 202].contains(&again.status), "{}", again.text);
-        eventually("the copy is noted", 1, async || count(&pool, "copies").await).await;
+        eventually("the copy is noted", 1, async || {
+            count(&pool, "copies").await
+        })
+        .await;
         assert_eq!((unfinished(&pool).await, counts().await), (0, there));
         assert_eq!(tables_with(&pool, MARK).await, Vec::<String>::new());
 
         let shown = get(&gateway, &format!("deliveries/{delivery}")).await;
-        assert!(shown["erased_at"].is_string() && shown["state"] == "dead" && shown["body"]["size"] == 0, "{shown}");
-        assert!(shown["timeline"].as_array().expect("a timeline").iter().any(|moment| moment["what"] == "erased"));
+        assert!(
+            shown["erased_at"].is_string()
+                && shown["state"] == "dead"
+                && shown["body"]["size"] == 0,
+            "{shown}"
+        );
+        assert!(
+            shown["timeline"]
+                .as_array()
+                .expect("a timeline")
+                .iter()
+                .any(|moment| moment["what"] == "erased")
+        );
         for (path, body) in [("replay", Some(&json!({"force": true}))), ("body", None)] {
-            let (status, problem) = call(&gateway, &format!("deliveries/{delivery}/{path}"), body).await;
+            let (status, problem) =
+                call(&gateway, &format!("deliveries/{delivery}/{path}"), body).await;
             assert_eq!(
                 (status, &problem["type"]),
                 (StatusCode::GONE, &json!("urn:hookgate:problem:erased")),
                 "{problem}"
             );
         }
-        let (_, plan) = post(&gateway, "replays", json!({"filter": {"source": "asks"}, "plan": true})).await;
+        let (_, plan) = post(
+            &gateway,
+            "replays",
+            json!({"filter": {"source": "asks"}, "plan": true}),
+        )
+        .await;
         assert_eq!(plan["deliveries"], 0, "{plan}");
-        let (_, left) = post(&gateway, "handlers/dies/redrive", json!({"to": "talks", "dry_run": true})).await;
+        let (_, left) = post(
+            &gateway,
+            "handlers/dies/redrive",
+            json!({"to": "talks", "dry_run": true}),
+        )
+        .await;
         assert_eq!(left["moved"], 0, "{left}");
         assert_eq!(erase(&gateway, asked).await["erased"], 0, "asked twice");
         gateway.shutdown().await;
@@ -134,16 +218,21 @@ async fn nothing_of_an_erased_request_is_left_in_any_table() {
 /// Fails permanently after a step, so that the step is compensated.
 async fn undone(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let text = String::from_utf8_lossy(&raw.0).into_owned();
-    let _: String = cx.step("greet", async |_| Ok(text.clone())).compensate("undo", text.clone()).await?;
+    let _: String = cx
+        .step("greet", async |_| Ok(text.clone()))
+        .compensate("undo", text.clone())
+        .await?;
     Err(HandlerError::because("hopeless").permanent())
 }
 
 /// Fails a step that can't be retried safely, so the job waits for approval. The recorded reason contains the step's
 /// name.
 async fn unsure(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    cx.step(format!("greet {MARK}"), async |_| Err::<(), _>(HandlerError::because("no answer")))
-        .key_ttl(Duration::ZERO)
-        .await
+    cx.step(format!("greet {MARK}"), async |_| {
+        Err::<(), _>(HandlerError::because("no answer"))
+    })
+    .key_ttl(Duration::ZERO)
+    .await
 }
 
 #[tokio::test]
@@ -152,24 +241,43 @@ async fn nothing_of_it_is_left_in_compensations_and_holds() {
     let (undo, mut compensations) = puppet(compensation("undo"));
     let handlers = vec![
         on("stripe", &["*"]).name("undone").run(undone),
-        on("stripe", &["*"]).name("unsure").retry(&[Duration::from_millis(10)]).run(unsure),
+        on("stripe", &["*"])
+            .name("unsure")
+            .retry(&[Duration::from_millis(10)])
+            .run(unsure),
         undo,
     ];
     let gateway = start(&database, "", handlers).await;
     let delivery = deliver(&gateway, "evt_1", MARK).await;
     let undoing = compensations.next().await;
-    eventually("one is held", 1, async || count(&pool, "holds where why is not null").await).await;
+    eventually("one is held", 1, async || {
+        count(&pool, "holds where why is not null").await
+    })
+    .await;
     let hold = number(&pool, "select id from hookgate.holds").await;
-    post(&gateway, &format!("held/{hold}/reject"), json!({"reason": "no"})).await;
+    post(
+        &gateway,
+        &format!("held/{hold}/reject"),
+        json!({"reason": "no"}),
+    )
+    .await;
     let asked = json!({"filter": {"ids": [delivery]}});
     let left = erase(&gateway, asked.clone()).await;
-    assert_eq!((&left["erased"], &left["left_unfinished"]), (&json!(0), &json!(2)), "its compensation runs: {left}");
+    assert_eq!(
+        (&left["erased"], &left["left_unfinished"]),
+        (&json!(0), &json!(2)),
+        "its compensation runs: {left}"
+    );
 
     undoing.succeed();
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(erase(&gateway, asked).await["erased"], 2);
     assert_eq!(tables_with(&pool, MARK).await, Vec::<String>::new());
-    assert_eq!(count(&pool, "holds where why is not null").await, 1, "that it was tried stays");
+    assert_eq!(
+        count(&pool, "holds where why is not null").await,
+        1,
+        "that it was tried stays"
+    );
     gateway.shutdown().await;
 }
 
@@ -177,16 +285,31 @@ async fn nothing_of_it_is_left_in_compensations_and_holds() {
 async fn a_skipped_compensation_counts_once_even_if_it_is_in_a_later_batch() {
     let (database, pool) = database_with_effects().await;
     let (undo, mut compensations) = puppet(compensation("undo"));
-    let gateway = start(&database, "", vec![on("stripe", &["a.b"]).name("undone").run(undone), undo]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![on("stripe", &["a.b"]).name("undone").run(undone), undo],
+    )
+    .await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
     deliver(&gateway, "evt_1", "cus_1").await;
     for n in 0..100 {
-        Signed::stripe_event(&format!("other_{n}"), "c.d", "cus_2").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("other_{n}"), "c.d", "cus_2")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
     }
     execute(&pool, "update hookgate.subscriptions set paused = false").await;
     let undoing = compensations.next().await;
-    let erasure = erase(&gateway, json!({"filter": {"after": "2020-01-01T00:00:00Z"}})).await;
-    assert_eq!((&erasure["erased"], &erasure["left_unfinished"]), (&json!(100), &json!(2)), "{erasure}");
+    let erasure = erase(
+        &gateway,
+        json!({"filter": {"after": "2020-01-01T00:00:00Z"}}),
+    )
+    .await;
+    assert_eq!(
+        (&erasure["erased"], &erasure["left_unfinished"]),
+        (&json!(100), &json!(2)),
+        "{erasure}"
+    );
     undoing.succeed();
     gateway.shutdown().await;
 }
@@ -194,7 +317,11 @@ async fn a_skipped_compensation_counts_once_even_if_it_is_in_a_later_batch() {
 #[tokio::test]
 async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing").retry(&[Duration::from_secs(3600)]));
+    let (handler, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("billing")
+            .retry(&[Duration::from_secs(3600)]),
+    );
     let gateway = start(&database, "", vec![handler]).await;
     deliver(&gateway, "evt_1", "cus_1").await;
     calls.next().await.succeed();
@@ -203,16 +330,27 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
     calls.next().await.fail();
     deliver(&gateway, "evt_3", "cus_1").await;
     let running = calls.next().await;
-    eventually("one waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
+    eventually("one waits", 1, async || {
+        count(&pool, "jobs where state = 'waiting'").await
+    })
+    .await;
 
     let mut asked = json!({"filter": {"ordering_key": "cus_1"}, "reason": "a request by letter"});
     let erasure = erase(&gateway, asked.clone()).await;
-    assert_eq!((&erasure["erased"], &erasure["left_unfinished"]), (&json!(1), &json!(2)), "{erasure}");
+    assert_eq!(
+        (&erasure["erased"], &erasure["left_unfinished"]),
+        (&json!(1), &json!(2)),
+        "{erasure}"
+    );
     assert_eq!(unfinished(&pool).await, 2);
 
     asked["unfinished"] = json!(true);
     let erasure = erase(&gateway, asked.clone()).await;
-    assert_eq!((&erasure["erased"], &erasure["left_unfinished"]), (&json!(1), &json!(1)), "{erasure}");
+    assert_eq!(
+        (&erasure["erased"], &erasure["left_unfinished"]),
+        (&json!(1), &json!(1)),
+        "{erasure}"
+    );
     assert_eq!(deaths(&pool).await, ["cancelled"]);
     running.succeed();
     eventually("the last one is done", 0, async || unfinished(&pool).await).await;
@@ -220,14 +358,26 @@ async fn unfinished_work_is_left_alone_unless_it_is_asked_for() {
     // The ordering key remains only in the table `erasures`, as part of their filters. It must not be in the audit
     // trail, which is permanent.
     assert_eq!(tables_with(&pool, "cus_1").await, ["erasures"]);
-    assert_eq!(number(&pool, "select count(*) from hookgate.audit where action = 'erasure.start'").await, 3);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.audit where action = 'erasure.start'"
+        )
+        .await,
+        3
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn messages_that_wait_are_unfinished_work_too() {
     let (database, pool) = database_with_effects().await;
-    let gateway = start(&database, "", vec![puppet(on("@outbox", &["*"]).name("reads")).0]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![puppet(on("@outbox", &["*"]).name("reads")).0],
+    )
+    .await;
     // Keep the messages in the outbox. This trigger makes every insert into `deliveries` fail, so they can't move
     // there.
     execute(
@@ -246,7 +396,13 @@ async fn messages_that_wait_are_unfinished_work_too() {
     assert_eq!(count(&pool, "outbox").await, 2);
     asked["unfinished"] = json!(true);
     erase(&gateway, asked).await;
-    assert_eq!((count(&pool, "outbox").await, count(&pool, "outbox where aggregateid = 'bob'").await), (1, 1));
+    assert_eq!(
+        (
+            count(&pool, "outbox").await,
+            count(&pool, "outbox where aggregateid = 'bob'").await
+        ),
+        (1, 1)
+    );
     gateway.shutdown().await;
 }
 
@@ -258,7 +414,13 @@ async fn a_large_erasure_wants_its_count_and_a_bad_one_says_why() {
     let filter = json!({"source": "stripe"});
     let (status, problem) = post(&gateway, "erasures", json!({"filter": filter})).await;
     assert_eq!(status, StatusCode::CONFLICT, "{problem}");
-    assert!(problem["detail"].as_str().expect("a detail").contains("\"count\": 1001"), "{problem}");
+    assert!(
+        problem["detail"]
+            .as_str()
+            .expect("a detail")
+            .contains("\"count\": 1001"),
+        "{problem}"
+    );
     for (asked, named) in [
         (json!({}), "filter"),
         (json!({"filter": {"source": "nobody"}}), "filter.source"),
@@ -267,10 +429,16 @@ async fn a_large_erasure_wants_its_count_and_a_bad_one_says_why() {
     ] {
         let (status, problem) = post(&gateway, "erasures", asked).await;
         let detail = problem["detail"].as_str().expect("a detail").to_lowercase();
-        assert!(status == StatusCode::BAD_REQUEST && detail.contains(named), "{problem}");
+        assert!(
+            status == StatusCode::BAD_REQUEST && detail.contains(named),
+            "{problem}"
+        );
     }
     assert_eq!(count(&pool, "erasures").await, 0);
-    assert_eq!(erase(&gateway, json!({"filter": filter, "count": 1_001})).await["erased"], 1_001);
+    assert_eq!(
+        erase(&gateway, json!({"filter": filter, "count": 1_001})).await["erased"],
+        1_001
+    );
     gateway.shutdown().await;
 }
 
@@ -279,7 +447,10 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
-    assert_eq!(erase(&gateway, json!({"filter": {"source": "stripe"}})).await["erased"], 0);
+    assert_eq!(
+        erase(&gateway, json!({"filter": {"source": "stripe"}})).await["erased"],
+        0
+    );
     many(&pool, 3).await;
     execute(
         &pool,
@@ -292,8 +463,14 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
     // therefore repeats such an erasure once, a minute after it was requested. Start another gateway, because
     // maintenance looks for such erasures at startup, and then only once a minute.
     let other = start(&database, "", Vec::new()).await;
-    eventually("they are erased", 3, async || count(&pool, "deliveries where erased_at is not null").await).await;
-    eventually("it is done", 1, async || count(&pool, "erasures where state = 'done'").await).await;
+    eventually("they are erased", 3, async || {
+        count(&pool, "deliveries where erased_at is not null").await
+    })
+    .await;
+    eventually("it is done", 1, async || {
+        count(&pool, "erasures where state = 'done'").await
+    })
+    .await;
     other.shutdown().await;
     gateway.shutdown().await;
 }
@@ -302,14 +479,21 @@ async fn a_webhook_recorded_right_after_an_erasure_is_erased_too() {
 async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("billing").retry(&[Duration::from_secs(3600)]));
+    let (handler, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("billing")
+            .retry(&[Duration::from_secs(3600)]),
+    );
     let gateway = start(&database, "", vec![handler]).await;
     for (id, key) in [("evt_1", "cus_1"), ("evt_2", "cus_2")] {
         deliver(&gateway, id, key).await;
         calls.next().await.fail();
     }
     let hold = json!({"filter": {"ordering_key": "cus_1"}, "reason": "case 12"});
-    assert_eq!(post(&gateway, "legal-holds", hold).await.0, StatusCode::CREATED);
+    assert_eq!(
+        post(&gateway, "legal-holds", hold).await.0,
+        StatusCode::CREATED
+    );
     erase(&gateway, json!({"filter": {"source": "stripe"}})).await;
     let counted_once = "erasures where left_held = 1 and left_unfinished = 1";
     assert_eq!(count(&pool, counted_once).await, 1);
@@ -321,7 +505,12 @@ async fn the_recheck_of_an_erasure_counts_a_skipped_delivery_once() {
     // The erasure now appears to have taken one second, a minute ago. Maintenance repeats such a short erasure once, to
     // find webhooks that were committed late. Restart the gateway, because maintenance does this at startup.
     gateway.shutdown().await;
-    let gateway = start(&database, "", vec![puppet(on("stripe", &["*"]).name("billing")).0]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![puppet(on("stripe", &["*"]).name("billing")).0],
+    )
+    .await;
     let rechecked = "erasures where state = 'done' and ended_at > asked_at + interval '1 minute'";
     eventually("it is rechecked", 1, async || count(&pool, rechecked).await).await;
     assert_eq!(count(&pool, counted_once).await, 1);
@@ -336,7 +525,10 @@ async fn the_lanes_of_a_retired_handler_lose_their_names() {
     deliver(&gateway, "evt_1", MARK).await;
     calls.next().await.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!(post(&gateway, "handlers/old/retire", json!({})).await.0, StatusCode::OK);
+    assert_eq!(
+        post(&gateway, "handlers/old/retire", json!({})).await.0,
+        StatusCode::OK
+    );
     erase(&gateway, json!({"filter": {"source": "stripe"}})).await;
     assert_eq!(tables_with(&pool, MARK).await, Vec::<String>::new());
     gateway.shutdown().await;
@@ -374,14 +566,30 @@ async fn a_gateway_killed_in_the_middle_leaves_the_rest_to_the_next() {
     operator.shutdown().await;
 
     let erased = "select sum(erased)::bigint from hookgate.erasures";
-    eventually("it is under way", true, async || number(&pool, erased).await >= 100).await;
+    eventually("it is under way", true, async || {
+        number(&pool, erased).await >= 100
+    })
+    .await;
     killed.kill();
     let so_far = number(&pool, erased).await;
     assert!(so_far < DELIVERIES, "{so_far}");
     let with_content = format!("deliveries where body = '{MARK}'");
-    assert_eq!(count(&pool, &with_content).await, DELIVERIES - so_far, "the count and the content changed together");
+    assert_eq!(
+        count(&pool, &with_content).await,
+        DELIVERIES - so_far,
+        "the count and the content changed together"
+    );
 
     let _next = Ledger::start(&database);
-    eventually("it is done", 1, async || count(&pool, "erasures where state = 'done'").await).await;
-    assert_eq!((number(&pool, erased).await, count(&pool, &with_content).await), (DELIVERIES, 0));
+    eventually("it is done", 1, async || {
+        count(&pool, "erasures where state = 'done'").await
+    })
+    .await;
+    assert_eq!(
+        (
+            number(&pool, erased).await,
+            count(&pool, &with_content).await
+        ),
+        (DELIVERIES, 0)
+    );
 }

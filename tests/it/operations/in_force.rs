@@ -37,27 +37,44 @@ struct Said {
 
 impl Place {
     fn new(database: &TestDatabase, text: &str) -> Self {
-        let place = Self { folder: tempfile::tempdir().unwrap(), url: database.url() };
+        let place = Self {
+            folder: tempfile::tempdir().unwrap(),
+            url: database.url(),
+        };
         place.write(text);
         place
     }
 
     fn write(&self, text: &str) {
         let rest = "[server]\ningest = '127.0.0.1:0'\noperator = '127.0.0.1:0'\n[database]\nurl = { env = 'URL' }\n";
-        std::fs::write(self.folder.path().join("hookgate.toml"), format!("{text}\n{rest}")).unwrap();
+        std::fs::write(
+            self.folder.path().join("hookgate.toml"),
+            format!("{text}\n{rest}"),
+        )
+        .unwrap();
     }
 
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(crate::support::built::hookgate());
-        command.current_dir(self.folder.path()).env_remove("HOOKGATE_CONFIG").args(line.split_whitespace());
-        command.env("URL", &self.url).env("SECRET", GITHUB_SECRET).env("HOOKGATE_TOKEN", TOKEN).stdin(Stdio::null());
+        command
+            .current_dir(self.folder.path())
+            .env_remove("HOOKGATE_CONFIG")
+            .args(line.split_whitespace());
+        command
+            .env("URL", &self.url)
+            .env("SECRET", GITHUB_SECRET)
+            .env("HOOKGATE_TOKEN", TOKEN)
+            .stdin(Stdio::null());
         command
     }
 
     fn run(&self, line: &str) -> Said {
         let output = self.command(line).output().unwrap();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        Said { code: output.status.code().unwrap(), text }
+        Said {
+            code: output.status.code().unwrap(),
+            text,
+        }
     }
 
     /// Runs `hookgate serve` with these roles. Returns the log if it refuses to start.
@@ -66,9 +83,20 @@ impl Place {
         let mut serve = self.command(&format!("serve --json --roles {roles}"));
         let mut child = serve.stdout(Stdio::piped()).stderr(log).spawn().unwrap();
         let output: &mut dyn Read = child.stdout.as_mut().unwrap();
-        let addresses = serde_json::Deserializer::from_reader(output).into_iter::<Value>().next().and_then(Result::ok);
-        let served = Served { addresses: addresses.unwrap_or_default(), child, place: self };
-        if served.addresses.is_null() { Err(served.log()) } else { Ok(served) }
+        let addresses = serde_json::Deserializer::from_reader(output)
+            .into_iter::<Value>()
+            .next()
+            .and_then(Result::ok);
+        let served = Served {
+            addresses: addresses.unwrap_or_default(),
+            child,
+            place: self,
+        };
+        if served.addresses.is_null() {
+            Err(served.log())
+        } else {
+            Ok(served)
+        }
     }
 }
 
@@ -94,7 +122,10 @@ impl Served {
 
     /// Runs a command against this process's API.
     fn ask(&self, line: &str) -> Said {
-        self.place.run(&format!("{line} --api {}", self.addresses["operator"].as_str().unwrap()))
+        self.place.run(&format!(
+            "{line} --api {}",
+            self.addresses["operator"].as_str().unwrap()
+        ))
     }
 
     fn json(&self, line: &str) -> Value {
@@ -110,16 +141,33 @@ impl Served {
     /// Confirms the shorter retention that is announced.
     fn confirm(&self) {
         let shown = self.json("config show");
-        let done = self.ask(&format!("config confirm {}", shown["announced"]["code"].as_str().expect("announced")));
+        let done = self.ask(&format!(
+            "config confirm {}",
+            shown["announced"]["code"].as_str().expect("announced")
+        ));
         assert_eq!(done.code, 0, "{done:?}");
     }
 
     fn ingest(&self) -> SocketAddr {
-        self.addresses["ingest"].as_str().unwrap().trim_start_matches("http://").trim_end_matches('/').parse().unwrap()
+        self.addresses["ingest"]
+            .as_str()
+            .unwrap()
+            .trim_start_matches("http://")
+            .trim_end_matches('/')
+            .parse()
+            .unwrap()
     }
 
-    async fn send(&self, source: &'static str, id: &str, event: &str) -> crate::support::gateway::Answer {
-        Signed::github(id, event, format!("{{\"n\": \"{id}\"}}")).to(source).send(self.ingest()).await
+    async fn send(
+        &self,
+        source: &'static str,
+        id: &str,
+        event: &str,
+    ) -> crate::support::gateway::Answer {
+        Signed::github(id, event, format!("{{\"n\": \"{id}\"}}"))
+            .to(source)
+            .send(self.ingest())
+            .await
     }
 
     fn stop(mut self) {

@@ -16,7 +16,9 @@ use sqlx::PgPool;
 use crate::operations::quarantine::{WRONG, order, refuse, shop};
 use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
-use crate::support::gateway::{STRIPE_SECRET, Signed, enable_housekeeping, gateway_builder, start, toml};
+use crate::support::gateway::{
+    STRIPE_SECRET, Signed, enable_housekeeping, gateway_builder, start, toml,
+};
 use crate::support::postgres::database;
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
@@ -26,13 +28,19 @@ use crate::support::work::{deaths, execute};
 const TEN: [&str; 10] = ["e0", "e1", "e2", "e3", "e4", "e5", "e6", "e7", "e8", "e9"];
 
 fn pager(to: &Destination) -> String {
-    format!("[[forward]]\nname = \"pager\"\nfrom = \"hookgate\"\nto = {:?}\nsign = \"none\"\n", to.url())
+    format!(
+        "[[forward]]\nname = \"pager\"\nfrom = \"hookgate\"\nto = {:?}\nsign = \"none\"\n",
+        to.url()
+    )
 }
 
 /// Waits for the next two runs of the gateways' periodic check for problems.
 async fn looked_again(pool: &PgPool) {
     for _ in 0..2 {
-        assert!(count(pool, "open_incidents").await > 0, "only an open incident shows that a check has run");
+        assert!(
+            count(pool, "open_incidents").await > 0,
+            "only an open incident shows that a check has run"
+        );
         set_in_causes(pool, "'seen_by', '00000000-0000-0000-0000-000000000000'").await;
         let unseen = "open_incidents where state #>> '{causes,0,seen_by}' like '00000000-%'";
         eventually("another check", 0, async || count(pool, unseen).await).await;
@@ -48,13 +56,21 @@ async fn set_in_causes(pool: &PgPool, name_and_value: &str) {
     let causes = format!(
         "select jsonb_agg(c || jsonb_build_object({name_and_value})) from jsonb_array_elements(state -> 'causes') c"
     );
-    execute(pool, &format!("update hookgate.open_incidents set state = jsonb_set(state, '{{causes}}', ({causes}))"))
-        .await;
+    execute(
+        pool,
+        &format!(
+            "update hookgate.open_incidents set state = jsonb_set(state, '{{causes}}', ({causes}))"
+        ),
+    )
+    .await;
 }
 
 async fn incident_types(pool: &PgPool) -> BTreeSet<String> {
     let sql = "select event_type from hookgate.deliveries d join hookgate.sources s on s.id = d.source where s.name = 'hookgate'";
-    let types: Vec<String> = sqlx::query_scalar(sql).fetch_all(pool).await.expect("read the own events");
+    let types: Vec<String> = sqlx::query_scalar(sql)
+        .fetch_all(pool)
+        .await
+        .expect("read the own events");
     types.into_iter().collect()
 }
 
@@ -64,20 +80,40 @@ async fn ten_refusals_are_one_event_however_many_gateways_see_them() {
     let pool = database.pool().await;
     let mut destination = Destination::answering(&[]).await;
     let config = format!("{}{}", shop(WRONG, ""), pager(&destination));
-    let (one, other) = (start(&database, &config, vec![]).await, start(&database, &config, vec![]).await);
+    let (one, other) = (
+        start(&database, &config, vec![]).await,
+        start(&database, &config, vec![]).await,
+    );
     refuse(&one, &pool, &TEN).await;
     let event = destination.next().await;
-    assert_eq!(event.header("content-type").as_deref(), Some("application/json"));
+    assert_eq!(
+        event.header("content-type").as_deref(),
+        Some("application/json")
+    );
     let body: Value = serde_json::from_slice(&event.body).expect("JSON");
     assert_eq!(
         (&body["type"], &body["about"], &body["detail"]["requests"]),
         (&json!("refusals.burst"), &json!("shop"), &json!(10))
     );
     // The fields that Slack and PagerDuty read.
-    assert!(body["text"].as_str().is_some_and(|text| text.contains("hookgate refusals list --source shop")), "{body}");
-    assert_eq!((&body["event_action"], &body["payload"]["severity"]), (&json!("trigger"), &json!("error")));
+    assert!(
+        body["text"]
+            .as_str()
+            .is_some_and(|text| text.contains("hookgate refusals list --source shop")),
+        "{body}"
+    );
+    assert_eq!(
+        (&body["event_action"], &body["payload"]["severity"]),
+        (&json!("trigger"), &json!("error"))
+    );
     looked_again(&pool).await;
-    assert_eq!((count(&pool, "deliveries").await, count(&pool, "open_incidents").await), (1, 1));
+    assert_eq!(
+        (
+            count(&pool, "deliveries").await,
+            count(&pool, "open_incidents").await
+        ),
+        (1, 1)
+    );
     assert!(!destination.has_more());
     one.shutdown().await;
     other.shutdown().await;
@@ -90,10 +126,14 @@ async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
     let (reader, _runs) = witness(on("hookgate", &["*"]).name("reader"));
     let gateway = start(&database, &shop(WRONG, ""), vec![reader]).await;
     refuse(&gateway, &pool, &TEN[..3]).await;
-    eventually("the alert", BTreeSet::from(["request.refused".to_owned()]), async || {
-        skip_alert_delays(&pool).await;
-        incident_types(&pool).await
-    })
+    eventually(
+        "the alert",
+        BTreeSet::from(["request.refused".to_owned()]),
+        async || {
+            skip_alert_delays(&pool).await;
+            incident_types(&pool).await
+        },
+    )
     .await;
     gateway.shutdown().await;
 }
@@ -102,13 +142,24 @@ async fn a_wrong_secret_is_alerted_at_a_source_with_little_traffic() {
 async fn a_handler_that_does_not_name_the_source_gets_none_and_then_nothing_is_written() {
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, &shop(WRONG, ""), vec![witness(on("*", &["*"]).name("all")).0]).await;
+    let gateway = start(
+        &database,
+        &shop(WRONG, ""),
+        vec![witness(on("*", &["*"]).name("all")).0],
+    )
+    .await;
     refuse(&gateway, &pool, &TEN).await;
     gateway.shutdown().await;
     // Once a handler subscribes to alert events, the same problem is reported.
     let (all, mut runs) = witness(on("*", &["*"]).name("all"));
     let (named, mut told) = witness(on("hookgate", &["refusals.*"]).name("named"));
-    assert_eq!((count(&pool, "open_incidents").await, count(&pool, "sources where name = 'hookgate'").await), (0, 0));
+    assert_eq!(
+        (
+            count(&pool, "open_incidents").await,
+            count(&pool, "sources where name = 'hookgate'").await
+        ),
+        (0, 0)
+    );
     let gateway = start(&database, &shop(WRONG, ""), vec![all, named]).await;
     told.next().await;
     looked_again(&pool).await;
@@ -124,12 +175,27 @@ async fn a_reader_that_dies_starts_no_chain() {
     let (reader, mut reads) = puppet(on("hookgate", &["*"]).name("reader"));
     let gateway = start(&database, "", vec![billing, reader]).await;
     let to = gateway.ingest_addr().expect("listens");
-    assert_eq!(Signed::stripe_event("evt_1", "a.b", "x").send(to).await.status, 202);
-    calls.next().await.end(HandlerError::because("hopeless").permanent());
-    reads.next().await.end(HandlerError::because("hopeless too").permanent());
+    assert_eq!(
+        Signed::stripe_event("evt_1", "a.b", "x")
+            .send(to)
+            .await
+            .status,
+        202
+    );
+    calls
+        .next()
+        .await
+        .end(HandlerError::because("hopeless").permanent());
+    reads
+        .next()
+        .await
+        .end(HandlerError::because("hopeless too").permanent());
     eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
     looked_again(&pool).await;
-    assert_eq!(count(&pool, "open_incidents where state -> 'is_firing' = 'true'").await, 1);
+    assert_eq!(
+        count(&pool, "open_incidents where state -> 'is_firing' = 'true'").await,
+        1
+    );
     assert_eq!(incident_types(&pool).await, ["job.dead".to_owned()].into());
     assert!(!reads.has_more());
     gateway.shutdown().await;
@@ -144,11 +210,18 @@ async fn each_problem_is_found() {
     let (billing, _calls) = puppet(on("stripe", &["*"]).name("billing"));
     let gateway = start(&database, "", vec![billing]).await;
     let to = gateway.ingest_addr().expect("listens");
-    for body in [r#"{"id": "evt_1", "type": "a.b"}"#, r#"{"id": "evt_1", "type": "a.c"}"#] {
+    for body in [
+        r#"{"id": "evt_1", "type": "a.b"}"#,
+        r#"{"id": "evt_1", "type": "a.c"}"#,
+    ] {
         assert_eq!(Signed::stripe(body).send(to).await.status, 202);
     }
     gateway.shutdown().await;
-    execute(&pool, "update hookgate.jobs set due = now() - interval '1 hour'").await;
+    execute(
+        &pool,
+        "update hookgate.jobs set due = now() - interval '1 hour'",
+    )
+    .await;
     execute(
         &pool,
         "insert into hookgate.breakers (name, state, failures, open_until) values ('https://a.test:443#x', 'open', 10, now() + interval '1 hour');
@@ -163,8 +236,14 @@ async fn each_problem_is_found() {
     .await;
     let (reader, _runs) = witness(on("hookgate", &["*"]).name("reader"));
     let gateway = start(&database, "", vec![reader]).await;
-    let all =
-        ["delivery.conflict", "destination.open", "queue.old", "secret.unused", "source.silent"].map(str::to_owned);
+    let all = [
+        "delivery.conflict",
+        "destination.open",
+        "queue.old",
+        "secret.unused",
+        "source.silent",
+    ]
+    .map(str::to_owned);
     eventually("all are told", all.into(), async || {
         skip_alert_delays(&pool).await;
         incident_types(&pool).await
@@ -178,25 +257,45 @@ async fn each_problem_is_found() {
 
     // Send an event to the source that was reported as silent. The gateway then records the length of that silence as
     // the source's usual gap between events.
-    assert_eq!(Signed::github("1", "push", "{}").send(gateway.ingest_addr().expect("listens")).await.status, 202);
-    eventually("the gap is known", 1, async || count(&pool, "arrivals where gap > 17000").await).await;
+    assert_eq!(
+        Signed::github("1", "push", "{}")
+            .send(gateway.ingest_addr().expect("listens"))
+            .await
+            .status,
+        202
+    );
+    eventually("the gap is known", 1, async || {
+        count(&pool, "arrivals where gap > 17000").await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
 /// Returns the example alert forwards from `docs/operate/monitoring.md`, and the environment variables that they need.
 fn documented_forwards() -> (&'static str, BTreeMap<String, String>) {
     let docs = include_str!("../../../docs/operate/monitoring.md");
-    let forwards = docs.split("```toml").nth(1).and_then(|rest| rest.split("```").next()).expect("the forwards");
+    let forwards = docs
+        .split("```toml")
+        .nth(1)
+        .and_then(|rest| rest.split("```").next())
+        .expect("the forwards");
     let secret = format!("whsec_{}=", "A".repeat(43));
     let env = [
         ("NTFY_URL", "https://ntfy.sh/topic?tpl=1&m={{.text}}"),
         ("NTFY_TOKEN", "tk_0123456789abcdef"),
-        ("HOOKGATE__FORWARD__OPERATIONS__TO", "https://ops.example.com/?key=T0/B0"),
+        (
+            "HOOKGATE__FORWARD__OPERATIONS__TO",
+            "https://ops.example.com/?key=T0/B0",
+        ),
         ("SLACK_URL", "https://hooks.slack.com/services/T0/B0/x"),
         ("PAGERDUTY_KEY", "0123456789abcdef0123456789abcdef"),
         ("OPERATIONS_SECRET", &secret),
     ];
-    (forwards, env.map(|(name, value)| (name.to_owned(), value.to_owned())).into())
+    (
+        forwards,
+        env.map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+    )
 }
 
 #[tokio::test]
@@ -206,15 +305,29 @@ async fn the_forwards_in_the_docs_send_an_alert_with_their_credentials() {
     let (forwards, mut env) = documented_forwards();
     let to = |service: &str| format!("{}/{service}", sink.url());
     let forwards = forwards.replace("https://events.pagerduty.com/v2/enqueue", &to("pagerduty"));
-    for (name, service) in [("SLACK_URL", "slack"), ("NTFY_URL", "mail"), ("HOOKGATE__FORWARD__OPERATIONS__TO", "ops")]
-    {
+    for (name, service) in [
+        ("SLACK_URL", "slack"),
+        ("NTFY_URL", "mail"),
+        ("HOOKGATE__FORWARD__OPERATIONS__TO", "ops"),
+    ] {
         env.insert(name.to_owned(), to(service));
     }
     let text = toml(&database, &format!("{}{forwards}", shop(WRONG, "")));
-    let config = hookgate_config::Settings::from_toml(&text, &env, Mode::Dev).expect("a configuration");
-    assert!(config.forwards.iter().all(|forward| forward.to.as_str().starts_with(&sink.url())), "a real service");
+    let config =
+        hookgate_config::Settings::from_toml(&text, &env, Mode::Dev).expect("a configuration");
+    assert!(
+        config
+            .forwards
+            .iter()
+            .all(|forward| forward.to.as_str().starts_with(&sink.url())),
+        "a real service"
+    );
     let settings = Settings::from_toml(&text, &env, Mode::Dev).expect("a configuration");
-    let gateway = gateway_builder().settings(settings).start().await.expect("start");
+    let gateway = gateway_builder()
+        .settings(settings)
+        .start()
+        .await
+        .expect("start");
     refuse(&gateway, &database.pool().await, &TEN).await;
     let mut alerts = BTreeMap::new();
     while alerts.len() < 4 {
@@ -226,9 +339,18 @@ async fn the_forwards_in_the_docs_send_an_alert_with_their_credentials() {
     let header = |service: &str, name: &str| alerts[&format!("/hooks/{service}")].header(name);
     let page: Value = serde_json::from_slice(&alerts["/hooks/pagerduty"].body).expect("JSON");
     assert_eq!(page["routing_key"], env["PAGERDUTY_KEY"]);
-    assert_eq!(header("mail", "authorization"), Some(format!("Bearer {}", env["NTFY_TOKEN"])));
-    assert_eq!(header("mail", "x-email").as_deref(), Some("oncall@example.com"));
-    assert!(header("ops", "webhook-signature").is_some() && header("slack", "webhook-signature").is_none());
+    assert_eq!(
+        header("mail", "authorization"),
+        Some(format!("Bearer {}", env["NTFY_TOKEN"]))
+    );
+    assert_eq!(
+        header("mail", "x-email").as_deref(),
+        Some("oncall@example.com")
+    );
+    assert!(
+        header("ops", "webhook-signature").is_some()
+            && header("slack", "webhook-signature").is_none()
+    );
     gateway.shutdown().await;
 }
 
@@ -236,20 +358,47 @@ async fn the_forwards_in_the_docs_send_an_alert_with_their_credentials() {
 fn the_forwards_in_the_docs_are_accepted() {
     let (forwards, env) = documented_forwards();
     let config = Settings::from_toml(forwards, &env, Mode::Serve).expect("a configuration");
-    config.refuse_contradictions().expect("nothing that can't work");
-    let parsed = hookgate_config::Settings::from_toml(forwards, &env, Mode::Serve).expect("a configuration");
-    assert!(parsed.forwards[0].to.as_str().ends_with("/services/T0/B0/x"));
-    for shown in [config.to_toml(), config.to_json().to_string(), format!("{config:?}")] {
-        assert!(shown.contains("https://hooks.slack.com/***") && !shown.contains("T0/B0"), "{shown}");
+    config
+        .refuse_contradictions()
+        .expect("nothing that can't work");
+    let parsed =
+        hookgate_config::Settings::from_toml(forwards, &env, Mode::Serve).expect("a configuration");
+    assert!(
+        parsed.forwards[0]
+            .to
+            .as_str()
+            .ends_with("/services/T0/B0/x")
+    );
+    for shown in [
+        config.to_toml(),
+        config.to_json().to_string(),
+        format!("{config:?}"),
+    ] {
+        assert!(
+            shown.contains("https://hooks.slack.com/***") && !shown.contains("T0/B0"),
+            "{shown}"
+        );
     }
 }
 
 #[tokio::test]
 async fn the_recipe_in_the_docs_works_as_it_is_written() {
     let docs = include_str!("../../../docs/operate/troubleshooting.md");
-    let recipe = docs.split("### After a wrong secret").nth(1).expect("the recipe");
-    let commands: Vec<&str> = recipe.split("```").nth(1).expect("its commands").lines().skip(1).collect();
-    let commands: Vec<&str> = commands.iter().map(|line| line.split('#').next().unwrap_or_default().trim()).collect();
+    let recipe = docs
+        .split("### After a wrong secret")
+        .nth(1)
+        .expect("the recipe");
+    let commands: Vec<&str> = recipe
+        .split("```")
+        .nth(1)
+        .expect("its commands")
+        .lines()
+        .skip(1)
+        .collect();
+    let commands: Vec<&str> = commands
+        .iter()
+        .map(|line| line.split('#').next().unwrap_or_default().trim())
+        .collect();
     assert_eq!(commands.len(), 6, "{commands:?}");
 
     let database = database().await;
@@ -264,9 +413,21 @@ async fn the_recipe_in_the_docs_works_as_it_is_written() {
     };
     let (handler, mut runs) = witness(on("shop", &["*"]).name("orders"));
     let config = read().expect("a configuration");
-    let gateway = gateway_builder().config(config).reload_with(read).handler(handler).start().await.expect("start");
+    let gateway = gateway_builder()
+        .config(config)
+        .reload_with(read)
+        .handler(handler)
+        .start()
+        .await
+        .expect("start");
     for id in TEN {
-        assert_eq!(order(id).send(gateway.ingest_addr().expect("listens")).await.status, 401);
+        assert_eq!(
+            order(id)
+                .send(gateway.ingest_addr().expect("listens"))
+                .await
+                .status,
+            401
+        );
     }
     let mut said = String::from_utf8(sink.next().await.body.to_vec()).expect("text");
     assert!(said.contains("shop"), "{said}");
@@ -278,18 +439,39 @@ async fn the_recipe_in_the_docs_works_as_it_is_written() {
             *file.lock().expect("no panic") = text(STRIPE_SECRET);
             continue;
         };
-        let api = format!("http://{}", gateway.operator_addr().expect("an operator listener"));
+        let api = format!(
+            "http://{}",
+            gateway.operator_addr().expect("an operator listener")
+        );
         let line = line.replace("ID", &refusal);
         let mut hookgate = std::process::Command::new(crate::support::built::hookgate());
-        hookgate.args(line.split(' ')).args(["--api", &api]).env_remove("HOOKGATE_TOKEN");
-        let output = tokio::task::spawn_blocking(move || hookgate.output()).await.expect("joined").expect("it runs");
+        hookgate
+            .args(line.split(' '))
+            .args(["--api", &api])
+            .env_remove("HOOKGATE_TOKEN");
+        let output = tokio::task::spawn_blocking(move || hookgate.output())
+            .await
+            .expect("joined")
+            .expect("it runs");
         said = String::from_utf8(output.stdout).expect("text");
-        assert!(output.status.success(), "{line}: {said}{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{line}: {said}{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         if line.starts_with("refusals list") {
-            refusal = said.lines().nth(1).and_then(|row| row.split(' ').next()).expect("a refusal").to_owned();
+            refusal = said
+                .lines()
+                .nth(1)
+                .and_then(|row| row.split(' ').next())
+                .expect("a refusal")
+                .to_owned();
         }
         if line.starts_with("refusals show") {
-            assert!(said.contains("refused: signature_mismatch") && said.contains("secret"), "{said}");
+            assert!(
+                said.contains("refused: signature_mismatch") && said.contains("secret"),
+                "{said}"
+            );
         }
         if line == "reload" {
             assert!(said.contains("source shop"), "{said}");

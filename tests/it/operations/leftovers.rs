@@ -25,13 +25,21 @@ async fn maintained(database: &TestDatabase, pool: &PgPool, more: &str) -> Runni
                   select unnest(array['replays', 'former_secrets', 'removed_sources']), '', false";
     execute(pool, failed).await;
     let gateway = start(database, more, Vec::new()).await;
-    eventually("the steps pass", Vec::new(), async || texts(pool, "step || error", "failing_steps").await).await;
+    eventually("the steps pass", Vec::new(), async || {
+        texts(pool, "step || error", "failing_steps").await
+    })
+    .await;
     gateway
 }
 
 async fn texts(pool: &PgPool, column: &str, table_and_condition: &str) -> Vec<String> {
-    let query = format!("select ({column})::text collate \"C\" from hookgate.{table_and_condition} order by 1");
-    sqlx::query_scalar(sqlx::AssertSqlSafe(query)).fetch_all(pool).await.unwrap()
+    let query = format!(
+        "select ({column})::text collate \"C\" from hookgate.{table_and_condition} order by 1"
+    );
+    sqlx::query_scalar(sqlx::AssertSqlSafe(query))
+        .fetch_all(pool)
+        .await
+        .unwrap()
 }
 
 /// Inserts a row about the source `s` with this name.
@@ -60,9 +68,23 @@ async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again
     let database = database().await;
     let (pool, file) = (database.pool().await, format!("{SHOP}{PULL}"));
     let gateway = maintained(&database, &pool, &file).await;
-    let needed =
-        ["archived", "delivery", "erased", "expired", "held", "held-tenant", "live", "receipt", "recent", "refused"];
-    for name in needed.into_iter().chain(["unused"]).map(|id| format!("shop.{id}")) {
+    let needed = [
+        "archived",
+        "delivery",
+        "erased",
+        "expired",
+        "held",
+        "held-tenant",
+        "live",
+        "receipt",
+        "recent",
+        "refused",
+    ];
+    for name in needed
+        .into_iter()
+        .chain(["unused"])
+        .map(|id| format!("shop.{id}"))
+    {
         Customer::of(&gateway, &name).await;
         if name != "shop.live" {
             gateway.endpoints().delete(&name).await.unwrap();
@@ -80,7 +102,8 @@ async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again
         "update hookgate.deliveries set source = (select id from hookgate.sources where name = 'shop.delivery')",
     )
     .await;
-    let hold = |column: &str| format!("legal_holds (made_by, reason, filter, after, last, {column})");
+    let hold =
+        |column: &str| format!("legal_holds (made_by, reason, filter, after, last, {column})");
     let rows = [
         (
             "receipt",
@@ -107,14 +130,31 @@ async fn a_deleted_endpoint_goes_once_nothing_refers_to_it_and_can_be_made_again
     for (name, table, values) in rows {
         refer(&pool, &format!("shop.{name}"), &table, &values).await;
     }
-    let version =
-        texts(&pool, "version", "endpoints join hookgate.sources s on s.id = source where name = 'shop.unused'").await;
+    let version = texts(
+        &pool,
+        "version",
+        "endpoints join hookgate.sources s on s.id = source where name = 'shop.unused'",
+    )
+    .await;
 
     let gateway = maintained(&database, &pool, &file).await;
-    assert_eq!(texts(&pool, "tenant", "sources where template is not null").await, needed);
-    assert_eq!(count(&pool, "subscriptions where parent is not null").await, needed.len() as i64);
+    assert_eq!(
+        texts(&pool, "tenant", "sources where template is not null").await,
+        needed
+    );
+    assert_eq!(
+        count(&pool, "subscriptions where parent is not null").await,
+        needed.len() as i64
+    );
     assert_eq!(texts(&pool, "forgotten", "endpoint_changes").await, version);
-    assert_eq!(Customer::of(&gateway, "shop.unused").await.send(&gateway, "again").await.outcome(), "accepted");
+    assert_eq!(
+        Customer::of(&gateway, "shop.unused")
+            .await
+            .send(&gateway, "again")
+            .await
+            .outcome(),
+        "accepted"
+    );
     gateway.shutdown().await;
 }
 
@@ -123,7 +163,14 @@ async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    let all = [source("gone"), source("back"), source("elsewhere"), SHOP.to_owned(), PULL.to_owned()].concat();
+    let all = [
+        source("gone"),
+        source("back"),
+        source("elsewhere"),
+        SHOP.to_owned(),
+        PULL.to_owned(),
+    ]
+    .concat();
     let gateway = maintained(&database, &pool, &all).await;
     Customer::of(&gateway, "shop.acme").await;
     gateway.shutdown().await;
@@ -131,26 +178,53 @@ async fn a_source_goes_long_after_the_last_file_had_it_unless_a_process_may_need
     maintained(&database, &pool, PULL).await.shutdown().await;
     assert_eq!(removed().await, ["back", "elsewhere", "gone", "shop"]);
 
-    execute(&pool, &format!("update hookgate.sources set removed_at = {LONG_AGO} where removed_at is not null")).await;
+    execute(
+        &pool,
+        &format!(
+            "update hookgate.sources set removed_at = {LONG_AGO} where removed_at is not null"
+        ),
+    )
+    .await;
     let other = "insert into hookgate.processes (id, host, pid, roles, release, fingerprint, sources, asks_for, differences, step)
                  values (gen_random_uuid(), 'other', 1, '{ingest}', 0, '', '{elsewhere}', '{}', '{}', '')";
     execute(&pool, other).await;
     // A process of the previous release says nothing of its intake log.
     for holds_requests in ["null", "true"] {
-        execute(&pool, &format!("update hookgate.processes set holds_requests = {holds_requests}")).await;
-        maintained(&database, &pool, &source("back")).await.shutdown().await;
+        execute(
+            &pool,
+            &format!("update hookgate.processes set holds_requests = {holds_requests}"),
+        )
+        .await;
+        maintained(&database, &pool, &source("back"))
+            .await
+            .shutdown()
+            .await;
         assert_eq!(removed().await, ["elsewhere", "gone", "shop"]);
     }
-    execute(&pool, "update hookgate.processes set holds_requests = false").await;
+    execute(
+        &pool,
+        "update hookgate.processes set holds_requests = false",
+    )
+    .await;
     maintained(&database, &pool, PULL).await.shutdown().await;
-    assert_eq!(removed().await, ["back", "shop"], "one has only just left the file again, and one has an endpoint");
-    assert_eq!(texts(&pool, "name", "sources where name in ('gone', 'elsewhere')").await, ["elsewhere"]);
+    assert_eq!(
+        removed().await,
+        ["back", "shop"],
+        "one has only just left the file again, and one has an endpoint"
+    );
+    assert_eq!(
+        texts(&pool, "name", "sources where name in ('gone', 'elsewhere')").await,
+        ["elsewhere"]
+    );
 
     let gateway = start(&database, &all, Vec::new()).await;
     let mut headers = hookgate_providers::Headers::new();
     headers.push("x-github-event", "push");
     let event = Signed::new("gone", "github", "a-secret", headers, "one", b"{}".to_vec());
-    assert_eq!(event.send(gateway.ingest_addr().unwrap()).await.outcome(), "accepted");
+    assert_eq!(
+        event.send(gateway.ingest_addr().unwrap()).await.outcome(),
+        "accepted"
+    );
     gateway.shutdown().await;
 }
 
@@ -160,8 +234,13 @@ async fn records_of_replays_go_with_their_deliveries_and_uses_with_their_secrets
     let database = database().await;
     let pool = database.pool().await;
     let gateway = maintained(&database, &pool, "").await;
-    Signed::github("one", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
-    eventually("the use is noted", 1, async || count(&pool, "secret_uses").await).await;
+    Signed::github("one", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    eventually("the use is noted", 1, async || {
+        count(&pool, "secret_uses").await
+    })
+    .await;
     gateway.shutdown().await;
     let (kept, gone, new) = (outlasting(&pool).await, id(day(2), 1), uuid::Uuid::now_v7());
     let rows = format!(
@@ -176,17 +255,29 @@ async fn records_of_replays_go_with_their_deliveries_and_uses_with_their_secrets
     execute(&pool, &rows).await;
     let mut expected = texts(&pool, "mark", "secret_uses").await;
     let uses = "secret_uses (source, mark, used_at)";
-    for (source, mark, at) in
-        [("github", 100, LONG_AGO), ("github", 101, LONG_AGO), ("github", 7, "now()"), ("stripe", 8, LONG_AGO)]
-    {
+    for (source, mark, at) in [
+        ("github", 100, LONG_AGO),
+        ("github", 101, LONG_AGO),
+        ("github", 7, "now()"),
+        ("stripe", 8, LONG_AGO),
+    ] {
         refer(&pool, source, uses, &format!("id, {mark}, {at}")).await;
     }
     let paired = "paired_secrets (source, number, key_id, sealed, paired_at, opened_by)";
-    refer(&pool, "github", paired, "id, 100, '12345678', 'x', now(), ''").await;
+    refer(
+        &pool,
+        "github",
+        paired,
+        "id, 100, '12345678', 'x', now(), ''",
+    )
+    .await;
 
     maintained(&database, &pool, "").await.shutdown().await;
     assert_eq!(texts(&pool, "asked_by", "replays").await, ["kept", "new"]);
-    assert_eq!(texts(&pool, "asked_by", "bulk_replays").await, ["new", "paused"]);
+    assert_eq!(
+        texts(&pool, "asked_by", "bulk_replays").await,
+        ["new", "paused"]
+    );
     expected.extend(["100", "7", "8"].map(str::to_owned));
     expected.sort();
     assert_eq!(texts(&pool, "mark", "secret_uses").await, expected);

@@ -26,28 +26,53 @@ async fn an_erasure_leaves_held_deliveries_alone_until_the_hold_is_released() {
             // The hold also covers deliveries that arrive later.
             let asked = json!({"filter": {"ordering_key": "cus_1"}, "reason": "case 12"});
             let (status, hold) = post(&gateway, "legal-holds", asked).await;
-            assert_eq!((status, &hold["reason"]), (StatusCode::CREATED, &json!("case 12")), "{hold}");
+            assert_eq!(
+                (status, &hold["reason"]),
+                (StatusCode::CREATED, &json!("case 12")),
+                "{hold}"
+            );
         }
-        assert_eq!(Signed::stripe_event(id, "a.b", key).send(to).await.status, 202);
+        assert_eq!(
+            Signed::stripe_event(id, "a.b", key).send(to).await.status,
+            202
+        );
         calls.next().await.succeed();
     }
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     let all = json!({"filter": {"source": "stripe"}, "unfinished": true});
     let erasure = erase(&gateway, all.clone()).await;
-    assert_eq!((&erasure["erased"], &erasure["left_held"]), (&json!(1), &json!(2)), "{erasure}");
+    assert_eq!(
+        (&erasure["erased"], &erasure["left_held"]),
+        (&json!(1), &json!(2)),
+        "{erasure}"
+    );
     assert_eq!(count(&pool, "deliveries where body <> ''").await, 2);
 
     let number_of = get(&gateway, "legal-holds").await["items"][0]["id"].clone();
-    let (status, released) = post(&gateway, &format!("legal-holds/{number_of}/release"), json!({})).await;
-    assert!(status == StatusCode::OK && released["released_by"] == "local", "{released}");
+    let (status, released) = post(
+        &gateway,
+        &format!("legal-holds/{number_of}/release"),
+        json!({}),
+    )
+    .await;
+    assert!(
+        status == StatusCode::OK && released["released_by"] == "local",
+        "{released}"
+    );
     assert_eq!(erase(&gateway, all).await["erased"], 2);
     let trail = "select count(*) from hookgate.audit where action in ('legal_hold.add', 'legal_hold.release')";
     assert_eq!(number(&pool, trail).await, 2);
 
     let unknown = json!({"filter": {"ids": [uuid::Uuid::nil()]}, "reason": "case 13"});
-    assert_eq!(post(&gateway, "legal-holds", unknown).await.0, StatusCode::NOT_FOUND);
+    assert_eq!(
+        post(&gateway, "legal-holds", unknown).await.0,
+        StatusCode::NOT_FOUND
+    );
     let without_a_reason = json!({"filter": {"source": "stripe"}});
-    assert_eq!(post(&gateway, "legal-holds", without_a_reason).await.0, StatusCode::BAD_REQUEST);
+    assert_eq!(
+        post(&gateway, "legal-holds", without_a_reason).await.0,
+        StatusCode::BAD_REQUEST
+    );
     gateway.shutdown().await;
 }
 
@@ -78,16 +103,48 @@ async fn a_hold_survives_retention_and_the_rest_of_its_day_goes() {
         count(&pool, &format!("deliveries where id = '{other}'")).await
     })
     .await;
-    eventually("the day without a hold is gone", 0, async || tables(&pool, "short", day(2)).await).await;
-    eventually("its step is gone", 1, async || count(&pool, "durable_steps").await).await;
+    eventually("the day without a hold is gone", 0, async || {
+        tables(&pool, "short", day(2)).await
+    })
+    .await;
+    eventually("its step is gone", 1, async || {
+        count(&pool, "durable_steps").await
+    })
+    .await;
     assert_eq!(tables(&pool, "short", day(1)).await, 3);
-    assert_eq!(count(&pool, &format!("deliveries where id = '{held}' and body = 'old'")).await, 1);
-    assert_eq!((count(&pool, "dead").await, count(&pool, "answers where body = 'kept'").await), (1, 1));
-    assert_eq!((count(&pool, "answers").await, count(&pool, "durable_steps where result = 'kept'").await), (1, 1));
+    assert_eq!(
+        count(
+            &pool,
+            &format!("deliveries where id = '{held}' and body = 'old'")
+        )
+        .await,
+        1
+    );
+    assert_eq!(
+        (
+            count(&pool, "dead").await,
+            count(&pool, "answers where body = 'kept'").await
+        ),
+        (1, 1)
+    );
+    assert_eq!(
+        (
+            count(&pool, "answers").await,
+            count(&pool, "durable_steps where result = 'kept'").await
+        ),
+        (1, 1)
+    );
     gateway.shutdown().await;
 
-    execute(&pool, "update hookgate.legal_holds set released_at = now(), released_by = 'test'").await;
+    execute(
+        &pool,
+        "update hookgate.legal_holds set released_at = now(), released_by = 'test'",
+    )
+    .await;
     let gateway = maintained(&database).await;
-    eventually("then it goes", 0, async || tables(&pool, "short", day(1)).await).await;
+    eventually("then it goes", 0, async || {
+        tables(&pool, "short", day(1)).await
+    })
+    .await;
     gateway.shutdown().await;
 }

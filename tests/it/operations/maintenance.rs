@@ -38,10 +38,15 @@ async fn days_past_their_horizon_go_and_their_dead_jobs_with_them() {
     }
     let gateway = maintained(&database).await;
     for class in ["short", "standard", "long"] {
-        eventually("its tables are gone", 0, async || tables(&pool, class, day(1)).await).await;
+        eventually("its tables are gone", 0, async || {
+            tables(&pool, class, day(1)).await
+        })
+        .await;
     }
     assert_eq!(count(&pool, "dead").await, 0);
-    let answer = Signed::github("today", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
+    let answer = Signed::github("today", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 202, "today's are there");
     gateway.shutdown().await;
 }
@@ -56,14 +61,23 @@ async fn a_day_that_unfinished_work_points_into_stays_until_the_work_is_done() {
     old_day(&pool, "short", day(2)).await;
     let gateway = maintained(&database).await;
     // Partitions are dropped oldest first, so once day 2 is gone, maintenance has already checked day 1.
-    eventually("the other day is gone", 0, async || tables(&pool, "short", day(2)).await).await;
+    eventually("the other day is gone", 0, async || {
+        tables(&pool, "short", day(2)).await
+    })
+    .await;
     assert_eq!(tables(&pool, "short", day(1)).await, 3);
-    assert_eq!(count(&pool, &format!("deliveries where id = '{kept}'")).await, 1);
+    assert_eq!(
+        count(&pool, &format!("deliveries where id = '{kept}'")).await,
+        1
+    );
     gateway.shutdown().await;
 
     execute(&pool, "delete from hookgate.jobs").await;
     let gateway = maintained(&database).await;
-    eventually("it is gone", 0, async || tables(&pool, "short", day(1)).await).await;
+    eventually("it is gone", 0, async || {
+        tables(&pool, "short", day(1)).await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -74,17 +88,40 @@ async fn days_that_a_handler_keeps_are_one_warning_that_names_it() {
     enable_housekeeping();
     let database = database().await;
     let pool = database.pool().await;
-    start(&database, "", vec![puppet(on("github", &["*"]).name("taken-out")).0]).await.shutdown().await;
+    start(
+        &database,
+        "",
+        vec![puppet(on("github", &["*"]).name("taken-out")).0],
+    )
+    .await
+    .shutdown()
+    .await;
     for n in 1..=3 {
         let kept = old_day(&pool, "short", day(n)).await;
         unfinished(&pool, "short", kept).await;
     }
-    execute(&pool, "update hookgate.jobs set subscription = (select id from hookgate.subscriptions limit 1)").await;
+    execute(
+        &pool,
+        "update hookgate.jobs set subscription = (select id from hookgate.subscriptions limit 1)",
+    )
+    .await;
     let gateway = Told::start(&database);
-    eventually("it is told", 1, async || gateway.log().matches("retention.kept_for_unfinished_work").count()).await;
+    eventually("it is told", 1, async || {
+        gateway
+            .log()
+            .matches("retention.kept_for_unfinished_work")
+            .count()
+    })
+    .await;
     let log = gateway.log();
-    let line = log.lines().find(|line| line.contains("retention.kept")).unwrap();
-    assert!(line.contains("taken-out") && line.contains("days=3"), "{line}");
+    let line = log
+        .lines()
+        .find(|line| line.contains("retention.kept"))
+        .unwrap();
+    assert!(
+        line.contains("taken-out") && line.contains("days=3"),
+        "{line}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,7 +135,9 @@ async fn what_was_broken_off_half_way_is_finished() {
     let kept = old_day(&pool, "short", day(2)).await;
     for day in [day(1), day(2)] {
         let table = table("deliveries", "short", day);
-        let detach = format!("alter table hookgate.deliveries_short detach partition hookgate.{table} concurrently");
+        let detach = format!(
+            "alter table hookgate.deliveries_short detach partition hookgate.{table} concurrently"
+        );
         execute(&pool, &detach).await;
     }
     unfinished(&pool, "short", kept).await;
@@ -107,25 +146,51 @@ async fn what_was_broken_off_half_way_is_finished() {
     old_day(&pool, "short", day(3)).await;
     let pending = table("deliveries", "short", day(3));
     let mut reader = pool.begin().await.unwrap();
-    reader.execute(sqlx::AssertSqlSafe(format!("select from hookgate.{pending}"))).await.unwrap();
+    reader
+        .execute(sqlx::AssertSqlSafe(format!(
+            "select from hookgate.{pending}"
+        )))
+        .await
+        .unwrap();
     let mut broken_off = pool.acquire().await.unwrap();
-    let pid: i32 = sqlx::query_scalar("select pg_backend_pid()").fetch_one(&mut *broken_off).await.unwrap();
-    let detach = format!("alter table hookgate.deliveries_short detach partition hookgate.{pending} concurrently");
-    let half_way = async || number(&pool, "select count(*) from pg_inherits where inhdetachpending").await;
+    let pid: i32 = sqlx::query_scalar("select pg_backend_pid()")
+        .fetch_one(&mut *broken_off)
+        .await
+        .unwrap();
+    let detach = format!(
+        "alter table hookgate.deliveries_short detach partition hookgate.{pending} concurrently"
+    );
+    let half_way = async || {
+        number(
+            &pool,
+            "select count(*) from pg_inherits where inhdetachpending",
+        )
+        .await
+    };
     let cancel = async {
         eventually("the detach waits for the reader", 1, &half_way).await;
         execute(&pool, &format!("select pg_cancel_backend({pid})")).await;
     };
-    let (detached, ()) = tokio::join!(sqlx::raw_sql(sqlx::AssertSqlSafe(detach)).execute(&mut *broken_off), cancel);
+    let (detached, ()) = tokio::join!(
+        sqlx::raw_sql(sqlx::AssertSqlSafe(detach)).execute(&mut *broken_off),
+        cancel
+    );
     let error = detached.unwrap_err();
     assert!(error.to_string().contains("user request"), "{error}");
     assert_eq!(half_way().await, 1);
     reader.rollback().await.unwrap();
 
     let gateway = maintained(&database).await;
-    eventually("the last day is gone", 0, async || tables(&pool, "short", day(3)).await).await;
+    eventually("the last day is gone", 0, async || {
+        tables(&pool, "short", day(3)).await
+    })
+    .await;
     assert_eq!(tables(&pool, "short", day(1)).await, 0);
-    assert_eq!(count(&pool, &format!("deliveries where id = '{kept}'")).await, 1, "attached again");
+    assert_eq!(
+        count(&pool, &format!("deliveries where id = '{kept}'")).await,
+        1,
+        "attached again"
+    );
     gateway.shutdown().await;
 }
 
@@ -137,7 +202,10 @@ async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
     old_day(&pool, "standard", day(1)).await;
     let held = table("deliveries", "standard", day(1));
     let mut reader = pool.begin().await.unwrap();
-    reader.execute(sqlx::AssertSqlSafe(format!("select from hookgate.{held}"))).await.unwrap();
+    reader
+        .execute(sqlx::AssertSqlSafe(format!("select from hookgate.{held}")))
+        .await
+        .unwrap();
     let gateway = maintained(&database).await;
     eventually("detaching waits for the reader", true, async || {
         let waits = "select count(*) from pg_stat_activity
@@ -147,11 +215,19 @@ async fn neither_ingest_nor_a_reader_waits_for_a_day_that_goes() {
     .await;
     // Requests must still be recorded while the detach is blocked. If they had to wait for the detach, they would be
     // refused after the ingest pool's one-second `lock_timeout`.
-    let answer = Signed::github("meanwhile", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
+    let answer = Signed::github("meanwhile", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 202);
-    assert_eq!(count(&pool, "deliveries where provider_id = 'meanwhile'").await, 1);
+    assert_eq!(
+        count(&pool, "deliveries where provider_id = 'meanwhile'").await,
+        1
+    );
     reader.rollback().await.unwrap();
-    eventually("then it goes", 0, async || tables(&pool, "standard", day(1)).await).await;
+    eventually("then it goes", 0, async || {
+        tables(&pool, "standard", day(1)).await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -180,11 +256,20 @@ async fn receipts_past_their_horizon_go_with_the_conflicts_under_their_keys() {
     .await;
     let gateway = maintained(&database).await;
     eventually("old receipts are gone", (3000, 3000), async || {
-        (count(&pool, "receipts").await, count(&pool, "conflicts").await)
+        (
+            count(&pool, "receipts").await,
+            count(&pool, "conflicts").await,
+        )
     })
     .await;
-    assert_eq!(count(&pool, &format!("receipts where delivery = '{old}'")).await, 0);
-    assert_eq!(count(&pool, &format!("conflicts where delivery = '{old}'")).await, 0);
+    assert_eq!(
+        count(&pool, &format!("receipts where delivery = '{old}'")).await,
+        0
+    );
+    assert_eq!(
+        count(&pool, &format!("conflicts where delivery = '{old}'")).await,
+        0
+    );
     gateway.shutdown().await;
 }
 
@@ -200,18 +285,37 @@ async fn a_lane_that_lost_count_of_its_jobs_is_found_told_of_and_runs_again() {
     let (handler, mut calls) = ordered();
     let gateway = start(&database, "", vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
-    assert_eq!(Signed::stripe_event("evt_1", "a.b", "in_1").send(to).await.status, 202);
-    calls.next().await.end(HandlerError::because("later").retry_after(Duration::from_secs(30)));
-    eventually("it waits", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
+    assert_eq!(
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(to)
+            .await
+            .status,
+        202
+    );
+    calls
+        .next()
+        .await
+        .end(HandlerError::because("later").retry_after(Duration::from_secs(30)));
+    eventually("it waits", 1, async || {
+        count(&pool, "jobs where state = 'waiting'").await
+    })
+    .await;
     gateway.shutdown().await;
     let_time_pass(&pool).await;
-    execute(&pool, "update hookgate.lanes set pending = 0, state = 'idle'").await;
+    execute(
+        &pool,
+        "update hookgate.lanes set pending = 0, state = 'idle'",
+    )
+    .await;
 
     let (handler, mut calls) = ordered();
     let gateway = start(&database, "", vec![handler]).await;
     calls.next().await.succeed();
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
-    assert_eq!(number(&pool, "select sum(pending) from hookgate.lanes").await, 0);
+    assert_eq!(
+        number(&pool, "select sum(pending) from hookgate.lanes").await,
+        0
+    );
     eventually("the repair is counted", true, async || repaired() > before).await;
     gateway.shutdown().await;
 }
@@ -224,16 +328,30 @@ async fn days_are_made_three_ahead_while_somebody_records() {
     let pool = database.pool().await;
     let last = chrono::Utc::now().date_naive() + chrono::Days::new(3);
     let classes = ["short", "standard", "long"];
-    for (parent, class) in PARENTS.iter().flat_map(|parent| classes.map(|class| (parent, class))) {
-        execute(&pool, &format!("drop table if exists hookgate.{}", table(parent, class, last))).await;
+    for (parent, class) in PARENTS
+        .iter()
+        .flat_map(|parent| classes.map(|class| (parent, class)))
+    {
+        execute(
+            &pool,
+            &format!(
+                "drop table if exists hookgate.{}",
+                table(parent, class, last)
+            ),
+        )
+        .await;
     }
     // Take the same table locks as an open transaction that is storing webhooks.
     let mut recorder = pool.begin().await.unwrap();
-    let held = "lock table hookgate.deliveries, hookgate.copies, hookgate.attempts in row exclusive mode";
+    let held =
+        "lock table hookgate.deliveries, hookgate.copies, hookgate.attempts in row exclusive mode";
     recorder.execute(held).await.unwrap();
     let gateway = maintained(&database).await;
     for class in classes {
-        eventually("the third day ahead is there", 3, async || tables(&pool, class, last).await).await;
+        eventually("the third day ahead is there", 3, async || {
+            tables(&pool, class, last).await
+        })
+        .await;
     }
     recorder.rollback().await.unwrap();
     gateway.shutdown().await;
@@ -251,10 +369,16 @@ async fn two_gateways_that_drop_the_same_days_keep_what_is_wanted_and_no_more() 
     }
     let (first, second) = tokio::join!(maintained(&database), maintained(&database));
     for n in 2..=6 {
-        eventually("it is gone", 0, async || tables(&pool, "short", day(n)).await).await;
+        eventually("it is gone", 0, async || {
+            tables(&pool, "short", day(n)).await
+        })
+        .await;
     }
     assert_eq!(tables(&pool, "short", day(1)).await, 3);
-    assert_eq!(count(&pool, &format!("deliveries where id = '{kept}'")).await, 1);
+    assert_eq!(
+        count(&pool, &format!("deliveries where id = '{kept}'")).await,
+        1
+    );
     first.shutdown().await;
     second.shutdown().await;
 }

@@ -12,7 +12,9 @@ use crate::support::gateway::{SHORT_LEASE, Signed, client, config, start, start_
 use crate::support::operator::get;
 use crate::support::postgres::{TestDatabase, database, fresh_folder};
 use crate::support::skipped::skipped;
-use crate::support::work::{attempts, deaths, execute, job, let_time_pass, number, tried, unfinished};
+use crate::support::work::{
+    attempts, deaths, execute, job, let_time_pass, number, tried, unfinished,
+};
 
 const AGENT: &str = r#"
 [[pull]]
@@ -40,11 +42,17 @@ async fn start_short(database: &TestDatabase) -> Running {
 /// Simulates that this many seconds of each lease have passed.
 async fn age_leases(pool: &sqlx::PgPool, seconds: u32) {
     let earlier = format!("leased_until = leased_until - interval '{seconds} seconds'");
-    execute(pool, &format!("update hookgate.workers set {earlier} where leased_until is not null")).await;
+    execute(
+        pool,
+        &format!("update hookgate.workers set {earlier} where leased_until is not null"),
+    )
+    .await;
 }
 
 async fn deliver(gateway: &Running, id: &str, object: &str) {
-    let sent = Signed::stripe_event(id, "invoice.paid", object).send(gateway.ingest_addr().unwrap()).await;
+    let sent = Signed::stripe_event(id, "invoice.paid", object)
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(sent.outcome(), "accepted");
 }
 
@@ -53,24 +61,47 @@ async fn ask(gateway: &Running, what: &str, body: Value) -> (u16, Value) {
     ask_as("", gateway, what, body, 0).await
 }
 
-async fn ask_as(token: &str, gateway: &Running, what: &str, body: Value, wait: u64) -> (u16, Value) {
+async fn ask_as(
+    token: &str,
+    gateway: &Running,
+    what: &str,
+    body: Value,
+    wait: u64,
+) -> (u16, Value) {
     let to = format!("http://{}/api/v1/{what}", gateway.operator_addr().unwrap());
-    let request = client().post(to).header("prefer", format!("wait={wait}")).json(&body);
-    let request = if token.is_empty() { request } else { request.bearer_auth(token) };
+    let request = client()
+        .post(to)
+        .header("prefer", format!("wait={wait}"))
+        .json(&body);
+    let request = if token.is_empty() {
+        request
+    } else {
+        request.bearer_auth(token)
+    };
     let answer = request.send().await.expect("an answer");
     (answer.status().as_u16(), answer.json().await.expect("JSON"))
 }
 
 async fn claim(gateway: &Running, id: &str, max: u32) -> Vec<Value> {
-    let (status, answer) = ask(gateway, "pull/agent/claim", json!({ "claim": id, "max": max })).await;
+    let (status, answer) = ask(
+        gateway,
+        "pull/agent/claim",
+        json!({ "claim": id, "max": max }),
+    )
+    .await;
     assert_eq!(status, 200, "{answer}");
-    assert_eq!(answer["until"].is_null(), answer["jobs"] == json!([]), "{answer}");
+    assert_eq!(
+        answer["until"].is_null(),
+        answer["jobs"] == json!([]),
+        "{answer}"
+    );
     answer["jobs"].as_array().expect("jobs").clone()
 }
 
 /// Claims a job, waiting up to 20 seconds for one to become available.
 async fn next(gateway: &Running, id: &str) -> Value {
-    let (status, answer) = ask_as("", gateway, "pull/agent/claim", json!({ "claim": id }), 20).await;
+    let (status, answer) =
+        ask_as("", gateway, "pull/agent/claim", json!({ "claim": id }), 20).await;
     assert_eq!(status, 200, "{answer}");
     answer["jobs"][0].clone()
 }
@@ -78,13 +109,18 @@ async fn next(gateway: &Running, id: &str) -> Value {
 /// Reports a job's result to the endpoint `what`, such as `ack` or `nack`. Returns the HTTP status.
 async fn report(gateway: &Running, what: &str, claim: &str, job: &Value, more: Value) -> u16 {
     let mut body = json!({ "claim": claim, "job": job["job"] });
-    body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    body.as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
     ask(gateway, &format!("pull/agent/{what}"), body).await.0
 }
 
 fn about(job: &Value) -> String {
     let event: Value = serde_json::from_str(job["body"].as_str().expect("text")).expect("JSON");
-    event["data"]["object"]["id"].as_str().expect("an object").to_owned()
+    event["data"]["object"]["id"]
+        .as_str()
+        .expect("an object")
+        .to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,13 +128,20 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, AGENT, Vec::new()).await;
-    assert!(claim(&gateway, "one", 2).await.is_empty(), "an empty claim leaves nothing behind");
+    assert!(
+        claim(&gateway, "one", 2).await.is_empty(),
+        "an empty claim leaves nothing behind"
+    );
     for n in 0..5 {
         deliver(&gateway, &format!("evt_{n}"), &format!("in_{n}")).await;
     }
     let first = claim(&gateway, "one", 2).await;
     assert_eq!(first.len(), 2);
-    assert_eq!(claim(&gateway, "one", 2).await, first, "the same jobs, under the same names");
+    assert_eq!(
+        claim(&gateway, "one", 2).await,
+        first,
+        "the same jobs, under the same names"
+    );
     // A retried claim may arrive while the original is still in flight. Both must return the same jobs.
     let (once, again) = tokio::join!(claim(&gateway, "two", 2), claim(&gateway, "two", 2));
     assert_eq!((once.len(), &once), (2, &again));
@@ -106,16 +149,38 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
     assert_eq!(last.len(), 1);
     let mut objects: Vec<String> = first.iter().chain(&once).chain(&last).map(about).collect();
     objects.sort();
-    assert_eq!(objects, ["in_0", "in_1", "in_2", "in_3", "in_4"], "nobody has another's job");
+    assert_eq!(
+        objects,
+        ["in_0", "in_1", "in_2", "in_3", "in_4"],
+        "nobody has another's job"
+    );
 
     // Repeating an `ack` must succeed, because the worker may have missed the first response.
     for _ in 0..2 {
-        assert_eq!(report(&gateway, "ack", "one", &first[0], json!({})).await, 200);
+        assert_eq!(
+            report(&gateway, "ack", "one", &first[0], json!({})).await,
+            200
+        );
     }
-    assert_eq!(report(&gateway, "nack", "one", &first[0], json!({})).await, 409, "it is done");
-    assert_eq!(report(&gateway, "ack", "two", &first[1], json!({})).await, 409, "another claim");
-    assert_eq!(claim(&gateway, "one", 2).await, first[1..], "what is left of it");
-    assert_eq!(report(&gateway, "ack", "one", &first[1], json!({})).await, 200);
+    assert_eq!(
+        report(&gateway, "nack", "one", &first[0], json!({})).await,
+        409,
+        "it is done"
+    );
+    assert_eq!(
+        report(&gateway, "ack", "two", &first[1], json!({})).await,
+        409,
+        "another claim"
+    );
+    assert_eq!(
+        claim(&gateway, "one", 2).await,
+        first[1..],
+        "what is left of it"
+    );
+    assert_eq!(
+        report(&gateway, "ack", "one", &first[1], json!({})).await,
+        200
+    );
     let (status, answer) = ask(&gateway, "pull/agent/claim", json!({ "claim": "one" })).await;
     assert_eq!(
         (status, answer["type"].as_str()),
@@ -130,7 +195,10 @@ async fn a_claim_is_repeated_after_a_lost_answer() {
     for (id, job) in [("two", &once[0]), ("two", &once[1]), ("three", &last[0])] {
         assert_eq!(report(&gateway, "ack", id, job, json!({})).await, 200);
     }
-    assert_eq!((unfinished(&pool).await, attempts(&pool).await.len()), (0, 5));
+    assert_eq!(
+        (unfinished(&pool).await, attempts(&pool).await.len()),
+        (0, 5)
+    );
     gateway.shutdown().await;
 }
 
@@ -155,7 +223,10 @@ async fn a_job_that_cannot_be_read_keeps_no_other_from_its_worker() {
         assert_eq!(report(&gateway, "ack", "one", job, json!({})).await, 200);
     }
     let waiting = job(&pool).await;
-    assert_eq!((&*waiting.state, waiting.attempt, waiting.rescues), ("ready", 0, 0));
+    assert_eq!(
+        (&*waiting.state, waiting.attempt, waiting.rescues),
+        ("ready", 0, 0)
+    );
     assert!(claim(&gateway, "two", 9).await.is_empty());
     gateway.shutdown().await;
 }
@@ -170,20 +241,43 @@ async fn a_lease_is_outlived() {
     // A worker that asks for more time keeps its job.
     for _ in 0..4 {
         age_leases(&pool, 10).await;
-        assert_eq!(ask(&gateway, "pull/agent/extend", json!({ "claim": "slow" })).await.0, 200);
+        assert_eq!(
+            ask(&gateway, "pull/agent/extend", json!({ "claim": "slow" }))
+                .await
+                .0,
+            200
+        );
     }
     assert!(claim(&gateway, "other", 1).await.is_empty());
     age_leases(&pool, 20).await;
     let quick = next(&gateway, "quick").await;
-    assert_eq!((quick["attempt"].as_i64(), &quick["idempotency_key"]), (Some(2), &slow["idempotency_key"]));
+    assert_eq!(
+        (quick["attempt"].as_i64(), &quick["idempotency_key"]),
+        (Some(2), &slow["idempotency_key"])
+    );
     let before = job(&pool).await;
     for what in ["ack", "nack"] {
-        assert_eq!(report(&gateway, what, "slow", &slow, json!({})).await, 409, "{what}");
+        assert_eq!(
+            report(&gateway, what, "slow", &slow, json!({})).await,
+            409,
+            "{what}"
+        );
     }
-    assert_eq!(ask(&gateway, "pull/agent/extend", json!({ "claim": "slow" })).await.0, 409);
+    assert_eq!(
+        ask(&gateway, "pull/agent/extend", json!({ "claim": "slow" }))
+            .await
+            .0,
+        409
+    );
     let after = job(&pool).await;
-    assert_eq!((&*after.state, after.attempt, after.rescues), ("running", before.attempt, 1));
-    assert_eq!(report(&gateway, "ack", "quick", &quick, json!({})).await, 200);
+    assert_eq!(
+        (&*after.state, after.attempt, after.rescues),
+        ("running", before.attempt, 1)
+    );
+    assert_eq!(
+        report(&gateway, "ack", "quick", &quick, json!({})).await,
+        200
+    );
     assert_eq!(attempts(&pool).await, tried(&["lost", "ok"]));
     gateway.shutdown().await;
 }
@@ -196,7 +290,11 @@ async fn a_worker_keeps_its_job_if_the_lease_ended_while_no_gateway_ran() {
     deliver(&gateway, "evt_1", "in_1").await;
     let job = next(&gateway, "one").await;
     gateway.shutdown().await;
-    execute(&pool, "update hookgate.workers set leased_until = now() - interval '1 minute'").await;
+    execute(
+        &pool,
+        "update hookgate.workers set leased_until = now() - interval '1 minute'",
+    )
+    .await;
     let gateway = start(&database, AGENT, Vec::new()).await;
     // Start a second gateway, because startup triggers a check for dead workers. The worker's lease expired while no
     // gateway was running to accept its result. So the check must not take the job from the worker yet.
@@ -211,27 +309,49 @@ async fn a_worker_keeps_its_job_if_the_lease_ended_while_no_gateway_ran() {
 async fn pulled_jobs_keep_their_order_and_are_retried() {
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, &format!("{AGENT}order = \"lane\"\nbreaker = true\n"), Vec::new()).await;
+    let gateway = start(
+        &database,
+        &format!("{AGENT}order = \"lane\"\nbreaker = true\n"),
+        Vec::new(),
+    )
+    .await;
     for (id, object) in [("evt_1", "in_1"), ("evt_2", "in_1"), ("evt_3", "in_2")] {
         deliver(&gateway, id, object).await;
     }
     let heads = claim(&gateway, "heads", 10).await;
     assert_eq!(heads.len(), 2, "one of each key");
-    let (first, other) = if about(&heads[0]) == "in_1" { (&heads[0], &heads[1]) } else { (&heads[1], &heads[0]) };
+    let (first, other) = if about(&heads[0]) == "in_1" {
+        (&heads[0], &heads[1])
+    } else {
+        (&heads[1], &heads[0])
+    };
     assert_eq!(first["event_id"], "evt_1");
     assert_eq!(
-        report(&gateway, "nack", "heads", other, json!({ "permanent": true, "reason": "no such order" })).await,
+        report(
+            &gateway,
+            "nack",
+            "heads",
+            other,
+            json!({ "permanent": true, "reason": "no such order" })
+        )
+        .await,
         200
     );
     assert_eq!(deaths(&pool).await, ["permanent"]);
     let more = json!({ "delay": "10m", "reason": "come back later" });
     assert_eq!(report(&gateway, "nack", "heads", first, more).await, 200);
     assert_eq!(job_states(&pool).await, ["waiting", "ready"]);
-    assert!(claim(&gateway, "none", 10).await.is_empty(), "the second waits for the first");
+    assert!(
+        claim(&gateway, "none", 10).await.is_empty(),
+        "the second waits for the first"
+    );
     let_time_pass(&pool).await;
     for (id, attempt) in [("evt_1", 2), ("evt_2", 1)] {
         let job = next(&gateway, id).await;
-        assert_eq!((job["event_id"].as_str(), job["attempt"].as_i64()), (Some(id), Some(attempt)));
+        assert_eq!(
+            (job["event_id"].as_str(), job["attempt"].as_i64()),
+            (Some(id), Some(attempt))
+        );
         assert_eq!(report(&gateway, "ack", id, &job, json!({})).await, 200);
     }
     assert_eq!(unfinished(&pool).await, 0);
@@ -239,7 +359,11 @@ async fn pulled_jobs_keep_their_order_and_are_retried() {
 }
 
 async fn job_states(pool: &sqlx::PgPool) -> Vec<String> {
-    crate::support::work::jobs(pool).await.into_iter().map(|job| job.state).collect()
+    crate::support::work::jobs(pool)
+        .await
+        .into_iter()
+        .map(|job| job.state)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -259,7 +383,13 @@ secret = {{ literal = "{WORKER}" }}
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, &tokens, Vec::new()).await;
-    let waiting = ask_as(WORKER, &gateway, "pull/agent/claim", json!({ "claim": "a" }), 20);
+    let waiting = ask_as(
+        WORKER,
+        &gateway,
+        "pull/agent/claim",
+        json!({ "claim": "a" }),
+        20,
+    );
     let (claimed, ()) = tokio::join!(waiting, async {
         // A gateway's heartbeat names a pull handler only once a worker has asked for its jobs.
         let serving = "select count(*) from hookgate.workers where 'agent' = any(handlers)";
@@ -267,15 +397,28 @@ secret = {{ literal = "{WORKER}" }}
         deliver(&gateway, "evt_1", "in_1").await;
     });
     let (status, answer) = claimed;
-    assert_eq!((status, about(&answer["jobs"][0]).as_str()), (200, "in_1"), "a claim waits for its job");
-    let replay = format!("deliveries/{}/replay", answer["jobs"][0]["delivery"].as_str().unwrap());
+    assert_eq!(
+        (status, about(&answer["jobs"][0]).as_str()),
+        (200, "in_1"),
+        "a claim waits for its job"
+    );
+    let replay = format!(
+        "deliveries/{}/replay",
+        answer["jobs"][0]["delivery"].as_str().unwrap()
+    );
     for (token, what, status) in [
         (READER, "pull/agent/claim", 403),
         (WORKER, replay.as_str(), 403),
         (WORKER, "jobs/cancel", 403),
         (WORKER, "pull/nobody/claim", 404),
     ] {
-        assert_eq!(ask_as(token, &gateway, what, json!({ "claim": "b" }), 0).await.0, status, "{what}");
+        assert_eq!(
+            ask_as(token, &gateway, what, json!({ "claim": "b" }), 0)
+                .await
+                .0,
+            status,
+            "{what}"
+        );
     }
     gateway.shutdown().await;
 }
@@ -284,7 +427,12 @@ secret = {{ literal = "{WORKER}" }}
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn the_example_worker_is_killed_and_another_one_does_its_job() {
-    if Command::new("python3").arg("--version").output().await.is_err() {
+    if Command::new("python3")
+        .arg("--version")
+        .output()
+        .await
+        .is_err()
+    {
         return skipped("python3 is not installed");
     }
     let database = database().await;
@@ -295,23 +443,52 @@ async fn the_example_worker_is_killed_and_another_one_does_its_job() {
     let worker = |command: &str| {
         let program = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/consumers/worker.py");
         let mut worker = Command::new("python3");
-        worker.args(["-B", program, "agent", "sh", "-c", command]).current_dir(&folder).kill_on_drop(true);
-        worker.env("HOOKGATE_URL", &url).env("HOOKGATE_TOKEN", "none is needed").spawn().expect("start the worker")
+        worker
+            .args(["-B", program, "agent", "sh", "-c", command])
+            .current_dir(&folder)
+            .kill_on_drop(true);
+        worker
+            .env("HOOKGATE_URL", &url)
+            .env("HOOKGATE_TOKEN", "none is needed")
+            .spawn()
+            .expect("start the worker")
     };
-    let lines = async |file: &str| std::fs::read_to_string(folder.join(file)).unwrap_or_default().lines().count();
+    let lines = async |file: &str| {
+        std::fs::read_to_string(folder.join(file))
+            .unwrap_or_default()
+            .lines()
+            .count()
+    };
     // This command keeps running until its worker process exits.
-    let mut first = worker("echo $IDEMPOTENCY_KEY >> begun; while kill -0 $PPID 2>/dev/null; do sleep 0.1; done");
+    let mut first = worker(
+        "echo $IDEMPOTENCY_KEY >> begun; while kill -0 $PPID 2>/dev/null; do sleep 0.1; done",
+    );
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it has begun", 1, async || lines("begun").await).await;
     first.kill().await.expect("kill it");
     age_leases(&pool, 20).await;
     let mut second = worker("cat > event; echo $IDEMPOTENCY_KEY >> done");
-    eventually("the next worker does it", tried(&["lost", "ok"]), async || attempts(&pool).await).await;
+    eventually(
+        "the next worker does it",
+        tried(&["lost", "ok"]),
+        async || attempts(&pool).await,
+    )
+    .await;
     let read = |file: &str| std::fs::read(folder.join(file)).unwrap();
-    assert_eq!((read("done").len(), read("done")), (37, read("begun")), "both commands got the same key");
+    assert_eq!(
+        (read("done").len(), read("done")),
+        (37, read("begun")),
+        "both commands got the same key"
+    );
     assert!(read("event").starts_with(b"{"));
     let binary = b"\xff\x00 is not UTF-8";
-    assert_eq!(Signed::stripe(binary).send(gateway.ingest_addr().unwrap()).await.outcome(), "accepted");
+    assert_eq!(
+        Signed::stripe(binary)
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .outcome(),
+        "accepted"
+    );
     eventually("it goes on", 2, async || lines("done").await).await;
     assert_eq!(read("event"), binary);
     eventually("all is done", 0, async || unfinished(&pool).await).await;
@@ -332,7 +509,10 @@ secrets = [{{ name = "planner", literal = "{READER}" }}]
     );
     let gateway = start(&database().await, &commands, Vec::new()).await;
     let asking = client()
-        .post(format!("http://{}/in/tasks/summarise", gateway.ingest_addr().unwrap()))
+        .post(format!(
+            "http://{}/in/tasks/summarise",
+            gateway.ingest_addr().unwrap()
+        ))
         .bearer_auth(READER)
         .header("idempotency-key", "task-7")
         .header("prefer", "wait=15")
@@ -340,7 +520,17 @@ secrets = [{{ name = "planner", literal = "{READER}" }}]
     let (asked, ()) = tokio::join!(asking.send(), async {
         let job = next(&gateway, "a").await;
         assert_eq!(job["body"], r#"{"text":"long"}"#);
-        assert_eq!(report(&gateway, "ack", "a", &job, json!({ "result": { "summary": "short" } })).await, 200);
+        assert_eq!(
+            report(
+                &gateway,
+                "ack",
+                "a",
+                &job,
+                json!({ "result": { "summary": "short" } })
+            )
+            .await,
+            200
+        );
     });
     let answer: Value = asked.expect("an answer").json().await.expect("JSON");
     assert_eq!(
@@ -359,7 +549,11 @@ async fn jobs_that_are_one_crash_away_from_poison_do_not_share_a_lease() {
     for id in ["1", "2", "3"] {
         deliver(&gateway, id, id).await;
     }
-    execute(&database.pool().await, "update hookgate.jobs set rescues = 2").await;
+    execute(
+        &database.pool().await,
+        "update hookgate.jobs set rescues = 2",
+    )
+    .await;
     for id in ["1", "2", "3"] {
         assert_eq!(claim(&gateway, id, 3).await.len(), 1);
     }
@@ -378,12 +572,29 @@ async fn a_worker_reports_the_details_of_a_failure_and_an_unhandled_event() {
     assert_eq!(report(&gateway, "nack", "one", &first, failure).await, 200);
 
     let second = next(&gateway, "two").await;
-    assert_eq!(report(&gateway, "ack", "two", &second, json!({"unhandled": true, "result": 1})).await, 400);
+    assert_eq!(
+        report(
+            &gateway,
+            "ack",
+            "two",
+            &second,
+            json!({"unhandled": true, "result": 1})
+        )
+        .await,
+        400
+    );
     for _ in 0..2 {
-        assert_eq!(report(&gateway, "ack", "two", &second, json!({"unhandled": true})).await, 200);
+        assert_eq!(
+            report(&gateway, "ack", "two", &second, json!({"unhandled": true})).await,
+            200
+        );
     }
 
-    let delivery = get(&gateway, &format!("deliveries/{}", first["delivery"].as_str().unwrap())).await;
+    let delivery = get(
+        &gateway,
+        &format!("deliveries/{}", first["delivery"].as_str().unwrap()),
+    )
+    .await;
     assert_eq!(delivery["state"], "unhandled");
     assert_eq!(delivery["attempts"][1]["error"], "KeyError: 'id'");
     assert_eq!(delivery["attempts"][1]["output"], "Failed step: mail");

@@ -7,12 +7,22 @@ use serde_json::{Value, json};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, start};
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, deaths, jobs, let_time_pass, number, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, deaths, jobs, let_time_pass, number, tried, unfinished,
+};
 
 /// Requests a replay. Returns the result without the handlers that were skipped.
 async fn replay(gateway: &Running, delivery: &str, asked: Value) -> Value {
-    let url = format!("http://{}/api/v1/deliveries/{delivery}/replay", gateway.operator_addr().unwrap());
-    let response = client().post(url).json(&asked).send().await.expect("an answer");
+    let url = format!(
+        "http://{}/api/v1/deliveries/{delivery}/replay",
+        gateway.operator_addr().unwrap()
+    );
+    let response = client()
+        .post(url)
+        .json(&asked)
+        .send()
+        .await
+        .expect("an answer");
     let status = response.status();
     let text = response.text().await.expect("a body");
     assert!(status.is_success(), "{status} {text}");
@@ -20,7 +30,9 @@ async fn replay(gateway: &Running, delivery: &str, asked: Value) -> Value {
 }
 
 async fn deliver(gateway: &Running, id: &str, key: &str) -> String {
-    let answer = Signed::stripe_event(id, "a.b", key).send(gateway.ingest_addr().unwrap()).await;
+    let answer = Signed::stripe_event(id, "a.b", key)
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 202, "{}", answer.text);
     answer.id().to_owned()
 }
@@ -36,7 +48,10 @@ async fn by_default_only_what_is_not_done_runs() {
         let gateway = start(&database, "", vec![done, dead, waiting]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
         done_calls.next().await.succeed();
-        dead_calls.next().await.end(HandlerError::because("hopeless").permanent());
+        dead_calls
+            .next()
+            .await
+            .end(HandlerError::because("hopeless").permanent());
         let later = HandlerError::because("later").retry_after(std::time::Duration::from_secs(600));
         waiting_calls.next().await.end(later);
         eventually("one waits", true, async || {
@@ -49,9 +64,16 @@ async fn by_default_only_what_is_not_done_runs() {
         assert_eq!(answer["redriven"], json!(["dead"]), "{answer}");
         assert_eq!(answer["hastened"], json!(["waiting"]), "{answer}");
         assert_eq!(answer["queued"], json!([]), "{answer}");
-        assert_eq!(answer["skipped"], json!([{"handler": "done", "why": "done"}]), "{answer}");
+        assert_eq!(
+            answer["skipped"],
+            json!([{"handler": "done", "why": "done"}]),
+            "{answer}"
+        );
         let (revived, hastened) = (dead_calls.next().await, waiting_calls.next().await);
-        assert_eq!((revived.attempt, revived.replay, hastened.attempt), (2, false, 2));
+        assert_eq!(
+            (revived.attempt, revived.replay, hastened.attempt),
+            (2, false, 2)
+        );
         revived.succeed();
         hastened.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
@@ -61,7 +83,8 @@ async fn by_default_only_what_is_not_done_runs() {
 }
 
 #[tokio::test]
-async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream_key_at_its_place() {
+async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream_key_at_its_place()
+{
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("again").order(order));
@@ -80,18 +103,36 @@ async fn by_force_a_finished_job_runs_again_as_a_replay_with_the_same_downstream
         let answer = replay(&gateway, &delivery, twice_named).await;
         assert_eq!(answer["queued"], json!(["again"]), "{answer}");
         let again = calls.next().await;
-        assert_eq!((again.replay, again.attempt, &again.key, again.sequence), (true, 1, &key, place));
+        assert_eq!(
+            (again.replay, again.attempt, &again.key, again.sequence),
+            (true, 1, &key, place)
+        );
         assert_eq!(again.delivery.to_string(), delivery);
         again.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         let run = answer["run"].as_i64().expect("a number");
-        assert_eq!(number(&pool, &format!("select count(*) from hookgate.attempts where run = {run}")).await, 1);
+        assert_eq!(
+            number(
+                &pool,
+                &format!("select count(*) from hookgate.attempts where run = {run}")
+            )
+            .await,
+            1
+        );
         // The record of the first run has not changed.
-        assert_eq!(number(&pool, "select count(*) from hookgate.attempts where run = 0 and outcome = 'ok'").await, 2);
+        assert_eq!(
+            number(
+                &pool,
+                "select count(*) from hookgate.attempts where run = 0 and outcome = 'ok'"
+            )
+            .await,
+            2
+        );
         let marked = "select count(*) from hookgate.attempts where run > 0 and out_of_order";
         assert_eq!(number(&pool, marked).await, i64::from(order == Order::Lane));
-        let audited =
-            format!("select count(*) from hookgate.audit where action = 'delivery.replay' and object = '{delivery}'");
+        let audited = format!(
+            "select count(*) from hookgate.audit where action = 'delivery.replay' and object = '{delivery}'"
+        );
         assert_eq!(number(&pool, &audited).await, 1);
         gateway.shutdown().await;
     }
@@ -104,25 +145,45 @@ async fn two_clicks_make_one() {
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("twice").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
-        calls.next().await.end(HandlerError::because("hopeless").permanent());
-        eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
+        calls
+            .next()
+            .await
+            .end(HandlerError::because("hopeless").permanent());
+        eventually("a dead job", vec!["permanent".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
 
         let clicks = || replay(&gateway, &delivery, json!({"force": true}));
         let (a, b, c) = tokio::join!(clicks(), clicks(), clicks());
-        let did =
-            |what: &str| [&a, &b, &c].iter().filter(|answer| !answer[what].as_array().unwrap().is_empty()).count();
+        let did = |what: &str| {
+            [&a, &b, &c]
+                .iter()
+                .filter(|answer| !answer[what].as_array().unwrap().is_empty())
+                .count()
+        };
         assert_eq!((did("redriven"), did("queued")), (1, 0), "{a} {b} {c}");
         let call = calls.next().await;
         // Another replay request while the job is running must queue nothing.
         let click = replay(&gateway, &delivery, json!({"force": true})).await;
-        assert_eq!((&click["queued"], &click["redriven"]), (&json!([]), &json!([])), "{click}");
+        assert_eq!(
+            (&click["queued"], &click["redriven"]),
+            (&json!([]), &json!([])),
+            "{click}"
+        );
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["permanent", "ok"]), false));
+        assert_eq!(
+            (attempts(&pool).await, calls.has_more()),
+            (tried(&["permanent", "ok"]), false)
+        );
 
         // Concurrent replay requests for a finished job must queue only one run.
         let (a, b, c) = tokio::join!(clicks(), clicks(), clicks());
-        let queued = [&a, &b, &c].iter().filter(|answer| answer["queued"] == json!(["twice"])).count();
+        let queued = [&a, &b, &c]
+            .iter()
+            .filter(|answer| answer["queued"] == json!(["twice"]))
+            .count();
         assert_eq!(queued, 1, "{a} {b} {c}");
         calls.next().await.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
@@ -142,7 +203,11 @@ async fn a_handler_that_was_added_later_is_back_filled_by_replay_once() {
         let gateway = start(&database, "", vec![handler]).await;
         assert_eq!(unfinished(&pool).await, 0);
         let answer = replay(&gateway, &delivery, json!({"handlers": ["late"]})).await;
-        assert_eq!((&answer["queued"], &answer["run"]), (&json!(["late"]), &Value::Null), "{answer}");
+        assert_eq!(
+            (&answer["queued"], &answer["run"]),
+            (&json!(["late"]), &Value::Null),
+            "{answer}"
+        );
         let call = calls.next().await;
         assert_eq!((call.replay, call.attempt), (false, 1));
         call.succeed();
@@ -163,7 +228,8 @@ async fn a_replay_for_one_handler_leaves_the_others_waiting() {
         let gateway = start(&database, "", vec![asked, other]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
         for calls in [&mut asked_calls, &mut other_calls] {
-            let later = HandlerError::because("later").retry_after(std::time::Duration::from_secs(600));
+            let later =
+                HandlerError::because("later").retry_after(std::time::Duration::from_secs(600));
             calls.next().await.end(later);
         }
         let waiting = "select count(*) from hookgate.jobs where state = 'waiting'";
@@ -187,7 +253,9 @@ async fn a_conflict_runs_when_an_operator_releases_it() {
     let gateway = start(&database, "", vec![handler]).await;
     deliver(&gateway, "evt_1", "in_1").await;
     calls.next().await.succeed();
-    let other_body = Signed::stripe_event("evt_1", "a.b", "in_2").send(gateway.ingest_addr().unwrap()).await;
+    let other_body = Signed::stripe_event("evt_1", "a.b", "in_2")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!((other_body.status, other_body.outcome()), (202, "conflict"));
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     let answer = replay(&gateway, other_body.id(), json!({})).await;
@@ -206,14 +274,24 @@ async fn a_replay_by_hand_uses_up_no_automatic_retry() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let hour = std::time::Duration::from_secs(3600);
-        let tries = on("stripe", &["*"]).name("tries").order(order).retry(&[hour, hour]);
-        let (handler, mut calls) = puppet(if order == Order::Lane { tries.block_for(9 * hour) } else { tries });
+        let tries = on("stripe", &["*"])
+            .name("tries")
+            .order(order)
+            .retry(&[hour, hour]);
+        let (handler, mut calls) = puppet(if order == Order::Lane {
+            tries.block_for(9 * hour)
+        } else {
+            tries
+        });
         let gateway = start(&database, "", vec![handler]).await;
         let delivery = deliver(&gateway, "evt_1", "in_1").await;
         calls.next().await.end(HandlerError::because("down"));
         for attempt in 2..7 {
             eventually("it waits", true, async || {
-                jobs(&pool).await.iter().any(|job| job.state == "waiting" && job.due_in > 3000.0)
+                jobs(&pool)
+                    .await
+                    .iter()
+                    .any(|job| job.state == "waiting" && job.due_in > 3000.0)
             })
             .await;
             assert_eq!(jobs(&pool).await[0].failures, 1, "attempt {attempt}");
@@ -226,7 +304,10 @@ async fn a_replay_by_hand_uses_up_no_automatic_retry() {
         }
         // The replays must not have used up the job's two automatic retries.
         for _ in 0..2 {
-            eventually("it waits", true, async || jobs(&pool).await.iter().any(|job| job.due_in > 3000.0)).await;
+            eventually("it waits", true, async || {
+                jobs(&pool).await.iter().any(|job| job.due_in > 3000.0)
+            })
+            .await;
             assert_eq!(deaths(&pool).await, Vec::<String>::new());
             let_time_pass(&pool).await;
             calls.next().await.end(HandlerError::because("still down"));

@@ -24,17 +24,28 @@ use crate::support::work::{database_with_effects, execute, let_time_pass, number
 async fn book(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     static IS_UP: AtomicBool = AtomicBool::new(false);
     let call = || async {
-        if IS_UP.swap(true, Ordering::SeqCst) { Ok(()) } else { Err(std::io::Error::other("the ledger is down")) }
+        if IS_UP.swap(true, Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err(std::io::Error::other("the ledger is down"))
+        }
     };
     cx.dependency("ledger").call(call).await
 }
 
 /// Waits until the named circuit breaker opens, ends its cooldown, and waits until it closes.
 async fn opens_and_closes(pool: &PgPool, name: &str) {
-    let is =
-        |state: &str| format!("select count(*) from hookgate.breakers where name like '{name}' and state = '{state}'");
+    let is = |state: &str| {
+        format!(
+            "select count(*) from hookgate.breakers where name like '{name}' and state = '{state}'"
+        )
+    };
     eventually("it opens", 1, async || number(pool, &is("open")).await).await;
-    execute(pool, "update hookgate.breakers set open_until = now() where state <> 'closed'").await;
+    execute(
+        pool,
+        "update hookgate.breakers set open_until = now() where state <> 'closed'",
+    )
+    .await;
     eventually("it closes", 1, async || {
         // Make the job due on every check. Until the worker notices that the cooldown has ended, it postpones the job
         // again.
@@ -48,7 +59,9 @@ async fn opens_and_closes(pool: &PgPool, name: &str) {
 #[ignore = "system: needs PgBouncer"]
 async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_without_it() {
     let (database, pool) = database_with_effects().await;
-    let Some(through) = before(&database) else { return };
+    let Some(through) = before(&database) else {
+        return;
+    };
     let mut destination = Destination::answering(&[500]).await;
     let settings = format!(
         "breaker = {{ failures = 1, within = '1h', open_for = '1h', longest = '10h' }}\n\
@@ -57,17 +70,32 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
         destination.url()
     );
     let second = Duration::from_secs(1);
-    let booking = on("stripe", &["book"]).name("booking").backoff(Duration::ZERO, 1, Duration::ZERO).run(book);
-    let (rated, mut rated_calls) = puppet(on("github", &["*"]).name("rated").rate(4, second).burst(1));
-    let (newest, mut newest_calls) = puppet(on("stripe", &["changed"]).name("newest").order(Order::Latest));
+    let booking = on("stripe", &["book"])
+        .name("booking")
+        .backoff(Duration::ZERO, 1, Duration::ZERO)
+        .run(book);
+    let (rated, mut rated_calls) =
+        puppet(on("github", &["*"]).name("rated").rate(4, second).burst(1));
+    let (newest, mut newest_calls) = puppet(
+        on("stripe", &["changed"])
+            .name("newest")
+            .order(Order::Latest),
+    );
     let (answering, mut questions) = puppet(on("asks", &["*"]).name("answering").respond());
-    let gateway = start_with(pooled(&through, &settings), vec![booking, rated, newest, answering]).await;
+    let gateway = start_with(
+        pooled(&through, &settings),
+        vec![booking, rated, newest, answering],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
 
     Signed::standard("msg_1", "{}").send(to).await;
     let first = destination.next().await;
     opens_and_closes(&pool, "http%").await;
-    assert_eq!(destination.next().await.header("idempotency-key"), first.header("idempotency-key"));
+    assert_eq!(
+        destination.next().await.header("idempotency-key"),
+        first.header("idempotency-key")
+    );
 
     Signed::stripe_event("evt_1", "book", "in_1").send(to).await;
     opens_and_closes(&pool, "ledger").await;
@@ -82,12 +110,19 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
     let apart = "select (extract(epoch from max(started_at) - min(started_at)) * 1000)::bigint from hookgate.attempts a
                    join hookgate.subscriptions u on u.id = a.subscription join hookgate.sources s on s.id = u.source
                   where s.name = 'github'";
-    assert!(number(&pool, apart).await >= 200, "two within a quarter of a second");
+    assert!(
+        number(&pool, apart).await >= 200,
+        "two within a quarter of a second"
+    );
 
     let change = async |version: i64| {
         let body = json!({"id": format!("evt_v{version}"), "type": "changed", "created": version,
                           "data": {"object": {"id": "in_1"}}});
-        Signed::stripe(body.to_string()).send(to).await.id().to_owned()
+        Signed::stripe(body.to_string())
+            .send(to)
+            .await
+            .id()
+            .to_owned()
     };
     change(1).await;
     let running = newest_calls.next().await;
@@ -99,7 +134,12 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
     next.succeed();
     all_done(&pool).await;
 
-    let asked = tokio::spawn(async move { Signed::stripe_event("evt_ask", "ask", "in_1").to("asks").send(to).await });
+    let asked = tokio::spawn(async move {
+        Signed::stripe_event("evt_ask", "ask", "in_1")
+            .to("asks")
+            .send(to)
+            .await
+    });
     let question = questions.next().await;
     question.respond(201, "text/plain", "as you wish");
     question.succeed();
@@ -108,7 +148,12 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
 
     let operate = async |act: &str| {
         let url = format!("http://{}/api/v1/{act}", gateway.operator_addr().unwrap());
-        let done = client().post(url).json(&json!({"handler": "newest"})).send().await.expect("an answer");
+        let done = client()
+            .post(url)
+            .json(&json!({"handler": "newest"}))
+            .send()
+            .await
+            .expect("an answer");
         assert!(done.status().is_success(), "{act}: {}", done.status());
     };
     operate("pause").await;
@@ -127,7 +172,9 @@ async fn forwards_breakers_rates_versions_answers_and_pauses_are_as_they_are_wit
 #[ignore = "system: needs PgBouncer"]
 async fn what_waited_in_the_intake_log_while_it_was_away_is_recorded_in_order() {
     let (database, pool) = database_with_effects().await;
-    let Some(pooler) = before(&database) else { return };
+    let Some(pooler) = before(&database) else {
+        return;
+    };
     let (proxy, through) = Proxy::before(&pooler).await;
     let folder = fresh_folder();
     let (handler, mut runs) = witness(on("stripe", &["*"]).name("all").order(Order::Lane));
@@ -144,7 +191,10 @@ async fn what_waited_in_the_intake_log_while_it_was_away_is_recorded_in_order() 
         assert_eq!(answer.status, 202, "{}", answer.text);
         sent.push((answer.id().to_owned(), answer.outcome() == "spooled"));
     }
-    eventually("all is recorded", 30, async || number(&pool, "select count(*) from hookgate.deliveries").await).await;
+    eventually("all is recorded", 30, async || {
+        number(&pool, "select count(*) from hookgate.deliveries").await
+    })
+    .await;
     all_done(&pool).await;
     ran_as_sent(&mut runs, &[sent]);
     gateway.shutdown().await;

@@ -20,7 +20,11 @@ use crate::support::witness::witness;
 const PROMPTLY: Duration = Duration::from_secs(3);
 
 /// Registers a handler, then starts a gateway without workers. Jobs therefore stay queued, and tests can count them.
-async fn receiving_for(database: &TestDatabase, seen_through: &TestDatabase, order: Order) -> Running {
+async fn receiving_for(
+    database: &TestDatabase,
+    seen_through: &TestDatabase,
+    order: Order,
+) -> Running {
     receiving_with(database, config(seen_through, ""), order).await
 }
 
@@ -28,7 +32,10 @@ async fn receiving_for(database: &TestDatabase, seen_through: &TestDatabase, ord
 /// [`PROMPTLY`]. Any request may then get 503, so tests must retry requests that they need stored.
 async fn impatient(database: &TestDatabase, seen_through: &TestDatabase) -> Running {
     let mut config = config(seen_through, "");
-    assert!(config.recorder.timeout < PROMPTLY, "the default timeout is too long");
+    assert!(
+        config.recorder.timeout < PROMPTLY,
+        "the default timeout is too long"
+    );
     config.recorder.timeout = Duration::from_millis(500);
     receiving_with(database, config, Order::None).await
 }
@@ -41,7 +48,10 @@ async fn receiving_with(database: &TestDatabase, mut config: Config, order: Orde
 }
 
 async fn run(pool: &PgPool, sql: &str) {
-    sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    sqlx::raw_sql(AssertSqlSafe(sql))
+        .execute(pool)
+        .await
+        .unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
 /// Makes Postgres refuse every job with this version. SQLSTATE 22023 means that the row itself is invalid.
@@ -68,7 +78,14 @@ fn event(n: i64) -> Signed {
 
 fn assert_come_again(answer: &Answer) {
     assert_eq!(answer.status, 503, "{}", answer.text);
-    assert!(answer.headers["retry-after"].to_str().expect("text").parse::<u32>().expect("seconds") > 0);
+    assert!(
+        answer.headers["retry-after"]
+            .to_str()
+            .expect("text")
+            .parse::<u32>()
+            .expect("seconds")
+            > 0
+    );
 }
 
 async fn nothing_stays_of_a_delivery_whose_job_fails(order: Order) {
@@ -83,7 +100,11 @@ async fn nothing_stays_of_a_delivery_whose_job_fails(order: Order) {
     assert_eq!(every_count(&pool).await, before, "all or nothing");
 
     cure(&pool).await;
-    assert_eq!(event(666).send(to).await.outcome(), "accepted", "not a duplicate of what was never stored");
+    assert_eq!(
+        event(666).send(to).await.outcome(),
+        "accepted",
+        "not a duplicate of what was never stored"
+    );
     assert_eq!(recorded(&pool).await, (1, 1, 1));
     gateway.shutdown().await;
 }
@@ -118,26 +139,41 @@ async fn one_poison_row_in_a_batch_does_not_fail_its_neighbours() {
         if n == 17 {
             assert_come_again(&answer);
         } else {
-            assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "event {n}");
+            assert_eq!(
+                (answer.status, answer.outcome()),
+                (202, "accepted"),
+                "event {n}"
+            );
         }
     }
     assert_eq!(recorded(&pool).await, (99, 99, 99));
-    let commits: i64 = sqlx::query_scalar("select count(distinct xmin::text) from hookgate.deliveries")
-        .fetch_one(&pool)
-        .await
-        .unwrap();
-    assert!(commits < 99, "nothing was proved: no two deliveries shared a commit");
+    let commits: i64 =
+        sqlx::query_scalar("select count(distinct xmin::text) from hookgate.deliveries")
+            .fetch_one(&pool)
+            .await
+            .unwrap();
+    assert!(
+        commits < 99,
+        "nothing was proved: no two deliveries shared a commit"
+    );
     gateway.shutdown().await;
 }
 
 async fn send_until_acknowledged(to: SocketAddr, n: i64) {
-    eventually("the event is acknowledged", 202, async || event(n).send(to).await.status).await;
+    eventually("the event is acknowledged", 202, async || {
+        event(n).send(to).await.status
+    })
+    .await;
 }
 
 async fn asked_promptly(to: SocketAddr, n: i64) -> Answer {
     let asked = Instant::now();
     let answer = event(n).send(to).await;
-    assert!(asked.elapsed() < PROMPTLY, "answered after {:?}", asked.elapsed());
+    assert!(
+        asked.elapsed() < PROMPTLY,
+        "answered after {:?}",
+        asked.elapsed()
+    );
     answer
 }
 
@@ -157,7 +193,10 @@ async fn with_postgres_away_it_is_503_in_time_and_when_it_is_back_all_goes_on_by
     assert_eq!(recorded(&pool).await, (1, 1, 1));
 
     proxy.open();
-    eventually("it accepts again", 202, async || event(2).send(to).await.status).await;
+    eventually("it accepts again", 202, async || {
+        event(2).send(to).await.status
+    })
+    .await;
     assert_eq!(recorded(&pool).await, (2, 2, 2));
     gateway.shutdown().await;
 }
@@ -180,7 +219,10 @@ async fn with_postgres_silent_it_is_503_in_time_too() {
     // then a duplicate, so each event is stored only once.
     proxy.open();
     for n in 2..40 {
-        eventually("it accepts again", 202, async || event(n).send(to).await.status).await;
+        eventually("it accepts again", 202, async || {
+            event(n).send(to).await.status
+        })
+        .await;
     }
     assert_eq!(recorded(&pool).await, (39, 39, 39));
     gateway.shutdown().await;
@@ -202,11 +244,17 @@ async fn with_connections_silent_for_good_it_goes_on_by_itself_once_new_ones_wor
     join_all((1..80).map(|n| asked_promptly(to, n))).await;
 
     for n in [1, 80] {
-        eventually("it accepts again", 202, async || event(n).send(to).await.status).await;
+        eventually("it accepts again", 202, async || {
+            event(n).send(to).await.status
+        })
+        .await;
     }
     // Resending an event that was delayed by the unresponsive connections must not store it twice.
     for n in 40..80 {
-        eventually("it accepts again", 202, async || event(n).send(to).await.status).await;
+        eventually("it accepts again", 202, async || {
+            event(n).send(to).await.status
+        })
+        .await;
     }
     assert_eq!(recorded(&pool).await, (80, 80, 80));
     gateway.shutdown().await;
@@ -245,13 +293,21 @@ async fn connections_killed_in_mid_flight_lose_nothing_acknowledged_and_double_n
     // Send all events again and again, until enough sessions have been killed and every event is acknowledged.
     let mut round = 0..;
     while !killing.is_finished() || acknowledged.len() < SENT as usize {
-        assert!(round.next().unwrap() < 500, "{} of {SENT} acknowledged", acknowledged.len());
+        assert!(
+            round.next().unwrap() < 500,
+            "{} of {SENT} acknowledged",
+            acknowledged.len()
+        );
         for (n, answer) in join_all((0..SENT).map(async |n| (n, event(n).send(to).await))).await {
             match (answer.status, answer.outcome()) {
                 (202, "accepted" | "duplicate") => {
                     acknowledged.insert(n);
                     let id = answer.id();
-                    assert_eq!(count(&pool, &format!("deliveries where id = '{id}'")).await, 1, "{id} is not stored");
+                    assert_eq!(
+                        count(&pool, &format!("deliveries where id = '{id}'")).await,
+                        1,
+                        "{id} is not stored"
+                    );
                 }
                 _ => {
                     refused += 1;
@@ -270,7 +326,10 @@ async fn connections_killed_in_mid_flight_lose_nothing_acknowledged_and_double_n
 async fn waiting_session(pool: &PgPool) -> Option<i32> {
     let sql = "select pid from pg_stat_activity
                 where datname = current_database() and application_name = 'hookgate ingest' and wait_event_type = 'Lock'";
-    sqlx::query_scalar(sql).fetch_optional(pool).await.expect("look at the sessions")
+    sqlx::query_scalar(sql)
+        .fetch_optional(pool)
+        .await
+        .expect("look at the sessions")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,16 +340,31 @@ async fn a_connection_lost_while_recording_costs_the_sender_nothing() {
     let gateway = receiving_for(&database, &database, Order::None).await;
     let to = gateway.ingest_addr().expect("an address");
     let mut held = pool.begin().await.unwrap();
-    sqlx::query("lock table hookgate.receipts").execute(&mut *held).await.unwrap();
+    sqlx::query("lock table hookgate.receipts")
+        .execute(&mut *held)
+        .await
+        .unwrap();
     let sending = tokio::spawn(async move { event(1).send(to).await });
-    eventually("it is recording", true, async || waiting_session(&pool).await.is_some()).await;
+    eventually("it is recording", true, async || {
+        waiting_session(&pool).await.is_some()
+    })
+    .await;
 
     let waiting = waiting_session(&pool).await;
-    sqlx::query("select pg_terminate_backend($1)").bind(waiting).execute(&pool).await.unwrap();
+    sqlx::query("select pg_terminate_backend($1)")
+        .bind(waiting)
+        .execute(&pool)
+        .await
+        .unwrap();
     held.rollback().await.unwrap();
 
     let answer = sending.await.unwrap();
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
     assert_eq!(recorded(&pool).await, (1, 1, 1));
     gateway.shutdown().await;
 }
@@ -311,9 +385,16 @@ async fn missing_partitions_are_made(of: &str, expected: usize) {
     assert_eq!(today.len(), expected, "{today:?}");
     run(&pool, &format!("drop table {}", today.join(", "))).await;
 
-    let answer = event(1).send(gateway.ingest_addr().expect("an address")).await;
+    let answer = event(1)
+        .send(gateway.ingest_addr().expect("an address"))
+        .await;
 
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
     assert_eq!(deliveries(&pool).await.len(), 1);
     gateway.shutdown().await;
 }

@@ -20,7 +20,12 @@ fn payment(kind: &str, id: &str, drill: Value) -> Signed {
 
 async fn deliver(to: &Ledger, kind: &str, id: &str, drill: Value) {
     let answer = payment(kind, id, drill).send(to.ingest()).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
 }
 
 async fn all_done(pool: &PgPool) {
@@ -31,7 +36,10 @@ async fn all_done(pool: &PgPool) {
 async fn locked(pool: &PgPool, table: &str, mode: &str) -> Transaction<'static, Postgres> {
     let mut lock = pool.begin().await.expect("begin");
     let sql = format!("lock table hookgate.{table} in {mode} mode");
-    sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).execute(&mut *lock).await.expect("lock");
+    sqlx::raw_sql(sqlx::AssertSqlSafe(sql))
+        .execute(&mut *lock)
+        .await
+        .expect("lock");
     lock
 }
 
@@ -49,7 +57,10 @@ async fn blocked(pool: &PgPool, text: &str) {
 #[ignore = "system: kills processes"]
 async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_handled_once() {
     // Postgres may or may not finish a statement after its client is killed, so test both cases.
-    for (kind, server_goes_on) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
+    for (kind, server_goes_on) in KINDS
+        .into_iter()
+        .flat_map(|kind| [(kind, false), (kind, true)])
+    {
         let (database, pool) = database_with_ledger().await;
         let mut killed = Ledger::start(&database);
         let lock = locked(&pool, "receipts", "share").await;
@@ -61,24 +72,46 @@ async fn killed_before_it_committed_it_acknowledged_nothing_and_the_next_try_is_
         });
         blocked(&pool, "insert into hookgate.receipts").await;
         killed.kill();
-        assert!(answer.await.expect("no panic").is_none(), "answered before the commit");
+        assert!(
+            answer.await.expect("no panic").is_none(),
+            "answered before the commit"
+        );
         let sessions = "pg_stat_activity where application_name = 'hookgate ingest' and datname = current_database()";
         if !server_goes_on {
-            execute(&pool, &format!("select pg_terminate_backend(pid) from {sessions}")).await;
+            execute(
+                &pool,
+                &format!("select pg_terminate_backend(pid) from {sessions}"),
+            )
+            .await;
         }
         lock.rollback().await.expect("unlock");
         eventually("the server's side ended", 0, async || {
             number(&pool, &format!("select count(*) from {sessions}")).await
         })
         .await;
-        assert_eq!(number(&pool, "select count(*) from hookgate.deliveries").await, i64::from(server_goes_on));
+        assert_eq!(
+            number(&pool, "select count(*) from hookgate.deliveries").await,
+            i64::from(server_goes_on)
+        );
 
         let next = Ledger::start(&database);
         let answer = event.send(next.ingest()).await;
-        let outcome = if server_goes_on { "duplicate" } else { "accepted" };
-        assert_eq!((answer.status, answer.outcome()), (202, outcome), "{}", answer.text);
+        let outcome = if server_goes_on {
+            "duplicate"
+        } else {
+            "accepted"
+        };
+        assert_eq!(
+            (answer.status, answer.outcome()),
+            (202, outcome),
+            "{}",
+            answer.text
+        );
         all_done(&pool).await;
-        assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (1, tried(&["ok"])));
+        assert_eq!(
+            (booked(&pool, "p1").await, attempts(&pool).await),
+            (1, tried(&["ok"]))
+        );
     }
 }
 
@@ -94,11 +127,17 @@ async fn killed_after_it_acknowledged_and_before_the_handler_ran_another_runs_it
         deliver(&killed, kind, "p1", json!({})).await;
         killed.kill();
         lock.rollback().await.expect("unlock");
-        assert_eq!((booked(&pool, "p1").await, job(&pool).await.attempt), (0, 0));
+        assert_eq!(
+            (booked(&pool, "p1").await, job(&pool).await.attempt),
+            (0, 0)
+        );
 
         let next = Ledger::start(&database);
         all_done(&pool).await;
-        assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (1, tried(&["ok"])));
+        assert_eq!(
+            (booked(&pool, "p1").await, attempts(&pool).await),
+            (1, tried(&["ok"]))
+        );
         let again = payment(kind, "p1", json!({})).send(next.ingest()).await;
         assert_eq!((again.status, again.outcome()), (202, "duplicate"));
     }
@@ -115,10 +154,16 @@ async fn killed_in_the_handler_before_or_after_its_write_another_books_it_once()
             reached(&pool, "p1", step, 1).await;
             killed.kill();
             open_gate(&pool, "p1", step).await;
-            assert_eq!((job(&pool).await.state.as_str(), booked(&pool, "p1").await), ("running", 0));
+            assert_eq!(
+                (job(&pool).await.state.as_str(), booked(&pool, "p1").await),
+                ("running", 0)
+            );
 
             // Two workers run crash recovery, but the job must be requeued only once.
-            let _rescuers = [Ledger::start_worker(&database), Ledger::start_worker(&database)];
+            let _rescuers = [
+                Ledger::start_worker(&database),
+                Ledger::start_worker(&database),
+            ];
             all_done(&pool).await;
             assert_eq!(
                 (booked(&pool, "p1").await, attempts(&pool).await),
@@ -144,7 +189,10 @@ async fn stop_settles(pool: &PgPool) -> Transaction<'static, Postgres> {
     )
     .await;
     let mut lock = pool.begin().await.expect("begin");
-    sqlx::query("select pg_advisory_xact_lock(6)").execute(&mut *lock).await.expect("lock");
+    sqlx::query("select pg_advisory_xact_lock(6)")
+        .execute(&mut *lock)
+        .await
+        .expect("lock");
     lock
 }
 
@@ -162,7 +210,10 @@ async fn killed_in_the_middle_of_settling_another_books_it_once() {
 
         let _next = Ledger::start_worker(&database);
         all_done(&pool).await;
-        assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (1, tried(&["lost", "ok"])));
+        assert_eq!(
+            (booked(&pool, "p1").await, attempts(&pool).await),
+            (1, tried(&["lost", "ok"]))
+        );
     }
 }
 
@@ -183,19 +234,32 @@ async fn stopped_in_the_middle_of_settling_it_holds_up_neither_ingest_nor_rescue
         let next = Ledger::start(&database);
         all_done(&pool).await;
         let answer = payment(kind, "p2", json!({})).send(next.ingest()).await;
-        assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+        assert_eq!(
+            (answer.status, answer.outcome()),
+            (202, "accepted"),
+            "{}",
+            answer.text
+        );
         all_done(&pool).await;
         stopped.go_on();
         // Wait until the resumed worker logs that its job's result was refused or could not be stored. Until then, the
         // closure returns the whole log, so that `eventually` prints it on failure.
         eventually("the stopped worker is told", String::new(), async || {
             let log = stopped.log();
-            let told = log.contains("attempt.fenced") || log.contains(r#"step.failed step="settle""#);
+            let told =
+                log.contains("attempt.fenced") || log.contains(r#"step.failed step="settle""#);
             if told { String::new() } else { log }
         })
         .await;
-        assert_eq!((booked(&pool, "p1").await, booked(&pool, "p2").await), (1, 1));
-        assert_eq!(attempts(&pool).await.len(), 3, "lost, ok, and the other payment's ok");
+        assert_eq!(
+            (booked(&pool, "p1").await, booked(&pool, "p2").await),
+            (1, 1)
+        );
+        assert_eq!(
+            attempts(&pool).await.len(),
+            3,
+            "lost, ok, and the other payment's ok"
+        );
     }
 }
 
@@ -205,7 +269,10 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
     for kind in KINDS {
         // Test both with and without an open transaction in the handler.
         for (step, drill) in [
-            ("called", json!({"waits_at": ["called"], "writes_nothing": true})),
+            (
+                "called",
+                json!({"waits_at": ["called"], "writes_nothing": true}),
+            ),
             ("called", json!({"waits_at": ["called"]})),
             ("booked", json!({"waits_at": ["booked"]})),
         ] {
@@ -220,15 +287,24 @@ async fn the_result_of_a_worker_that_was_taken_for_dead_is_refused() {
             open_gate(&pool, "p1", step).await;
             all_done(&pool).await;
             let expected = i64::from(drill.get("writes_nothing").is_none());
-            assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (expected, tried(&["lost", "ok"])));
+            assert_eq!(
+                (booked(&pool, "p1").await, attempts(&pool).await),
+                (expected, tried(&["lost", "ok"]))
+            );
 
             stopped.go_on();
-            eventually("it is told", true, async || stopped.log().contains("attempt.fenced")).await;
+            eventually("it is told", true, async || {
+                stopped.log().contains("attempt.fenced")
+            })
+            .await;
             eventually("its transaction is over", 0, async || {
                 number(&pool, "select count(*) from pg_stat_activity where datname = current_database() and state like 'idle in transaction%'").await
             })
             .await;
-            assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (expected, tried(&["lost", "ok"])));
+            assert_eq!(
+                (booked(&pool, "p1").await, attempts(&pool).await),
+                (expected, tried(&["lost", "ok"]))
+            );
             assert_eq!((unfinished(&pool).await, deaths(&pool).await.len()), (0, 0));
             // The resumed worker must process new events normally.
             deliver(&stopped, kind, "p2", json!({})).await;
@@ -264,7 +340,10 @@ async fn a_gateway_that_stood_still_alone_goes_on_with_its_jobs_after_its_lease(
         eventually("it speaks", 1, async || heard("1 s").await).await;
         open_gate(&pool, "p1", "called").await;
         all_done(&pool).await;
-        assert_eq!((booked(&pool, "p1").await, attempts(&pool).await), (1, tried(&["ok"])));
+        assert_eq!(
+            (booked(&pool, "p1").await, attempts(&pool).await),
+            (1, tried(&["ok"]))
+        );
     }
 }
 
@@ -277,7 +356,11 @@ async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
         // short lease, so it takes the job over quickly. Give `stopped` a long lease, so that it won't take the job
         // back while `other` is suspended.
         let long_lease = [("HOOKGATE__WORKER__LEASE", "60s")];
-        let stopped = Ledger::start_with(&database, r#"["ingest", "worker", "operator"]"#, &long_lease);
+        let stopped = Ledger::start_with(
+            &database,
+            r#"["ingest", "worker", "operator"]"#,
+            &long_lease,
+        );
         deliver(&stopped, kind, "p1", json!({"waits_at": ["booked"]})).await;
         reached(&pool, "p1", "booked", 1).await;
         stopped.stop();
@@ -288,14 +371,28 @@ async fn the_result_is_refused_too_while_the_other_worker_still_runs_the_job() {
         other.stop();
         stopped.go_on();
         open_gate(&pool, "p1", "booked").await;
-        eventually("it is told", true, async || stopped.log().contains("attempt.fenced")).await;
+        eventually("it is told", true, async || {
+            stopped.log().contains("attempt.fenced")
+        })
+        .await;
         assert_eq!(booked(&pool, "p1").await, 0);
         other.go_on();
         all_done(&pool).await;
         assert_eq!(booked(&pool, "p1").await, 1);
         let attempts = attempts(&pool).await;
-        assert_eq!(attempts.last().map(|(_, outcome)| outcome.as_str()), Some("ok"), "{attempts:?}");
-        assert_eq!(attempts.iter().filter(|(_, outcome)| outcome == "ok").count(), 1, "{attempts:?}");
+        assert_eq!(
+            attempts.last().map(|(_, outcome)| outcome.as_str()),
+            Some("ok"),
+            "{attempts:?}"
+        );
+        assert_eq!(
+            attempts
+                .iter()
+                .filter(|(_, outcome)| outcome == "ok")
+                .count(),
+            1,
+            "{attempts:?}"
+        );
     }
 }
 
@@ -316,17 +413,42 @@ async fn a_job_that_kills_its_process_three_times_is_dead_and_its_lane_goes_on()
             Ledger::start_worker(&database).wait();
         }
         let fourth = Ledger::start(&database);
-        eventually("poison", vec!["poison".to_owned()], async || deaths(&pool).await).await;
+        eventually("poison", vec!["poison".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
         deliver_behind(&fourth, kind, "evt_later").await;
         all_done(&pool).await;
         let later = "select count(*) from ledger where amount = 7";
-        assert_eq!(number(&pool, later).await, if kind == "payment_intent.succeeded" { 2 } else { 1 });
-        assert_eq!(number(&pool, "select count(*) from ledger where amount <> 7").await, 0);
+        assert_eq!(
+            number(&pool, later).await,
+            if kind == "payment_intent.succeeded" {
+                2
+            } else {
+                1
+            }
+        );
+        assert_eq!(
+            number(&pool, "select count(*) from ledger where amount <> 7").await,
+            0
+        );
         let lost = "select count(*) from hookgate.attempts
                      where outcome = 'lost' and delivery in (select delivery from hookgate.dead)";
         assert_eq!(number(&pool, lost).await, 3);
-        assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome = 'lost'").await, 3);
-        assert!(lanes(&pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0)));
+        assert_eq!(
+            number(
+                &pool,
+                "select count(*) from hookgate.attempts where outcome = 'lost'"
+            )
+            .await,
+            3
+        );
+        assert!(
+            lanes(&pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
+        );
     }
 }
 
@@ -334,5 +456,10 @@ async fn a_job_that_kills_its_process_three_times_is_dead_and_its_lane_goes_on()
 async fn deliver_behind(to: &Ledger, kind: &str, id: &str) {
     let event = json!({"id": id, "type": kind, "data": {"object": {"id": "p1", "amount": 7}}});
     let answer = Signed::stripe(event.to_string()).send(to.ingest()).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
 }

@@ -23,18 +23,29 @@ async fn fifty_copies_at_once_through_two_gateways_are_one_set_of_jobs_and_one_r
     let pool = database.pool().await;
     let (first, mut ran_here) = witness(on("github", &["*"]).name("build"));
     let (second, mut ran_there) = witness(on("github", &["*"]).name("build"));
-    let gateways = [start(&database, "", vec![first]).await, start(&database, "", vec![second]).await];
+    let gateways = [
+        start(&database, "", vec![first]).await,
+        start(&database, "", vec![second]).await,
+    ];
     let sent = Signed::github("one-delivery", "push", r#"{"ref": "refs/heads/main"}"#);
 
-    let answers = join_all((0..50).map(|n| sent.send(gateways[n % 2].ingest_addr().unwrap()))).await;
+    let answers =
+        join_all((0..50).map(|n| sent.send(gateways[n % 2].ingest_addr().unwrap()))).await;
 
     let mut outcomes = BTreeMap::new();
     for answer in &answers {
         assert_eq!(answer.status, 202, "{}", answer.text);
-        assert_eq!(answer.id(), answers[0].id(), "every copy is told of the one delivery");
+        assert_eq!(
+            answer.id(),
+            answers[0].id(),
+            "every copy is told of the one delivery"
+        );
         *outcomes.entry(answer.outcome().to_owned()).or_insert(0) += 1;
     }
-    assert_eq!(outcomes, [("accepted".to_owned(), 1), ("duplicate".to_owned(), 49)].into());
+    assert_eq!(
+        outcomes,
+        [("accepted".to_owned(), 1), ("duplicate".to_owned(), 49)].into()
+    );
     assert_eq!(acts(&pool).await, vec!["noted"; 49]);
     eventually("the job is done", (1, 1, 0), async || recorded(&pool).await).await;
     for gateway in gateways {
@@ -68,7 +79,9 @@ async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
                 let mut connection = Connection::open(to).await;
                 for n in 0..EACH {
                     let event = Signed::github(&format!("{sender}-{n}"), "push", "{}");
-                    connection.say(format!("{}content-length: 2\r\n\r\n{{}}", event.head())).await;
+                    connection
+                        .say(format!("{}content-length: 2\r\n\r\n{{}}", event.head()))
+                        .await;
                     let answer = connection.hear().await;
                     assert_eq!(answer.status, 202, "{}", answer.body);
                     assert!(answer.body.contains(expected), "{}", answer.body);
@@ -81,9 +94,23 @@ async fn thousands_of_copies_at_once_are_all_acknowledged_and_noted() {
     send_all("duplicate").await;
     assert_eq!(count(&pool, "deliveries").await, ALL);
     assert_eq!(acts(&pool).await, vec!["noted"; ALL as usize]);
-    assert_eq!(number(&pool, "select count(distinct delivery) from hookgate.copies").await, ALL);
-    let transactions = number(&pool, "select count(distinct xmin::text) from hookgate.copies").await;
-    assert!(transactions < ALL / 4, "{transactions} transactions: copies are not noted together");
+    assert_eq!(
+        number(
+            &pool,
+            "select count(distinct delivery) from hookgate.copies"
+        )
+        .await,
+        ALL
+    );
+    let transactions = number(
+        &pool,
+        "select count(distinct xmin::text) from hookgate.copies",
+    )
+    .await;
+    assert!(
+        transactions < ALL / 4,
+        "{transactions} transactions: copies are not noted together"
+    );
     gateway.shutdown().await;
 }
 
@@ -101,7 +128,10 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
     // block both, so that later duplicates queue up behind them.
     let before = count(&pool, "copies").await;
     let mut lock = pool.begin().await.unwrap();
-    sqlx::query("lock table hookgate.copies in share mode").execute(&mut *lock).await.unwrap();
+    sqlx::query("lock table hookgate.copies in share mode")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     let mut sending = JoinSet::new();
     let mut send = || {
         let event = event.clone();
@@ -116,7 +146,9 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
     // machine a request may time out before the test sees it waiting.
     for _ in 0..40 {
         send();
-        let one_more = eventually("a copy waits for the table", true, async || number(&pool, waiting).await > stuck);
+        let one_more = eventually("a copy waits for the table", true, async || {
+            number(&pool, waiting).await > stuck
+        });
         let _ = tokio::time::timeout(Duration::from_millis(500), one_more).await;
         stuck = number(&pool, waiting).await;
         if stuck >= 2 {
@@ -125,11 +157,23 @@ async fn copies_whose_senders_gave_up_keep_no_later_one_waiting() {
     }
     assert_eq!(stuck, 2, "transactions that wait for the table");
     (0..40).for_each(|_| send());
-    assert!(sending.join_all().await.into_iter().all(|status| status == 503));
+    assert!(
+        sending
+            .join_all()
+            .await
+            .into_iter()
+            .all(|status| status == 503)
+    );
     lock.rollback().await.unwrap();
-    eventually("a later copy is answered", 202, async || event.send(to).await.status).await;
+    eventually("a later copy is answered", 202, async || {
+        event.send(to).await.status
+    })
+    .await;
     let noted = count(&pool, "copies").await - before;
-    assert!(noted < 10, "{noted} copies were looked up, most of them for nobody");
+    assert!(
+        noted < 10,
+        "{noted} copies were looked up, most of them for nobody"
+    );
     gateway.shutdown().await;
 }
 
@@ -162,17 +206,32 @@ async fn only_source_and_delivery_id_make_a_duplicate() {
     let database = database().await;
     let pool = database.pool().await;
     let more = "[source.github-two]\nprovider = \"github\"\nsecrets = [{ literal = \"It's a Secret to Everybody\" }]\n";
-    let gateway = start(&database, more, vec![witness(on("*", &["*"]).name("all")).0]).await;
+    let gateway = start(
+        &database,
+        more,
+        vec![witness(on("*", &["*"]).name("all")).0],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
     let traced = |id| {
         Signed::github(id, "push", "{}")
             .with("x-request-id", "req-1")
-            .with("traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
+            .with(
+                "traceparent",
+                "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
+            )
     };
     for sent in [traced("a"), traced("b"), traced("a").to("github-two")] {
         assert_eq!(sent.send(to).await.outcome(), "accepted");
     }
-    assert_eq!(traced("a").with("x-request-id", "req-2").send(to).await.outcome(), "duplicate");
+    assert_eq!(
+        traced("a")
+            .with("x-request-id", "req-2")
+            .send(to)
+            .await
+            .outcome(),
+        "duplicate"
+    );
     assert_eq!(count(&pool, "deliveries").await, 3);
     gateway.shutdown().await;
 }
@@ -183,9 +242,16 @@ async fn only_source_and_delivery_id_make_a_duplicate() {
 async fn requests_without_an_id_are_events_of_their_own() {
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, "", vec![witness(on("stripe", &["*"]).name("all")).0]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![witness(on("stripe", &["*"]).name("all")).0],
+    )
+    .await;
     for _ in 0..2 {
-        let answer = Signed::stripe(r#"{"type": "invoice.paid"}"#).send(gateway.ingest_addr().unwrap()).await;
+        let answer = Signed::stripe(r#"{"type": "invoice.paid"}"#)
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!((answer.status, answer.outcome()), (202, "accepted"));
     }
     assert_eq!(count(&pool, "deliveries where no_dedup").await, 2);

@@ -47,18 +47,34 @@ impl Log {
 fn erratic(log: &Arc<Mutex<Log>>) -> Handler {
     let log = Arc::clone(log);
     let run = move |_: Raw, cx: &mut Context| -> BoxFuture<'static, Result<(), HandlerError>> {
-        let (log, key) = (Arc::clone(&log), cx.delivery().ordering_key().expect("a key").to_owned());
+        let (log, key) = (
+            Arc::clone(&log),
+            cx.delivery().ordering_key().expect("a key").to_owned(),
+        );
         let sequence = cx.delivery().sequence().expect("a place in the lane");
         Box::pin(async move {
             log.lock().unwrap().begins(&key);
-            tokio::time::sleep(Duration::from_micros(u64::from(rand::random::<u16>() % 4000))).await;
+            tokio::time::sleep(Duration::from_micros(u64::from(
+                rand::random::<u16>() % 4000,
+            )))
+            .await;
             let well = !rand::random::<u8>().is_multiple_of(10);
             log.lock().unwrap().ends(&key, sequence, well);
-            if well { Ok(()) } else { Err(HandlerError::because("one in ten")) }
+            if well {
+                Ok(())
+            } else {
+                Err(HandlerError::because("one in ten"))
+            }
         })
     };
-    let named = on("stripe", &["*"]).name("erratic").order(Order::Lane).concurrency(8).attempts(1000);
-    named.backoff(Duration::from_millis(1), 1, Duration::from_millis(5)).run(run)
+    let named = on("stripe", &["*"])
+        .name("erratic")
+        .order(Order::Lane)
+        .concurrency(8)
+        .attempts(1000);
+    named
+        .backoff(Duration::from_millis(1), 1, Duration::from_millis(5))
+        .run(run)
 }
 
 #[tokio::test]
@@ -122,7 +138,10 @@ async fn events_that_come_at_the_same_moment_are_run_in_the_order_in_which_they_
         // The sequence numbers must increase strictly, so no job ran twice or out of order.
         let log = log.lock().unwrap();
         let done = &log.done["hot"];
-        assert!(done.len() == 128 && done.is_sorted_by(|a, b| a < b), "{done:?}");
+        assert!(
+            done.len() == 128 && done.is_sorted_by(|a, b| a < b),
+            "{done:?}"
+        );
         assert_eq!(log.most_at_once["hot"], 1);
     }
     first.shutdown().await;
@@ -147,21 +166,42 @@ async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_la
     )
     .await;
     let mut lock = pool.begin().await.unwrap();
-    sqlx::query("select pg_advisory_xact_lock(7)").execute(&mut *lock).await.unwrap();
+    sqlx::query("select pg_advisory_xact_lock(7)")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     let (one, other) = (first.ingest_addr().unwrap(), second.ingest_addr().unwrap());
-    let slow = tokio::spawn(async move { Signed::stripe_event("evt_slow", "a.b", "hot").send(one).await });
+    let slow = tokio::spawn(async move {
+        Signed::stripe_event("evt_slow", "a.b", "hot")
+            .send(one)
+            .await
+    });
     let waiting = "select count(*) from pg_stat_activity
                     where datname = current_database() and wait_event = 'advisory' and application_name like 'hookgate%'";
-    eventually("the slow one has begun", 1, async || number(&pool, waiting).await).await;
-    let quick = Signed::stripe_event("evt_quick", "a.b", "hot").send(other).await;
+    eventually("the slow one has begun", 1, async || {
+        number(&pool, waiting).await
+    })
+    .await;
+    let quick = Signed::stripe_event("evt_quick", "a.b", "hot")
+        .send(other)
+        .await;
     lock.rollback().await.unwrap();
     let slow = slow.await.unwrap();
-    assert_eq!((quick.status, slow.status), (202, 202), "{} {}", quick.text, slow.text);
+    assert_eq!(
+        (quick.status, slow.status),
+        (202, 202),
+        "{} {}",
+        quick.text,
+        slow.text
+    );
     let call = calls.next().await;
     let (ran_first, place) = (call.delivery.to_string(), call.sequence);
     call.succeed();
     let call = calls.next().await;
-    assert_eq!((ran_first.as_str(), call.delivery.to_string().as_str()), (quick.id(), slow.id()));
+    assert_eq!(
+        (ran_first.as_str(), call.delivery.to_string().as_str()),
+        (quick.id(), slow.id())
+    );
     assert!(call.sequence > place, "{:?} after {place:?}", call.sequence);
     call.succeed();
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
@@ -172,15 +212,24 @@ async fn a_recording_that_began_earlier_and_commits_later_stands_later_in_its_la
 #[tokio::test]
 async fn a_lane_whose_head_takes_long_holds_up_no_other() {
     let (database, _pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("slow").order(Order::Lane).concurrency(8));
+    let (handler, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("slow")
+            .order(Order::Lane)
+            .concurrency(8),
+    );
     let gateway = start(&database, "", vec![handler]).await;
     let ingest = gateway.ingest_addr().unwrap();
     for n in 0..3 {
-        Signed::stripe_event(&format!("evt_hot_{n}"), "a.b", "hot").send(ingest).await;
+        Signed::stripe_event(&format!("evt_hot_{n}"), "a.b", "hot")
+            .send(ingest)
+            .await;
     }
     let head = calls.next().await;
     for n in 0..20 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("key_{n}")).send(ingest).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("key_{n}"))
+            .send(ingest)
+            .await;
     }
     for _ in 0..20 {
         let other = calls.next().await;
@@ -207,7 +256,9 @@ async fn a_failing_head_lets_nothing_of_its_lane_overtake_it() {
     let gateway = start(&database, "", vec![handler]).await;
     let ingest = gateway.ingest_addr().unwrap();
     for n in 0..3 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(ingest).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(ingest)
+            .await;
     }
     let mut seen = Vec::new();
     for fails in [true, true, false, true, false, false] {

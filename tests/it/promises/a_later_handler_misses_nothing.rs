@@ -20,12 +20,17 @@ async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_a
     let (handler, mut ran) = witness(on("github", &["push"]).name("build"));
     let newer = start(&database, "[registry]\nrelease = 7\n", vec![handler]).await;
     for n in 0..20 {
-        let answer = Signed::github(&format!("later-{n}"), "push", "{}").send(to).await;
+        let answer = Signed::github(&format!("later-{n}"), "push", "{}")
+            .send(to)
+            .await;
         assert_eq!(answer.outcome(), "accepted", "event {n}");
         assert_eq!(ran.next().await, answer.id());
     }
     // A new handler gets earlier events only by a replay.
-    assert_eq!(count(&pool, &format!("jobs where delivery = '{}'", early.id())).await, 0);
+    assert_eq!(
+        count(&pool, &format!("jobs where delivery = '{}'", early.id())).await,
+        0
+    );
     newer.shutdown().await;
     receiving.shutdown().await;
     assert_eq!(ran.another(), None);
@@ -35,15 +40,44 @@ async fn an_older_gateway_that_only_receives_makes_jobs_for_a_handler_declared_a
 async fn what_nobody_handles_is_stored_and_acknowledged() {
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, "", vec![witness(on("github", &["push"]).name("build")).0]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![witness(on("github", &["push"]).name("build")).0],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    for (id, event) in [("a", "a_type_never_seen"), ("b", "star.created"), ("c", "Push")] {
+    for (id, event) in [
+        ("a", "a_type_never_seen"),
+        ("b", "star.created"),
+        ("c", "Push"),
+    ] {
         let answer = Signed::github(id, event, "{}").send(to).await;
-        assert_eq!((answer.status, answer.outcome()), (202, "unhandled"), "{event}");
+        assert_eq!(
+            (answer.status, answer.outcome()),
+            (202, "unhandled"),
+            "{event}"
+        );
     }
-    assert_eq!(Signed::stripe("{}").send(to).await.outcome(), "unhandled", "a source without any handler");
-    let types: Vec<_> = deliveries(&pool).await.into_iter().map(|d| d.event_type).collect();
-    assert_eq!(types, [Some("a_type_never_seen".into()), Some("star.created".into()), Some("Push".into()), None]);
+    assert_eq!(
+        Signed::stripe("{}").send(to).await.outcome(),
+        "unhandled",
+        "a source without any handler"
+    );
+    let types: Vec<_> = deliveries(&pool)
+        .await
+        .into_iter()
+        .map(|d| d.event_type)
+        .collect();
+    assert_eq!(
+        types,
+        [
+            Some("a_type_never_seen".into()),
+            Some("star.created".into()),
+            Some("Push".into()),
+            None
+        ]
+    );
     assert_eq!(count(&pool, "jobs").await, 0);
     gateway.shutdown().await;
 }

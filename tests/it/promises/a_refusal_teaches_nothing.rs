@@ -14,21 +14,35 @@ const BODY: &str = r#"{"id": "evt_1", "type": "invoice.paid"}"#;
 
 /// Configures sources with names unique to this file, because all tests in the process share the same metrics.
 fn sources() -> String {
-    [("guarded-github", "github", GITHUB_SECRET), ("guarded-stripe", "stripe", STRIPE_SECRET)]
-        .iter()
-        .chain(&[("guarded-standard", "standard-webhooks", STANDARD_SECRET)])
-        .map(|(name, provider, secret)| {
-            format!("[source.{name}]\nprovider = {provider:?}\nsecrets = [{{ literal = {secret:?} }}]\n")
-        })
-        .collect()
+    [
+        ("guarded-github", "github", GITHUB_SECRET),
+        ("guarded-stripe", "stripe", STRIPE_SECRET),
+    ]
+    .iter()
+    .chain(&[("guarded-standard", "standard-webhooks", STANDARD_SECRET)])
+    .map(|(name, provider, secret)| {
+        format!(
+            "[source.{name}]\nprovider = {provider:?}\nsecrets = [{{ literal = {secret:?} }}]\n"
+        )
+    })
+    .collect()
 }
 
 /// Valid requests, each with the name of its signature's header.
 fn good() -> [(Signed, &'static str); 3] {
     [
-        (Signed::github("id-1", "push", BODY).to("guarded-github"), "x-hub-signature-256"),
-        (Signed::stripe(BODY).to("guarded-stripe"), "stripe-signature"),
-        (Signed::standard("id-1", BODY).to("guarded-standard"), "webhook-signature"),
+        (
+            Signed::github("id-1", "push", BODY).to("guarded-github"),
+            "x-hub-signature-256",
+        ),
+        (
+            Signed::stripe(BODY).to("guarded-stripe"),
+            "stripe-signature",
+        ),
+        (
+            Signed::standard("id-1", BODY).to("guarded-standard"),
+            "webhook-signature",
+        ),
     ]
 }
 
@@ -46,27 +60,58 @@ fn spoiled(good: &Signed, signature: &str) -> Vec<(&'static str, Signed)> {
     // Change a character in the middle of the signature. The last characters may be padding, where a change might not
     // alter the decoded signature.
     let middle = right.len() - 20;
-    let flipped = if right.as_bytes()[middle] == b'a' { "b" } else { "a" };
+    let flipped = if right.as_bytes()[middle] == b'a' {
+        "b"
+    } else {
+        "a"
+    };
     let wrong = format!("{}{flipped}{}", &right[..middle], &right[middle + 1..]);
     let unsigned = without(&good.headers, signature);
     let with = |text: &str| {
         let mut headers = unsigned.clone();
         headers.push(signature, text);
-        Signed { headers, ..good.clone() }
+        Signed {
+            headers,
+            ..good.clone()
+        }
     };
     let mut both = good.headers.clone();
     both.push(signature, wrong.as_str());
     let mut twice = good.headers.clone();
     twice.push(signature, right.as_str());
     vec![
-        ("missing", Signed { headers: unsigned.clone(), ..good.clone() }),
+        (
+            "missing",
+            Signed {
+                headers: unsigned.clone(),
+                ..good.clone()
+            },
+        ),
         ("empty", with("")),
         ("malformed", with("sha256=zz,t=,v1=,,=")),
         ("cut", with(&right[..right.len() - 4])),
         ("wrong", with(&wrong)),
-        ("another body", Signed { body: BODY.replace("paid", "void").into(), ..good.clone() }),
-        ("good and bad", Signed { headers: both, ..good.clone() }),
-        ("twice the same", Signed { headers: twice, ..good.clone() }),
+        (
+            "another body",
+            Signed {
+                body: BODY.replace("paid", "void").into(),
+                ..good.clone()
+            },
+        ),
+        (
+            "good and bad",
+            Signed {
+                headers: both,
+                ..good.clone()
+            },
+        ),
+        (
+            "twice the same",
+            Signed {
+                headers: twice,
+                ..good.clone()
+            },
+        ),
     ]
 }
 
@@ -78,16 +123,22 @@ fn stale() -> Vec<(&'static str, Signed)> {
         .flat_map(|(how, at)| {
             [
                 (how, Signed::stripe_at(BODY, at).to("guarded-stripe")),
-                (how, Signed::standard_at("id-1", BODY, at).to("guarded-standard")),
+                (
+                    how,
+                    Signed::standard_at("id-1", BODY, at).to("guarded-standard"),
+                ),
             ]
         })
         .collect()
 }
 
 fn raw(request: &Signed) -> Vec<u8> {
-    let mut text =
-        format!("POST /in/{} HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n", request.source, request.body.len())
-            .into_bytes();
+    let mut text = format!(
+        "POST /in/{} HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n",
+        request.source,
+        request.body.len()
+    )
+    .into_bytes();
     for (name, value) in request.headers.iter() {
         text.extend_from_slice(name.as_bytes());
         text.extend_from_slice(b": ");
@@ -100,11 +151,17 @@ fn raw(request: &Signed) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alike_and_leave_no_row() {
+async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alike_and_leave_no_row()
+{
     metric::counting();
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, &sources(), vec![witness(on("*", &["*"]).name("all")).0]).await;
+    let gateway = start(
+        &database,
+        &sources(),
+        vec![witness(on("*", &["*"]).name("all")).0],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
     let before = every_count(&pool).await;
 
@@ -117,7 +174,11 @@ async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alik
         let answer = exchange(to, &raw(request)).await;
         assert_eq!(answer.status, 401, "{how} at {}", request.source);
         let expected = first.get_or_insert_with(|| answer.clone());
-        assert_eq!(&answer, expected, "{how} at {} is told apart", request.source);
+        assert_eq!(
+            &answer, expected,
+            "{how} at {} is told apart",
+            request.source
+        );
     }
     let told = first.unwrap();
     assert_eq!(told.body, "unauthorized");
@@ -126,7 +187,9 @@ async fn missing_malformed_wrong_stale_and_repeated_signatures_are_answered_alik
 
     // Unlike senders, operators can see the specific reason for each refusal in the metrics.
     let refusals = |source: &str, reason: &str| {
-        metric::counter(&format!("hookgate_refusals_total{{source=\"{source}\",reason=\"{reason}\"}}"))
+        metric::counter(&format!(
+            "hookgate_refusals_total{{source=\"{source}\",reason=\"{reason}\"}}"
+        ))
     };
     let expected = [
         ("guarded-github", "signature_missing", 2),

@@ -25,22 +25,44 @@ async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> Scene {
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book").order(order)));
     let gateway = start(&database, "", vec![handler]).await;
-    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
-    Scene { gateway, pool, calls }
+    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
+    Scene {
+        gateway,
+        pool,
+        calls,
+    }
 }
 
 #[tokio::test]
 async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
     for order in ORDERS {
-        let Scene { gateway, pool, mut calls } = scene(order, |handler| handler).await;
+        let Scene {
+            gateway,
+            pool,
+            mut calls,
+        } = scene(order, |handler| handler).await;
         let call = calls.next().await;
         call.book().await;
-        assert_eq!((effects(&pool, "in_1").await, job(&pool).await.state.as_str()), (0, "running"));
+        assert_eq!(
+            (
+                effects(&pool, "in_1").await,
+                job(&pool).await.state.as_str()
+            ),
+            (0, "running")
+        );
         call.succeed();
         // Read all counts in one statement, so that they come from one snapshot. The effect must be visible if, and
         // only if, the job is finished.
-        let moment = "select (select count(*) from effect) * 10 + (select count(*) from hookgate.jobs)
+        let moment =
+            "select (select count(*) from effect) * 10 + (select count(*) from hookgate.jobs)
                              + (select count(*) from hookgate.attempts) * 100";
         eventually("effect and completion", 110, async || {
             let seen = crate::support::work::number(&pool, moment).await;
@@ -58,9 +80,17 @@ async fn an_effect_is_seen_by_nobody_until_its_job_is_done_and_then_by_all() {
 async fn write_and_end(pool: &PgPool, calls: &mut Calls, outcome: &str) {
     for _ in 0..5 {
         let call = calls.next().await;
-        assert_eq!(effects(pool, "in_1").await, 0, "an earlier run left its effect");
+        assert_eq!(
+            effects(pool, "in_1").await,
+            0,
+            "an earlier run left its effect"
+        );
         let earlier = attempts(pool).await.len();
-        if call.try_execute("insert into effect values ('in_1', 0)").await != Some(Ok(())) {
+        if call
+            .try_execute("insert into effect values ('in_1', 0)")
+            .await
+            != Some(Ok(()))
+        {
             continue;
         }
         let attempt = call.attempt;
@@ -71,28 +101,52 @@ async fn write_and_end(pool: &PgPool, calls: &mut Calls, outcome: &str) {
             // The run hangs until its timeout.
             _ => {}
         }
-        eventually("the attempt's end", true, async || attempts(pool).await.len() > earlier).await;
+        eventually("the attempt's end", true, async || {
+            attempts(pool).await.len() > earlier
+        })
+        .await;
         let (number, ended) = attempts(pool).await.remove(earlier);
-        assert_eq!((number.unsigned_abs(), attempt as usize), (attempt, earlier + 1));
+        assert_eq!(
+            (number.unsigned_abs(), attempt as usize),
+            (attempt, earlier + 1)
+        );
         if ended == outcome {
             return;
         }
         assert_eq!(ended, "timeout", "expected {outcome}");
     }
-    panic!("no run wrote and ended as {outcome}: {:?}", attempts(pool).await);
+    panic!(
+        "no run wrote and ended as {outcome}: {:?}",
+        attempts(pool).await
+    );
 }
 
 #[tokio::test]
 async fn whatever_a_failed_run_wrote_is_rolled_back() {
     for order in ORDERS {
         let second = Duration::from_secs(1);
-        let no_wait = |handler: Named| handler.attempts(99).backoff(Duration::ZERO, 1, second).timeout(second);
-        let Scene { gateway, pool, mut calls } = scene(order, no_wait).await;
+        let no_wait = |handler: Named| {
+            handler
+                .attempts(99)
+                .backoff(Duration::ZERO, 1, second)
+                .timeout(second)
+        };
+        let Scene {
+            gateway,
+            pool,
+            mut calls,
+        } = scene(order, no_wait).await;
         for outcome in ["failed", "panic", "timeout", "permanent"] {
             write_and_end(&pool, &mut calls, outcome).await;
         }
-        eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
-        assert_eq!((effects(&pool, "in_1").await, unfinished(&pool).await), (0, 0));
+        eventually("a dead job", vec!["permanent".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        assert_eq!(
+            (effects(&pool, "in_1").await, unfinished(&pool).await),
+            (0, 0)
+        );
         gateway.shutdown().await;
     }
 }
@@ -101,13 +155,24 @@ async fn whatever_a_failed_run_wrote_is_rolled_back() {
 async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
     for order in ORDERS {
         for (sql, kept) in [("commit", 1), ("rollback", 0), ("commit; begin", 1)] {
-            let Scene { gateway, pool, mut calls } = scene(order, |handler| handler).await;
+            let Scene {
+                gateway,
+                pool,
+                mut calls,
+            } = scene(order, |handler| handler).await;
             let call = calls.next().await;
             call.book().await;
             call.execute(sql).await.expect("end the transaction");
             call.succeed();
-            eventually(sql, vec!["transaction_escaped".to_owned()], async || deaths(&pool).await).await;
-            assert_eq!((effects(&pool, "in_1").await, attempts(&pool).await), (kept, tried(&["permanent"])), "{sql}");
+            eventually(sql, vec!["transaction_escaped".to_owned()], async || {
+                deaths(&pool).await
+            })
+            .await;
+            assert_eq!(
+                (effects(&pool, "in_1").await, attempts(&pool).await),
+                (kept, tried(&["permanent"])),
+                "{sql}"
+            );
             assert!(!calls.has_more(), "{sql}");
             gateway.shutdown().await;
         }
@@ -118,7 +183,11 @@ async fn a_handler_that_commits_by_itself_is_dead_and_not_run_again() {
 async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either() {
     for order in ORDERS {
         for panics in [false, true] {
-            let Scene { gateway, pool, mut calls } = scene(order, |handler| handler).await;
+            let Scene {
+                gateway,
+                pool,
+                mut calls,
+            } = scene(order, |handler| handler).await;
             let call = calls.next().await;
             call.book().await;
             call.execute("commit").await.expect("commit");
@@ -127,7 +196,12 @@ async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either
             } else {
                 call.fail()
             }
-            eventually("a dead job", vec!["transaction_escaped".to_owned()], async || deaths(&pool).await).await;
+            eventually(
+                "a dead job",
+                vec!["transaction_escaped".to_owned()],
+                async || deaths(&pool).await,
+            )
+            .await;
             assert_eq!((effects(&pool, "in_1").await, calls.has_more()), (1, false));
             gateway.shutdown().await;
         }
@@ -137,13 +211,25 @@ async fn a_handler_that_commits_by_itself_and_then_fails_is_not_run_again_either
 #[tokio::test]
 async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
     for order in ORDERS {
-        let Scene { gateway, pool, mut calls } = scene(order, |handler| handler.attempts(1)).await;
+        let Scene {
+            gateway,
+            pool,
+            mut calls,
+        } = scene(order, |handler| handler.attempts(1)).await;
         let call = calls.next().await;
         call.book().await;
-        call.execute("select 1 / 0").await.expect_err("a broken transaction");
+        call.execute("select 1 / 0")
+            .await
+            .expect_err("a broken transaction");
         call.succeed();
-        eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
-        assert_eq!((effects(&pool, "in_1").await, attempts(&pool).await), (0, tried(&["failed"])));
+        eventually("a dead job", vec!["exhausted".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        assert_eq!(
+            (effects(&pool, "in_1").await, attempts(&pool).await),
+            (0, tried(&["failed"]))
+        );
         gateway.shutdown().await;
     }
 }
@@ -151,19 +237,40 @@ async fn a_failed_statement_that_the_handler_swallowed_fails_the_run() {
 #[tokio::test]
 async fn an_effect_that_the_database_refuses_at_commit_uses_up_the_retry_budget_like_any_failure() {
     for order in ORDERS {
-        let options = |handler: Named| handler.attempts(2).backoff(Duration::ZERO, 1, Duration::from_secs(1));
-        let Scene { gateway, pool, mut calls } = scene(order, options).await;
-        crate::support::work::execute(&pool, "alter table effect add unique (object) deferrable initially deferred")
-            .await;
+        let options = |handler: Named| {
+            handler
+                .attempts(2)
+                .backoff(Duration::ZERO, 1, Duration::from_secs(1))
+        };
+        let Scene {
+            gateway,
+            pool,
+            mut calls,
+        } = scene(order, options).await;
+        crate::support::work::execute(
+            &pool,
+            "alter table effect add unique (object) deferrable initially deferred",
+        )
+        .await;
         for _ in 0..2 {
             let call = calls.next().await;
             call.book().await;
             call.book().await;
             call.succeed();
         }
-        eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
-        assert_eq!((effects(&pool, "in_1").await, attempts(&pool).await), (0, tried(&["failed", "failed"])));
-        assert!(last_error(&pool).await.contains("did not commit"), "{}", last_error(&pool).await);
+        eventually("a dead job", vec!["exhausted".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        assert_eq!(
+            (effects(&pool, "in_1").await, attempts(&pool).await),
+            (0, tried(&["failed", "failed"]))
+        );
+        assert!(
+            last_error(&pool).await.contains("did not commit"),
+            "{}",
+            last_error(&pool).await
+        );
         gateway.shutdown().await;
     }
 }
@@ -173,17 +280,32 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
     const REFUSED: &str = "create function refuse() returns trigger language plpgsql as
             $$ begin raise exception 'the disk of the log is full'; end $$;
          create trigger refuse before insert on hookgate.attempts for each row execute function refuse()";
-    let troubles =
-        [(REFUSED, ""), ("alter table hookgate.attempts rename to a", "alter table hookgate.a rename to attempts")];
-    for (order, (trouble, end)) in ORDERS.into_iter().flat_map(|order| troubles.map(|trouble| (order, trouble))) {
-        let Scene { gateway, pool, mut calls } = scene(order, |handler| handler).await;
+    let troubles = [
+        (REFUSED, ""),
+        (
+            "alter table hookgate.attempts rename to a",
+            "alter table hookgate.a rename to attempts",
+        ),
+    ];
+    for (order, (trouble, end)) in ORDERS
+        .into_iter()
+        .flat_map(|order| troubles.map(|trouble| (order, trouble)))
+    {
+        let Scene {
+            gateway,
+            pool,
+            mut calls,
+        } = scene(order, |handler| handler).await;
         crate::support::work::execute(&pool, trouble).await;
         let call = calls.next().await;
         call.book().await;
         call.succeed();
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
         crate::support::work::execute(&pool, end).await;
-        assert_eq!((effects(&pool, "in_1").await, attempts(&pool).await), (1, vec![]));
+        assert_eq!(
+            (effects(&pool, "in_1").await, attempts(&pool).await),
+            (1, vec![])
+        );
         assert!(deaths(&pool).await.is_empty() && !calls.has_more());
         gateway.shutdown().await;
     }
@@ -191,21 +313,39 @@ async fn an_attempt_row_that_cannot_be_written_neither_undoes_nor_repeats_a_succ
 
 #[tokio::test]
 async fn a_handlers_open_transaction_makes_no_later_event_of_its_key_wait() {
-    let Scene { gateway, pool, mut calls } = scene(Order::Lane, |handler| handler).await;
+    let Scene {
+        gateway,
+        pool,
+        mut calls,
+    } = scene(Order::Lane, |handler| handler).await;
     let call = calls.next().await;
     call.book().await;
     let ingest = gateway.ingest_addr().unwrap();
     for n in 2..=21 {
         let event = Signed::stripe_event(&format!("evt_{n}"), "invoice.paid", "in_1");
-        let answer =
-            tokio::time::timeout(Duration::from_secs(10), event.send(ingest)).await.expect("an answer in time");
-        assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+        let answer = tokio::time::timeout(Duration::from_secs(10), event.send(ingest))
+            .await
+            .expect("an answer in time");
+        assert_eq!(
+            (answer.status, answer.outcome()),
+            (202, "accepted"),
+            "{}",
+            answer.text
+        );
     }
-    assert_eq!(lanes(&pool).await, [("in_1".to_owned(), "claimed".to_owned(), 21)]);
+    assert_eq!(
+        lanes(&pool).await,
+        [("in_1".to_owned(), "claimed".to_owned(), 21)]
+    );
     call.succeed();
     for _ in 2..=21 {
         calls.next().await.succeed();
     }
-    eventually("an empty lane", vec![("in_1".to_owned(), "idle".to_owned(), 0)], async || lanes(&pool).await).await;
+    eventually(
+        "an empty lane",
+        vec![("in_1".to_owned(), "idle".to_owned(), 0)],
+        async || lanes(&pool).await,
+    )
+    .await;
     gateway.shutdown().await;
 }

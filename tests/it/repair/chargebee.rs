@@ -15,7 +15,13 @@ use crate::support::providers::{Emit, Fake, Fault, SOURCE, Served};
 #[tokio::test]
 async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_alone() {
     let scene = Scene::<Chargebee>::new().await;
-    let miss = |status: &str| scene.fake.miss(Emit::default().at(ago(60)).with(json!({ "webhook_status": status })));
+    let miss = |status: &str| {
+        scene.fake.miss(
+            Emit::default()
+                .at(ago(60))
+                .with(json!({ "webhook_status": status })),
+        )
+    };
     let meant = ["re_scheduled", "succeeded", "disabled"].map(miss);
     for status in ["skipped", "not_applicable", "not_configured"] {
         miss(status);
@@ -28,7 +34,9 @@ async fn a_call_that_failed_is_recovered_and_one_that_was_never_meant_is_left_al
 #[tokio::test]
 async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_address_has() {
     let scene = Scene::<Chargebee>::new().await;
-    scene.fake.with(|chargebee, _| (chargebee.version, chargebee.sends_cards) = ("v1", false));
+    scene
+        .fake
+        .with(|chargebee, _| (chargebee.version, chargebee.sends_cards) = ("v1", false));
     let event = scene.fake.miss(Emit::default().at(ago(60)));
     let got = Arc::new(Mutex::new(Vec::new()));
     let told = Arc::clone(&got);
@@ -36,26 +44,50 @@ async fn an_event_has_the_endpoints_version_and_no_card_whichever_version_the_ad
         let body: Value = serde_json::from_slice(body).unwrap();
         (body["api_version"].clone(), body["content"].clone())
     };
-    let handler = hookgate::on(SOURCE, &["*"]).name("all").run(move |Raw(body): Raw, _: &mut Context| {
-        told.lock().unwrap().push(shape(&body));
-        async { Ok::<(), HandlerError>(()) }
-    });
+    let handler =
+        hookgate::on(SOURCE, &["*"])
+            .name("all")
+            .run(move |Raw(body): Raw, _: &mut Context| {
+                told.lock().unwrap().push(shape(&body));
+                async { Ok::<(), HandlerError>(()) }
+            });
     let url = scene.fake.api_url();
-    let text = toml(&scene.database, &scene.fake.source_toml().replace(&url, &format!("{url}/api/v2/")));
+    let text = toml(
+        &scene.database,
+        &scene
+            .fake
+            .source_toml()
+            .replace(&url, &format!("{url}/api/v2/")),
+    );
     let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
-    let _gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
+    let _gateway = gateway_builder()
+        .settings(settings)
+        .handler(handler)
+        .start()
+        .await
+        .unwrap();
     let webhook = shape(&scene.fake.with(|it, world| it.webhook(world, &event).1));
-    eventually("the event is handled", vec![webhook], async || got.lock().unwrap().clone()).await;
+    eventually("the event is handled", vec![webhook], async || {
+        got.lock().unwrap().clone()
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_key_that_may_not_list_endpoints_needs_the_endpoint_and_its_events_named() {
     let scene = Scene::<Chargebee>::new().await;
-    scene.fake.fail(Fault::status(403).on("/webhook_endpoints").lasting());
+    scene
+        .fake
+        .fail(Fault::status(403).on("/webhook_endpoints").lasting());
     let missed = scene.miss(2);
     let named = format!("{FAST}endpoint = \"{ENDPOINT}\"\n");
     let gateway = scene.gateway(&named).await;
-    scene.until("hookgate.repair_sources where failure like '%403%or set%`repair.events`'", 1).await;
+    scene
+        .until(
+            "hookgate.repair_sources where failure like '%403%or set%`repair.events`'",
+            1,
+        )
+        .await;
     gateway.shutdown().await;
     let _gateway = scene.gateway(&format!("{named}events = [\"*\"]")).await;
     scene.accept(&missed).await;
@@ -68,7 +100,10 @@ async fn a_site_is_a_name_and_cannot_choose_the_host() {
     for site in ["acme.chargebee.com", "example.test/"] {
         let text = format!("{}site = \"{site}\"", fake.source_toml());
         let settings = Settings::from_toml(&text, &fake.variables(), Mode::Dev).unwrap();
-        let error = settings.refuse_contradictions().expect_err(site).to_string();
+        let error = settings
+            .refuse_contradictions()
+            .expect_err(site)
+            .to_string();
         assert!(error.contains("not a site's name"), "{error}");
     }
 }

@@ -42,16 +42,36 @@ const MISSED: usize = 5;
 
 /// It runs on one thread, whose log it can read.
 async fn conforms<F: Fake>(optional: &'static [&'static str]) {
-    let ways = [("resend", F::RESENDS), ("fetch", F::FETCHES)].into_iter().filter(|(_, can)| *can);
-    let others = ["types", "limited", "interrupted", "paused", "refused", "led-away", "omitted", "nulled"];
-    let sources: Vec<_> = ways.map(|(way, _)| (way, way)).chain(others.map(|name| (name, "auto"))).collect();
+    let ways = [("resend", F::RESENDS), ("fetch", F::FETCHES)]
+        .into_iter()
+        .filter(|(_, can)| *can);
+    let others = [
+        "types",
+        "limited",
+        "interrupted",
+        "paused",
+        "refused",
+        "led-away",
+        "omitted",
+        "nulled",
+    ];
+    let sources: Vec<_> = ways
+        .map(|(way, _)| (way, way))
+        .chain(others.map(|name| (name, "auto")))
+        .collect();
     let stage = Stage::<F>::start(&sources).await;
     let cases = &stage.cases;
     tokio::join!(
-        Box::pin(events_come_back_whole_and_their_webhooks_are_duplicates(cases.get("resend"))),
-        Box::pin(events_come_back_whole_and_their_webhooks_are_duplicates(cases.get("fetch"))),
+        Box::pin(events_come_back_whole_and_their_webhooks_are_duplicates(
+            cases.get("resend")
+        )),
+        Box::pin(events_come_back_whole_and_their_webhooks_are_duplicates(
+            cases.get("fetch")
+        )),
         Box::pin(other_types_are_not_invented(&cases["types"])),
-        Box::pin(a_limit_and_an_outage_between_pages_lose_nothing(&cases["limited"])),
+        Box::pin(a_limit_and_an_outage_between_pages_lose_nothing(
+            &cases["limited"]
+        )),
         Box::pin(a_comparison_that_failed_goes_on(&cases["interrupted"])),
         Box::pin(a_long_wait_is_heeded(&cases["paused"])),
         Box::pin(nothing_leads_to_another_host(&cases["led-away"])),
@@ -65,8 +85,12 @@ async fn conforms<F: Fake>(optional: &'static [&'static str]) {
     refused_credentials_are_reported_until_they_work(&cases["refused"]).await;
     drop(listening);
     let (log, requests) = (log.text(), cases["refused"].fake.requests());
-    assert!(log.contains("repair.failed") && log.contains("Refused: "), "the refusal is logged");
-    let secrets: std::collections::BTreeSet<_> = requests.iter().map(credential).chain([F::TOKEN]).collect();
+    assert!(
+        log.contains("repair.failed") && log.contains("Refused: "),
+        "the refusal is logged"
+    );
+    let secrets: std::collections::BTreeSet<_> =
+        requests.iter().map(credential).chain([F::TOKEN]).collect();
     for secret in secrets {
         assert!(!log.contains(secret), "the log has {secret}");
     }
@@ -80,12 +104,25 @@ async fn events_come_back_whole_and_their_webhooks_are_duplicates<F: Fake>(case:
     case.has_recovered(&missed).await;
     let handled = case.handled().await;
     for event in &missed {
-        let (_, body, is_fetched) = handled.iter().find(|(id, ..)| *id == event.id).expect("the event's own id");
+        let (_, body, is_fetched) = handled
+            .iter()
+            .find(|(id, ..)| *id == event.id)
+            .expect("the event's own id");
         let webhook = lasting::<F>(&case.fake.with(|fake, world| fake.webhook(world, event).1));
-        assert!(has_long_number(&webhook), "the fake's payload needs a number that a double would round");
-        assert_eq!((lasting::<F>(body), *is_fetched), (webhook, case.name == "fetch"));
+        assert!(
+            has_long_number(&webhook),
+            "the fake's payload needs a number that a double would round"
+        );
+        assert_eq!(
+            (lasting::<F>(body), *is_fetched),
+            (webhook, case.name == "fetch")
+        );
         let (status, answer) = case.fake.deliver(event).await.expect("an answer");
-        assert!(status < 300 && answer.contains("duplicate"), "{}: {status} {answer}", case.name);
+        assert!(
+            status < 300 && answer.contains("duplicate"),
+            "{}: {status} {answer}",
+            case.name
+        );
     }
     case.has_recovered(&missed).await;
 }
@@ -100,30 +137,56 @@ async fn other_types_are_not_invented<F: Fake>(case: &Case<F>) {
 }
 
 async fn a_limit_and_an_outage_between_pages_lose_nothing<F: Fake>(case: &Case<F>) {
-    let pages = [None, Some((429, Some(("retry-after", "1".to_owned())))), Some((503, None))];
+    let pages = [
+        None,
+        Some((429, Some(("retry-after", "1".to_owned())))),
+        Some((503, None)),
+    ];
     case.fake.with(|fake, _| fake.pages = pages.into());
     case.has_recovered(&case.miss(&[F::TYPES[0]; MISSED])).await;
-    assert!(case.fake.with(|fake, _| fake.pages.is_empty()), "every fault has struck");
+    assert!(
+        case.fake.with(|fake, _| fake.pages.is_empty()),
+        "every fault has struck"
+    );
 }
 
 /// The second turn lacks the payloads of the first page, so a provider that fetches must ask for them again.
 async fn a_comparison_that_failed_goes_on<F: Fake>(case: &Case<F>) {
-    case.fake.with(|fake, _| (fake.pages, fake.fails_resend) = ([None, Some((403, None))].into(), F::RESENDS));
+    case.fake.with(|fake, _| {
+        (fake.pages, fake.fails_resend) = ([None, Some((403, None))].into(), F::RESENDS)
+    });
     case.has_recovered(&case.miss(&[F::TYPES[0]; MISSED])).await;
-    assert!(case.fake.with(|fake, _| fake.pages.is_empty() && !fake.fails_resend), "every fault has struck");
+    assert!(
+        case.fake
+            .with(|fake, _| fake.pages.is_empty() && !fake.fails_resend),
+        "every fault has struck"
+    );
 }
 
 async fn a_long_wait_is_heeded<F: Fake>(case: &Case<F>) {
-    case.fake.with(|fake, _| fake.pages = [None, Some((429, Some(("retry-after", "600".to_owned())))), None].into());
+    case.fake.with(|fake, _| {
+        fake.pages = [
+            None,
+            Some((429, Some(("retry-after", "600".to_owned())))),
+            None,
+        ]
+        .into()
+    });
     case.miss(&[F::TYPES[0]; MISSED]);
-    case.until("quiet_until > now() + interval '5 minutes' and compared_to is null").await;
-    assert_eq!(case.fake.with(|fake, _| fake.pages.len()), 1, "no page is asked for after it");
+    case.until("quiet_until > now() + interval '5 minutes' and compared_to is null")
+        .await;
+    assert_eq!(
+        case.fake.with(|fake, _| fake.pages.len()),
+        1,
+        "no page is asked for after it"
+    );
 }
 
 async fn refused_credentials_are_reported_until_they_work<F: Fake>(case: &Case<F>) {
     case.fake.expire_token();
     let missed = case.miss(&[F::TYPES[0]]);
-    case.until("failure ~ 'answered with 40[13].*`repair' and compared_to is null").await;
+    case.until("failure ~ 'answered with 40[13].*`repair' and compared_to is null")
+        .await;
     case.fake.mend();
     case.has_recovered(&missed).await;
 }
@@ -133,11 +196,21 @@ async fn nothing_leads_to_another_host<F: Fake>(case: &Case<F>) {
     let other = Served::<F>::start().await;
     let origin = other.with(|_, world| world.origin.clone());
     case.fake.with(|fake, world| {
-        fake.pages = [None, Some((307, Some(("location", format!("{origin}/events")))))].into();
+        fake.pages = [
+            None,
+            Some((307, Some(("location", format!("{origin}/events"))))),
+        ]
+        .into();
         (fake.token_prefix, world.origin) = (format!("{origin}/events?next="), origin);
     });
     case.has_recovered(&case.miss(&[F::TYPES[0]; MISSED])).await;
-    assert_eq!((other.requests().len(), case.fake.with(|fake, _| fake.pages.len())), (0, 0));
+    assert_eq!(
+        (
+            other.requests().len(),
+            case.fake.with(|fake, _| fake.pages.len())
+        ),
+        (0, 0)
+    );
 }
 
 async fn fields_may_come_and_go<F: Fake>(
@@ -145,7 +218,8 @@ async fn fields_may_come_and_go<F: Fake>(
     omitted: &'static [&'static str],
     nulled: &'static [&'static str],
 ) {
-    case.fake.with(|fake, _| (fake.omitted, fake.nulled, fake.adds_fields) = (omitted, nulled, true));
+    case.fake
+        .with(|fake, _| (fake.omitted, fake.nulled, fake.adds_fields) = (omitted, nulled, true));
     case.has_recovered(&case.miss(&[F::TYPES[0]; 3])).await;
 }
 
@@ -161,6 +235,8 @@ fn lasting<F: Fake>(body: &[u8]) -> Value {
 fn has_long_number(value: &Value) -> bool {
     match value {
         Value::Object(fields) => fields.values().any(has_long_number),
-        _ => value.as_u64().is_some_and(|number| number as f64 as u64 != number),
+        _ => value
+            .as_u64()
+            .is_some_and(|number| number as f64 as u64 != number),
     }
 }

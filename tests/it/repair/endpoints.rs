@@ -31,7 +31,14 @@ async fn paced<F: Fake>(scene: &Scene<F>, options: &str) -> Running {
 /// A GET, or a POST if there is a body.
 async fn ask(gateway: &Running, path: &str, body: Option<Value>) -> (u16, Value) {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
-    let answer = body.map_or_else(|| client().get(&url), |body| client().post(&url).json(&body)).send().await.unwrap();
+    let answer = body
+        .map_or_else(
+            || client().get(&url),
+            |body| client().post(&url).json(&body),
+        )
+        .send()
+        .await
+        .unwrap();
     (answer.status().as_u16(), answer.json().await.unwrap())
 }
 
@@ -43,8 +50,15 @@ async fn post(gateway: &Running, path: &str, body: Value) -> Value {
 
 /// Creates `shop.acme` without repair, and gives its URL to the provider.
 async fn sign_up<F: Fake>(scene: &Scene<F>, gateway: &Running) {
-    let made = post(gateway, "endpoints", json!({"name": "shop.acme", "secret": F::SECRET})).await;
-    scene.fake.with(|_, world| world.hook.url = made["url"].as_str().unwrap().to_owned());
+    let made = post(
+        gateway,
+        "endpoints",
+        json!({"name": "shop.acme", "secret": F::SECRET}),
+    )
+    .await;
+    scene
+        .fake
+        .with(|_, world| world.hook.url = made["url"].as_str().unwrap().to_owned());
 }
 
 #[tokio::test]
@@ -52,30 +66,71 @@ async fn an_endpoint_fetches_what_it_missed_with_its_own_key_also_while_its_url_
     let scene = Scene::<Stripe>::new().await;
     let gateway = gateway(&scene, "method = 'fetch'").await;
     sign_up(&scene, &gateway).await;
-    post(&gateway, "endpoints", json!({"name": "shop.other", "secret": Stripe::SECRET})).await;
+    post(
+        &gateway,
+        "endpoints",
+        json!({"name": "shop.other", "secret": Stripe::SECRET}),
+    )
+    .await;
     post(&gateway, "endpoints/shop.acme/rotate-url", json!({})).await;
     let missed = scene.miss(3);
-    post(&gateway, "endpoints", json!({"name": "shop.acme", "repair": {"token": Stripe::TOKEN}})).await;
+    post(
+        &gateway,
+        "endpoints",
+        json!({"name": "shop.acme", "repair": {"token": Stripe::TOKEN}}),
+    )
+    .await;
     scene.has_handled(&missed).await;
     let sources = "select distinct s.name from hookgate.deliveries d join hookgate.sources s on s.id = d.source";
     assert_eq!(scene.texts(sources).await, ["shop.acme"]);
     let listed = ask(&gateway, "completeness", None).await.1;
-    let [acme] = &listed["items"].as_array().unwrap()[..] else { panic!("{listed}") };
-    assert_eq!((&acme["source"], &acme["problems"]), (&json!("shop.acme"), &json!([])));
+    let [acme] = &listed["items"].as_array().unwrap()[..] else {
+        panic!("{listed}")
+    };
+    assert_eq!(
+        (&acme["source"], &acme["problems"]),
+        (&json!("shop.acme"), &json!([]))
+    );
 
     post(&gateway, "endpoints/shop.acme/disable", json!({})).await;
-    assert_eq!(ask(&gateway, "sources/shop.acme/repair", Some(json!({}))).await.0, 409);
+    assert_eq!(
+        ask(&gateway, "sources/shop.acme/repair", Some(json!({})))
+            .await
+            .0,
+        409
+    );
     let meanwhile = [scene.fake.miss(Emit::default())];
     post(&gateway, "endpoints/shop.acme/enable", json!({})).await;
-    eventually("the time between is in doubt", ids(&meanwhile), async || scene.in_doubt().await).await;
+    eventually(
+        "the time between is in doubt",
+        ids(&meanwhile),
+        async || scene.in_doubt().await,
+    )
+    .await;
     scene.has_handled(&missed).await;
 
     post(&gateway, "endpoints/shop.acme/delete", json!({})).await;
-    for table in ["missing_events", "repair_gaps", "repair_order", "repair_sources where history is not null"] {
-        assert_eq!(count(&scene.pool, &format!("hookgate.{table}")).await, 0, "{table}");
+    for table in [
+        "missing_events",
+        "repair_gaps",
+        "repair_order",
+        "repair_sources where history is not null",
+    ] {
+        assert_eq!(
+            count(&scene.pool, &format!("hookgate.{table}")).await,
+            0,
+            "{table}"
+        );
     }
     sign_up(&scene, &gateway).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where reason like '%deleted in hookgate%'").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_gaps where reason like '%deleted in hookgate%'"
+        )
+        .await,
+        1
+    );
 }
 
 #[tokio::test]
@@ -85,25 +140,41 @@ async fn an_endpoint_has_its_own_method_and_events_and_keeps_the_rate_between_tu
     sign_up(&scene, &gateway).await;
     scene.fake.miss(Emit::of(GitHub::TYPES[1]));
     scene.miss(83);
-    let repair =
-        json!({"token": GitHub::TOKEN, "repository": "acme/shop", "method": "resend", "events": [GitHub::TYPES[0]]});
-    post(&gateway, "endpoints", json!({"name": "shop.acme", "repair": repair})).await;
+    let repair = json!({"token": GitHub::TOKEN, "repository": "acme/shop", "method": "resend", "events": [GitHub::TYPES[0]]});
+    post(
+        &gateway,
+        "endpoints",
+        json!({"name": "shop.acme", "repair": repair}),
+    )
+    .await;
     let idle = "hookgate.repair_sources where compared_to is not null and holder is null and due_at > now()";
     for _ in 0..2 {
         scene.until(idle, 1).await;
         assert_eq!(scene.requests("POST", "/attempts"), 80);
         scene.make_due().await;
     }
-    assert_eq!(count(&scene.pool, "hookgate.missing_events where resends = 0").await, 3);
+    assert_eq!(
+        count(&scene.pool, "hookgate.missing_events where resends = 0").await,
+        3
+    );
 }
 
 #[tokio::test]
 async fn an_endpoint_has_events_sent_again_with_the_credentials_of_its_template() {
     let scene = Scene::<GitHub>::new().await;
-    let gateway = gateway(&scene, &format!("method = 'resend'\ntoken = '{}'", GitHub::TOKEN)).await;
+    let gateway = gateway(
+        &scene,
+        &format!("method = 'resend'\ntoken = '{}'", GitHub::TOKEN),
+    )
+    .await;
     sign_up(&scene, &gateway).await;
     let missed = scene.miss(2);
-    post(&gateway, "endpoints", json!({"name": "shop.acme", "repair": {"repository": "acme/shop"}})).await;
+    post(
+        &gateway,
+        "endpoints",
+        json!({"name": "shop.acme", "repair": {"repository": "acme/shop"}}),
+    )
+    .await;
     scene.has_handled(&missed).await;
     assert_eq!(scene.fetched().await, 0);
 }
@@ -113,13 +184,27 @@ async fn an_endpoint_can_neither_redirect_requests_nor_read_the_gateways_secrets
     let scene = Scene::<Stripe>::new().await;
     let gateway = gateway(&scene, "").await;
     for (repair, part) in [
-        (json!({"token": "sk_test_1", "api_url": scene.fake.api_url()}), "can't set `api_url`"),
-        (json!({"token": {"env": "API_TOKEN"}}), "`repair.token` must be a string"),
+        (
+            json!({"token": "sk_test_1", "api_url": scene.fake.api_url()}),
+            "can't set `api_url`",
+        ),
+        (
+            json!({"token": {"env": "API_TOKEN"}}),
+            "`repair.token` must be a string",
+        ),
         (json!({"token": " "}), "not blank"),
         (json!({}), "`token`"),
     ] {
-        let (status, answer) = ask(&gateway, "endpoints", Some(json!({"name": "shop.a", "repair": repair}))).await;
-        assert!(status == 400 && answer["detail"].as_str().unwrap().contains(part), "{status} {answer}");
+        let (status, answer) = ask(
+            &gateway,
+            "endpoints",
+            Some(json!({"name": "shop.a", "repair": repair})),
+        )
+        .await;
+        assert!(
+            status == 400 && answer["detail"].as_str().unwrap().contains(part),
+            "{status} {answer}"
+        );
     }
     assert_eq!(count(&scene.pool, "hookgate.endpoints").await, 0);
 }
@@ -130,31 +215,61 @@ async fn many_failing_endpoints_are_one_finding_and_keep_no_other_from_its_turn(
     let scene = Scene::<Stripe>::new().await;
     let gateway = gateway(&scene, "method = 'fetch'").await;
     let revoked = |n| json!({"name": format!("shop.{n}"), "repair": {"token": "sk_test_revoked"}});
-    post(&gateway, "endpoints/bulk", json!({"endpoints": (0..20).map(revoked).collect::<Vec<_>>()})).await;
+    post(
+        &gateway,
+        "endpoints/bulk",
+        json!({"endpoints": (0..20).map(revoked).collect::<Vec<_>>()}),
+    )
+    .await;
     sign_up(&scene, &gateway).await;
     let missed = scene.miss(1);
-    post(&gateway, "endpoints", json!({"name": "shop.acme", "repair": {"token": Stripe::TOKEN}})).await;
+    post(
+        &gateway,
+        "endpoints",
+        json!({"name": "shop.acme", "repair": {"token": Stripe::TOKEN}}),
+    )
+    .await;
     scene.has_handled(&missed).await;
     let failing = async || -> Vec<Value> {
-        let findings = ask(&gateway, "attention", None).await.1["findings"].as_array().unwrap().clone();
-        let failing = findings.iter().filter(|finding| finding["kind"] == "repair.failing");
-        failing.map(|finding| json!([finding["about"], finding["detail"]["endpoint_count"]])).collect()
+        let findings = ask(&gateway, "attention", None).await.1["findings"]
+            .as_array()
+            .unwrap()
+            .clone();
+        let failing = findings
+            .iter()
+            .filter(|finding| finding["kind"] == "repair.failing");
+        failing
+            .map(|finding| json!([finding["about"], finding["detail"]["endpoint_count"]]))
+            .collect()
     };
     eventually("the findings", vec![json!(["shop", 20])], &failing).await;
 
     let severity = async || {
-        let findings = ask(&gateway, "attention", None).await.1["findings"].as_array().unwrap().clone();
-        findings.iter().find(|finding| finding["kind"] == "repair.failing").unwrap()["severity"].clone()
+        let findings = ask(&gateway, "attention", None).await.1["findings"]
+            .as_array()
+            .unwrap()
+            .clone();
+        findings
+            .iter()
+            .find(|finding| finding["kind"] == "repair.failing")
+            .unwrap()["severity"]
+            .clone()
     };
     assert_ne!(severity().await, "info", "20 of 21 fail");
     for n in 2..20 {
         post(&gateway, &format!("endpoints/shop.{n}/disable"), json!({})).await;
     }
-    assert_eq!((failing().await, severity().await), (vec![json!(["shop", 2])], json!("info")));
+    assert_eq!(
+        (failing().await, severity().await),
+        (vec![json!(["shop", 2])], json!("info"))
+    );
 
     // As when the template loses its `repair`.
-    execute(&scene.pool, "update hookgate.repair_sources set is_on = false where due_at > now() + interval '1 year'")
-        .await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set is_on = false where due_at > now() + interval '1 year'",
+    )
+    .await;
     assert_eq!(failing().await, [Value::Null; 0]);
 }
 
@@ -172,8 +287,14 @@ async fn the_endpoints_of_a_template_that_nobody_repairs_leave_the_front_of_the_
            from hookgate.sources where template is not null";
     execute(&scene.pool, rows).await;
     let gateway = gateway(&scene, "").await;
-    let waiting = "select s.name from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
+    let waiting =
+        "select s.name from hookgate.repair_sources r join hookgate.sources s on s.id = r.source
                     where s.template is not null and (r.due_at < now() or r.failure is not null)";
-    eventually("only one is left", vec!["shop.acme".to_owned()], async || scene.texts(waiting).await).await;
+    eventually(
+        "only one is left",
+        vec!["shop.acme".to_owned()],
+        async || scene.texts(waiting).await,
+    )
+    .await;
     gateway.shutdown().await;
 }

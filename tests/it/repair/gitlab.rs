@@ -27,34 +27,58 @@ async fn the_log_is_read_only_as_far_as_the_window_and_a_redacted_resend_is_the_
     let missed = scene.miss(25);
     let _gateway = scene.started(FAST).await;
     scene.has_handled(&missed).await;
-    assert_eq!((scene.requests("GET", "/events"), scene.fetched().await), (2, 0));
+    assert_eq!(
+        (scene.requests("GET", "/events"), scene.fetched().await),
+        (2, 0)
+    );
 
     scene.fake.with(|gitlab, _| gitlab.sends_originals = true);
     let (status, answer) = scene.fake.deliver(&missed[0]).await.unwrap();
-    assert!(status < 300 && answer.contains("duplicate"), "{status} {answer}");
+    assert!(
+        status < 300 && answer.contains("duplicate"),
+        "{status} {answer}"
+    );
     scene.has_handled(&missed).await;
 }
 
 #[tokio::test]
-async fn a_groups_hook_with_a_secret_token_is_found_on_a_later_page_of_an_instance_named_by_its_root() {
-    let scene = scene(Gitlab { of_group: true, unsigned: true, other_hooks: 120, ..Gitlab::default() }).await;
+async fn a_groups_hook_with_a_secret_token_is_found_on_a_later_page_of_an_instance_named_by_its_root()
+ {
+    let scene = scene(Gitlab {
+        of_group: true,
+        unsigned: true,
+        other_hooks: 120,
+        ..Gitlab::default()
+    })
+    .await;
     let missed = scene.miss(2);
     let source = scene.fake.source_toml().replace(Gitlab::API_PATH, "");
     let text = crate::support::gateway::toml(&scene.database, &source);
     let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
     scene.fake.expect_gateway();
-    let gateway = gateway_builder().settings(settings).handler(handler(&["*"])).start().await.unwrap();
+    let gateway = gateway_builder()
+        .settings(settings)
+        .handler(handler(&["*"]))
+        .start()
+        .await
+        .unwrap();
     scene.fake.deliver_to(gateway.ingest_addr());
     scene.has_handled(&missed).await;
 }
 
 #[tokio::test]
 async fn a_log_that_is_oldest_first_and_lacks_times_is_read_to_its_end() {
-    let scene = scene(Gitlab { as_documented: true, ..Gitlab::default() }).await;
+    let scene = scene(Gitlab {
+        as_documented: true,
+        ..Gitlab::default()
+    })
+    .await;
     for _ in 0..25 {
         let old = scene.fake.miss(Emit::default().at(ago(3 * 86_400)));
         // Only an answer has a date.
-        scene.fake.with(|_, world| world.events[old.number].attempts[0].1 = Some(502));
+        scene
+            .fake
+            .with(|_, world| world.events[old.number].attempts[0].1 = Some(502));
     }
     let missed = scene.miss(3);
     let _gateway = scene.started(FAST).await;
@@ -64,28 +88,63 @@ async fn a_log_that_is_oldest_first_and_lacks_times_is_read_to_its_end() {
 #[tokio::test]
 async fn what_gitlab_cannot_send_again_is_a_gap_and_holds_up_nothing() {
     let scene = scene(Gitlab::default()).await;
-    scene.fake.miss(Emit::default().at(ago(90)).with(json!({ "oversize": true })));
-    scene.fake.miss(Emit::default().at(ago(80)).with(json!({ "url": "https://hooks.example.test/in/typo" })));
+    scene.fake.miss(
+        Emit::default()
+            .at(ago(90))
+            .with(json!({ "oversize": true })),
+    );
+    scene.fake.miss(
+        Emit::default()
+            .at(ago(80))
+            .with(json!({ "url": "https://hooks.example.test/in/typo" })),
+    );
     let missed = scene.miss(1);
     let _gateway = scene.started(FAST).await;
     scene.has_handled(&missed).await;
-    let reasons = scene.texts("select reason from hookgate.repair_gaps order by since").await;
-    assert!(matches!(&reasons[..], [one, two] if one.contains("too large") && two.contains("URL")), "{reasons:?}");
-    assert_eq!(scene.requests("POST", "/resend"), 1, "neither of the two is asked for");
+    let reasons = scene
+        .texts("select reason from hookgate.repair_gaps order by since")
+        .await;
+    assert!(
+        matches!(&reasons[..], [one, two] if one.contains("too large") && two.contains("URL")),
+        "{reasons:?}"
+    );
+    assert_eq!(
+        scene.requests("POST", "/resend"),
+        1,
+        "neither of the two is asked for"
+    );
 }
 
 #[tokio::test]
 async fn one_failed_resend_ends_the_turn_and_its_row_does_not_make_the_event_newer() {
-    let scene = scene(Gitlab { unreachable: true, ..Gitlab::default() }).await;
+    let scene = scene(Gitlab {
+        unreachable: true,
+        ..Gitlab::default()
+    })
+    .await;
     let missed = scene.miss(4);
     let _gateway = scene.gateway(FAST).await;
-    scene.until("hookgate.repair_sources where failure is not null and holder is null", 1).await;
+    scene
+        .until(
+            "hookgate.repair_sources where failure is not null and holder is null",
+            1,
+        )
+        .await;
     assert!(scene.texts(FAILURE).await[0].contains("GitLab can reach its URL"));
     assert_eq!(scene.requests("POST", "/resend"), 1);
 
     assert_eq!(scene.command(true).await, "done");
-    let newer = format!("hookgate.repair_found where happened_at > '{}'", missed[3].at + TimeDelta::seconds(1));
-    assert_eq!((count(&scene.pool, "hookgate.repair_found").await, count(&scene.pool, &newer).await), (4, 0));
+    let newer = format!(
+        "hookgate.repair_found where happened_at > '{}'",
+        missed[3].at + TimeDelta::seconds(1)
+    );
+    assert_eq!(
+        (
+            count(&scene.pool, "hookgate.repair_found").await,
+            count(&scene.pool, &newer).await
+        ),
+        (4, 0)
+    );
     scene.fake.with(|gitlab, _| gitlab.unreachable = false);
     assert_eq!(scene.command(false).await, "done");
     scene.has_handled(&missed).await;
@@ -94,14 +153,27 @@ async fn one_failed_resend_ends_the_turn_and_its_row_does_not_make_the_event_new
 #[tokio::test]
 async fn five_resends_a_minute_go_to_the_types_that_handlers_take() {
     let [taken, other] = Gitlab::TYPES;
-    let scene = scene(Gitlab { limits_resends: true, ..Gitlab::default() }).await;
+    let scene = scene(Gitlab {
+        limits_resends: true,
+        ..Gitlab::default()
+    })
+    .await;
     for seconds in 0..9 {
-        scene.fake.miss(Emit::of(if seconds < 5 { taken } else { other }).at(ago(60 + seconds)));
+        scene
+            .fake
+            .miss(Emit::of(if seconds < 5 { taken } else { other }).at(ago(60 + seconds)));
     }
-    let _gateway = scene.fake.gateway(&scene.database, "", vec![handler(&[taken])]).await;
+    let _gateway = scene
+        .fake
+        .gateway(&scene.database, "", vec![handler(&[taken])])
+        .await;
     scene.until("handled", 5).await;
     scene.rested().await;
-    assert_eq!(scene.requests("POST", "/resend"), scene.fake.with(|_, world| world.resends.len()), "none was refused");
+    assert_eq!(
+        scene.requests("POST", "/resend"),
+        scene.fake.with(|_, world| world.resends.len()),
+        "none was refused"
+    );
 }
 
 #[tokio::test]
@@ -109,8 +181,13 @@ async fn the_time_in_which_gitlab_had_disabled_the_hook_is_a_gap() {
     let start = ago(3_600).trunc_subsecs(0);
     let minute = |minutes| start + TimeDelta::minutes(minutes);
     // The fourth failure disables it for a minute, and the fifth for two.
-    let scene = scene(Gitlab { disabled_until: Some(minute(7)), ..Gitlab::default() }).await;
-    let missed = [0, 1, 2, 3, 5].map(|minutes| scene.fake.miss(Emit::default().at(minute(minutes))));
+    let scene = scene(Gitlab {
+        disabled_until: Some(minute(7)),
+        ..Gitlab::default()
+    })
+    .await;
+    let missed =
+        [0, 1, 2, 3, 5].map(|minutes| scene.fake.miss(Emit::default().at(minute(minutes))));
     let _gateway = scene.started(FAST).await;
     scene.has_handled(&missed).await;
     let gaps = sqlx::query_as("select since, until from hookgate.repair_gaps");
@@ -120,10 +197,19 @@ async fn the_time_in_which_gitlab_had_disabled_the_hook_is_a_gap() {
 
 #[tokio::test]
 async fn a_log_without_keys_is_a_failure_and_not_a_complete_source() {
-    let scene = scene(Gitlab { keyless: true, ..Gitlab::default() }).await;
+    let scene = scene(Gitlab {
+        keyless: true,
+        ..Gitlab::default()
+    })
+    .await;
     scene.miss(1);
     let _gateway = scene.gateway(FAST).await;
-    scene.until("hookgate.repair_sources where failure like '%17.4%' and compared_to is null", 1).await;
+    scene
+        .until(
+            "hookgate.repair_sources where failure like '%17.4%' and compared_to is null",
+            1,
+        )
+        .await;
 }
 
 #[tokio::test]
@@ -132,13 +218,21 @@ async fn options_that_cannot_work_are_refused() {
     for (options, words) in [
         ("", "set `project` or `group`"),
         ("project = 15\ngroup = 9", "both set"),
-        ("project = \"https://gitlab.com/acme/shop\"", "without the host"),
+        (
+            "project = \"https://gitlab.com/acme/shop\"",
+            "without the host",
+        ),
         ("project = \"..\"", "not a path"),
         ("project = 15\nmethod = \"fetch\"", "can only be sent again"),
     ] {
-        let text = fake.source_toml().replace("project = \"acme/shop\"", options);
+        let text = fake
+            .source_toml()
+            .replace("project = \"acme/shop\"", options);
         let settings = Settings::from_toml(&text, &fake.variables(), Mode::Dev).unwrap();
-        let error = settings.refuse_contradictions().expect_err(options).to_string();
+        let error = settings
+            .refuse_contradictions()
+            .expect_err(options)
+            .to_string();
         assert!(error.contains(words), "{error}");
     }
 }

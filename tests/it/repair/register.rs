@@ -37,10 +37,22 @@ impl<F: Fake> Desk<F> {
     }
 
     fn command(&self, line: &str) -> Command {
-        let token = if F::PROVIDER == "stripe" { "STRIPE_API_KEY" } else { "GITHUB_TOKEN" };
+        let token = if F::PROVIDER == "stripe" {
+            "STRIPE_API_KEY"
+        } else {
+            "GITHUB_TOKEN"
+        };
         let mut command = Command::new(&self.program);
-        command.args(line.split_whitespace()).current_dir(&self.folder).env_clear().env(token, F::TOKEN);
-        command.env("API_TOKEN", F::TOKEN).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        command
+            .args(line.split_whitespace())
+            .current_dir(&self.folder)
+            .env_clear()
+            .env(token, F::TOKEN);
+        command
+            .env("API_TOKEN", F::TOKEN)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true);
         command
     }
 
@@ -55,11 +67,17 @@ impl<F: Fake> Desk<F> {
     }
 
     fn line(&self, flags: &str) -> String {
-        format!("init {} --name shop --register --api-url {} {flags}", F::PROVIDER, self.served.api_url())
+        format!(
+            "init {} --name shop --register --api-url {} {flags}",
+            F::PROVIDER,
+            self.served.api_url()
+        )
     }
 
     async fn register(&self, flags: &str) -> Value {
-        let (code, said) = self.run(&self.line(&format!("--public-url {PUBLIC_URL} --json {flags}"))).await;
+        let (code, said) = self
+            .run(&self.line(&format!("--public-url {PUBLIC_URL} --json {flags}")))
+            .await;
         assert_eq!(code, 0, "{said}");
         serde_json::from_str(&said).expect("one JSON value")
     }
@@ -86,7 +104,14 @@ impl<F: Fake> Desk<F> {
     }
 
     fn mode(&self, file: &str) -> u32 {
-        self.folder.path().join(file).metadata().expect("there").permissions().mode() & 0o777
+        self.folder
+            .path()
+            .join(file)
+            .metadata()
+            .expect("there")
+            .permissions()
+            .mode()
+            & 0o777
     }
 
     fn add(&self, toml: &str) {
@@ -110,7 +135,11 @@ impl<F: Fake> Desk<F> {
     }
 
     fn writes(&self) -> usize {
-        self.served.requests().iter().filter(|asked| asked.method != "GET").count()
+        self.served
+            .requests()
+            .iter()
+            .filter(|asked| asked.method != "GET")
+            .count()
     }
 }
 
@@ -128,12 +157,27 @@ fn pull(name: &str, from: &str, events: &str) -> String {
 async fn an_empty_folder_gets_an_endpoint_its_secret_and_repair_and_a_second_run_changes_nothing() {
     let desk = Desk::new(Stripe::default()).await;
     let first = desk.register("").await;
-    assert_eq!((&first["created"], &first["secret"]), (&json!(true), &json!("stored")));
-    assert_eq!(first["url"], desk.served.with(|_, world| world.hook.url.clone()));
+    assert_eq!(
+        (&first["created"], &first["secret"]),
+        (&json!(true), &json!("stored"))
+    );
+    assert_eq!(
+        first["url"],
+        desk.served.with(|_, world| world.hook.url.clone())
+    );
     assert_eq!(desk.events(), ["*"]);
-    assert_eq!(desk.read(".env"), format!("SHOP_SECRET={}\n", desk.secret()));
-    assert_eq!((desk.mode(".env"), desk.read(".gitignore")), (0o600, "/.env\n".to_owned()));
-    assert!(desk.read("hookgate.toml").contains("\nrepair = { token = { env = \"STRIPE_API_KEY\" }"));
+    assert_eq!(
+        desk.read(".env"),
+        format!("SHOP_SECRET={}\n", desk.secret())
+    );
+    assert_eq!(
+        (desk.mode(".env"), desk.read(".gitignore")),
+        (0o600, "/.env\n".to_owned())
+    );
+    assert!(
+        desk.read("hookgate.toml")
+            .contains("\nrepair = { token = { env = \"STRIPE_API_KEY\" }")
+    );
     desk.is_accepted().await;
 
     let files = desk.files();
@@ -149,23 +193,38 @@ async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handle
     desk.write(".env", "\u{feff}OTHER=1\r\n");
     assert_eq!(desk.run("init stripe --name shop").await.0, 0);
     let blank = desk.read(".env");
-    std::fs::set_permissions(desk.folder.path().join(".env"), Permissions::from_mode(0o644)).expect("changed");
+    std::fs::set_permissions(
+        desk.folder.path().join(".env"),
+        Permissions::from_mode(0o644),
+    )
+    .expect("changed");
     desk.add(&pull("all", "*", "['invoice.paid', 'workflow_run']"));
     desk.add(&pull("other", "github", "['charge.failed']"));
     desk.add(&pull("slip", "shop", "['payout.payd']"));
     let notes = desk.register("--events charge.refunded").await["notes"].to_string();
     assert!(notes.contains("payout.paid"), "{notes}");
     assert_eq!(desk.events(), ["charge.refunded", "invoice.paid"]);
-    assert_eq!((desk.read(".env"), desk.mode(".env")), (blank.replace("''", &desk.secret()), 0o600));
+    assert_eq!(
+        (desk.read(".env"), desk.mode(".env")),
+        (blank.replace("''", &desk.secret()), 0o600)
+    );
 
     // The forward's own secret is not on this machine.
-    desk.add("[[forward]]\nname = 'app'\nfrom = 'shop'\nevents = ['coupon.*']\nto = { env = 'UNSET' }\n");
+    desk.add(
+        "[[forward]]\nname = 'app'\nfrom = 'shop'\nevents = ['coupon.*']\nto = { env = 'UNSET' }\n",
+    );
     desk.served.disable_endpoint();
     let files = desk.files();
     assert_eq!(desk.register("").await["changed"], true);
     assert_eq!(
         desk.events(),
-        ["charge.refunded", "invoice.paid", "coupon.created", "coupon.deleted", "coupon.updated"]
+        [
+            "charge.refunded",
+            "invoice.paid",
+            "coupon.created",
+            "coupon.deleted",
+            "coupon.updated"
+        ]
     );
     assert!(desk.served.with(|_, world| world.hook.enabled));
     assert_eq!((desk.files(), desk.endpoints()), (files, 1));
@@ -174,8 +233,14 @@ async fn the_blank_of_a_plain_init_is_filled_in_and_the_events_follow_the_handle
 #[tokio::test]
 #[ignore = "system: builds and runs an example"]
 async fn a_programs_own_handlers_name_the_events() {
-    let desk = Desk { program: example("quickstart"), ..Desk::new(Stripe::default()).await };
-    let line = format!("init stripe --register --public-url {PUBLIC_URL} --api-url {}", desk.served.api_url());
+    let desk = Desk {
+        program: example("quickstart"),
+        ..Desk::new(Stripe::default()).await
+    };
+    let line = format!(
+        "init stripe --register --public-url {PUBLIC_URL} --api-url {}",
+        desk.served.api_url()
+    );
     let (code, said) = desk.run(&line).await;
     assert_eq!(code, 0, "{said}");
     assert_eq!(desk.events(), ["invoice.paid"]);
@@ -184,11 +249,20 @@ async fn a_programs_own_handlers_name_the_events() {
 #[tokio::test]
 async fn a_secret_that_is_there_stays_beside_the_new_one() {
     let desk = Desk::new(Stripe::default()).await;
-    desk.write("hookgate.toml", "[source]\r\nshop = { provider = 'stripe', secrets = [{ env = 'SHOP_SECRET' }] }\r\n");
+    desk.write(
+        "hookgate.toml",
+        "[source]\r\nshop = { provider = 'stripe', secrets = [{ env = 'SHOP_SECRET' }] }\r\n",
+    );
     desk.write(".env", "SHOP_SECRET=whsec_older");
     assert_eq!(desk.register("").await["variable"], "SHOP_SECRET_2");
-    assert_eq!(desk.read(".env"), format!("SHOP_SECRET=whsec_older\nSHOP_SECRET_2={}\n", desk.secret()));
-    assert!(desk.read("hookgate.toml").contains("[{ env = \"SHOP_SECRET_2\" }, { env = 'SHOP_SECRET' }]"));
+    assert_eq!(
+        desk.read(".env"),
+        format!("SHOP_SECRET=whsec_older\nSHOP_SECRET_2={}\n", desk.secret())
+    );
+    assert!(
+        desk.read("hookgate.toml")
+            .contains("[{ env = \"SHOP_SECRET_2\" }, { env = 'SHOP_SECRET' }]")
+    );
     desk.is_accepted().await;
     assert_eq!(desk.register("").await["changed"], false);
 }
@@ -196,10 +270,18 @@ async fn a_secret_that_is_there_stays_beside_the_new_one() {
 #[tokio::test]
 async fn a_source_with_repair_has_its_own_credentials_and_its_secret_may_be_a_file() {
     let desk = Desk::new(Stripe::default()).await;
-    let toml = desk.served.source_toml().replace("env = \"WEBHOOK_SECRET\"", "file = 'secret'");
+    let toml = desk
+        .served
+        .source_toml()
+        .replace("env = \"WEBHOOK_SECRET\"", "file = 'secret'");
     desk.write("hookgate.toml", &toml);
-    desk.refuses("--public-url https://other.example.test", "source.shop.public_url").await;
-    desk.refuses("--token-env STRIPE_API_KEY", "source.shop.repair.token").await;
+    desk.refuses(
+        "--public-url https://other.example.test",
+        "source.shop.public_url",
+    )
+    .await;
+    desk.refuses("--token-env STRIPE_API_KEY", "source.shop.repair.token")
+        .await;
     desk.register("").await;
     assert_eq!(desk.read("secret"), desk.secret() + "\n");
     assert_eq!(desk.files(), [Some(toml.into_bytes()), None]);
@@ -209,9 +291,21 @@ async fn a_source_with_repair_has_its_own_credentials_and_its_secret_may_be_a_fi
 async fn no_endpoint_is_created_unless_its_secret_can_be_stored() {
     let desk = Desk::new(Stripe::default()).await;
     let url = format!("--public-url {PUBLIC_URL}");
-    desk.refuses(&format!("{url} --env-file missing/.env"), "cannot write missing/.env").await;
-    desk.refuses(&format!("{url} --config missing/hookgate.toml"), "cannot write missing/hookgate.toml").await;
-    desk.refuses(&format!("{url} --env-file /dev/null"), "not an ordinary file").await;
+    desk.refuses(
+        &format!("{url} --env-file missing/.env"),
+        "cannot write missing/.env",
+    )
+    .await;
+    desk.refuses(
+        &format!("{url} --config missing/hookgate.toml"),
+        "cannot write missing/hookgate.toml",
+    )
+    .await;
+    desk.refuses(
+        &format!("{url} --env-file /dev/null"),
+        "not an ordinary file",
+    )
+    .await;
     desk.write(".env", b"\xff\xfeA\0=\x001\0");
     desk.refuses(&url, "UTF-16").await;
     assert_eq!(desk.writes(), 0);
@@ -222,89 +316,180 @@ async fn a_refusal_leaves_the_files_as_they_were() {
     let desk = Desk::new(Stripe::default()).await;
     let url = format!("--public-url {PUBLIC_URL}");
     desk.refuses("", "--public-url").await;
-    desk.refuses("--public-url hooks.example.test", "not an http or https URL").await;
-    desk.refuses(&format!("{url} --events invoice.payed"), "invoice.paid").await;
-    desk.refuses(&format!("{url} --token-env {}", Stripe::TOKEN), "not the token").await;
-    desk.refuses(&format!("{url} --repository acme/shop"), "only for GitHub").await;
+    desk.refuses(
+        "--public-url hooks.example.test",
+        "not an http or https URL",
+    )
+    .await;
+    desk.refuses(&format!("{url} --events invoice.payed"), "invoice.paid")
+        .await;
+    desk.refuses(
+        &format!("{url} --token-env {}", Stripe::TOKEN),
+        "not the token",
+    )
+    .await;
+    desk.refuses(&format!("{url} --repository acme/shop"), "only for GitHub")
+        .await;
     assert_eq!(desk.served.requests().len(), 0);
 
     desk.write(".env", "OTHER=1");
-    desk.served.fail(Fault::status(403).on("/v1/webhook_endpoints").after(1));
+    desk.served
+        .fail(Fault::status(403).on("/v1/webhook_endpoints").after(1));
     desk.refuses(&url, "can't be created").await;
     desk.served.expire_token();
-    desk.refuses(&url, "the token was read from STRIPE_API_KEY").await;
+    desk.refuses(&url, "the token was read from STRIPE_API_KEY")
+        .await;
 }
 
 #[tokio::test]
-async fn neither_a_signal_nor_a_second_run_nor_a_crash_leaves_an_endpoint_without_its_secret_unnoticed() {
+async fn neither_a_signal_nor_a_second_run_nor_a_crash_leaves_an_endpoint_without_its_secret_unnoticed()
+ {
     let desk = Desk::new(Stripe::default()).await;
     let flags = format!("--public-url {PUBLIC_URL} --events invoice.paid");
     // The destinations are listed last before the endpoint is created.
     desk.served.hold("/v2/");
-    let child = desk.command(&desk.line(&flags)).spawn().expect("the program runs");
-    eventually("the lists", true, async || desk.served.requests().iter().any(|it| it.path.contains("/v2/"))).await;
+    let child = desk
+        .command(&desk.line(&flags))
+        .spawn()
+        .expect("the program runs");
+    eventually("the lists", true, async || {
+        desk.served
+            .requests()
+            .iter()
+            .any(|it| it.path.contains("/v2/"))
+    })
+    .await;
     desk.served.hold("/v1/");
     eventually("the creation", 1, async || desk.writes()).await;
     let after_a_crash = desk.files();
     desk.refuses(&flags, "another `init --register`").await;
-    let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("it runs");
+    let pid = child
+        .id()
+        .and_then(|id| Pid::from_raw(id.cast_signed()))
+        .expect("it runs");
     kill_process(pid, Signal::INT).expect("signalled");
     desk.served.release();
-    assert!(child.wait_with_output().await.expect("it ends").status.success());
+    assert!(
+        child
+            .wait_with_output()
+            .await
+            .expect("it ends")
+            .status
+            .success()
+    );
     let lost = desk.secret();
     assert!(desk.read(".env").contains(&lost));
 
     let [config, env] = after_a_crash.map(|file| file.expect("written before the request"));
     desk.write("hookgate.toml", config);
     desk.write(".env", env);
-    desk.refuses(&flags, "its secret is not in SHOP_SECRET").await;
+    desk.refuses(&flags, "its secret is not in SHOP_SECRET")
+        .await;
     desk.register("--replace-secret").await;
     assert_ne!(desk.secret(), lost);
-    assert_eq!(desk.read(".env"), format!("SHOP_SECRET={}\n", desk.secret()));
-    assert_eq!((desk.endpoints(), desk.events()), (1, vec!["invoice.paid".to_owned()]));
+    assert_eq!(
+        desk.read(".env"),
+        format!("SHOP_SECRET={}\n", desk.secret())
+    );
+    assert_eq!(
+        (desk.endpoints(), desk.events()),
+        (1, vec!["invoice.paid".to_owned()])
+    );
 }
 
 #[tokio::test]
 async fn github_gets_a_secret_of_ours_and_later_more_events_and_a_url_key() {
     let desk = Desk::new(GitHub::default()).await;
-    desk.refuses(&format!("--public-url {PUBLIC_URL}"), "--repository").await;
+    desk.refuses(&format!("--public-url {PUBLIC_URL}"), "--repository")
+        .await;
     desk.write("hookgate.toml", pull("triage", "shop", "['issues.opened']"));
-    assert_eq!(desk.register("--repository acme/shop").await["secret"], "generated");
+    assert_eq!(
+        desk.register("--repository acme/shop").await["secret"],
+        "generated"
+    );
     let secret = desk.secret();
-    assert_eq!((desk.read(".env"), desk.events()), (format!("SHOP_SECRET={secret}\n"), vec!["issues".to_owned()]));
+    assert_eq!(
+        (desk.read(".env"), desk.events()),
+        (format!("SHOP_SECRET={secret}\n"), vec!["issues".to_owned()])
+    );
     desk.is_accepted().await;
-    assert_eq!((&desk.register("--repository acme/shop").await["changed"], desk.writes()), (&json!(false), 1));
-    desk.refuses("--repository acme/other", "source.shop.repair.repository").await;
+    assert_eq!(
+        (
+            &desk.register("--repository acme/shop").await["changed"],
+            desk.writes()
+        ),
+        (&json!(false), 1)
+    );
+    desk.refuses("--repository acme/other", "source.shop.repair.repository")
+        .await;
 
     desk.write(".env", format!("SHOP_SECRET={secret}\nKEY={KEY}\n"));
-    desk.add(&format!("url_key = {{ env = 'KEY' }}{}", pull("deploy", "shop", "['push', 'installation']")));
+    desk.add(&format!(
+        "url_key = {{ env = 'KEY' }}{}",
+        pull("deploy", "shop", "['push', 'installation']")
+    ));
     let changed = desk.register("").await;
     assert_eq!(changed["url"], format!("{PUBLIC_URL}/in/shop/{{url_key}}"));
     assert_eq!(changed["created"], false);
-    assert!(changed["notes"].to_string().contains("does not get installation"), "{changed}");
-    assert_eq!(desk.served.with(|_, world| world.hook.url.clone()), format!("{PUBLIC_URL}/in/shop/{KEY}"));
-    assert_eq!((desk.secret(), desk.events()), (secret, vec!["issues".to_owned(), "push".to_owned()]));
+    assert!(
+        changed["notes"]
+            .to_string()
+            .contains("does not get installation"),
+        "{changed}"
+    );
+    assert_eq!(
+        desk.served.with(|_, world| world.hook.url.clone()),
+        format!("{PUBLIC_URL}/in/shop/{KEY}")
+    );
+    assert_eq!(
+        (desk.secret(), desk.events()),
+        (secret, vec!["issues".to_owned(), "push".to_owned()])
+    );
 }
 
 #[tokio::test]
 async fn a_hook_keeps_a_secret_that_is_not_here_until_it_is_to_be_replaced() {
-    let desk = Desk::new(GitHub { owner: Owner::Organization, ..GitHub::default() }).await;
+    let desk = Desk::new(GitHub {
+        owner: Owner::Organization,
+        ..GitHub::default()
+    })
+    .await;
     desk.served.with(|_, world| world.hook.exists = true);
-    desk.refuses(&format!("--public-url {PUBLIC_URL} --organization acme"), "--replace-secret").await;
+    desk.refuses(
+        &format!("--public-url {PUBLIC_URL} --organization acme"),
+        "--replace-secret",
+    )
+    .await;
     desk.register("--organization acme --replace-secret").await;
     assert_ne!(desk.secret(), GitHub::SECRET);
-    assert_eq!(desk.read(".env"), format!("SHOP_SECRET={}\n", desk.secret()));
+    assert_eq!(
+        desk.read(".env"),
+        format!("SHOP_SECRET={}\n", desk.secret())
+    );
 }
 
 #[tokio::test]
 async fn the_only_hook_of_an_app_is_moved_only_if_it_is_named() {
-    let desk = Desk::new(GitHub { owner: Owner::App, ..GitHub::default() }).await;
+    let desk = Desk::new(GitHub {
+        owner: Owner::App,
+        ..GitHub::default()
+    })
+    .await;
     desk.served.with(|_, world| world.hook.exists = true);
     desk.served.move_endpoint();
     desk.write("hookgate.toml", desk.served.source_toml());
-    desk.write(".env", format!("APP_KEY='{APP_KEY}'\nWEBHOOK_SECRET=\"{}\"\n", GitHub::SECRET));
+    desk.write(
+        ".env",
+        format!(
+            "APP_KEY='{APP_KEY}'\nWEBHOOK_SECRET=\"{}\"\n",
+            GitHub::SECRET
+        ),
+    );
     desk.refuses("", "repair.endpoint = 123456").await;
     desk.add("endpoint = 123456\n");
     desk.register("").await;
-    assert_eq!(desk.served.with(|_, world| world.hook.url.clone()), format!("{PUBLIC_URL}/in/shop"));
+    assert_eq!(
+        desk.served.with(|_, world| world.hook.url.clone()),
+        format!("{PUBLIC_URL}/in/shop")
+    );
 }

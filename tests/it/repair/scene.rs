@@ -22,8 +22,15 @@ pub(super) struct Scene<F> {
 }
 
 pub(super) async fn note(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let (id, is_fetched) = (cx.delivery().event_id().unwrap().to_owned(), cx.delivery().is_fetched());
-    sqlx::query("insert into handled values ($1, $2)").bind(id).bind(is_fetched).execute(cx.tx().await?).await?;
+    let (id, is_fetched) = (
+        cx.delivery().event_id().unwrap().to_owned(),
+        cx.delivery().is_fetched(),
+    );
+    sqlx::query("insert into handled values ($1, $2)")
+        .bind(id)
+        .bind(is_fetched)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
@@ -62,11 +69,17 @@ impl<F: Fake> Scene<F> {
              create table handled (id text not null, is_fetched boolean not null);
              alter table hookgate.sources alter column created_at set default now() - interval '30 days'";
         execute(&pool, set_up).await;
-        Self { fake: Served::start().await, database, pool }
+        Self {
+            fake: Served::start().await,
+            database,
+            pool,
+        }
     }
 
     pub(super) async fn gateway(&self, options: &str) -> Running {
-        self.fake.gateway(&self.database, options, vec![handler(&["*"])]).await
+        self.fake
+            .gateway(&self.database, options, vec![handler(&["*"])])
+            .await
     }
 
     /// Starts a gateway, and waits for its first comparison.
@@ -79,7 +92,12 @@ impl<F: Fake> Scene<F> {
     /// Events of the last minutes that never arrive, ten in a second, oldest first.
     pub(super) fn miss(&self, events: i64) -> Vec<Event> {
         let first = ago(10 + events / 10);
-        (0..events).map(|n| self.fake.miss(Emit::default().at(first + TimeDelta::milliseconds(100 * n)))).collect()
+        (0..events)
+            .map(|n| {
+                self.fake
+                    .miss(Emit::default().at(first + TimeDelta::milliseconds(100 * n)))
+            })
+            .collect()
     }
 
     /// Makes the next regular comparison due, and ends the wait after a failure.
@@ -100,25 +118,41 @@ impl<F: Fake> Scene<F> {
              insert into hookgate.repair_passes (source, cause, is_plan, asked_since)
              select source, 'command', {is_plan}, now() - interval '1 day' from poked returning id"
         );
-        let pass = format!("hookgate.repair_passes where id = {}", number(&self.pool, &ask).await);
-        self.until(&format!("{pass} and ended_at is not null"), 1).await;
-        self.texts(&format!("select state from {pass}")).await.concat()
+        let pass = format!(
+            "hookgate.repair_passes where id = {}",
+            number(&self.pool, &ask).await
+        );
+        self.until(&format!("{pass} and ended_at is not null"), 1)
+            .await;
+        self.texts(&format!("select state from {pass}"))
+            .await
+            .concat()
     }
 
     /// Waits for this many rows.
     pub(super) async fn until(&self, table_and_condition: &str, rows: i64) {
-        eventually(table_and_condition, rows, async || count(&self.pool, table_and_condition).await).await;
+        eventually(table_and_condition, rows, async || {
+            count(&self.pool, table_and_condition).await
+        })
+        .await;
     }
 
     /// Waits until a turn has ended well, and nothing is due.
     pub(super) async fn rested(&self) {
-        let state = "select case when holder is null and due_at > now() and failure is null then 'rests'
+        let state =
+            "select case when holder is null and due_at > now() and failure is null then 'rests'
                                  else coalesce(failure, 'works') end from hookgate.repair_sources";
-        eventually("the source's repair", "rests".to_owned(), async || self.texts(state).await.concat()).await;
+        eventually("the source's repair", "rests".to_owned(), async || {
+            self.texts(state).await.concat()
+        })
+        .await;
     }
 
     pub(super) async fn texts(&self, query: &str) -> Vec<String> {
-        sqlx::query_scalar(AssertSqlSafe(query)).fetch_all(&self.pool).await.unwrap()
+        sqlx::query_scalar(AssertSqlSafe(query))
+            .fetch_all(&self.pool)
+            .await
+            .unwrap()
     }
 
     /// Waits until the handler has got exactly these events, each once, and nothing is missing.
@@ -127,11 +161,15 @@ impl<F: Fake> Scene<F> {
         let mut handled = count(&self.pool, "handled").await;
         while handled < events.len() as i64 {
             let what = format!("more than {handled} of {} events are handled", events.len());
-            eventually(&what, true, async || count(&self.pool, "handled").await > handled).await;
+            eventually(&what, true, async || {
+                count(&self.pool, "handled").await > handled
+            })
+            .await;
             tokio::time::sleep(Duration::from_millis(50)).await;
             handled = count(&self.pool, "handled").await;
         }
-        self.until("hookgate.missing_events where gap is null", 0).await;
+        self.until("hookgate.missing_events where gap is null", 0)
+            .await;
         eventually("unfinished jobs", 0, async || unfinished(&self.pool).await).await;
         let (mut handled, mut expected) = (self.texts("select id from handled").await, ids(events));
         handled.sort();
@@ -142,7 +180,10 @@ impl<F: Fake> Scene<F> {
 
     /// Waits until these events are in doubt, and lets them run.
     pub(super) async fn accept(&self, events: &[Event]) {
-        eventually("the events in doubt", ids(events), async || self.in_doubt().await).await;
+        eventually("the events in doubt", ids(events), async || {
+            self.in_doubt().await
+        })
+        .await;
         self.rested().await;
         accept_unwatched(&self.pool, SOURCE).await;
     }
@@ -164,7 +205,11 @@ impl<F: Fake> Scene<F> {
 
     /// The number of requests to the API with this method whose path ends like this.
     pub(super) fn requests(&self, method: &str, end: &str) -> usize {
-        self.fake.requests().iter().filter(|asked| asked.method == method && asked.path.ends_with(end)).count()
+        self.fake
+            .requests()
+            .iter()
+            .filter(|asked| asked.method == method && asked.path.ends_with(end))
+            .count()
     }
 }
 

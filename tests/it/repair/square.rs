@@ -11,10 +11,16 @@ use crate::support::providers::{Emit, Fault, SOURCE};
 
 async fn disabled_events_are_enabled(refuses_while_disabled: bool) {
     let scene = Scene::<Square>::new().await;
-    scene.fake.with(|square, _| (square.enabled, square.refuses_while_disabled) = (None, refuses_while_disabled));
+    scene.fake.with(|square, _| {
+        (square.enabled, square.refuses_while_disabled) = (None, refuses_while_disabled)
+    });
     let _gateway = scene.started(FAST).await;
     assert_eq!(scene.command(true).await, "done");
-    assert_eq!(scene.requests("PUT", "/enable"), 1, "a quiet source does not ask each time");
+    assert_eq!(
+        scene.requests("PUT", "/enable"),
+        1,
+        "a quiet source does not ask each time"
+    );
     let missed = [scene.fake.miss(Emit::default())];
     assert_eq!(scene.command(false).await, "done");
     scene.has_handled(&missed).await;
@@ -22,12 +28,16 @@ async fn disabled_events_are_enabled(refuses_while_disabled: bool) {
 
 #[tokio::test]
 async fn events_are_enabled_once_whether_a_search_is_refused_or_finds_nothing() {
-    tokio::join!(disabled_events_are_enabled(true), disabled_events_are_enabled(false));
+    tokio::join!(
+        disabled_events_are_enabled(true),
+        disabled_events_are_enabled(false)
+    );
 }
 
 #[tokio::test]
 async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
-    const REMARKED: &str = "hookgate.repair_sources where problems::text like '%could not be enabled%403%'";
+    const REMARKED: &str =
+        "hookgate.repair_sources where problems::text like '%could not be enabled%403%'";
     let scene = Scene::<Square>::new().await;
     scene.fake.fail(Fault::status(403).on("/enable").lasting());
     let _gateway = scene.started(FAST).await;
@@ -39,19 +49,46 @@ async fn a_refusal_to_enable_events_is_remarked_on_until_one_is_listed() {
 }
 
 #[tokio::test]
-async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_events_have_squares_headers() {
+async fn errors_with_the_status_200_and_an_expired_cursor_lose_nothing_and_events_have_squares_headers()
+ {
     let scene = Scene::<Square>::new().await;
-    scene.fake.with(|square, world| (square.errors_as_success, square.stale_cursors, world.longest_page) = (1, 1, 1));
+    scene.fake.with(|square, world| {
+        (
+            square.errors_as_success,
+            square.stale_cursors,
+            world.longest_page,
+        ) = (1, 1, 1)
+    });
     scene.miss(3);
     let got = Arc::new(Mutex::new(Vec::new()));
     let told = Arc::clone(&got);
-    let handler = hookgate::on(SOURCE, &["*"]).name("all").run(move |_: Raw, cx: &mut Context| {
-        let header = |name: &str| cx.delivery().headers()[name].to_str().unwrap().to_owned();
-        told.lock().unwrap().push(["square-environment", "square-subscription-id", "square-version"].map(header));
-        async { Ok::<(), HandlerError>(()) }
-    });
-    let _gateway = scene.fake.gateway(&scene.database, FAST, vec![handler]).await;
+    let handler = hookgate::on(SOURCE, &["*"])
+        .name("all")
+        .run(move |_: Raw, cx: &mut Context| {
+            let header = |name: &str| cx.delivery().headers()[name].to_str().unwrap().to_owned();
+            told.lock().unwrap().push(
+                [
+                    "square-environment",
+                    "square-subscription-id",
+                    "square-version",
+                ]
+                .map(header),
+            );
+            async { Ok::<(), HandlerError>(()) }
+        });
+    let _gateway = scene
+        .fake
+        .gateway(&scene.database, FAST, vec![handler])
+        .await;
     let headers = ["Production", SUBSCRIPTION, API_VERSION].map(str::to_owned);
-    eventually("the events are handled", vec![headers; 3], async || got.lock().unwrap().clone()).await;
-    assert_eq!(scene.fake.with(|square, _| (square.errors_as_success, square.stale_cursors)), (0, 0));
+    eventually("the events are handled", vec![headers; 3], async || {
+        got.lock().unwrap().clone()
+    })
+    .await;
+    assert_eq!(
+        scene
+            .fake
+            .with(|square, _| (square.errors_as_success, square.stale_cursors)),
+        (0, 0)
+    );
 }

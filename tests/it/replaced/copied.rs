@@ -14,21 +14,42 @@ use crate::support::site::{Site, free_port};
 const BOTH: [&str; 2] = ["intake.url error", "archive.url error"];
 
 fn with_buckets(s3: &S3, database: &TestDatabase) -> String {
-    let stores = "[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n[archive]\nurl = 's3://hooks/archive'\n";
+    let stores =
+        "[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n[archive]\nurl = 's3://hooks/archive'\n";
     toml(database, &format!("{}{SEALING}{stores}", s3.section()))
 }
 
 /// Starts a gateway, and waits until the intake log and the archive name its database.
 async fn owner(site: &Site, port: u16, s3: &S3, database: &TestDatabase) -> Running {
     let gateway = start(&with_buckets(s3, database), Vec::new()).await;
-    let deployment = || tool(site, port, "psql -XAtc 'select deployment from hookgate.archive_writer'");
-    let deeds = || [s3.get("intake/_hookgate-owner"), s3.get(&format!("archive/_hookgate-owner-{}", deployment()))];
-    eventually("both have a deed", true, async || deeds().iter().all(Option::is_some)).await;
+    let deployment = || {
+        tool(
+            site,
+            port,
+            "psql -XAtc 'select deployment from hookgate.archive_writer'",
+        )
+    };
+    let deeds = || {
+        [
+            s3.get("intake/_hookgate-owner"),
+            s3.get(&format!("archive/_hookgate-owner-{}", deployment())),
+        ]
+    };
+    eventually("both have a deed", true, async || {
+        deeds().iter().all(Option::is_some)
+    })
+    .await;
     gateway
 }
 
 async fn take_over(gateway: &Running, plan: bool) -> String {
-    ask(gateway, "configuration/take-over", Some(json!({ "plan": plan }))).await.unwrap()
+    ask(
+        gateway,
+        "configuration/take-over",
+        Some(json!({ "plan": plan })),
+    )
+    .await
+    .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,20 +59,35 @@ async fn a_drill_takes_nothing_until_a_person_says_that_it_is_none() {
     let port = server(&site, "main");
     let (proxy, through) = Proxy::before(&live(&site, port).await).await;
     let real = owner(&site, port, &s3, &through).await;
-    tool(&site, port, "createdb copy; pg_dump --exclude-table-data=hookgate.marks | psql -Xq copy");
+    tool(
+        &site,
+        port,
+        "createdb copy; pg_dump --exclude-table-data=hookgate.marks | psql -Xq copy",
+    );
     proxy.cut();
     let first = send(&real, "first").await;
     assert_eq!(first.outcome(), "spooled");
 
     let drill = start(&with_buckets(&s3, &at(&site, port, "copy")), Vec::new()).await;
     finds(&drill, "store.foreign", &BOTH).await;
-    assert!(take_over(&drill, true).await.contains("s3://hooks/intake belongs to another database"));
+    assert!(
+        take_over(&drill, true)
+            .await
+            .contains("s3://hooks/intake belongs to another database")
+    );
     assert_eq!(send(&drill, "its own").await.outcome(), "unhandled");
     proxy.open();
     has(&real, &first, "first").await;
     finds(&real, "store.foreign", &[]).await;
     finds(&drill, "store.foreign", &BOTH).await;
-    assert_eq!(tool(&site, port, "psql -XAtc 'select provider_id from hookgate.deliveries' copy"), "its own");
+    assert_eq!(
+        tool(
+            &site,
+            port,
+            "psql -XAtc 'select provider_id from hookgate.deliveries' copy"
+        ),
+        "its own"
+    );
 
     proxy.cut();
     let second = send(&real, "second").await;
@@ -83,12 +119,18 @@ async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are
     let port = server(&site, "main");
     let database = live(&site, port).await;
     let former = owner(&site, port, &s3, &database).await;
-    tool(&site, port, "pg_dump -Fc -f night; pg_ctl -D main -m fast stop");
+    tool(
+        &site,
+        port,
+        "pg_dump -Fc -f night; pg_ctl -D main -m fast stop",
+    );
     let spooled = send(&former, "spooled").await;
     former.shutdown().await;
 
     site.create("new");
-    site.run(&format!("pg_ctl -D new -l new.log -o \"-p {port} -k '$PWD' -F\" -w start"));
+    site.run(&format!(
+        "pg_ctl -D new -l new.log -o \"-p {port} -k '$PWD' -F\" -w start"
+    ));
     tool(&site, port, "createdb live; pg_restore -d live night");
     let next = start(&with_buckets(&s3, &database), Vec::new()).await;
     let is_taken = async {
@@ -96,7 +138,9 @@ async fn a_restore_at_the_same_address_gets_the_log_once_the_former_gateways_are
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(60), is_taken).await.unwrap();
+    tokio::time::timeout(std::time::Duration::from_secs(60), is_taken)
+        .await
+        .unwrap();
     has(&next, &spooled, "spooled").await;
     finds(&next, "store.foreign", &[]).await;
 }
@@ -109,19 +153,42 @@ async fn a_gateway_that_starts_during_an_outage_keeps_the_log_from_a_snapshot() 
     let database = live(&site, port).await;
     owner(&site, port, &s3, &database).await.shutdown().await;
     site.run("pg_ctl -D main -m fast stop; cp -a main snapshot");
-    let (silent, real) = (s3.get("intake/_hookgate-owner"), start(&with_buckets(&s3, &database), Vec::new()).await);
+    let (silent, real) = (
+        s3.get("intake/_hookgate-owner"),
+        start(&with_buckets(&s3, &database), Vec::new()).await,
+    );
     let spooled = send(&real, "spooled").await;
-    eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != silent).await;
+    eventually("the deed is renewed", true, async || {
+        s3.get("intake/_hookgate-owner") != silent
+    })
+    .await;
 
-    let early = start(&with_buckets(&s3, &at(&site, free_port(), "live")), Vec::new()).await;
+    let early = start(
+        &with_buckets(&s3, &at(&site, free_port(), "live")),
+        Vec::new(),
+    )
+    .await;
     for _ in 0..2 {
         let last = s3.get("intake/_hookgate-owner");
-        eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != last).await;
+        eventually("the deed is renewed", true, async || {
+            s3.get("intake/_hookgate-owner") != last
+        })
+        .await;
     }
-    assert_eq!(Signed::github("test", "push", "{}").send(early.ingest_addr().unwrap()).await.status, 503);
+    assert_eq!(
+        Signed::github("test", "push", "{}")
+            .send(early.ingest_addr().unwrap())
+            .await
+            .status,
+        503
+    );
     early.shutdown().await;
 
-    let drill = start(&with_buckets(&s3, &at(&site, server(&site, "snapshot"), "live")), Vec::new()).await;
+    let drill = start(
+        &with_buckets(&s3, &at(&site, server(&site, "snapshot"), "live")),
+        Vec::new(),
+    )
+    .await;
     finds(&drill, "store.foreign", &BOTH).await;
     site.run("pg_ctl -D main -l main.log -w start");
     has(&real, &spooled, "spooled").await;
@@ -135,7 +202,11 @@ async fn a_gateway_with_a_new_url_is_not_ready_beside_the_former_ones_and_spools
     let port = server(&site, "main");
     let former = owner(&site, port, &s3, &live(&site, port).await).await;
     site.run("pg_ctl -D main -m fast stop");
-    let next = start(&with_buckets(&s3, &at(&site, free_port(), "live")), Vec::new()).await;
+    let next = start(
+        &with_buckets(&s3, &at(&site, free_port(), "live")),
+        Vec::new(),
+    )
+    .await;
     let url = format!("http://{}/readyz", next.operator_addr().unwrap());
     let readiness = async || client().get(&url).send().await.unwrap().status().as_u16();
     eventually("beside the former one", 503, &readiness).await;
@@ -155,9 +226,14 @@ async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs(
     let spooled = send(&real, "spooled").await;
     // The drill's network is played by adding its address to the deed.
     let copy = at(&site, server(&site, "snapshot"), "live");
-    let address = format!("{}:{}/live", site.folder.display(), copy.options().get_port());
+    let address = format!(
+        "{}:{}/live",
+        site.folder.display(),
+        copy.options().get_port()
+    );
     let has_address = async || {
-        let mut deed: serde_json::Value = serde_json::from_slice(&s3.get("intake/_hookgate-owner").unwrap()).unwrap();
+        let mut deed: serde_json::Value =
+            serde_json::from_slice(&s3.get("intake/_hookgate-owner").unwrap()).unwrap();
         let addresses = deed["database"]["addresses"].as_array_mut().unwrap();
         if addresses.contains(&json!(address)) {
             return deed["beat"] != json!(uuid::Uuid::nil());
@@ -171,7 +247,10 @@ async fn a_snapshot_at_the_same_address_takes_nothing_while_a_real_gateway_runs(
     let _drill = start(&with_buckets(&s3, &copy), Vec::new()).await;
     for _ in 0..2 {
         let last = s3.get("intake/_hookgate-owner");
-        eventually("the deed is renewed", true, async || s3.get("intake/_hookgate-owner") != last).await;
+        eventually("the deed is renewed", true, async || {
+            s3.get("intake/_hookgate-owner") != last
+        })
+        .await;
     }
     assert_eq!(s3.names("intake/waiting/").len(), 1);
     site.run("pg_ctl -D main -l main.log -w start");
@@ -184,9 +263,15 @@ async fn a_local_log_waits_for_its_own_database_unless_it_is_empty() {
     let site = Site::new().await;
     let port = server(&site, "main");
     let (proxy, real) = Proxy::before(&live(&site, port).await).await;
-    let log = format!("[intake]\nlog = 'local'\nfolder = {:?}\n", site.folder.join("log"));
+    let log = format!(
+        "[intake]\nlog = 'local'\nfolder = {:?}\n",
+        site.folder.join("log")
+    );
     let gateway = start(&toml(&real, &log), Vec::new()).await;
-    eventually("the log has a deed", true, async || site.folder.join("log/owner.json").exists()).await;
+    eventually("the log has a deed", true, async || {
+        site.folder.join("log/owner.json").exists()
+    })
+    .await;
     tool(&site, port, "createdb copy; pg_dump | psql -Xq copy");
     let copy = at(&site, port, "copy");
     proxy.cut();
@@ -202,8 +287,13 @@ async fn a_local_log_waits_for_its_own_database_unless_it_is_empty() {
     proxy.open();
     let gateway = start(&toml(&real, &log), Vec::new()).await;
     has(&gateway, &spooled, "spooled").await;
-    eventually("it is empty", true, async || ask(&gateway, "intake", None).await.unwrap().contains("\"deliveries\":0"))
-        .await;
+    eventually("it is empty", true, async || {
+        ask(&gateway, "intake", None)
+            .await
+            .unwrap()
+            .contains("\"deliveries\":0")
+    })
+    .await;
     gateway.shutdown().await;
 
     let (proxy, copy) = Proxy::before(&copy).await;

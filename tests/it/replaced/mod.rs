@@ -27,20 +27,29 @@ fn server(site: &Site, name: &str) -> u16 {
 }
 
 fn at(site: &Site, port: u16, name: &str) -> TestDatabase {
-    let options = PgConnectOptions::new_without_pgpass().socket(&site.folder).port(port).username("postgres");
+    let options = PgConnectOptions::new_without_pgpass()
+        .socket(&site.folder)
+        .port(port)
+        .username("postgres");
     TestDatabase::at(name, options.database(name))
 }
 
 /// Runs a client program of Postgres.
 fn tool(site: &Site, port: u16, command: &str) -> String {
-    site.run(&format!("export PGHOST=\"$PWD\" PGPORT={port} PGUSER=postgres PGDATABASE=live; {command}"))
+    site.run(&format!(
+        "export PGHOST=\"$PWD\" PGPORT={port} PGUSER=postgres PGDATABASE=live; {command}"
+    ))
 }
 
 /// Makes the database `live`, and migrates it.
 async fn live(site: &Site, port: u16) -> TestDatabase {
     tool(site, port, "createdb live");
     let database = at(site, port, "live");
-    Gateway::builder().settings(settings(&toml(&database, ""))).migrate().await.unwrap();
+    Gateway::builder()
+        .settings(settings(&toml(&database, "")))
+        .migrate()
+        .await
+        .unwrap();
     database
 }
 
@@ -49,13 +58,18 @@ fn settings(text: &str) -> Settings {
 }
 
 async fn start(text: &str, handlers: Vec<Handler>) -> Running {
-    let builder = handlers.into_iter().fold(Gateway::builder().settings(settings(text)), |it, one| it.handler(one));
+    let builder = handlers
+        .into_iter()
+        .fold(Gateway::builder().settings(settings(text)), |it, one| {
+            it.handler(one)
+        });
     builder.start().await.unwrap()
 }
 
 async fn send(gateway: &Running, id: &str) -> Answer {
-    let answer =
-        Signed::github(id, "push", format!(r#"{{"is": "{id}"}}"#)).insist(gateway.ingest_addr().unwrap()).await;
+    let answer = Signed::github(id, "push", format!(r#"{{"is": "{id}"}}"#))
+        .insist(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 202, "{answer:?}");
     answer
 }
@@ -63,15 +77,40 @@ async fn send(gateway: &Running, id: &str) -> Answer {
 /// The text of a successful response of the operator API.
 async fn ask(gateway: &Running, path: &str, body: Option<Value>) -> Option<String> {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
-    let request = body.map_or_else(|| client().get(&url), |body| client().post(&url).json(&body));
-    request.send().await.unwrap().error_for_status().ok()?.text().await.ok()
+    let request = body.map_or_else(
+        || client().get(&url),
+        |body| client().post(&url).json(&body),
+    );
+    request
+        .send()
+        .await
+        .unwrap()
+        .error_for_status()
+        .ok()?
+        .text()
+        .await
+        .ok()
 }
 
 /// The subject and severity of each finding of this kind. `None` while the API does not answer.
 async fn findings(gateway: &Running, kind: &str) -> Option<Vec<String>> {
     let all: Value = serde_json::from_str(&ask(gateway, "attention", None).await?).unwrap();
-    let found = all["findings"].as_array().unwrap().iter().filter(|finding| finding["kind"] == kind);
-    Some(found.map(|it| format!("{} {}", it["about"].as_str().unwrap(), it["severity"].as_str().unwrap())).collect())
+    let found = all["findings"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|finding| finding["kind"] == kind);
+    Some(
+        found
+            .map(|it| {
+                format!(
+                    "{} {}",
+                    it["about"].as_str().unwrap(),
+                    it["severity"].as_str().unwrap()
+                )
+            })
+            .collect(),
+    )
 }
 
 async fn finds(gateway: &Running, kind: &str, expected: &[&str]) {
@@ -83,7 +122,9 @@ async fn finds(gateway: &Running, kind: &str, expected: &[&str]) {
 async fn has(gateway: &Running, answer: &Answer, id: &str) {
     let path = format!("deliveries/{}", answer.id());
     eventually(id, true, async || {
-        ask(gateway, &path, None).await.is_some_and(|it| it.contains(&format!("\\\"{id}\\\"")))
+        ask(gateway, &path, None)
+            .await
+            .is_some_and(|it| it.contains(&format!("\\\"{id}\\\"")))
     })
     .await;
 }

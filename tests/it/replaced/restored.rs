@@ -20,7 +20,9 @@ struct Scene {
 
 fn handler() -> Handler {
     async fn book(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        sqlx::query("insert into booked default values").execute(cx.tx().await?).await?;
+        sqlx::query("insert into booked default values")
+            .execute(cx.tx().await?)
+            .await?;
         Ok(())
     }
     on("github", &["*"]).name("book").run(book)
@@ -28,23 +30,44 @@ fn handler() -> Handler {
 
 impl Scene {
     /// `back_up` is a command for [`tool`]. `reach` gives the gateway's file for the database.
-    async fn new(back_up: &str, reach: impl FnOnce(&TestDatabase) -> Option<String>) -> Option<Self> {
+    async fn new(
+        back_up: &str,
+        reach: impl FnOnce(&TestDatabase) -> Option<String>,
+    ) -> Option<Self> {
         let site = Site::new().await;
         let port = server(&site, "main");
         let database = live(&site, port).await;
-        start(&toml(&database, SEALING), Vec::new()).await.shutdown().await;
+        start(&toml(&database, SEALING), Vec::new())
+            .await
+            .shutdown()
+            .await;
         let yesterday = "update hookgate.data_keys set made_at = now() - interval '25 hours'";
-        tool(&site, port, &format!("psql -Xqc \"create table booked (); {yesterday}\"; {back_up}"));
-        let text = format!("[intake]\nlog = 'local'\nfolder = {:?}\n{}", site.folder.join("log"), reach(&database)?);
+        tool(
+            &site,
+            port,
+            &format!("psql -Xqc \"create table booked (); {yesterday}\"; {back_up}"),
+        );
+        let text = format!(
+            "[intake]\nlog = 'local'\nfolder = {:?}\n{}",
+            site.folder.join("log"),
+            reach(&database)?
+        );
         let gateway = start(&text, vec![handler()]).await;
-        let scene = Self { site, port, text, gateway };
+        let scene = Self {
+            site,
+            port,
+            text,
+            gateway,
+        };
         send(&scene.gateway, "lost").await;
         scene.has_booked(1).await;
         Some(scene)
     }
 
     async fn direct(back_up: &str) -> Self {
-        Self::new(back_up, |database| Some(toml(database, SEALING))).await.unwrap()
+        Self::new(back_up, |database| Some(toml(database, SEALING)))
+            .await
+            .unwrap()
     }
 
     fn run(&self, command: &str) -> String {
@@ -52,7 +75,10 @@ impl Scene {
     }
 
     async fn has_booked(&self, times: usize) {
-        eventually("booked", times.to_string(), async || self.run("psql -XAtc 'select count(*) from booked'")).await;
+        eventually("booked", times.to_string(), async || {
+            self.run("psql -XAtc 'select count(*) from booked'")
+        })
+        .await;
     }
 
     /// The very next event reaches the handler, can be read after a restart, and the loss is told.
@@ -101,7 +127,9 @@ async fn so_does_one_behind_a_pooler() {
         let pooler = kept.insert(PgBouncer::start(database, "server_login_retry = 1")?);
         Some(toml(&database.through(pooler.port), SEALING) + "pooler = true\nlisten = false\n")
     };
-    let Some(scene) = Scene::new(DUMP, reach).await else { return };
+    let Some(scene) = Scene::new(DUMP, reach).await else {
+        return;
+    };
     scene.run(SWAP);
     scene.goes_on(0).await;
 }
@@ -124,8 +152,15 @@ async fn nothing_is_written_until_the_restore_is_complete() {
     let rows = "psql -XAtc 'select (select count(*) from hookgate.data_keys), (select count(*) from hookgate.handlers), \
                 (select count(*) from hookgate.workers), (select count(*) from hookgate.deliveries)'";
     // Each try of the gateway is a session.
-    let sessions = || scene.run("psql -XAtc \"select sessions from pg_stat_database where datname = 'live'\" postgres");
-    eventually("the gateway has tried", true, async || sessions().parse::<u32>().unwrap() > 25).await;
+    let sessions = || {
+        scene.run(
+            "psql -XAtc \"select sessions from pg_stat_database where datname = 'live'\" postgres",
+        )
+    };
+    eventually("the gateway has tried", true, async || {
+        sessions().parse::<u32>().unwrap() > 25
+    })
+    .await;
     assert_eq!(scene.run(rows), "1|0|0|0");
     assert_eq!(ask(&scene.gateway, "handlers", None).await, None);
 
@@ -152,7 +187,11 @@ async fn a_restart_of_the_server_is_no_restore() {
 async fn a_gateway_that_starts_first_on_the_backup_takes_no_number_of_another_key() {
     let scene = Scene::direct(DUMP).await;
     scene.run("createdb new; pg_restore -d new night");
-    let first = start(&toml(&at(&scene.site, scene.port, "new"), SEALING), Vec::new()).await;
+    let first = start(
+        &toml(&at(&scene.site, scene.port, "new"), SEALING),
+        Vec::new(),
+    )
+    .await;
     let its_own = send(&first, "first").await;
     first.shutdown().await;
     scene.run("dropdb --force live; psql -Xqd postgres -c 'alter database new rename to live'");
@@ -167,7 +206,12 @@ async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handle
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\nsign = 'none'\nto = ";
     let mut destination = Destination::answering(&[]).await;
     let text = format!("{}{forward}'{}'\n", scene.text, destination.url());
-    let with = |role: &str| text.replace("[server]\n", &format!("[server]\nroles = ['{role}', 'operator']\n"));
+    let with = |role: &str| {
+        text.replace(
+            "[server]\n",
+            &format!("[server]\nroles = ['{role}', 'operator']\n"),
+        )
+    };
     scene.gateway.shutdown().await;
     let ingest = start(&with("ingest"), Vec::new()).await;
     tool(&scene.site, scene.port, SWAP);
@@ -176,7 +220,14 @@ async fn a_worker_that_returns_late_gets_what_was_recorded_by_the_backups_handle
     ingest.shutdown().await;
     let _restarted = start(&with("ingest"), Vec::new()).await;
     let _worker = start(&with("worker"), Vec::new()).await;
-    assert_eq!(destination.next().await.header("x-github-delivery").unwrap(), "early");
+    assert_eq!(
+        destination
+            .next()
+            .await
+            .header("x-github-delivery")
+            .unwrap(),
+        "early"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,13 +236,27 @@ async fn a_new_gateway_waits_for_a_parallel_restore_but_not_for_one_of_other_tab
     let site = Site::new().await;
     let port = server(&site, "main");
     let database = live(&site, port).await;
-    let _session = sqlx::ConnectOptions::connect(&database.options().application_name("pg_restore")).await.unwrap();
-    tool(&site, port, "psql -Xqc 'alter table hookgate.attempts drop constraint attempts_pkey'");
-    let log = format!("[intake]\nlog = 'local'\nfolder = {:?}\n", site.folder.join("log"));
+    let _session =
+        sqlx::ConnectOptions::connect(&database.options().application_name("pg_restore"))
+            .await
+            .unwrap();
+    tool(
+        &site,
+        port,
+        "psql -Xqc 'alter table hookgate.attempts drop constraint attempts_pkey'",
+    );
+    let log = format!(
+        "[intake]\nlog = 'local'\nfolder = {:?}\n",
+        site.folder.join("log")
+    );
     let gateway = start(&toml(&database, &log), Vec::new()).await;
     let during = send(&gateway, "during").await;
     assert_eq!(during.outcome(), "spooled");
     let key = "delivery, event, subscription, run, attempt, retention";
-    tool(&site, port, &format!("psql -Xqc 'alter table hookgate.attempts add primary key ({key})'"));
+    tool(
+        &site,
+        port,
+        &format!("psql -Xqc 'alter table hookgate.attempts add primary key ({key})'"),
+    );
     has(&gateway, &during, "during").await;
 }

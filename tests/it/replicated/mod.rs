@@ -27,18 +27,35 @@ impl Pair {
         let site = Site::new().await;
         site.create("primary");
         let primary = site.start("primary", "wal_retrieve_retry_interval = 100ms");
-        site.sql(primary, "create role app login; alter database postgres owner to app");
+        site.sql(
+            primary,
+            "create role app login; alter database postgres owner to app",
+        );
         // The test's own statements must not wait for a standby.
-        site.sql(primary, "alter role postgres set synchronous_commit = local");
-        let mut pair = Self { site, primary, standby: 0 };
-        builder(&toml(&pair.database("app"), "")).migrate().await.unwrap();
-        pair.standby = pair.site.follow(primary, "standby", "--slot=standby --create-slot");
+        site.sql(
+            primary,
+            "alter role postgres set synchronous_commit = local",
+        );
+        let mut pair = Self {
+            site,
+            primary,
+            standby: 0,
+        };
+        builder(&toml(&pair.database("app"), ""))
+            .migrate()
+            .await
+            .unwrap();
+        pair.standby = pair
+            .site
+            .follow(primary, "standby", "--slot=standby --create-slot");
         pair.set("synchronous_standby_names = 'ANY 1 (gone, standby)'");
         pair
     }
 
     fn database(&self, user: &str) -> TestDatabase {
-        let options = PgConnectOptions::new_without_pgpass().socket(&self.site.folder).port(self.primary);
+        let options = PgConnectOptions::new_without_pgpass()
+            .socket(&self.site.folder)
+            .port(self.primary);
         TestDatabase::at("postgres", options.username(user).database("postgres"))
     }
 
@@ -53,11 +70,16 @@ impl Pair {
 
     /// Changes a setting of the running primary.
     fn set(&self, setting: &str) {
-        self.sql(&format!("alter system set {setting}; select pg_reload_conf()"));
+        self.sql(&format!(
+            "alter system set {setting}; select pg_reload_conf()"
+        ));
     }
 
     fn count(&self, port: u16, table: &str) -> usize {
-        self.site.sql(port, &format!("select count(*) from hookgate.{table}")).parse().unwrap()
+        self.site
+            .sql(port, &format!("select count(*) from hookgate.{table}"))
+            .parse()
+            .unwrap()
     }
 }
 
@@ -67,16 +89,29 @@ fn builder(toml: &str) -> Builder {
 
 /// Sends the event with this id, and returns the response's status.
 async fn send(gateway: &Running, id: &str) -> u16 {
-    Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await.status
+    Signed::stripe_event(id, "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await
+        .status
 }
 
 async fn accepts(gateway: &Running, id: &str) {
-    eventually("the event is acknowledged", 202, async || send(gateway, id).await).await;
+    eventually("the event is acknowledged", 202, async || {
+        send(gateway, id).await
+    })
+    .await;
 }
 
 async fn get(gateway: &Running, path: &str) -> Value {
     let url = format!("http://{}/{path}", gateway.operator_addr().unwrap());
-    client().get(url).send().await.unwrap().json().await.unwrap()
+    client()
+        .get(url)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap()
 }
 
 /// Waits until readiness and `status` name this cause.
@@ -84,7 +119,11 @@ async fn names(gateway: &Running, cause: &str) {
     for (path, verdict) in [("readyz", "ready"), ("api/v1/attention", "ok")] {
         let look = async || {
             let answer = get(gateway, path).await;
-            if answer[verdict] == false && answer.to_string().contains(cause) { cause.into() } else { answer }
+            if answer[verdict] == false && answer.to_string().contains(cause) {
+                cause.into()
+            } else {
+                answer
+            }
         };
         eventually(path, Value::from(cause), look).await;
     }

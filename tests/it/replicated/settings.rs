@@ -14,19 +14,35 @@ use crate::support::puppet::puppet;
 async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mended() {
     let pair = Pair::new().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
-    let gateway = builder(&pair.toml("")).handler(handler).start().await.unwrap();
+    let gateway = builder(&pair.toml(""))
+        .handler(handler)
+        .start()
+        .await
+        .unwrap();
     accepts(&gateway, "evt_1").await;
     calls.next().await.succeed();
 
     let table = [
-        ("synchronous_standby_names = ''", "`synchronous_standby_names` is empty", "synchronous_standby_names = '*'"),
-        ("synchronous_commit = local", "`synchronous_commit` is `local`", "synchronous_commit = on"),
+        (
+            "synchronous_standby_names = ''",
+            "`synchronous_standby_names` is empty",
+            "synchronous_standby_names = '*'",
+        ),
+        (
+            "synchronous_commit = local",
+            "`synchronous_commit` is `local`",
+            "synchronous_commit = on",
+        ),
     ];
     for (fault, cause, remedy) in table {
         pair.set(fault);
         names(&gateway, cause).await;
         let before = pair.count(pair.primary, "deliveries");
-        assert_eq!((send(&gateway, cause).await, send(&gateway, "evt_1").await), (503, 503), "{fault}");
+        assert_eq!(
+            (send(&gateway, cause).await, send(&gateway, "evt_1").await),
+            (503, 503),
+            "{fault}"
+        );
         assert_eq!(pair.count(pair.primary, "deliveries"), before);
         pair.set(remedy);
         accepts(&gateway, cause).await;
@@ -41,18 +57,29 @@ async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mende
     pair.sql("alter role app reset synchronous_commit");
     accepts(&gateway, "evt_2").await;
 
-    pair.site.sql(pair.standby, "alter system reset primary_slot_name; select pg_reload_conf()");
+    pair.site.sql(
+        pair.standby,
+        "alter system reset primary_slot_name; select pg_reload_conf()",
+    );
     names(&gateway, "grant pg_read_all_stats to app").await;
     assert_eq!(send(&gateway, "evt_3").await, 503);
     pair.sql("grant pg_read_all_stats to app");
     accepts(&gateway, "evt_3").await;
-    eventually("the standby has each event", 5, async || pair.count(pair.standby, "receipts")).await;
+    eventually("the standby has each event", 5, async || {
+        pair.count(pair.standby, "receipts")
+    })
+    .await;
     drop(calls);
     gateway.shutdown().await;
 
-    let Some(pooler) = PgBouncer::start(&pair.database("app"), "") else { return };
+    let Some(pooler) = PgBouncer::start(&pair.database("app"), "") else {
+        return;
+    };
     let pooled = toml(&pair.database("app").through(pooler.port), "");
-    let gateway = builder(&(pooled + "replicated = true\npooler = true\nlisten = false")).start().await.unwrap();
+    let gateway = builder(&(pooled + "replicated = true\npooler = true\nlisten = false"))
+        .start()
+        .await
+        .unwrap();
     accepts(&gateway, "evt_4").await;
     accepts(&gateway, "evt_4").await;
     pair.set("synchronous_commit = off");
@@ -65,5 +92,10 @@ async fn a_setting_that_skips_the_standby_is_named_and_refused_until_it_is_mende
 fn check_refuses_the_option_for_hookgates_own_postgres() {
     let worst = builder("database.replicated = true").check().remove(0);
     assert_eq!(worst.severity, Severity::Error);
-    assert!(worst.sentence.contains("`database.replicated` is on and there is no `database.url`"), "{worst:?}");
+    assert!(
+        worst
+            .sentence
+            .contains("`database.replicated` is on and there is no `database.url`"),
+        "{worst:?}"
+    );
 }

@@ -31,10 +31,23 @@ impl Service {
         std::fs::write(at("hookgate.toml"), file).unwrap();
         let manager = UnixDatagram::bind(at("manager")).unwrap();
         let mut program = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-        program.arg(command).current_dir(&folder).env_clear().kill_on_drop(true);
-        program.env("HOOKGATE__DATABASE__URL", url).env("NOTIFY_SOCKET", at("manager"));
-        program.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(at("log")).unwrap());
-        Self { child: program.spawn().unwrap(), manager, folder }
+        program
+            .arg(command)
+            .current_dir(&folder)
+            .env_clear()
+            .kill_on_drop(true);
+        program
+            .env("HOOKGATE__DATABASE__URL", url)
+            .env("NOTIFY_SOCKET", at("manager"));
+        program
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(File::create(at("log")).unwrap());
+        Self {
+            child: program.spawn().unwrap(),
+            manager,
+            folder,
+        }
     }
 
     fn log(&self) -> String {
@@ -46,18 +59,28 @@ impl Service {
         let (mut all, mut message) = (String::new(), [0; 4096]);
         while !all.contains(words) {
             let length = tokio::time::timeout(TIME_LIMIT, self.manager.recv(&mut message)).await;
-            let length = length.unwrap_or_else(|_| panic!("no {words} in {all}\n{}", self.log())).unwrap();
+            let length = length
+                .unwrap_or_else(|_| panic!("no {words} in {all}\n{}", self.log()))
+                .unwrap();
             all += &String::from_utf8_lossy(&message[..length]);
         }
         all
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_raw(self.child.id().unwrap() as i32).unwrap(), signal).unwrap();
+        kill_process(
+            Pid::from_raw(self.child.id().unwrap() as i32).unwrap(),
+            signal,
+        )
+        .unwrap();
     }
 
     async fn exit_code(&mut self) -> Option<i32> {
-        tokio::time::timeout(TIME_LIMIT, self.child.wait()).await.expect("it ends").unwrap().code()
+        tokio::time::timeout(TIME_LIMIT, self.child.wait())
+            .await
+            .expect("it ends")
+            .unwrap()
+            .code()
     }
 }
 
@@ -75,17 +98,28 @@ async fn it_waits_unready_names_the_host_once_and_stops_when_asked() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     for port in [1, hanging_up().await, silent.local_addr().unwrap().port()] {
         let url = format!("postgres://app@127.0.0.1:{port}/app?connect_timeout=2");
-        let (mut service, host) = (Service::start("serve", &url, ""), format!("127.0.0.1:{port}"));
+        let (mut service, host) = (
+            Service::start("serve", &url, ""),
+            format!("127.0.0.1:{port}"),
+        );
         let mut told = service.told(&host).await;
         service.signal(Signal::HUP);
-        eventually("a reload is refused", true, async || service.log().contains("reload when it is back")).await;
+        eventually("a reload is refused", true, async || {
+            service.log().contains("reload when it is back")
+        })
+        .await;
         service.signal(Signal::TERM);
         told += &service.told("STOPPING=1").await;
-        assert!(told.contains("STATUS=waiting for the database") && !told.contains("READY"), "{told}");
+        assert!(
+            told.contains("STATUS=waiting for the database") && !told.contains("READY"),
+            "{told}"
+        );
         assert_eq!(service.exit_code().await, Some(0));
         let log = service.log();
         assert_eq!(
-            log.lines().filter(|line| line.contains("start.waiting") && line.contains(&host)).count(),
+            log.lines()
+                .filter(|line| line.contains("start.waiting") && line.contains(&host))
+                .count(),
             1,
             "{log}"
         );
@@ -95,7 +129,11 @@ async fn it_waits_unready_names_the_host_once_and_stops_when_asked() {
 #[tokio::test]
 #[ignore = "system: waits through an outage"]
 async fn a_replicated_database_without_a_standby_is_waited_for() {
-    let service = Service::start("serve", &database().await.url(), "[database]\nreplicated = true");
+    let service = Service::start(
+        "serve",
+        &database().await.url(),
+        "[database]\nreplicated = true",
+    );
     let told = service.told("the database is not replicated").await;
     assert!(!told.contains("READY"), "{told}");
 }
@@ -113,13 +151,27 @@ async fn dev_and_migrate_do_not_wait() {
 #[ignore = "system: waits through an outage"]
 async fn with_a_log_it_is_ready_and_a_fault_that_is_found_later_ends_it_as_at_once() {
     let outage = Outage::new().await;
-    let url = outage.through.url().replace(outage.through.name(), "mistyped");
+    let url = outage
+        .through
+        .url()
+        .replace(outage.through.name(), "mistyped");
     let mut late = Service::start("serve", &url, "[intake]\nlog = 'local'");
-    assert!(late.told("STATUS=").await.starts_with("READY=1\nSTATUS=buffering"));
+    assert!(
+        late.told("STATUS=")
+            .await
+            .starts_with("READY=1\nSTATUS=buffering")
+    );
     outage.proxy.open();
     let mut at_once = Service::start("serve", &url, "");
-    assert_eq!((late.exit_code().await, at_once.exit_code().await), (Some(3), Some(3)));
-    assert!(at_once.log().contains("\"mistyped\" does not exist"), "{}", at_once.log());
+    assert_eq!(
+        (late.exit_code().await, at_once.exit_code().await),
+        (Some(3), Some(3))
+    );
+    assert!(
+        at_once.log().contains("\"mistyped\" does not exist"),
+        "{}",
+        at_once.log()
+    );
     assert_eq!(late.log().lines().last(), at_once.log().lines().last());
 }
 
@@ -140,7 +192,11 @@ async fn on_a_platform_it_waits_for_a_connection_and_for_writes_and_then_migrate
     execute(&pool, &format!("alter role {role} connection limit -1")).await;
     told += &service.told("takes no writes").await;
     assert!(!told.contains("READY"), "{told}");
-    execute(&pool, &format!("alter role {role} reset default_transaction_read_only")).await;
+    execute(
+        &pool,
+        &format!("alter role {role} reset default_transaction_read_only"),
+    )
+    .await;
     service.told("READY=1\nSTATUS=running").await;
 
     let full = format!(
@@ -148,5 +204,8 @@ async fn on_a_platform_it_waits_for_a_connection_and_for_writes_and_then_migrate
          select pg_terminate_backend(pid) from pg_stat_activity where usename = '{role}'"
     );
     execute(&pool, &full).await;
-    eventually("the log names the lack", true, async || service.log().contains("database.full")).await;
+    eventually("the log names the lack", true, async || {
+        service.log().contains("database.full")
+    })
+    .await;
 }

@@ -30,15 +30,27 @@ const AT_ONCE: (&str, &str) = ("OTEL_BSP_SCHEDULE_DELAY", "10");
 type Variables<'a> = &'a [(&'a str, &'a str)];
 
 fn load(text: &str, variables: Variables<'_>) -> Result<Config, ConfigError> {
-    let env = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    let env = variables
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect();
     Config::from_toml(text, &env, Mode::Dev)
 }
 
 /// Starts a gateway and posts one event, whose sender does not sample it if `is_unsampled`.
-async fn traced(database: &TestDatabase, more: &str, variables: Variables<'_>, is_unsampled: bool) -> Running {
+async fn traced(
+    database: &TestDatabase,
+    more: &str,
+    variables: Variables<'_>,
+    is_unsampled: bool,
+) -> Running {
     let config = load(&toml(database, more), &[variables, &[AT_ONCE]].concat()).unwrap();
     let gateway = start_with(config, Vec::new()).await;
-    let sender = if is_unsampled { SENDER.replace("-01", "-00") } else { SENDER.to_owned() };
+    let sender = if is_unsampled {
+        SENDER.replace("-01", "-00")
+    } else {
+        SENDER.to_owned()
+    };
     let event = Signed::stripe_event("evt_1", "invoice.paid", "in_1").with("traceparent", &sender);
     event.send(gateway.ingest_addr().unwrap()).await;
     gateway
@@ -47,13 +59,42 @@ async fn traced(database: &TestDatabase, more: &str, variables: Variables<'_>, i
 #[test]
 fn the_variables_choose_collector_and_share_unless_the_file_does() {
     let file = "[traces]\notlp = 'http://file.test/'\nsample = 1.0";
-    let ratio = [AT, (SAMPLER, "parentbased_TraceIdRatio"), ("OTEL_TRACES_SAMPLER_ARG", ".25")];
+    let ratio = [
+        AT,
+        (SAMPLER, "parentbased_TraceIdRatio"),
+        ("OTEL_TRACES_SAMPLER_ARG", ".25"),
+    ];
     let table: [(&str, Variables<'_>, Option<&str>, f64); 9] = [
         ("", &[("OTEL_SERVICE_NAME", "edge")], None, 1.0),
         ("", &[(ENDPOINT, " ")], None, 1.0),
-        ("", &[AT, ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", ""), ("OTEL_SDK_DISABLED", "")], Some("variable.test"), 1.0),
-        ("", &[AT, ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://traces.test")], Some("traces.test"), 1.0),
-        ("", &[("OTEL_TRACES_EXPORTER", "console,otlp"), (SAMPLER, "always_off")], Some("localhost"), 0.0),
+        (
+            "",
+            &[
+                AT,
+                ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", ""),
+                ("OTEL_SDK_DISABLED", ""),
+            ],
+            Some("variable.test"),
+            1.0,
+        ),
+        (
+            "",
+            &[
+                AT,
+                ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://traces.test"),
+            ],
+            Some("traces.test"),
+            1.0,
+        ),
+        (
+            "",
+            &[
+                ("OTEL_TRACES_EXPORTER", "console,otlp"),
+                (SAMPLER, "always_off"),
+            ],
+            Some("localhost"),
+            0.0,
+        ),
         ("", &[AT, ("OTEL_TRACES_EXPORTER", "none")], None, 1.0),
         ("", &ratio, Some("variable.test"), 0.25),
         (file, &ratio, Some("file.test"), 1.0),
@@ -61,7 +102,10 @@ fn the_variables_choose_collector_and_share_unless_the_file_does() {
     ];
     for (text, variables, host, sample) in table {
         let traces = load(text, variables).unwrap().traces;
-        let found = (traces.otlp.as_ref().and_then(|url| url.host_str()), traces.sample);
+        let found = (
+            traces.otlp.as_ref().and_then(|url| url.host_str()),
+            traces.sample,
+        );
         assert_eq!(found, (host, sample), "{text} {variables:?}");
     }
 }
@@ -70,9 +114,17 @@ fn the_variables_choose_collector_and_share_unless_the_file_does() {
 fn a_variable_that_is_of_no_use_gets_a_warning_that_shows_no_secret() {
     for (name, value, said) in [
         (ENDPOINT, "collector:4317", "nothing is traced"),
-        (ENDPOINT, "https://me:swordfish@collector.test", "without credentials"),
+        (
+            ENDPOINT,
+            "https://me:swordfish@collector.test",
+            "without credentials",
+        ),
         (PROTOCOL, "grpc", "4318"),
-        (HEADERS, "a=swordfish,Authorization: Bearer swordfish", "entry 2"),
+        (
+            HEADERS,
+            "a=swordfish,Authorization: Bearer swordfish",
+            "entry 2",
+        ),
         (HEADERS, "a=swordfish%0Ab", "entry 1"),
         (HEADERS, "content-length=1", "itself"),
         (SAMPLER, "xray", "always_on"),
@@ -80,14 +132,31 @@ fn a_variable_that_is_of_no_use_gets_a_warning_that_shows_no_secret() {
         ("OTEL_RESOURCE_ATTRIBUTES", "a=1,b", "key=value"),
         ("OTEL_EXPORTER_OTLP_TIMEOUT", "5s", "milliseconds"),
         ("OTEL_BSP_MAX_QUEUE_SIZE", "0", "above 0"),
-        ("OTEL_EXPORTER_OTLP_CERTIFICATE", "missing.pem", "cannot be read"),
-        ("OTEL_EXPORTER_OTLP_CLIENT_KEY", "-----BEGIN PRIVATE KEY-----swordfish", "path"),
+        (
+            "OTEL_EXPORTER_OTLP_CERTIFICATE",
+            "missing.pem",
+            "cannot be read",
+        ),
+        (
+            "OTEL_EXPORTER_OTLP_CLIENT_KEY",
+            "-----BEGIN PRIVATE KEY-----swordfish",
+            "path",
+        ),
     ] {
         let config = load("", &[AT, (name, value)]).unwrap();
         let problems = config.refuse_contradictions().unwrap();
-        let told = problems.iter().find(|one| one.severity == Severity::Warning && one.sentence.contains(name));
-        assert!(told.is_some_and(|told| told.sentence.contains(said)), "{name}: {problems:?}");
-        let shown = format!("{config:?}{}{}{problems:?}", config.to_toml(), config.to_json());
+        let told = problems
+            .iter()
+            .find(|one| one.severity == Severity::Warning && one.sentence.contains(name));
+        assert!(
+            told.is_some_and(|told| told.sentence.contains(said)),
+            "{name}: {problems:?}"
+        );
+        let shown = format!(
+            "{config:?}{}{}{problems:?}",
+            config.to_toml(),
+            config.to_json()
+        );
         assert!(!shown.contains("swordfish"), "{shown}");
     }
 }
@@ -100,19 +169,46 @@ async fn the_variables_shape_the_request() {
         (HEADERS, "x-key = a%2Cb== , Authorization=Basic%20other,"),
         ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
         ("OTEL_SERVICE_NAME", "edge"),
-        ("OTEL_RESOURCE_ATTRIBUTES", "service.name=other,team=caf%C3%A9"),
+        (
+            "OTEL_RESOURCE_ATTRIBUTES",
+            "service.name=other,team=caf%C3%A9",
+        ),
         ("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "1"),
         (SAMPLER, "always_on"),
     ];
-    let gateway = traced(&database, "[traces]\nauth = { bearer = 'written' }", &variables, true).await;
+    let gateway = traced(
+        &database,
+        "[traces]\nauth = { bearer = 'written' }",
+        &variables,
+        true,
+    )
+    .await;
     let request = collector.next().await;
-    let headers = ["x-key", "authorization", "content-encoding"].map(|name| request.header(name).unwrap());
-    assert_eq!((&*request.path, headers), ("/hooks", ["a,b==", "Bearer written", "gzip"].map(String::from)));
+    let headers =
+        ["x-key", "authorization", "content-encoding"].map(|name| request.header(name).unwrap());
+    assert_eq!(
+        (&*request.path, headers),
+        (
+            "/hooks",
+            ["a,b==", "Bearer written", "gzip"].map(String::from)
+        )
+    );
     let mut text = String::new();
-    flate2::read::GzDecoder::new(&request.body[..]).read_to_string(&mut text).unwrap();
-    assert!(text.contains("\"edge\"") && text.contains("café") && !text.contains("other"), "{text}");
+    flate2::read::GzDecoder::new(&request.body[..])
+        .read_to_string(&mut text)
+        .unwrap();
+    assert!(
+        text.contains("\"edge\"") && text.contains("café") && !text.contains("other"),
+        "{text}"
+    );
     let body: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!(body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        body["resourceSpans"][0]["scopeSpans"][0]["spans"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -129,17 +225,29 @@ async fn the_key_of_one_collector_does_not_go_to_another() {
 async fn a_collector_that_takes_no_json_gets_protobuf() {
     let (database, mut collector) = (database().await, Destination::answering(&[415]).await);
     let gateway = traced(&database, "", &[(ENDPOINT, &collector.url())], false).await;
-    assert_eq!(collector.next().await.header("content-type").unwrap(), "application/json");
+    assert_eq!(
+        collector.next().await.header("content-type").unwrap(),
+        "application/json"
+    );
     let again = collector.next().await;
-    assert_eq!(again.header("content-type").unwrap(), "application/x-protobuf");
-    assert!(hex::encode(&again.body).contains(&format!("0a10{}", &SENDER[3..35])), "the trace id is field 1");
+    assert_eq!(
+        again.header("content-type").unwrap(),
+        "application/x-protobuf"
+    );
+    assert!(
+        hex::encode(&again.body).contains(&format!("0a10{}", &SENDER[3..35])),
+        "the trace id is field 1"
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn spans_come_again_after_503_but_not_after_500() {
     let (database, mut collector) = (database().await, Destination::answering(&[500, 503]).await);
-    let variables = [(ENDPOINT, &*collector.url()), ("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "1")];
+    let variables = [
+        (ENDPOINT, &*collector.url()),
+        ("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "1"),
+    ];
     let gateway = traced(&database, "", &variables, false).await;
     let mut names = Vec::new();
     for _ in 0..3 {
@@ -161,21 +269,40 @@ async fn the_collectors_certificate_and_the_gateways_own_are_used() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(pair.cert.der().clone()).unwrap();
-    let clients = rustls::server::WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap();
+    let clients = rustls::server::WebPkiClientVerifier::builder(Arc::new(roots))
+        .build()
+        .unwrap();
     let private = PrivateKeyDer::try_from(pair.signing_key.serialize_der()).unwrap();
     let server = rustls::ServerConfig::builder().with_client_cert_verifier(clients);
-    let server = server.with_single_cert(vec![pair.cert.der().clone()], private).unwrap();
+    let server = server
+        .with_single_cert(vec![pair.cert.der().clone()], private)
+        .unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let variables = [
-        (ENDPOINT, &*format!("https://{}", listener.local_addr().unwrap())),
-        ("OTEL_EXPORTER_OTLP_CERTIFICATE", certificate.to_str().unwrap()),
-        ("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", certificate.to_str().unwrap()),
-        ("OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", key.to_str().unwrap()),
+        (
+            ENDPOINT,
+            &*format!("https://{}", listener.local_addr().unwrap()),
+        ),
+        (
+            "OTEL_EXPORTER_OTLP_CERTIFICATE",
+            certificate.to_str().unwrap(),
+        ),
+        (
+            "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE",
+            certificate.to_str().unwrap(),
+        ),
+        (
+            "OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY",
+            key.to_str().unwrap(),
+        ),
     ];
     let gateway = traced(&database, "", &variables, false).await;
     let (stream, _) = listener.accept().await.unwrap();
     let mut line = [0; 15];
-    let mut stream = tokio_rustls::TlsAcceptor::from(Arc::new(server)).accept(stream).await.unwrap();
+    let mut stream = tokio_rustls::TlsAcceptor::from(Arc::new(server))
+        .accept(stream)
+        .await
+        .unwrap();
     stream.read_exact(&mut line).await.unwrap();
     assert_eq!(&line, b"POST /v1/traces");
     drop((stream, listener));
@@ -195,10 +322,21 @@ impl Process {
         std::fs::write(folder.path().join("hookgate.toml"), toml(database, "")).unwrap();
         let log = std::fs::File::create(folder.path().join("log")).unwrap();
         let mut dev = Command::new(env!("CARGO_BIN_EXE_hookgate"));
-        dev.arg("dev").current_dir(folder.path()).env_clear().envs(variables.iter().copied());
+        dev.arg("dev")
+            .current_dir(folder.path())
+            .env_clear()
+            .envs(variables.iter().copied());
         let mut child = dev.stdout(Stdio::piped()).stderr(log).spawn().unwrap();
-        let line = BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-        Self { child, ingest: line.split('/').nth(2).unwrap().parse().unwrap(), folder }
+        let line = BufReader::new(child.stdout.take().unwrap())
+            .lines()
+            .next()
+            .unwrap()
+            .unwrap();
+        Self {
+            child,
+            ingest: line.split('/').nth(2).unwrap().parse().unwrap(),
+            folder,
+        }
     }
 
     fn log(&self) -> String {
@@ -219,9 +357,16 @@ impl Drop for Process {
 }
 
 /// A collector that always gives one answer. Returns its URL, and the bodies that it has got.
-async fn always(status: u16, header: (&'static str, &str), body: &'static [u8]) -> (String, Arc<Mutex<Vec<Bytes>>>) {
+async fn always(
+    status: u16,
+    header: (&'static str, &str),
+    body: &'static [u8],
+) -> (String, Arc<Mutex<Vec<Bytes>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, got) = (format!("http://{}", listener.local_addr().unwrap()), Arc::new(Mutex::new(Vec::new())));
+    let (url, got) = (
+        format!("http://{}", listener.local_addr().unwrap()),
+        Arc::new(Mutex::new(Vec::new())),
+    );
     let mut headers = HeaderMap::new();
     headers.insert(header.0, header.1.parse().unwrap());
     let bodies = Arc::clone(&got);
@@ -238,17 +383,36 @@ async fn rejected_spans_are_logged_with_the_collectors_reason_and_without_the_ke
     let database = database().await;
     let json = br#"{"partialSuccess":{"rejectedSpans":"2","errorMessage":"quota of swordfish"}}"#;
     let protobuf = b"\x0a\x16\x08\x02\x12\x12quota of swordfish";
-    for (protocol, media, body) in
-        [("http/json", "application/json", &json[..]), ("http/protobuf", "application/x-protobuf", &protobuf[..])]
-    {
+    for (protocol, media, body) in [
+        ("http/json", "application/json", &json[..]),
+        ("http/protobuf", "application/x-protobuf", &protobuf[..]),
+    ] {
         let (url, got) = always(200, ("content-type", media), body).await;
-        let variables = [(ENDPOINT, &*url), (PROTOCOL, protocol), (HEADERS, "x-key=swordfish"), AT_ONCE];
+        let variables = [
+            (ENDPOINT, &*url),
+            (PROTOCOL, protocol),
+            (HEADERS, "x-key=swordfish"),
+            AT_ONCE,
+        ];
         let gateway = Process::start(&database, &variables);
-        Signed::stripe_event(protocol, "invoice.paid", "in_1").send(gateway.ingest).await;
-        eventually("it is logged", true, async || gateway.log().contains("traces.dropped")).await;
+        Signed::stripe_event(protocol, "invoice.paid", "in_1")
+            .send(gateway.ingest)
+            .await;
+        eventually("it is logged", true, async || {
+            gateway.log().contains("traces.dropped")
+        })
+        .await;
         let log = gateway.log();
-        assert!(log.contains("rejected 2") && log.contains("quota of ***") && !log.contains("swordfish"), "{log}");
-        assert_eq!(got.lock().unwrap()[0].starts_with(b"{"), protocol == "http/json");
+        assert!(
+            log.contains("rejected 2")
+                && log.contains("quota of ***")
+                && !log.contains("swordfish"),
+            "{log}"
+        );
+        assert_eq!(
+            got.lock().unwrap()[0].starts_with(b"{"),
+            protocol == "http/json"
+        );
     }
 }
 
@@ -258,9 +422,18 @@ async fn a_collector_that_asks_for_a_pause_gets_it_even_at_the_end() {
     let (url, got) = always(429, ("retry-after", "200"), b"").await;
     let variables = [(ENDPOINT, &*url), ("OTEL_BSP_EXPORT_TIMEOUT", "0"), AT_ONCE];
     let mut gateway = Process::start(&database, &variables);
-    Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest).await;
-    eventually("it waits", true, async || gateway.log().contains("traces.retrying")).await;
+    Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(gateway.ingest)
+        .await;
+    eventually("it waits", true, async || {
+        gateway.log().contains("traces.retrying")
+    })
+    .await;
     gateway.terminate();
-    assert!(gateway.log().contains("traces.dropped"), "{}", gateway.log());
+    assert!(
+        gateway.log().contains("traces.dropped"),
+        "{}",
+        gateway.log()
+    );
     assert_eq!(got.lock().unwrap().len(), 1);
 }

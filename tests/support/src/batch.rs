@@ -26,8 +26,12 @@ pub struct Batching {
 impl Batching {
     /// A source of this provider, called `batch`.
     pub fn source(&self, more: &str) -> String {
-        let Self { provider, secret, .. } = self;
-        format!("[source.batch]\nprovider = {provider:?}\nsecrets = [{{ literal = {secret:?} }}]\n{more}\n")
+        let Self {
+            provider, secret, ..
+        } = self;
+        format!(
+            "[source.batch]\nprovider = {provider:?}\nsecrets = [{{ literal = {secret:?} }}]\n{more}\n"
+        )
     }
 
     pub fn body(&self, elements: &[String]) -> String {
@@ -42,22 +46,40 @@ impl Batching {
         let target = format!("/in/batch{}", self.query);
         let (headers, url) = (Headers::new(), format!("http://127.0.0.1:0{target}"));
         let now = chrono::Utc::now().timestamp();
-        let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: body.as_bytes(), id: "", now };
+        let unsigned = Unsigned {
+            method: "POST",
+            url: &url,
+            headers: &headers,
+            body: body.as_bytes(),
+            id: "",
+            now,
+        };
         let secret = Secret::new(self.secret).expect("a secret");
         // Adyen needs no signature header, because each item in the body has its own signature.
         let signed = match self.provider {
             "adyen" => Headers::new(),
             name => sign(find(name).expect("a provider"), &unsigned, &secret).expect("sign"),
         };
-        let url = format!("http://{}{target}", gateway.ingest_addr().expect("it receives"));
-        let mut request = client().post(url).header("content-type", "application/json").body(body);
+        let url = format!(
+            "http://{}{target}",
+            gateway.ingest_addr().expect("it receives")
+        );
+        let mut request = client()
+            .post(url)
+            .header("content-type", "application/json")
+            .body(body);
         for (name, value) in signed.iter() {
             request = request.header(name, value);
         }
         let response = request.send().await.expect("an answer");
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let text = response.text().await.expect("a body");
-        Answer { status, headers, json: serde_json::from_str(&text).unwrap_or(Value::Null), text }
+        Answer {
+            status,
+            headers,
+            json: serde_json::from_str(&text).unwrap_or(Value::Null),
+            text,
+        }
     }
 }
 
@@ -80,7 +102,9 @@ impl Observed {
     pub async fn next(&mut self, n: usize) -> Vec<Seen> {
         let mut seen = Vec::new();
         while seen.len() < n {
-            let next = tokio::time::timeout(TIME_LIMIT, self.0.recv()).await.expect("the handler never ran");
+            let next = tokio::time::timeout(TIME_LIMIT, self.0.recv())
+                .await
+                .expect("the handler never ran");
             seen.push(next.expect("the handler is there"));
         }
         seen.sort();

@@ -13,7 +13,9 @@ pub fn hookgate() -> &'static Path {
 /// Builds an example and returns its path. `cargo test --test it` builds no examples, so they could be outdated.
 pub fn example(name: &str) -> PathBuf {
     let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--quiet", "--example", name]).current_dir(super::repository());
+    build
+        .args(["build", "--quiet", "--example", name])
+        .current_dir(super::repository());
     // Remove the package variables that `cargo test` sets. Otherwise Cargo sees a changed environment and rebuilds
     // `ring` and everything that depends on it.
     for (name, _) in std::env::vars() {
@@ -22,7 +24,11 @@ pub fn example(name: &str) -> PathBuf {
         }
     }
     let built = build.output().expect("run cargo");
-    assert!(built.status.success(), "{name} does not build: {}", String::from_utf8_lossy(&built.stderr));
+    assert!(
+        built.status.success(),
+        "{name} does not build: {}",
+        String::from_utf8_lossy(&built.stderr)
+    );
 
     build_folder().join("examples").join(name)
 }

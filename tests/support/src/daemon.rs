@@ -29,17 +29,24 @@ impl Daemon {
     "#;
 
     pub fn new() -> Self {
-        Self { folder: fresh_folder(), ports: Vec::new(), shell: None }
+        Self {
+            folder: fresh_folder(),
+            ports: Vec::new(),
+            shell: None,
+        }
     }
 
     /// A free port on loopback.
     pub fn port(&mut self) -> u16 {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        socket
+            .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
+            .unwrap();
         socket.set_reuse_address(true).unwrap();
         let port = socket.local_addr().unwrap().as_socket().unwrap().port();
         // Only Linux lets the server listen on a port that is bound already.
-        self.ports.extend(cfg!(target_os = "linux").then_some(socket));
+        self.ports
+            .extend(cfg!(target_os = "linux").then_some(socket));
         port
     }
 
@@ -47,7 +54,10 @@ impl Daemon {
     pub fn certify(&self) -> String {
         let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         self.write("key.pem", &pair.signing_key.serialize_pem());
-        format!("tls.ca = {{ file = {:?} }}", self.write("certificate.pem", &pair.cert.pem()))
+        format!(
+            "tls.ca = {{ file = {:?} }}",
+            self.write("certificate.pem", &pair.cert.pem())
+        )
     }
 
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
@@ -58,12 +68,28 @@ impl Daemon {
     /// Runs a shell script in the folder, and waits until it has printed `ready`.
     pub fn start(&mut self, script: &str, ready: &str) {
         let mut shell = Command::new("sh");
-        shell.args(["-c", Self::WATCH]).arg(&self.folder).arg(script).current_dir(&self.folder).process_group(0);
-        self.shell = Some(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+        shell
+            .args(["-c", Self::WATCH])
+            .arg(&self.folder)
+            .arg(script)
+            .current_dir(&self.folder)
+            .process_group(0);
+        self.shell = Some(
+            shell
+                .stdin(Stdio::piped())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+        );
         let log = || std::fs::read_to_string(self.folder.join("log")).unwrap_or_default();
         let began = Instant::now();
         while !log().contains(ready) {
-            assert!(began.elapsed() < Duration::from_secs(180), "the server does not start:\n{}", log());
+            assert!(
+                began.elapsed() < Duration::from_secs(180),
+                "the server does not start:\n{}",
+                log()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -81,6 +107,11 @@ impl Drop for Daemon {
 /// Finds a program in one of these folders, or else in `PATH`.
 pub fn installed(program: &str, folders: &[&str]) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = folders.iter().map(|folder| Path::new(folder).to_owned()).chain(std::env::split_paths(&path));
-    folders.map(|folder| folder.join(program)).find(|program| program.is_file())
+    let folders = folders
+        .iter()
+        .map(|folder| Path::new(folder).to_owned())
+        .chain(std::env::split_paths(&path));
+    folders
+        .map(|folder| folder.join(program))
+        .find(|program| program.is_file())
 }

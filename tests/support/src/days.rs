@@ -16,7 +16,11 @@ pub fn day(of_month: u32) -> NaiveDate {
 }
 
 pub fn id(day: NaiveDate, n: u128) -> Uuid {
-    let ms = day.and_hms_opt(0, 0, 0).unwrap().and_utc().timestamp_millis() as u128;
+    let ms = day
+        .and_hms_opt(0, 0, 0)
+        .unwrap()
+        .and_utc()
+        .timestamp_millis() as u128;
     Uuid::from_u128((ms << 80) | (7 << 76) | (2 << 62) | n)
 }
 

@@ -30,7 +30,10 @@ pub struct Arrived {
 impl Arrived {
     /// The value of a header as text, if it is there. Fails if the header is repeated.
     pub fn header(&self, name: &str) -> Option<String> {
-        let value = self.headers.single(name).unwrap_or_else(|_| panic!("{name} is repeated"))?;
+        let value = self
+            .headers
+            .single(name)
+            .unwrap_or_else(|_| panic!("{name} is repeated"))?;
         Some(String::from_utf8(value.to_vec()).expect("a header of text"))
     }
 
@@ -55,12 +58,21 @@ struct Script {
 impl Destination {
     /// Answers with these statuses, one after another, and then with 204. A 3xx points at `/elsewhere` of this server.
     pub async fn answering(statuses: &[u16]) -> Self {
-        let statuses = statuses.iter().map(|status| StatusCode::from_u16(*status).expect("a status")).collect();
+        let statuses = statuses
+            .iter()
+            .map(|status| StatusCode::from_u16(*status).expect("a status"))
+            .collect();
         let (arrived, arrivals) = unbounded_channel();
-        let script = Arc::new(Script { statuses: Mutex::new(statuses), arrived });
+        let script = Arc::new(Script {
+            statuses: Mutex::new(statuses),
+            arrived,
+        });
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");
-        let router = axum::Router::new().fallback(answer).layer(DefaultBodyLimit::disable()).with_state(script);
+        let router = axum::Router::new()
+            .fallback(answer)
+            .layer(DefaultBodyLimit::disable())
+            .with_state(script);
         tokio::spawn(async move { axum::serve(listener, router).await });
         Self { addr, arrivals }
     }
@@ -88,10 +100,27 @@ async fn answer(
     headers: HeaderMap,
     body: Bytes,
 ) -> (StatusCode, [(header::HeaderName, &'static str); 1]) {
-    let headers = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-    let (path, query) = (uri.path().to_owned(), uri.query().unwrap_or_default().to_owned());
-    let arrived = Arrived { method: method.to_string(), path, query, headers, body };
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_bytes()))
+        .collect();
+    let (path, query) = (
+        uri.path().to_owned(),
+        uri.query().unwrap_or_default().to_owned(),
+    );
+    let arrived = Arrived {
+        method: method.to_string(),
+        path,
+        query,
+        headers,
+        body,
+    };
     let _ = script.arrived.send(arrived);
-    let status = script.statuses.lock().expect("no panic").pop_front().unwrap_or(StatusCode::NO_CONTENT);
+    let status = script
+        .statuses
+        .lock()
+        .expect("no panic")
+        .pop_front()
+        .unwrap_or(StatusCode::NO_CONTENT);
     (status, [(header::LOCATION, "/elsewhere")])
 }

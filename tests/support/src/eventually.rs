@@ -13,7 +13,10 @@ pub async fn eventually<T: PartialEq + Debug>(what: &str, expected: T, look: imp
     let mut seen = look().await;
     let began = tokio::time::Instant::now();
     while seen != expected {
-        assert!(began.elapsed() < TIME_LIMIT, "{what}: expected {expected:?}, saw {seen:?}");
+        assert!(
+            began.elapsed() < TIME_LIMIT,
+            "{what}: expected {expected:?}, saw {seen:?}"
+        );
         tokio::time::sleep((began.elapsed() / 5).clamp(PAUSES.0, PAUSES.1)).await;
         seen = look().await;
     }

@@ -47,7 +47,8 @@ secrets = [{ literal = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw" }]
 /// with top-level dotted keys, followed by tables.
 pub fn config(database: &TestDatabase, more: &str) -> Config {
     let toml = toml(database, more);
-    Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|error| panic!("{error}\n{toml}"))
+    Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+        .unwrap_or_else(|error| panic!("{error}\n{toml}"))
 }
 
 /// Like `config`, but for a database behind a connection pooler in transaction mode.
@@ -59,7 +60,10 @@ pub fn pooled(through: &TestDatabase, more: &str) -> Config {
 
 /// Returns the configuration as TOML text, for a gateway in another process.
 pub fn toml(database: &TestDatabase, more: &str) -> String {
-    format!("{more}\n{SOURCES}\n[database]\nurl = {:?}\n", database.url())
+    format!(
+        "{more}\n{SOURCES}\n[database]\nurl = {:?}\n",
+        database.url()
+    )
 }
 
 thread_local! {
@@ -76,7 +80,10 @@ pub fn enable_housekeeping() {
 /// A builder for a test's gateway. Housekeeping adds a quarter to the cost of a typical test, so it is off unless the test has
 /// called [`enable_housekeeping`]. System tests always have it, and `HOOKGATE_TEST_HOUSEKEEPING=1` gives it to every test.
 pub fn gateway_builder() -> Builder {
-    if HOUSEKEEPING.get() || runs_system_tests() || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some() {
+    if HOUSEKEEPING.get()
+        || runs_system_tests()
+        || std::env::var_os("HOOKGATE_TEST_HOUSEKEEPING").is_some()
+    {
         Gateway::builder()
     } else {
         hookgate::testing::without_housekeeping(Gateway::builder())
@@ -97,7 +104,11 @@ pub async fn start_receiving(database: &TestDatabase, more: &str) -> Running {
 
 /// Starts a gateway with a configuration of the test's own.
 pub async fn start_with(config: Config, handlers: Vec<Handler>) -> Running {
-    let builder = handlers.into_iter().fold(gateway_builder().config(config), |b, handler| b.handler(handler));
+    let builder = handlers
+        .into_iter()
+        .fold(gateway_builder().config(config), |b, handler| {
+            b.handler(handler)
+        });
     builder.start().await.expect("start the gateway")
 }
 
@@ -127,7 +138,15 @@ impl Signed {
 
     /// A Stripe event signed at another time, in Unix seconds.
     pub fn stripe_at(body: impl Into<Vec<u8>>, at: i64) -> Self {
-        Self::signed_at("stripe", "stripe", STRIPE_SECRET, Headers::new(), "", body.into(), at)
+        Self::signed_at(
+            "stripe",
+            "stripe",
+            STRIPE_SECRET,
+            Headers::new(),
+            "",
+            body.into(),
+            at,
+        )
     }
 
     /// A Stripe event of this id and type about this object.
@@ -141,19 +160,41 @@ impl Signed {
 
     /// A GoCardless request. Its events and their ids are in the body. A test that uses it must configure the source.
     pub fn gocardless(body: impl Into<Vec<u8>>) -> Self {
-        Self::new("gocardless", "gocardless", GITHUB_SECRET, Headers::new(), "", body.into())
+        Self::new(
+            "gocardless",
+            "gocardless",
+            GITHUB_SECRET,
+            Headers::new(),
+            "",
+            body.into(),
+        )
     }
 
     /// A Standard Webhooks message with this id.
     pub fn standard(id: &str, body: impl Into<Vec<u8>>) -> Self {
         let mut headers = Headers::new();
         headers.push("content-type", "application/json");
-        Self::new("standard", "standard-webhooks", STANDARD_SECRET, headers, id, body.into())
+        Self::new(
+            "standard",
+            "standard-webhooks",
+            STANDARD_SECRET,
+            headers,
+            id,
+            body.into(),
+        )
     }
 
     /// A Standard Webhooks message signed at another time, in Unix seconds.
     pub fn standard_at(id: &str, body: impl Into<Vec<u8>>, at: i64) -> Self {
-        Self::signed_at("standard", "standard-webhooks", STANDARD_SECRET, Headers::new(), id, body.into(), at)
+        Self::signed_at(
+            "standard",
+            "standard-webhooks",
+            STANDARD_SECRET,
+            Headers::new(),
+            id,
+            body.into(),
+            at,
+        )
     }
 
     /// Redirects the request to `source`, which must use the same provider and secret.
@@ -174,8 +215,23 @@ impl Signed {
     }
 
     /// Builds a request for `source` and signs it with `secret` in the format of `provider`.
-    pub fn new(source: &'static str, provider: &str, secret: &str, headers: Headers, id: &str, body: Vec<u8>) -> Self {
-        Self::signed_at(source, provider, secret, headers, id, body, chrono::Utc::now().timestamp())
+    pub fn new(
+        source: &'static str,
+        provider: &str,
+        secret: &str,
+        headers: Headers,
+        id: &str,
+        body: Vec<u8>,
+    ) -> Self {
+        Self::signed_at(
+            source,
+            provider,
+            secret,
+            headers,
+            id,
+            body,
+            chrono::Utc::now().timestamp(),
+        )
     }
 
     fn signed_at(
@@ -189,19 +245,38 @@ impl Signed {
     ) -> Self {
         let provider = find(provider).expect("a provider of this name");
         let url = format!("http://127.0.0.1/in/{source}");
-        let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: &body, id, now };
-        let added = sign(provider, &unsigned, &Secret::new(secret).expect("a secret")).expect("sign");
+        let unsigned = Unsigned {
+            method: "POST",
+            url: &url,
+            headers: &headers,
+            body: &body,
+            id,
+            now,
+        };
+        let added =
+            sign(provider, &unsigned, &Secret::new(secret).expect("a secret")).expect("sign");
         for (name, value) in added.iter() {
             headers.push(name, value);
         }
-        Self { source, headers, body }
+        Self {
+            source,
+            headers,
+            body,
+        }
     }
 
     /// The request's head as HTTP/1.1, without the headers for the body's length, and without the empty line at the
     /// end.
     pub fn head(&self) -> String {
-        let lines = self.headers.iter().map(|(name, value)| format!("{name}: {}\r\n", String::from_utf8_lossy(value)));
-        format!("POST /in/{} HTTP/1.1\r\nhost: x\r\n{}", self.source, lines.collect::<String>())
+        let lines = self
+            .headers
+            .iter()
+            .map(|(name, value)| format!("{name}: {}\r\n", String::from_utf8_lossy(value)));
+        format!(
+            "POST /in/{} HTTP/1.1\r\nhost: x\r\n{}",
+            self.source,
+            lines.collect::<String>()
+        )
     }
 
     /// Posts the request.
@@ -212,7 +287,11 @@ impl Signed {
     /// Posts the request again after 503 or no answer, as a provider does. A busy machine can cause both.
     pub async fn insist(&self, to: SocketAddr) -> Answer {
         for _ in 0..20 {
-            if let Some(answer) = self.try_send(to).await.filter(|answer| answer.status != 503) {
+            if let Some(answer) = self
+                .try_send(to)
+                .await
+                .filter(|answer| answer.status != 503)
+            {
                 return answer;
             }
         }
@@ -221,7 +300,9 @@ impl Signed {
 
     /// Posts the request. Returns `None` if the connection ended without an answer.
     pub async fn try_send(&self, to: SocketAddr) -> Option<Answer> {
-        let mut request = client().post(format!("http://{to}/in/{}", self.source)).body(self.body.clone());
+        let mut request = client()
+            .post(format!("http://{to}/in/{}", self.source))
+            .body(self.body.clone());
         for (name, value) in self.headers.iter() {
             request = request.header(name, value);
         }
@@ -230,7 +311,12 @@ impl Signed {
         let headers = response.headers().clone();
         let text = response.text().await.ok()?;
         let json = serde_json::from_str(&text).unwrap_or_default();
-        Some(Answer { status, headers, text, json })
+        Some(Answer {
+            status,
+            headers,
+            text,
+            json,
+        })
     }
 }
 
@@ -262,6 +348,9 @@ pub fn client() -> &'static reqwest::Client {
     CLIENT.get_or_init(|| {
         // rustls needs a crypto provider, even if no URL is https.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        reqwest::Client::builder().pool_max_idle_per_host(0).build().expect("a client")
+        reqwest::Client::builder()
+            .pool_max_idle_per_host(0)
+            .build()
+            .expect("a client")
     })
 }

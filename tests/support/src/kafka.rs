@@ -16,8 +16,15 @@ fn cluster() -> Option<u16> {
     static CLUSTER: OnceLock<Option<(u16, Child)>> = OnceLock::new();
     let cluster = CLUSTER.get_or_init(|| {
         let mut python = python();
-        python.args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/src/kafka/server.py")]);
-        let mut child = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().ok()?;
+        python.args([
+            "-B",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/src/kafka/server.py"),
+        ]);
+        let mut child = python
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .ok()?;
         let port = BufReader::new(child.stdout.take()?).lines().next()?.ok()?;
         Some((port.parse().ok()?, child))
     });
@@ -31,11 +38,17 @@ fn cluster() -> Option<u16> {
 
 /// Runs a method of `Cluster` in `cluster.py`, or an order of `server.py`.
 pub async fn order(order: Value) -> Value {
-    let mut stream = TcpStream::connect(("127.0.0.1", cluster().expect("a cluster"))).await.expect("connect");
-    stream.write_all(format!("{order}\n").as_bytes()).await.expect("write");
+    let mut stream = TcpStream::connect(("127.0.0.1", cluster().expect("a cluster")))
+        .await
+        .expect("connect");
+    stream
+        .write_all(format!("{order}\n").as_bytes())
+        .await
+        .expect("write");
     let mut result = Vec::new();
     stream.read_to_end(&mut result).await.expect("read");
-    serde_json::from_slice(&result).unwrap_or_else(|_| panic!("{order} failed: see the output of Python"))
+    serde_json::from_slice(&result)
+        .unwrap_or_else(|_| panic!("{order} failed: see the output of Python"))
 }
 
 /// Runs a method of `Apache` in `apache.py`.
@@ -54,18 +67,22 @@ impl Front {
     /// mock is not installed.
     pub async fn open(tls: Option<Value>) -> Option<Self> {
         cluster()?;
-        let (number, ports) = serde_json::from_value(order(json!(["open", tls])).await).expect("ports");
+        let (number, ports) =
+            serde_json::from_value(order(json!(["open", tls])).await).expect("ports");
         Some(Self { number, ports })
     }
 
     /// Starts Apache Kafka the first time. Returns `None` if that is not installed.
     pub async fn before_apache() -> Option<Self> {
         if std::env::var_os("HOOKGATE_TEST_KAFKA").is_none() {
-            skipped("Apache Kafka is missing: set HOOKGATE_TEST_KAFKA to what tests/support/src/kafka/install prints");
+            skipped(
+                "Apache Kafka is missing: set HOOKGATE_TEST_KAFKA to what tests/support/src/kafka/install prints",
+            );
             return None;
         }
         cluster()?;
-        let (number, ports) = serde_json::from_value(order(json!(["open_apache"])).await).expect("ports");
+        let (number, ports) =
+            serde_json::from_value(order(json!(["open_apache"])).await).expect("ports");
         Some(Self { number, ports })
     }
 

@@ -51,16 +51,34 @@ impl KeyHost {
         let CertifiedKey { cert, signing_key } =
             generate_simple_self_signed(NAMES.map(str::to_owned)).expect("a certificate");
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(signing_key.serialize_der()));
-        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(vec![cert.der().clone()], key))
-            .expect("a TLS configuration");
+        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ))
+        .with_safe_default_protocol_versions()
+        .and_then(|builder| {
+            builder
+                .with_no_client_auth()
+                .with_single_cert(vec![cert.der().clone()], key)
+        })
+        .expect("a TLS configuration");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");
         let (open, _) = watch::channel(true);
-        let state = Arc::new(State { answers: Mutex::default(), asked: Mutex::default(), open });
-        tokio::spawn(serve(listener, TlsAcceptor::from(Arc::new(tls)), Arc::clone(&state)));
-        Self { addr, root_pem: cert.pem().into_bytes(), state }
+        let state = Arc::new(State {
+            answers: Mutex::default(),
+            asked: Mutex::default(),
+            open,
+        });
+        tokio::spawn(serve(
+            listener,
+            TlsAcceptor::from(Arc::new(tls)),
+            Arc::clone(&state),
+        ));
+        Self {
+            addr,
+            root_pem: cert.pem().into_bytes(),
+            state,
+        }
     }
 
     /// Answers requests for this path and query with 200 and this body.
@@ -68,9 +86,23 @@ impl KeyHost {
         self.answer(path, 200, &[], body);
     }
 
-    pub fn answer(&self, path: &str, status: u16, headers: &[(&'static str, &'static str)], body: impl Into<Vec<u8>>) {
-        let answer = Answer { status, headers: headers.to_vec(), body: body.into() };
-        self.state.answers.lock().unwrap().insert(path.to_owned(), answer);
+    pub fn answer(
+        &self,
+        path: &str,
+        status: u16,
+        headers: &[(&'static str, &'static str)],
+        body: impl Into<Vec<u8>>,
+    ) {
+        let answer = Answer {
+            status,
+            headers: headers.to_vec(),
+            body: body.into(),
+        };
+        self.state
+            .answers
+            .lock()
+            .unwrap()
+            .insert(path.to_owned(), answer);
     }
 
     /// Makes requests wait until [`KeyHost::open`].
@@ -88,7 +120,10 @@ impl KeyHost {
     }
 
     pub async fn until_asked(&self, times: usize) {
-        eventually("the host is asked", true, async || self.asked().len() >= times).await;
+        eventually("the host is asked", true, async || {
+            self.asked().len() >= times
+        })
+        .await;
     }
 }
 
@@ -96,10 +131,14 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, state: Arc<State>) {
     while let Ok((stream, _)) = listener.accept().await {
         let (tls, state) = (tls.clone(), Arc::clone(&state));
         tokio::spawn(async move {
-            let Ok(stream) = tls.accept(stream).await else { return };
+            let Ok(stream) = tls.accept(stream).await else {
+                return;
+            };
             let service = tower::service_fn(move |request| answer(Arc::clone(&state), request));
             let server = auto::Builder::new(TokioExecutor::new());
-            let _ = server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)).await;
+            let _ = server
+                .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service))
+                .await;
         });
     }
 }
@@ -108,12 +147,28 @@ async fn answer(
     state: Arc<State>,
     request: Request<hyper::body::Incoming>,
 ) -> Result<Response<Body>, std::convert::Infallible> {
-    let path = request.uri().path_and_query().map_or("/", |path| path.as_str()).to_owned();
-    let host = request.headers().get("host").and_then(|host| host.to_str().ok()).unwrap_or_default();
-    state.asked.lock().unwrap().push(format!("{} {host} {path}", request.method()));
+    let path = request
+        .uri()
+        .path_and_query()
+        .map_or("/", |path| path.as_str())
+        .to_owned();
+    let host = request
+        .headers()
+        .get("host")
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default();
+    state
+        .asked
+        .lock()
+        .unwrap()
+        .push(format!("{} {host} {path}", request.method()));
     let _ = state.open.subscribe().wait_for(|open| *open).await;
     let found = state.answers.lock().unwrap().get(&path).cloned();
-    let found = found.unwrap_or(Answer { status: 404, headers: vec![], body: vec![] });
+    let found = found.unwrap_or(Answer {
+        status: 404,
+        headers: vec![],
+        body: vec![],
+    });
     let mut response = Response::builder().status(found.status);
     for (name, value) in found.headers {
         response = response.header(name, value);

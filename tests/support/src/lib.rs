@@ -2,7 +2,12 @@
 //!
 //! This crate depends on `hookgate`, so it is for integration tests. Unit tests use `hookgate-testkit` alone.
 
-#![allow(missing_docs, clippy::unwrap_used, clippy::new_without_default, reason = "only tests use it")]
+#![allow(
+    missing_docs,
+    clippy::unwrap_used,
+    clippy::new_without_default,
+    reason = "only tests use it"
+)]
 
 pub mod aws;
 pub mod batch;
@@ -49,5 +54,8 @@ pub const SECRET: &str = "s3cret-of-ours";
 
 /// The top folder of the repository.
 pub fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the folder above tests/support")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("the folder above tests/support")
 }

@@ -25,11 +25,17 @@ impl Log {
     /// thread.
     pub fn listen(&self, level: Level) -> (DefaultGuard, Dispatch) {
         let writer = self.clone();
-        let subscriber = tracing_subscriber::fmt().json().with_max_level(level).with_writer(move || writer.clone());
+        let subscriber = tracing_subscriber::fmt()
+            .json()
+            .with_max_level(level)
+            .with_writer(move || writer.clone());
         // Register a second subscriber. With only one, `tracing` decides whether to record a span by asking the
         // subscriber of the first thread that reaches it. If that thread belongs to another test, it has no subscriber,
         // and the span is disabled for this test too.
-        (set_default(subscriber.finish()), Dispatch::new(NoSubscriber::default()))
+        (
+            set_default(subscriber.finish()),
+            Dispatch::new(NoSubscriber::default()),
+        )
     }
 
     pub fn text(&self) -> String {

@@ -39,7 +39,10 @@ impl Line {
     pub async fn to(database: &TestDatabase) -> (Self, TestDatabase) {
         let next = Arc::new(Mutex::new(None));
         let losing = Arc::clone(&next);
-        (Self { next }, database.proxied(move |client, server| carry(client, server, Arc::clone(&losing))))
+        (
+            Self { next },
+            database.proxied(move |client, server| carry(client, server, Arc::clone(&losing))),
+        )
     }
 
     /// Forwards the next message that contains the bytes `sign`, then drops the response and closes the connection.
@@ -58,7 +61,11 @@ impl Line {
     }
 }
 
-async fn carry(mut client: TcpStream, server: TestDatabase, losing: Arc<Mutex<Option<Loses>>>) -> Option<()> {
+async fn carry(
+    mut client: TcpStream,
+    server: TestDatabase,
+    losing: Arc<Mutex<Option<Loses>>>,
+) -> Option<()> {
     let mut server = server.dial().await.ok()?;
     let (mut asked, mut answered) = (vec![0; 64 * 1024], vec![0; 64 * 1024]);
     loop {

@@ -7,7 +7,9 @@ use std::sync::OnceLock;
 /// Returns 0 if the counter does not exist yet.
 pub fn counter(series: &str) -> u64 {
     let rendered = render();
-    let value = rendered.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
+    let value = rendered
+        .lines()
+        .find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
     value.unwrap_or(0)
 }
 

@@ -14,13 +14,18 @@ use super::postgres::TestDatabase;
 
 pub const OLD: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Only Linux has more than one IPv4 address on loopback.
-pub const NEW: IpAddr =
-    if cfg!(target_os = "linux") { IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2)) } else { IpAddr::V6(Ipv6Addr::LOCALHOST) };
+pub const NEW: IpAddr = if cfg!(target_os = "linux") {
+    IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2))
+} else {
+    IpAddr::V6(Ipv6Addr::LOCALHOST)
+};
 
 /// Listens on the same port of [`OLD`] and [`NEW`].
 pub async fn on_both() -> [TcpListener; 2] {
     let old = TcpListener::bind((OLD, 0)).await.expect("a port");
-    let new = TcpListener::bind((NEW, old.local_addr().expect("an address").port())).await.expect("the same port");
+    let new = TcpListener::bind((NEW, old.local_addr().expect("an address").port()))
+        .await
+        .expect("the same port");
     [old, new]
 }
 
@@ -51,8 +56,12 @@ impl MovingName {
             name.1 += 1;
             name.0.clone()
         };
-        let settings = Settings::from_toml(&toml(database, more), &BTreeMap::new(), Mode::Dev).expect("valid settings");
+        let settings = Settings::from_toml(&toml(database, more), &BTreeMap::new(), Mode::Dev)
+            .expect("valid settings");
         let builder = gateway_builder().settings(settings);
-        testing::with_moving_names(builder, Duration::from_millis(20), lead).start().await.expect("start the gateway")
+        testing::with_moving_names(builder, Duration::from_millis(20), lead)
+            .start()
+            .await
+            .expect("start the gateway")
     }
 }

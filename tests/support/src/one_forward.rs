@@ -22,7 +22,10 @@ pub fn load(text: &str, variables: &Variables) -> Result<Settings, ConfigError> 
 }
 
 pub fn variables(pairs: &[(&str, &str)]) -> Variables {
-    pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    pairs
+        .iter()
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect()
 }
 
 pub struct OneForward {
@@ -41,22 +44,42 @@ impl OneForward {
         let current = Arc::clone(&variables);
         let read = move || load(&text, &current.lock().expect("no panic"));
         let settings = read().unwrap_or_else(|error| panic!("{error}"));
-        let running = gateway_builder().settings(settings).reload_settings_with(read).start().await;
-        Self { running: running.expect("start the gateway"), pool: database.pool().await, variables }
+        let running = gateway_builder()
+            .settings(settings)
+            .reload_settings_with(read)
+            .start()
+            .await;
+        Self {
+            running: running.expect("start the gateway"),
+            pool: database.pool().await,
+            variables,
+        }
     }
 
     pub async fn send(&self, event: Signed) {
-        assert_eq!(event.insist(self.running.ingest_addr().expect("it receives")).await.outcome(), "accepted");
+        assert_eq!(
+            event
+                .insist(self.running.ingest_addr().expect("it receives"))
+                .await
+                .outcome(),
+            "accepted"
+        );
     }
 
     /// Sends an event, and waits for the end of its first attempt.
     pub async fn attempt(&self, event: Signed) -> Attempt {
         let before = attempts(&self.pool).await.len();
         self.send(event).await;
-        eventually("an attempt", before + 1, async || attempts(&self.pool).await.len()).await;
+        eventually("an attempt", before + 1, async || {
+            attempts(&self.pool).await.len()
+        })
+        .await;
         let last = "select outcome, status::int, called, coalesce(error, '') as error
                       from hookgate.attempts order by ended_at desc limit 1";
-        sqlx::query_as(last).fetch_one(&self.pool).await.expect("read the attempt")
+        sqlx::query_as(last)
+            .fetch_one(&self.pool)
+            .await
+            .expect("read the attempt")
     }
 
     /// Retries until no job is left.
@@ -70,7 +93,10 @@ impl OneForward {
 
     /// Sets a variable and reloads. Returns the changes.
     pub async fn reload_with(&self, name: &str, value: &str) -> Vec<String> {
-        self.variables.lock().expect("no panic").insert(name.to_owned(), value.to_owned());
+        self.variables
+            .lock()
+            .expect("no panic")
+            .insert(name.to_owned(), value.to_owned());
         self.running.reload().await.expect("reloaded")
     }
 }

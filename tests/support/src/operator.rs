@@ -11,7 +11,10 @@ use super::gateway::client;
 
 /// Posts the body, or gets the path if there is none.
 pub async fn call(gateway: &Running, path: &str, body: Option<&Value>) -> (StatusCode, Value) {
-    let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().expect("an operator listener"));
+    let url = format!(
+        "http://{}/api/v1/{path}",
+        gateway.operator_addr().expect("an operator listener")
+    );
     let request = match body {
         Some(body) => client().post(url).json(body),
         None => client().get(url),
@@ -34,7 +37,10 @@ pub async fn erase(gateway: &Running, asked: Value) -> Value {
     let (status, started) = post(gateway, "erasures", asked).await;
     assert_eq!(status, StatusCode::ACCEPTED, "{started}");
     let path = format!("erasures/{}", started["id"]);
-    eventually("it is done", json!("done"), async || get(gateway, &path).await["state"].clone()).await;
+    eventually("it is done", json!("done"), async || {
+        get(gateway, &path).await["state"].clone()
+    })
+    .await;
     get(gateway, &path).await
 }
 
@@ -43,7 +49,15 @@ pub async fn command(gateway: &Running, words: &str) -> (Option<i32>, String) {
     let api = format!("http://{}", gateway.operator_addr().unwrap());
     let mut command = std::process::Command::new(super::built::hookgate());
     command.args(words.split(' ')).args(["--api", &api]);
-    let Output { status, stdout, stderr } =
-        tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-    (status.code(), String::from_utf8([stdout, stderr].concat()).unwrap())
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = tokio::task::spawn_blocking(move || command.output().unwrap())
+        .await
+        .unwrap();
+    (
+        status.code(),
+        String::from_utf8([stdout, stderr].concat()).unwrap(),
+    )
 }

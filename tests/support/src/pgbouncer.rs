@@ -15,7 +15,10 @@ use super::skipped::skipped;
 /// returns `None`.
 pub fn before(database: &TestDatabase) -> Option<TestDatabase> {
     static SHARED: OnceLock<Option<PgBouncer>> = OnceLock::new();
-    SHARED.get_or_init(|| PgBouncer::start(database, "")).as_ref().map(|pooler| database.through(pooler.port))
+    SHARED
+        .get_or_init(|| PgBouncer::start(database, ""))
+        .as_ref()
+        .map(|pooler| database.through(pooler.port))
 }
 
 /// A running PgBouncer. Ends with this process, or when dropped.
@@ -68,18 +71,35 @@ impl PgBouncer {
             chown(&folder, Some(uid), Some(gid)).expect("give the folder away");
             shell.uid(uid).gid(gid);
         }
-        std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o755)).expect("open the folder");
+        std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o755))
+            .expect("open the folder");
         // The shell waits until its standard input closes, which happens when this process ends for any reason. The
         // shell then stops PgBouncer with KILL. QUIT would not work, because a shell's background processes ignore it.
         // TERM would not work either, because PgBouncer 1.23 and later then waits for its clients to disconnect.
-        let script = r#""$0" -q "$1" & server=$!; cat >/dev/null; kill -KILL $server; rm -rf "${1%/*}""#;
-        shell.args(["-c", script]).args([program, file]).current_dir("/").process_group(0);
-        let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let pooler = Self { shell: shell.expect("start PgBouncer"), port };
+        let script =
+            r#""$0" -q "$1" & server=$!; cat >/dev/null; kill -KILL $server; rm -rf "${1%/*}""#;
+        shell
+            .args(["-c", script])
+            .args([program, file])
+            .current_dir("/")
+            .process_group(0);
+        let shell = shell
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
+        let pooler = Self {
+            shell: shell.expect("start PgBouncer"),
+            port,
+        };
         let until = Instant::now() + Duration::from_secs(10);
         while TcpStream::connect(database.through(port).address()).is_err() {
             let log = || std::fs::read_to_string(folder.join("log")).unwrap_or_default();
-            assert!(Instant::now() < until, "PgBouncer does not listen: {}", log());
+            assert!(
+                Instant::now() < until,
+                "PgBouncer does not listen: {}",
+                log()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
         Some(pooler)
@@ -97,5 +117,7 @@ fn program() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // Debian installs PgBouncer in `/usr/sbin`, which is normally only in root's `PATH`.
     let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    folders.map(|folder| folder.join("pgbouncer")).find(|program| program.is_file())
+    folders
+        .map(|folder| folder.join("pgbouncer"))
+        .find(|program| program.is_file())
 }

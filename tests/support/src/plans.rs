@@ -13,7 +13,11 @@ use super::work::execute;
 pub async fn stage() -> Option<(Embedded, Watchdog, TestDatabase, PgPool)> {
     let (server, watchdog, database) = server_of_its_own().await;
     let pool = database.pool().await;
-    if sqlx::query("load 'auto_explain'").execute(&pool).await.is_err() {
+    if sqlx::query("load 'auto_explain'")
+        .execute(&pool)
+        .await
+        .is_err()
+    {
         skipped("this server has no auto_explain");
         return None;
     }
@@ -25,10 +29,18 @@ pub async fn stage() -> Option<(Embedded, Watchdog, TestDatabase, PgPool)> {
         ("auto_explain.log_timing", "off"),
         ("auto_explain.log_format", "json"),
     ] {
-        execute(&pool, &format!("alter database {name} set {setting} = '{value}'")).await;
+        execute(
+            &pool,
+            &format!("alter database {name} set {setting} = '{value}'"),
+        )
+        .await;
     }
     for table in ["jobs", "lanes"] {
-        execute(&pool, &format!("alter table hookgate.{table} set (autovacuum_enabled = false)")).await;
+        execute(
+            &pool,
+            &format!("alter table hookgate.{table} set (autovacuum_enabled = false)"),
+        )
+        .await;
     }
     Some((server, watchdog, database, pool))
 }
@@ -36,6 +48,18 @@ pub async fn stage() -> Option<(Embedded, Watchdog, TestDatabase, PgPool)> {
 /// Every plan that was logged, with its statement's text.
 pub fn plans(log: &str) -> Vec<(String, Value)> {
     let texts = log.split("plan:").skip(1);
-    let logged = texts.filter_map(|text| serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok());
-    logged.map(|plan| (plan["Query Text"].as_str().unwrap_or_default().to_owned(), plan["Plan"].clone())).collect()
+    let logged = texts.filter_map(|text| {
+        serde_json::Deserializer::from_str(text)
+            .into_iter::<Value>()
+            .next()?
+            .ok()
+    });
+    logged
+        .map(|plan| {
+            (
+                plan["Query Text"].as_str().unwrap_or_default().to_owned(),
+                plan["Plan"].clone(),
+            )
+        })
+        .collect()
 }

@@ -57,8 +57,14 @@ impl Ledger {
         let mut child = Command::new(program())
             .arg(&file)
             .env("HOOKGATE__SERVER__ROLES", roles)
-            .env("HOOKGATE__WORKER__LEASE", hookgate::config::show_duration(SHORT_LEASE))
-            .env("HOOKGATE__LOG__LEVEL", "info,hookgate::telemetry::outage=debug")
+            .env(
+                "HOOKGATE__WORKER__LEASE",
+                hookgate::config::show_duration(SHORT_LEASE),
+            )
+            .env(
+                "HOOKGATE__LOG__LEVEL",
+                "info,hookgate::telemetry::outage=debug",
+            )
             .envs(settings.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -66,9 +72,22 @@ impl Ledger {
             .spawn()
             .expect("start the ledger");
         let mut line = String::new();
-        BufReader::new(child.stdout.take().expect("its output")).read_line(&mut line).expect("read its output");
-        let ledger = Self { child, ingest: line.trim().strip_prefix("ready: ").and_then(|at| at.parse().ok()), folder };
-        assert!(line.starts_with("ready"), "the ledger did not start: {}", ledger.log());
+        BufReader::new(child.stdout.take().expect("its output"))
+            .read_line(&mut line)
+            .expect("read its output");
+        let ledger = Self {
+            child,
+            ingest: line
+                .trim()
+                .strip_prefix("ready: ")
+                .and_then(|at| at.parse().ok()),
+            folder,
+        };
+        assert!(
+            line.starts_with("ready"),
+            "the ledger did not start: {}",
+            ledger.log()
+        );
         ledger
     }
 
@@ -107,7 +126,11 @@ impl Ledger {
     pub fn stop(&self) {
         self.signal(Signal::STOP);
         // Wait until the process has stopped. Its threads keep running until one of them handles the signal.
-        waitid(WaitId::Pid(Pid::from_child(&self.child)), WaitIdOptions::STOPPED).expect("see it stop");
+        waitid(
+            WaitId::Pid(Pid::from_child(&self.child)),
+            WaitIdOptions::STOPPED,
+        )
+        .expect("see it stop");
     }
 
     /// Resumes the process with SIGCONT.
@@ -136,16 +159,29 @@ fn program() -> &'static PathBuf {
 
 /// Waits until handler calls for `payment` have reached the checkpoint `step` a total of `times` times.
 pub async fn reached(pool: &PgPool, payment: &str, step: &str, times: i64) {
-    let sql = format!("select count(*) from drill_reached where payment = '{payment}' and step = '{step}'");
-    eventually(&format!("{payment} {step}"), times, async || number(pool, &sql).await).await;
+    let sql = format!(
+        "select count(*) from drill_reached where payment = '{payment}' and step = '{step}'"
+    );
+    eventually(&format!("{payment} {step}"), times, async || {
+        number(pool, &sql).await
+    })
+    .await;
 }
 
 /// Unblocks all handler calls for `payment` that wait at the checkpoint `step`, now or later.
 pub async fn open_gate(pool: &PgPool, payment: &str, step: &str) {
-    execute(pool, &format!("insert into drill_gate values ('{payment}', '{step}')")).await;
+    execute(
+        pool,
+        &format!("insert into drill_gate values ('{payment}', '{step}')"),
+    )
+    .await;
 }
 
 /// How many times a payment was booked.
 pub async fn booked(pool: &PgPool, payment: &str) -> i64 {
-    number(pool, &format!("select count(*) from ledger where payment = '{payment}'")).await
+    number(
+        pool,
+        &format!("select count(*) from ledger where payment = '{payment}'"),
+    )
+    .await
 }

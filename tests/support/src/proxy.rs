@@ -34,8 +34,14 @@ pub struct Proxy {
 impl Proxy {
     /// Starts a proxy that passes all data. Returns the proxy, and a handle that connects to the database through it.
     pub async fn before(database: &TestDatabase) -> (Self, TestDatabase) {
-        let (line, watched) = watch::channel(State { line: Line::Open, since: 0 });
-        (Self { line }, database.proxied(move |client, server| carry(client, server, watched.clone())))
+        let (line, watched) = watch::channel(State {
+            line: Line::Open,
+            since: 0,
+        });
+        (
+            Self { line },
+            database.proxied(move |client, server| carry(client, server, watched.clone())),
+        )
     }
 
     pub fn cut(&self) {

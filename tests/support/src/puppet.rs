@@ -26,7 +26,10 @@ pub fn puppet(handler: Named) -> (Handler, Calls) {
 /// Returns `function` unchanged. The trait bound lets the compiler infer that the closure's future borrows the context.
 fn lending<F>(function: F) -> F
 where
-    F: for<'a> Fn(Raw, &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> + Send + Sync + 'static,
+    F: for<'a> Fn(Raw, &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>>
+        + Send
+        + Sync
+        + 'static,
 {
     function
 }
@@ -38,7 +41,11 @@ enum Order {
     Panic,
 }
 
-async fn obey(called: &UnboundedSender<Call>, raw: &Raw, cx: &mut Context) -> Result<(), HandlerError> {
+async fn obey(
+    called: &UnboundedSender<Call>,
+    raw: &Raw,
+    cx: &mut Context,
+) -> Result<(), HandlerError> {
     let (orders, mut given) = unbounded_channel();
     let call = Call {
         object: object_of(raw),
@@ -49,7 +56,9 @@ async fn obey(called: &UnboundedSender<Call>, raw: &Raw, cx: &mut Context) -> Re
         key: cx.idempotency_key().into(),
         orders,
     };
-    called.send(call).map_err(|_| HandlerError::because("the test has ended"))?;
+    called
+        .send(call)
+        .map_err(|_| HandlerError::because("the test has ended"))?;
     while let Some(order) = given.recv().await {
         match order {
             Order::Execute(sql, done) => {
@@ -67,7 +76,10 @@ async fn obey(called: &UnboundedSender<Call>, raw: &Raw, cx: &mut Context) -> Re
 /// The id of the object that a Stripe event is about.
 fn object_of(raw: &Raw) -> String {
     let event: serde_json::Value = serde_json::from_slice(&raw.0).unwrap_or_default();
-    event["data"]["object"]["id"].as_str().unwrap_or_default().to_owned()
+    event["data"]["object"]["id"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// The calls to a test-controlled handler, in the order in which they started.
@@ -77,7 +89,9 @@ pub struct Calls(UnboundedReceiver<Call>);
 impl Calls {
     /// Waits for the next run.
     pub async fn next(&mut self) -> Call {
-        let next = tokio::time::timeout(TIME_LIMIT, self.0.recv()).await.expect("no run began");
+        let next = tokio::time::timeout(TIME_LIMIT, self.0.recv())
+            .await
+            .expect("no run began");
         next.expect("the handler is registered")
     }
 
@@ -119,7 +133,10 @@ impl Call {
 
     /// Inserts a row into the table `effect`, whose rows [`super::work::effects`] counts.
     pub async fn book(&self) {
-        let sql = format!("insert into effect (object, attempt) values ('{}', {})", self.object, self.attempt);
+        let sql = format!(
+            "insert into effect (object, attempt) values ('{}', {})",
+            self.object, self.attempt
+        );
         self.execute(&sql).await.expect("write the effect");
     }
 

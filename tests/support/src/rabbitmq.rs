@@ -50,8 +50,10 @@ impl Broker {
                 right("hookgate", "shop/eu", "^$", "^$"),
             ],
         });
-        let (definitions, folder) =
-            (daemon.write("definitions.json", &definitions.to_string()), daemon.folder.display());
+        let (definitions, folder) = (
+            daemon.write("definitions.json", &definitions.to_string()),
+            daemon.folder.display(),
+        );
         // The Erlang format saves the time for translating a .conf file.
         let config = format!(
             r#"[{{rabbit, [
@@ -68,11 +70,23 @@ impl Broker {
         daemon.write("rabbitmq.sh", include_str!("rabbitmq.sh"));
         let script = format!("exec sh rabbitmq.sh {program:?} {epmd_port} {node_port}");
         daemon.start(&script, "Server startup complete");
-        Some(Self { port, tls_port, trust, _daemon: daemon })
+        Some(Self {
+            port,
+            tls_port,
+            trust,
+            _daemon: daemon,
+        })
     }
 
     /// Connects with a client that shares no code with hookgate's.
     pub async fn connect(&self) -> Connection {
-        Connection::open(&OpenConnectionArguments::new("127.0.0.1", self.port, "tests", SECRET)).await.unwrap()
+        Connection::open(&OpenConnectionArguments::new(
+            "127.0.0.1",
+            self.port,
+            "tests",
+            SECRET,
+        ))
+        .await
+        .unwrap()
     }
 }

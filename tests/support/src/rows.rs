@@ -30,15 +30,21 @@ pub async fn every_count(pool: &PgPool) -> BTreeMap<String, i64> {
 
 /// The number of rows of a table. The name may be followed by `where …`.
 pub async fn count(pool: &PgPool, table_and_condition: &str) -> i64 {
-    sqlx::query_scalar(AssertSqlSafe(format!("select count(*) from hookgate.{table_and_condition}")))
-        .fetch_one(pool)
-        .await
-        .expect("count rows")
+    sqlx::query_scalar(AssertSqlSafe(format!(
+        "select count(*) from hookgate.{table_and_condition}"
+    )))
+    .fetch_one(pool)
+    .await
+    .expect("count rows")
 }
 
 /// The numbers of receipts, deliveries and jobs.
 pub async fn recorded(pool: &PgPool) -> (i64, i64, i64) {
-    (count(pool, "receipts").await, count(pool, "deliveries").await, count(pool, "jobs").await)
+    (
+        count(pool, "receipts").await,
+        count(pool, "deliveries").await,
+        count(pool, "jobs").await,
+    )
 }
 
 /// Returns the tables that contain `text` as plaintext, hex or base64.
@@ -49,7 +55,10 @@ pub async fn tables_with(pool: &PgPool, text: &str) -> Vec<String> {
                                  relname, oid::regclass), ' union all ')
           from pg_class
          where case when relnamespace = 'hookgate'::regnamespace and relkind = 'r' then pg_relation_size(oid) > 0 end";
-    let search: String = sqlx::query_scalar(search).fetch_one(pool).await.expect("list the tables");
+    let search: String = sqlx::query_scalar(search)
+        .fetch_one(pool)
+        .await
+        .expect("list the tables");
 
     sqlx::query_scalar(AssertSqlSafe(search))
         .bind(text)
@@ -63,7 +72,10 @@ pub async fn tables_with(pool: &PgPool, text: &str) -> Vec<String> {
 
 /// Returns the action that the gateway recorded for each duplicate request (`copies.act`), sorted alphabetically.
 pub async fn acts(pool: &PgPool) -> Vec<String> {
-    sqlx::query_scalar("select act from hookgate.copies order by act").fetch_all(pool).await.expect("read copies")
+    sqlx::query_scalar("select act from hookgate.copies order by act")
+        .fetch_all(pool)
+        .await
+        .expect("read copies")
 }
 
 /// A delivery's row.

@@ -23,7 +23,9 @@ pub struct Asked {
 impl Asked {
     /// Empty if there is no such header.
     pub fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", |value| value.to_str().expect("a header of text"))
+        self.headers
+            .get(name)
+            .map_or("", |value| value.to_str().expect("a header of text"))
     }
 }
 
@@ -38,21 +40,34 @@ impl Scripted {
         F: Future<Output: IntoResponse> + Send + 'static,
     {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let server = Self { addr: listener.local_addr().expect("an address"), asked: Arc::default() };
+        let server = Self {
+            addr: listener.local_addr().expect("an address"),
+            asked: Arc::default(),
+        };
         let all = Arc::clone(&server.asked);
         let take = move |request: Request| async move {
             let (head, body) = request.into_parts();
-            let body = axum::body::to_bytes(body, usize::MAX).await.expect("a body");
+            let body = axum::body::to_bytes(body, usize::MAX)
+                .await
+                .expect("a body");
             let asked = {
                 let mut all = all.lock().expect("no panic");
                 let (method, target) = (head.method.to_string(), head.uri.to_string());
-                let asked = Asked { index: all.len(), method, target, headers: head.headers, body };
+                let asked = Asked {
+                    index: all.len(),
+                    method,
+                    target,
+                    headers: head.headers,
+                    body,
+                };
                 all.push(asked.clone());
                 asked
             };
             answer(asked).await.into_response()
         };
-        tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(take)).await });
+        tokio::spawn(
+            async move { axum::serve(listener, axum::Router::new().fallback(take)).await },
+        );
         server
     }
 
@@ -62,6 +77,9 @@ impl Scripted {
 
     /// The value of this header in each request so far.
     pub fn headers(&self, name: &str) -> Vec<String> {
-        self.asked().iter().map(|asked| asked.header(name).to_owned()).collect()
+        self.asked()
+            .iter()
+            .map(|asked| asked.header(name).to_owned())
+            .collect()
     }
 }

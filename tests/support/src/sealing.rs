@@ -19,6 +19,13 @@ pub fn rewrap(database: &TestDatabase, old: &str, arguments: &[&str]) -> Output 
     );
     fs::write(folder.path().join("hookgate.toml"), toml).unwrap();
     let mut command = Command::new(super::built::hookgate());
-    command.current_dir(folder.path()).env("NEXT", NEXT_KEY).env("OLD", KEY);
-    command.args(["rewrap", "--json"]).args(arguments).output().unwrap()
+    command
+        .current_dir(folder.path())
+        .env("NEXT", NEXT_KEY)
+        .env("OLD", KEY);
+    command
+        .args(["rewrap", "--json"])
+        .args(arguments)
+        .output()
+        .unwrap()
 }

@@ -40,12 +40,27 @@ impl Database {
         let server = Embedded::start(&options).await.expect("start Postgres");
         let connect = server.connect_options().application_name("soak");
         let mut maintenance = connect.connect().await.expect("connect");
-        maintenance.execute(AssertSqlSafe(format!("create database {NAME}"))).await.expect("make the database");
+        maintenance
+            .execute(AssertSqlSafe(format!("create database {NAME}")))
+            .await
+            .expect("make the database");
         let connect = connect.database(NAME);
-        let database = Self { options, server: tokio::sync::Mutex::new(Some(server)), connect };
-        let toml = format!("[database]\nurl = {:?}\n", database.as_test_database().url());
-        let config = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).expect("a configuration");
-        Gateway::builder().config(config).migrate().await.expect("migrate");
+        let database = Self {
+            options,
+            server: tokio::sync::Mutex::new(Some(server)),
+            connect,
+        };
+        let toml = format!(
+            "[database]\nurl = {:?}\n",
+            database.as_test_database().url()
+        );
+        let config =
+            Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).expect("a configuration");
+        Gateway::builder()
+            .config(config)
+            .migrate()
+            .await
+            .expect("migrate");
         database
             .execute(
                 "create table effect (id bigint generated always as identity, kind text not null, event text not null,
@@ -62,7 +77,11 @@ impl Database {
     }
 
     pub async fn pool(&self) -> PgPool {
-        PgPoolOptions::new().max_connections(2).connect_with(self.connect.clone()).await.expect("connect")
+        PgPoolOptions::new()
+            .max_connections(2)
+            .connect_with(self.connect.clone())
+            .await
+            .expect("connect")
     }
 
     async fn execute(&self, sql: &str) -> sqlx::Result<()> {
@@ -88,7 +107,11 @@ impl Database {
         tokio::time::sleep(away).await;
         // This assignment drops the old `Embedded` value, which does not stop the restarted server. The old value only
         // holds a lock that marks the server as in use, and the new value takes over the lock.
-        *server = Some(Embedded::start(&self.options).await.expect("start Postgres again"));
+        *server = Some(
+            Embedded::start(&self.options)
+                .await
+                .expect("start Postgres again"),
+        );
     }
 
     /// Suspends all processes of the server for a while: connections stay open, but get no answer.
@@ -134,10 +157,14 @@ impl Database {
     /// Refuses every write for a while, also in existing sessions, like a server that became a standby.
     pub async fn read_only(&self, held: Duration) {
         let reload = "select pg_reload_conf()";
-        self.execute("alter system set default_transaction_read_only = on").await.expect("make it read-only");
+        self.execute("alter system set default_transaction_read_only = on")
+            .await
+            .expect("make it read-only");
         self.execute(reload).await.expect("reload");
         tokio::time::sleep(held).await;
-        self.execute("alter system reset default_transaction_read_only").await.expect("make it writable");
+        self.execute("alter system reset default_transaction_read_only")
+            .await
+            .expect("make it writable");
         self.execute(reload).await.expect("reload");
     }
 
@@ -151,15 +178,21 @@ impl Database {
 fn postmaster(server: &Embedded) -> Pid {
     let file = server.data_folder().join("postgres/postmaster.pid");
     let text = std::fs::read_to_string(&file).expect("read postmaster.pid");
-    text.lines().next().and_then(|line| Pid::from_raw(line.parse().ok()?)).expect("a pid")
+    text.lines()
+        .next()
+        .and_then(|line| Pid::from_raw(line.parse().ok()?))
+        .expect("a pid")
 }
 
 /// The server's child processes. Each has a process group of its own, so one signal can't reach them all.
 fn children(parent: Pid) -> Vec<Pid> {
     let line = format!("PPid:\t{}\n", parent.as_raw_nonzero());
-    let all = std::fs::read_dir("/proc").expect("list the processes").filter_map(Result::ok);
+    let all = std::fs::read_dir("/proc")
+        .expect("list the processes")
+        .filter_map(Result::ok);
     let children = all.filter(|entry| {
-        std::fs::read_to_string(entry.path().join("status")).is_ok_and(|status| status.contains(&line))
+        std::fs::read_to_string(entry.path().join("status"))
+            .is_ok_and(|status| status.contains(&line))
     });
     let pid = |entry: std::fs::DirEntry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
     children.filter_map(pid).collect()
@@ -167,5 +200,6 @@ fn children(parent: Pid) -> Vec<Pid> {
 
 /// Whether the process is still running. A zombie, which has an empty command line, does not count as running.
 fn is_there(pid: Pid) -> bool {
-    std::fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).is_ok_and(|line| !line.is_empty())
+    std::fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero()))
+        .is_ok_and(|line| !line.is_empty())
 }

@@ -11,11 +11,19 @@ pub struct Told(std::process::Child, std::path::PathBuf);
 impl Told {
     pub fn start(database: &TestDatabase) -> Self {
         let folder = fresh_folder();
-        std::fs::write(folder.join("hookgate.toml"), toml(database, "")).expect("write the configuration");
+        std::fs::write(folder.join("hookgate.toml"), toml(database, ""))
+            .expect("write the configuration");
         let log = std::fs::File::create(folder.join("log")).expect("make the log");
         let mut serve = Command::new(super::built::hookgate());
-        serve.current_dir(&folder).args(["dev", "--config", "hookgate.toml"]).env("HOOKGATE__WORKER__LEASE", "2s");
-        let child = serve.stdout(std::process::Stdio::null()).stderr(log).spawn().expect("start a gateway");
+        serve
+            .current_dir(&folder)
+            .args(["dev", "--config", "hookgate.toml"])
+            .env("HOOKGATE__WORKER__LEASE", "2s");
+        let child = serve
+            .stdout(std::process::Stdio::null())
+            .stderr(log)
+            .spawn()
+            .expect("start a gateway");
         Self(child, folder)
     }
 

@@ -33,7 +33,10 @@ impl Connection {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub fn over(stream: S) -> Self {
-        Self { stream, heard: Vec::new() }
+        Self {
+            stream,
+            heard: Vec::new(),
+        }
     }
 
     pub async fn say(&mut self, bytes: impl AsRef<[u8]>) {
@@ -47,7 +50,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Waits for the next whole answer.
     pub async fn hear(&mut self) -> RawAnswer {
-        tokio::time::timeout(TIME_LIMIT, self.read()).await.expect("an answer in time")
+        tokio::time::timeout(TIME_LIMIT, self.read())
+            .await
+            .expect("an answer in time")
     }
 
     async fn read(&mut self) -> RawAnswer {
@@ -57,7 +62,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 return answer;
             }
             let read = self.stream.read_buf(&mut self.heard).await.expect("read");
-            assert!(read > 0, "closed before a whole answer: {:?}", String::from_utf8_lossy(&self.heard));
+            assert!(
+                read > 0,
+                "closed before a whole answer: {:?}",
+                String::from_utf8_lossy(&self.heard)
+            );
         }
     }
 
@@ -65,7 +74,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub async fn end(mut self) -> String {
         // Ignore read errors, because a reset also means that the connection is closed.
         let read = self.stream.read_to_end(&mut self.heard);
-        let _ = tokio::time::timeout(TIME_LIMIT, read).await.expect("an end in time");
+        let _ = tokio::time::timeout(TIME_LIMIT, read)
+            .await
+            .expect("an end in time");
         String::from_utf8_lossy(&self.heard).into_owned()
     }
 }
@@ -85,15 +96,29 @@ impl RawAnswer {
         let (head, body) = (String::from_utf8_lossy(&bytes[..end]), &bytes[end + 4..]);
         let mut lines = head.lines();
         let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
-        let headers: Vec<String> =
-            lines.map(str::to_ascii_lowercase).filter(|line| !line.starts_with("date:")).collect();
-        let length = headers.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+        let headers: Vec<String> = lines
+            .map(str::to_ascii_lowercase)
+            .filter(|line| !line.starts_with("date:"))
+            .collect();
+        let length = headers
+            .iter()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+            .unwrap_or(0);
         let body = String::from_utf8_lossy(body.get(..length)?).into_owned();
-        Some((Self { status, headers, body }, end + 4 + length))
+        Some((
+            Self {
+                status,
+                headers,
+                body,
+            },
+            end + 4 + length,
+        ))
     }
 
     /// The value of a header, lower-cased.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        self.headers
+            .iter()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 }

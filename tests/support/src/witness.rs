@@ -18,7 +18,9 @@ impl Runs {
     /// Waits for the next run. Returns the id of its delivery.
     pub async fn next(&mut self) -> String {
         let run = tokio::time::timeout(TIME_LIMIT, self.0.recv()).await;
-        run.expect("the handler never ran").expect("the handler is there").to_string()
+        run.expect("the handler never ran")
+            .expect("the handler is there")
+            .to_string()
     }
 
     /// Returns the delivery id of the next unread handler call, if any, without waiting.
@@ -33,12 +35,20 @@ pub fn witness(handler: Named) -> (Handler, Runs) {
 }
 
 /// Like `witness`, but the handler's first `failures` calls return `error()`.
-pub fn failing_first(handler: Named, failures: u32, error: fn() -> HandlerError) -> (Handler, Runs) {
+pub fn failing_first(
+    handler: Named,
+    failures: u32,
+    error: fn() -> HandlerError,
+) -> (Handler, Runs) {
     let (told, runs) = unbounded_channel();
     let left = Arc::new(AtomicU32::new(failures));
     let handler = handler.run(move |_: Raw, cx: &mut Context| {
         let _ = told.send(cx.delivery().id());
-        let fails = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok();
+        let fails = left
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+                left.checked_sub(1)
+            })
+            .is_ok();
         async move { if fails { Err(error()) } else { Ok(()) } }
     });
     (handler, Runs(runs))

@@ -8,22 +8,38 @@ use super::postgres::{TestDatabase, database};
 pub async fn database_with_effects() -> (TestDatabase, PgPool) {
     let database = database().await;
     let pool = database.pool().await;
-    execute(&pool, "create table effect (object text not null, attempt int not null)").await;
+    execute(
+        &pool,
+        "create table effect (object text not null, attempt int not null)",
+    )
+    .await;
     (database, pool)
 }
 
 /// Sets a short lock timeout for new sessions. A query that [`withhold_payloads`] blocks then fails instead of waiting.
 pub async fn wait_for_no_lock(database: &TestDatabase, pool: &PgPool) {
-    execute(pool, &format!("alter database {} set lock_timeout = '50ms'", database.name())).await;
+    execute(
+        pool,
+        &format!(
+            "alter database {} set lock_timeout = '50ms'",
+            database.name()
+        ),
+    )
+    .await;
 }
 
 /// Locks the partition that holds the first delivery. No payload in that partition can be read until the returned
 /// transaction ends. Jobs can still be claimed.
 pub async fn withhold_payloads(pool: &PgPool) -> Transaction<'static, Postgres> {
-    let table = sqlx::query_scalar("select tableoid::regclass::text from hookgate.deliveries limit 1").fetch_one(pool);
+    let table =
+        sqlx::query_scalar("select tableoid::regclass::text from hookgate.deliveries limit 1")
+            .fetch_one(pool);
     let table: String = table.await.expect("a delivery");
     let mut withheld = pool.begin().await.expect("a transaction");
-    withheld.execute(AssertSqlSafe(format!("lock table {table}"))).await.expect("the lock");
+    withheld
+        .execute(AssertSqlSafe(format!("lock table {table}")))
+        .await
+        .expect("the lock");
     withheld
 }
 
@@ -31,17 +47,25 @@ pub async fn withhold_payloads(pool: &PgPool) -> Transaction<'static, Postgres> 
 pub const SIMULATE_RESTORE: &str = "update hookgate.migrations set version = version";
 
 pub async fn execute(pool: &PgPool, sql: &str) {
-    pool.execute(AssertSqlSafe(sql.to_owned())).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    pool.execute(AssertSqlSafe(sql.to_owned()))
+        .await
+        .unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
 pub async fn number(pool: &PgPool, sql: &str) -> i64 {
-    let value = sqlx::query_scalar(AssertSqlSafe(sql.to_owned())).fetch_one(pool).await;
+    let value = sqlx::query_scalar(AssertSqlSafe(sql.to_owned()))
+        .fetch_one(pool)
+        .await;
     value.unwrap_or_else(|error| panic!("{sql}: {error}"))
 }
 
 /// Counts the committed rows that handlers wrote to the `effect` table for `object`.
 pub async fn effects(pool: &PgPool, object: &str) -> i64 {
-    number(pool, &format!("select count(*) from effect where object = '{object}'")).await
+    number(
+        pool,
+        &format!("select count(*) from effect where object = '{object}'"),
+    )
+    .await
 }
 
 /// The number and outcome of each attempt in the database, in the order in which they began.
@@ -54,15 +78,19 @@ pub async fn attempts(pool: &PgPool) -> Vec<(i32, String)> {
 
 /// The error of the last attempt.
 pub async fn last_error(pool: &PgPool) -> String {
-    sqlx::query_scalar("select coalesce(error, '') from hookgate.attempts order by ended_at desc limit 1")
-        .fetch_one(pool)
-        .await
-        .expect("read an attempt")
+    sqlx::query_scalar(
+        "select coalesce(error, '') from hookgate.attempts order by ended_at desc limit 1",
+    )
+    .fetch_one(pool)
+    .await
+    .expect("read an attempt")
 }
 
 /// Attempts with these outcomes, numbered from 1, as [`attempts`] returns them.
 pub fn tried(outcomes: &[&str]) -> Vec<(i32, String)> {
-    (1..).zip(outcomes.iter().map(|outcome| (*outcome).to_owned())).collect()
+    (1..)
+        .zip(outcomes.iter().map(|outcome| (*outcome).to_owned()))
+        .collect()
 }
 
 /// An unfinished job.
@@ -106,7 +134,10 @@ pub async fn unfinished(pool: &PgPool) -> i64 {
 
 /// The reasons of dead jobs, oldest first.
 pub async fn deaths(pool: &PgPool) -> Vec<String> {
-    sqlx::query_scalar("select reason from hookgate.dead order by died_at").fetch_all(pool).await.expect("read dead")
+    sqlx::query_scalar("select reason from hookgate.dead order by died_at")
+        .fetch_all(pool)
+        .await
+        .expect("read dead")
 }
 
 /// Returns each lane's ordering key, state and number of pending jobs, sorted by key.

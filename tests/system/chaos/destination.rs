@@ -91,8 +91,11 @@ async fn serve_connection(mut socket: TcpStream, shared: Arc<Shared>) -> Option<
         let (head, body) = request(&mut socket, &mut buffered).await?;
         let event: Received = serde_json::from_slice(&body).ok()?;
         let header = |name: &str| {
-            let line = head.lines().find(|line| line.to_ascii_lowercase().starts_with(&format!("{name}:")));
-            line.map(|line| line[name.len() + 1..].trim().to_owned()).unwrap_or_default()
+            let line = head
+                .lines()
+                .find(|line| line.to_ascii_lowercase().starts_with(&format!("{name}:")));
+            line.map(|line| line[name.len() + 1..].trim().to_owned())
+                .unwrap_or_default()
         };
         {
             let mut arrived = shared.arrived.lock().expect("no panic");
@@ -102,7 +105,11 @@ async fn serve_connection(mut socket: TcpStream, shared: Arc<Shared>) -> Option<
             arrivals.ids.insert(header("webhook-id"));
         }
         let calm = shared.calm.load(Ordering::Relaxed);
-        let drawn = if calm { 999 } else { shared.dice.lock().expect("no panic").random_range(0..1000) };
+        let drawn = if calm {
+            999
+        } else {
+            shared.dice.lock().expect("no panic").random_range(0..1000)
+        };
         let status = match drawn {
             0..80 => "503 Service Unavailable\r\nretry-after: 1",
             80..110 => "500 Internal Server Error",
@@ -129,10 +136,23 @@ async fn serve_connection(mut socket: TcpStream, shared: Arc<Shared>) -> Option<
             let mut arrived = shared.arrived.lock().expect("no panic");
             arrived.entry(event.id).or_default().accepted += 1;
             let Object { id: key, n } = event.data.object;
-            shared.accepted.lock().expect("no panic").entry(key).or_default().push(n as u64);
+            shared
+                .accepted
+                .lock()
+                .expect("no panic")
+                .entry(key)
+                .or_default()
+                .push(n as u64);
         }
-        let length = if status.starts_with("204") { "" } else { "content-length: 0\r\n" };
-        socket.write_all(format!("HTTP/1.1 {status}\r\n{length}\r\n").as_bytes()).await.ok()?;
+        let length = if status.starts_with("204") {
+            ""
+        } else {
+            "content-length: 0\r\n"
+        };
+        socket
+            .write_all(format!("HTTP/1.1 {status}\r\n{length}\r\n").as_bytes())
+            .await
+            .ok()?;
     }
 }
 
@@ -144,7 +164,8 @@ async fn request(socket: &mut TcpStream, buffered: &mut Vec<u8>) -> Option<(Stri
             let head = String::from_utf8_lossy(&buffered[..at]).into_owned();
             let length = head.lines().find_map(|line| {
                 let (name, value) = line.split_once(':')?;
-                name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse::<usize>().ok())?
+                name.eq_ignore_ascii_case("content-length")
+                    .then(|| value.trim().parse::<usize>().ok())?
             })?;
             let whole = at + END.len() + length;
             if buffered.len() >= whole {

@@ -49,7 +49,10 @@ impl Event {
 
     /// Builds a Stripe webhook request for this event, signed with the current time.
     pub(crate) fn signed(&self) -> Signed {
-        let (kind, object) = (format!("{}.changed", self.kind.name()), json!({"id": self.key, "n": self.n}));
+        let (kind, object) = (
+            format!("{}.changed", self.kind.name()),
+            json!({"id": self.key, "n": self.n}),
+        );
         let event = json!({"id": self.id(), "type": kind, "created": 1_700_000_000, "data": {"object": object}});
         Signed::stripe(event.to_string())
     }

@@ -28,14 +28,22 @@ pub(crate) struct Faults {
 impl Faults {
     pub(crate) fn new(dice: StdRng, fleet: Arc<Fleet>, database: Arc<Database>) -> Self {
         let operator = Operator::new(Arc::clone(&fleet));
-        Self { dice, fleet, database, operator, drawn: Vec::new() }
+        Self {
+            dice,
+            fleet,
+            database,
+            operator,
+            drawn: Vec::new(),
+        }
     }
 
     /// Causes one fault after another, until the profile's time is over.
     pub(crate) async fn inject_faults(&mut self, profile: Profile, ledger: &Ledger) {
         let until = Instant::now() + profile.lasts;
         while Instant::now() < until {
-            let pause = profile.between_faults.mul_f64(self.dice.random_range(0.2..1.8));
+            let pause = profile
+                .between_faults
+                .mul_f64(self.dice.random_range(0.2..1.8));
             tokio::time::sleep(pause).await;
             let what = self.strike().await;
             ledger.count("faults", what);
@@ -71,8 +79,19 @@ impl Faults {
             }
             // A worker's lease is four seconds. Fault 3 suspends the gateway for longer than that, and fault 4 for
             // less.
-            3 => self.pause(gateway, 4_500, 8_000, "SIGSTOP of a gateway beyond its lease").await,
-            4 => self.pause(gateway, 200, 3_500, "SIGSTOP of a gateway within its lease").await,
+            3 => {
+                self.pause(
+                    gateway,
+                    4_500,
+                    8_000,
+                    "SIGSTOP of a gateway beyond its lease",
+                )
+                .await
+            }
+            4 => {
+                self.pause(gateway, 200, 3_500, "SIGSTOP of a gateway within its lease")
+                    .await
+            }
             5 => {
                 self.fleet.signal(gateway, Signal::TERM);
                 "SIGTERM to a gateway"
@@ -102,7 +121,8 @@ impl Faults {
                 "database read-only"
             }
             10 => {
-                let handler = ["ordered", "skipping", "halting", "loose"][self.dice.random_range(0..4)];
+                let handler =
+                    ["ordered", "skipping", "halting", "loose"][self.dice.random_range(0..4)];
                 let held = self.milliseconds(300, 1_500);
                 self.operator.pause_handler(handler, held).await;
                 "a handler paused and resumed"
@@ -115,7 +135,13 @@ impl Faults {
         }
     }
 
-    async fn pause(&mut self, gateway: usize, from: u64, to: u64, what: &'static str) -> &'static str {
+    async fn pause(
+        &mut self,
+        gateway: usize,
+        from: u64,
+        to: u64,
+        what: &'static str,
+    ) -> &'static str {
         self.fleet.signal(gateway, Signal::STOP);
         tokio::time::sleep(self.milliseconds(from, to)).await;
         self.fleet.signal(gateway, Signal::CONT);

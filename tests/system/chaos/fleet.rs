@@ -90,7 +90,9 @@ impl Fleet {
                 let said: Vec<_> = self.logs().into_iter().map(log).collect();
                 panic!(
                     "a gateway does not start: {}",
-                    said.iter().filter_map(|log| log.lines().last()).collect::<String>()
+                    said.iter()
+                        .filter_map(|log| log.lines().last())
+                        .collect::<String>()
                 );
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -110,7 +112,10 @@ impl Fleet {
     }
 
     pub(crate) fn logs(&self) -> Vec<PathBuf> {
-        self.gateways.iter().map(|gateway| gateway.lock().expect("no panic").log.clone()).collect()
+        self.gateways
+            .iter()
+            .map(|gateway| gateway.lock().expect("no panic").log.clone())
+            .collect()
     }
 
     /// Stops all gateways with SIGTERM. Reports each one that does not end.
@@ -130,7 +135,8 @@ impl Fleet {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
-        self.ledger.add("gateways", "stopped in order at the end", GATEWAYS as u64);
+        self.ledger
+            .add("gateways", "stopped in order at the end", GATEWAYS as u64);
     }
 }
 
@@ -141,7 +147,10 @@ const ENVIRONMENT: [(&str, &str); 4] = [
     ("HOOKGATE__WORKER__LEASE", "4s"),
     ("HOOKGATE__WORKER__HEARTBEAT", "1s"),
     ("HOOKGATE__WORKER__RESCUES", "1000"),
-    ("HOOKGATE__LOG__LEVEL", "info,hookgate::telemetry::outage=debug"),
+    (
+        "HOOKGATE__LOG__LEVEL",
+        "info,hookgate::telemetry::outage=debug",
+    ),
 ];
 
 /// Returns the TOML configuration of the forward. The text ends inside the `[[forward]]` section, so callers can append
@@ -172,7 +181,10 @@ fn supervise(gateway: &Mutex<Gateway>, ledger: &Ledger) {
             if !gateway.wanted {
                 return;
             }
-            let log = OpenOptions::new().append(true).open(&gateway.log).expect("open the log");
+            let log = OpenOptions::new()
+                .append(true)
+                .open(&gateway.log)
+                .expect("open the log");
             let mut child = Command::new(std::env::current_exe().expect("this program"))
                 .args(["gateway".as_ref(), gateway.file.as_os_str()])
                 .envs(ENVIRONMENT)
@@ -213,7 +225,9 @@ fn supervise(gateway: &Mutex<Gateway>, ledger: &Ledger) {
 impl Drop for Fleet {
     fn drop(&mut self) {
         for gateway in &self.gateways {
-            let mut gateway = gateway.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut gateway = gateway
+                .lock()
+                .unwrap_or_else(std::sync::PoisonError::into_inner);
             gateway.wanted = false;
             if let Some(child) = &mut gateway.child {
                 let _ = child.kill();

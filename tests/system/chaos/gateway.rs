@@ -26,17 +26,39 @@ pub(crate) async fn run(file: &str) -> ExitCode {
 async fn serve(file: &str) -> Result<(), Box<dyn std::error::Error>> {
     let config = Config::load(&LoadOptions::of_process(Some(file.into()), Mode::Dev))?;
     hookgate::telemetry::init(hookgate::telemetry::Format::Text, &config.log.level)?;
-    let ordered = patient(on("stripe", &["ordered.*"]).name("ordered").order(Order::Lane)).run(book_ordered);
-    let skipping = patient(on("stripe", &["skipping.*"]).name("skipping").order(Order::Lane));
+    let ordered = patient(
+        on("stripe", &["ordered.*"])
+            .name("ordered")
+            .order(Order::Lane),
+    )
+    .run(book_ordered);
+    let skipping = patient(
+        on("stripe", &["skipping.*"])
+            .name("skipping")
+            .order(Order::Lane),
+    );
     let skipping = skipping.on_failure(OnFailure::Skip).run(book_skipping);
-    let halting = patient(on("stripe", &["halting.*"]).name("halting").order(Order::Lane));
+    let halting = patient(
+        on("stripe", &["halting.*"])
+            .name("halting")
+            .order(Order::Lane),
+    );
     let halting = halting.on_failure(OnFailure::Halt).run(book_halting);
     let loose = patient(on("stripe", &["loose.*"]).name("loose")).run(book_loose);
     let handlers = [ordered, skipping, halting, loose];
-    let builder = handlers.into_iter().fold(Gateway::builder().config(config), |builder, one| builder.handler(one));
+    let builder = handlers
+        .into_iter()
+        .fold(Gateway::builder().config(config), |builder, one| {
+            builder.handler(one)
+        });
     let gateway = builder.start().await?;
     let ingest = gateway.ingest_addr().ok_or("it does not receive")?;
-    println!("ready: {ingest} {}", gateway.operator_addr().ok_or("it has no operator listener")?);
+    println!(
+        "ready: {ingest} {}",
+        gateway
+            .operator_addr()
+            .ok_or("it has no operator listener")?
+    );
     signal(SignalKind::terminate())?.recv().await;
     gateway.shutdown().await;
     Ok(())
@@ -45,7 +67,11 @@ async fn serve(file: &str) -> Result<(), Box<dyn std::error::Error>> {
 /// Gives the handler so many attempts that injected faults never make a job dead.
 fn patient(handler: Named) -> Named {
     let backoff = (Duration::from_millis(100), Duration::from_secs(1));
-    handler.attempts(10_000).concurrency(8).timeout(Duration::from_secs(4)).backoff(backoff.0, 2, backoff.1)
+    handler
+        .attempts(10_000)
+        .concurrency(8)
+        .timeout(Duration::from_secs(4))
+        .backoff(backoff.0, 2, backoff.1)
 }
 
 async fn book_ordered(event: Received, cx: &mut Context) -> Result<(), HandlerError> {
@@ -85,7 +111,9 @@ async fn book(kind: Kind, event: Received, cx: &mut Context) -> Result<(), Handl
 async fn maybe_fail(at: &str) -> Result<(), HandlerError> {
     let drawn = rand::rng().random_range(0..1000);
     match drawn {
-        0..10 => Err(HandlerError::because(format!("as the dice told it, {at} it wrote"))),
+        0..10 => Err(HandlerError::because(format!(
+            "as the dice told it, {at} it wrote"
+        ))),
         10..12 => panic!("as the dice told it, {at} it wrote"),
         12..13 => std::future::pending().await,
         13..100 => {

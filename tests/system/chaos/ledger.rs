@@ -29,7 +29,12 @@ impl Ledger {
     }
 
     pub(crate) fn add(&self, section: &'static str, name: impl Into<String>, n: u64) {
-        *self.counts.lock().expect("no panic").entry((section, name.into())).or_default() += n;
+        *self
+            .counts
+            .lock()
+            .expect("no panic")
+            .entry((section, name.into()))
+            .or_default() += n;
     }
 
     /// Records that the gateway violated one of the guarantees under test.
@@ -58,7 +63,10 @@ impl Ledger {
     /// database, such as a job result that was refused because its worker had lost the claim.
     pub(crate) fn read_logs(&self, logs: Vec<PathBuf>) {
         const TOLD: [(&str, &str); 8] = [
-            ("attempt.fenced", "results of workers taken for dead, refused"),
+            (
+                "attempt.fenced",
+                "results of workers taken for dead, refused",
+            ),
             ("worker.rescued", "rescues"),
             ("claim.stray", "claims that nobody knew of, handed back"),
             (r#"step.failed step="settle""#, "settles tried again"),
@@ -83,7 +91,10 @@ impl Ledger {
         self.add("run", "seconds until all was at rest", took);
         let text = self.table();
         let longest = self.outage.lock().expect("no panic").longest;
-        text + &format!("| faults | longest time without an acknowledgement | {:.1} s |\n", longest.as_secs_f64())
+        text + &format!(
+            "| faults | longest time without an acknowledgement | {:.1} s |\n",
+            longest.as_secs_f64()
+        )
     }
 
     /// Formats the counters as a Markdown table, one row for each.

@@ -59,8 +59,14 @@ pub(crate) struct Profile {
 
 impl Profile {
     fn of_environment() -> Self {
-        let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<f64>().expect("a number"));
-        let seed = std::env::var("HOOKGATE_CHAOS_SEED").ok().map(|seed| seed.parse().expect("a seed"));
+        let number = |name: &str| {
+            std::env::var(name)
+                .ok()
+                .map(|text| text.parse::<f64>().expect("a number"))
+        };
+        let seed = std::env::var("HOOKGATE_CHAOS_SEED")
+            .ok()
+            .map(|seed| seed.parse().expect("a seed"));
         match number("HOOKGATE_CHAOS_MINUTES") {
             Some(minutes) => Self {
                 lasts: Duration::from_secs_f64(minutes * 60.0),
@@ -93,7 +99,11 @@ fn main() -> ExitCode {
     if is_wanted("soak") && soak(Profile::of_environment()) != ExitCode::SUCCESS {
         return ExitCode::FAILURE;
     }
-    if is_wanted("outage") { drill(Drill::of_environment()) } else { ExitCode::SUCCESS }
+    if is_wanted("outage") {
+        drill(Drill::of_environment())
+    } else {
+        ExitCode::SUCCESS
+    }
 }
 
 #[tokio::main]
@@ -121,17 +131,32 @@ async fn soak(profile: Profile) -> ExitCode {
     let folder = fresh_folder();
     let _watchdog = Watchdog::over(&folder);
     let began = Instant::now();
-    println!("the soak: {} s of faults, seed {}", profile.lasts.as_secs(), profile.seed);
+    println!(
+        "the soak: {} s of faults, seed {}",
+        profile.lasts.as_secs(),
+        profile.seed
+    );
     let ledger = Arc::new(Ledger::default());
     let database = Arc::new(Database::start(&folder.join("postgres")).await);
     let destination = Destination::start(profile.seed).await;
     let fleet = Arc::new(
-        Fleet::start(&folder, &database, |_| fleet::configuration(&destination.url()), Arc::clone(&ledger)).await,
+        Fleet::start(
+            &folder,
+            &database,
+            |_| fleet::configuration(&destination.url()),
+            Arc::clone(&ledger),
+        )
+        .await,
     );
 
     let sender = sender::Sender::start(profile, Arc::clone(&fleet), Arc::clone(&ledger));
-    let resuming = tokio::spawn(Operator::new(Arc::clone(&fleet)).resume_halted(Arc::clone(&ledger)));
-    let mut faults = Faults::new(StdRng::seed_from_u64(profile.seed), Arc::clone(&fleet), Arc::clone(&database));
+    let resuming =
+        tokio::spawn(Operator::new(Arc::clone(&fleet)).resume_halted(Arc::clone(&ledger)));
+    let mut faults = Faults::new(
+        StdRng::seed_from_u64(profile.seed),
+        Arc::clone(&fleet),
+        Arc::clone(&database),
+    );
     faults.inject_faults(profile, &ledger).await;
     // Stop the destination's random failures too. The Rust handlers still fail at random, but the gateways must now
     // finish all events.

@@ -28,7 +28,8 @@ impl Operator {
     pub(crate) async fn resume_halted(self, ledger: Arc<Ledger>) {
         loop {
             for lane in self.lanes("halted").await {
-                self.ask(&format!("lanes/{lane}/resume"), Some(json!({}))).await;
+                self.ask(&format!("lanes/{lane}/resume"), Some(json!({})))
+                    .await;
                 ledger.count("gateways", "lanes halted, and resumed by the operator");
             }
             tokio::time::sleep(REST).await;
@@ -48,18 +49,25 @@ impl Operator {
         let mut lanes = self.lanes("claimed").await;
         lanes.extend(self.lanes("ready").await);
         for lane in &lanes {
-            self.ask(&format!("lanes/{lane}/pause"), Some(json!({}))).await;
+            self.ask(&format!("lanes/{lane}/pause"), Some(json!({})))
+                .await;
         }
         tokio::time::sleep(held).await;
         for lane in &lanes {
-            self.ask(&format!("lanes/{lane}/resume"), Some(json!({}))).await;
+            self.ask(&format!("lanes/{lane}/resume"), Some(json!({})))
+                .await;
         }
     }
 
     async fn lanes(&self, state: &str) -> Vec<String> {
-        let found = self.ask(&format!("lanes?limit=20&state={state}"), None).await;
+        let found = self
+            .ask(&format!("lanes?limit=20&state={state}"), None)
+            .await;
         let lanes = found["items"].as_array().cloned().unwrap_or_default();
-        lanes.iter().filter_map(|lane| Some(lane["id"].as_str()?.to_owned())).collect()
+        lanes
+            .iter()
+            .filter_map(|lane| Some(lane["id"].as_str()?.to_owned()))
+            .collect()
     }
 
     /// Sends an operator API request to each gateway in turn until one responds. Status 409 is not treated as an error.
@@ -77,7 +85,10 @@ impl Operator {
                     && !status.is_server_error()
                     && let Ok(text) = answer.text().await
                 {
-                    assert!(status.is_success() || status == 409, "{what}: {status} {text}");
+                    assert!(
+                        status.is_success() || status == 409,
+                        "{what}: {status} {text}"
+                    );
                     return serde_json::from_str(&text).unwrap_or_default();
                 }
             }

@@ -44,9 +44,17 @@ struct Sent {
 
 impl Drill {
     pub(crate) fn of_environment() -> Self {
-        let minutes = std::env::var("HOOKGATE_OUTAGE_MINUTES").ok().map(|text| text.parse::<f64>().expect("a number"));
-        let lasts = minutes.map_or(Duration::from_secs(14), |minutes| Duration::from_secs_f64(minutes * 60.0));
-        Self { lasts, away: lasts.mul_f64(0.3), events_a_second: 50.0 }
+        let minutes = std::env::var("HOOKGATE_OUTAGE_MINUTES")
+            .ok()
+            .map(|text| text.parse::<f64>().expect("a number"));
+        let lasts = minutes.map_or(Duration::from_secs(14), |minutes| {
+            Duration::from_secs_f64(minutes * 60.0)
+        });
+        Self {
+            lasts,
+            away: lasts.mul_f64(0.3),
+            events_a_second: 50.0,
+        }
     }
 
     /// Runs the drill twice, first without and then with the intake log. Returns a message for each failed check.
@@ -72,11 +80,18 @@ impl Drill {
         let destination = Destination::start(0).await;
         destination.calm_down();
         let configuration = |n: usize| {
-            let log = format!("[intake]\nlog = \"local\"\nfolder = {:?}\n", folder.join(format!("intake-{n}")));
+            let log = format!(
+                "[intake]\nlog = \"local\"\nfolder = {:?}\n",
+                folder.join(format!("intake-{n}"))
+            );
             let log = if with_log { log } else { String::new() };
-            format!("{log}{}order = \"lane\"\n", crate::fleet::configuration(&destination.url()))
+            format!(
+                "{log}{}order = \"lane\"\n",
+                crate::fleet::configuration(&destination.url())
+            )
         };
-        let fleet = Arc::new(Fleet::start(folder, &database, configuration, Arc::clone(&ledger)).await);
+        let fleet =
+            Arc::new(Fleet::start(folder, &database, configuration, Arc::clone(&ledger)).await);
 
         let began = Instant::now();
         let mut keys = JoinSet::new();
@@ -104,22 +119,39 @@ impl Drill {
 
 impl Sent {
     fn is_acknowledged(&self) -> bool {
-        self.status.is_some_and(|status| (200..300).contains(&status))
+        self.status
+            .is_some_and(|status| (200..300).contains(&status))
     }
 }
 
 /// Sends the events for one ordering key at a steady rate. Waits for each response before sending the next event.
 async fn send(fleet: Arc<Fleet>, key: u64, drill: Drill, began: Instant) -> Vec<Sent> {
-    let mut pace = tokio::time::interval(Duration::from_secs_f64(KEYS as f64 / drill.events_a_second));
+    let mut pace =
+        tokio::time::interval(Duration::from_secs_f64(KEYS as f64 / drill.events_a_second));
     let mut sent = Vec::new();
     while began.elapsed() < drill.lasts {
         pace.tick().await;
-        let event = Event { kind: Kind::Forwarded, key: format!("k{key}"), n: sent.len() as u64 + 1 };
+        let event = Event {
+            kind: Kind::Forwarded,
+            key: format!("k{key}"),
+            n: sent.len() as u64 + 1,
+        };
         let to = fleet.ingest(key as usize).expect("gateways stay up");
         let asked = Instant::now();
-        let answer = tokio::time::timeout(TIME_LIMIT, event.signed().try_send(to)).await.ok().flatten();
-        let outcome = answer.as_ref().map_or("none", |answer| answer.outcome()).to_owned();
-        sent.push(Sent { event, status: answer.map(|answer| answer.status), outcome, took: asked.elapsed() });
+        let answer = tokio::time::timeout(TIME_LIMIT, event.signed().try_send(to))
+            .await
+            .ok()
+            .flatten();
+        let outcome = answer
+            .as_ref()
+            .map_or("none", |answer| answer.outcome())
+            .to_owned();
+        sent.push(Sent {
+            event,
+            status: answer.map(|answer| answer.status),
+            outcome,
+            took: asked.elapsed(),
+        });
     }
     sent
 }
@@ -130,7 +162,10 @@ fn judge(sent: &[Sent], destination: &Destination, with_log: bool, ledger: &Ledg
     let mut slowest = Duration::ZERO;
     for one in sent {
         ledger.count("sent", "events");
-        ledger.count("answered", format!("{} {}", one.status.unwrap_or_default(), one.outcome));
+        ledger.count(
+            "answered",
+            format!("{} {}", one.status.unwrap_or_default(), one.outcome),
+        );
         slowest = slowest.max(one.took);
         match one.status {
             _ if one.is_acknowledged() => due.entry(&one.event.key).or_default().push(one.event.n),
@@ -145,12 +180,22 @@ fn judge(sent: &[Sent], destination: &Destination, with_log: bool, ledger: &Ledg
         // acknowledged events, so count those separately from the others.
         let got = arrived.get(key).map_or(&[][..], Vec::as_slice);
         let (promised, others): (Vec<u64>, Vec<u64>) = got.iter().partition(|n| due.contains(n));
-        ledger.add("processed", "once, in the order sent", promised.len() as u64);
+        ledger.add(
+            "processed",
+            "once, in the order sent",
+            promised.len() as u64,
+        );
         ledger.add("processed", "though answered 503", others.len() as u64);
         if promised != due {
-            let same = promised.iter().zip(&due).take_while(|(got, due)| got == due).count();
+            let same = promised
+                .iter()
+                .zip(&due)
+                .take_while(|(got, due)| got == due)
+                .count();
             let (got, due) = (promised.get(same), due.get(same));
-            complaints.push(format!("{due:?} of {key} was acknowledged next, and its destination accepted {got:?}"));
+            complaints.push(format!(
+                "{due:?} of {key} was acknowledged next, and its destination accepted {got:?}"
+            ));
         }
     }
     complaints

@@ -41,10 +41,21 @@ impl Sender {
             let (queue, events) = unbounded_channel();
             queues.push(queue);
             let dice = StdRng::seed_from_u64(profile.seed.wrapping_add(key as u64));
-            keys.spawn(send_all(Line { fleet: Arc::clone(&fleet), ledger: Arc::clone(&ledger), dice }, events));
+            keys.spawn(send_all(
+                Line {
+                    fleet: Arc::clone(&fleet),
+                    ledger: Arc::clone(&ledger),
+                    dice,
+                },
+                events,
+            ));
         }
         let drawing = tokio::spawn(draw(profile, queues, stop.clone()));
-        Self { stop, drawing, keys }
+        Self {
+            stop,
+            drawing,
+            keys,
+        }
     }
 
     /// Stops generating events, waits until all are acknowledged, and returns them.
@@ -76,7 +87,11 @@ async fn draw(profile: Profile, queues: Vec<UnboundedSender<Event>>, stop: Cance
         // Take the smaller of two random numbers, so that some keys get many more events than others.
         let at = dice.random_range(0..KEYS).min(dice.random_range(0..KEYS));
         counts[at] += 1;
-        let _ = queues[at].send(Event { kind, key: format!("k{at}"), n: counts[at] });
+        let _ = queues[at].send(Event {
+            kind,
+            key: format!("k{at}"),
+            n: counts[at],
+        });
     }
 }
 
@@ -91,12 +106,21 @@ async fn send_all(mut line: Line, mut events: UnboundedReceiver<Event>) -> Vec<E
     let mut again = JoinSet::new();
     while let Some(event) = events.recv().await {
         line.ledger.count("sent", "events");
-        line.ledger.count("sent", format!("events, {}", event.kind.name()));
+        line.ledger
+            .count("sent", format!("events, {}", event.kind.name()));
         if line.dice.random_bool(TWICE) {
             line.ledger.count("sent", "events sent twice");
             // Send half of the duplicates at the same time as the original, and the rest up to ten seconds later.
-            let after = if line.dice.random_bool(0.5) { 0 } else { line.dice.random_range(0..10_000) };
-            again.spawn(send_again(line.copy(), event.clone(), Duration::from_millis(after)));
+            let after = if line.dice.random_bool(0.5) {
+                0
+            } else {
+                line.dice.random_range(0..10_000)
+            };
+            again.spawn(send_again(
+                line.copy(),
+                event.clone(),
+                Duration::from_millis(after),
+            ));
         }
         line.deliver(&event).await;
         sent.push(event);
@@ -113,7 +137,11 @@ async fn send_again(mut line: Line, event: Event, after: Duration) {
 impl Line {
     fn copy(&mut self) -> Self {
         let dice = StdRng::seed_from_u64(self.dice.random());
-        Self { fleet: Arc::clone(&self.fleet), ledger: Arc::clone(&self.ledger), dice }
+        Self {
+            fleet: Arc::clone(&self.fleet),
+            ledger: Arc::clone(&self.ledger),
+            dice,
+        }
     }
 
     /// Sends an event until it is acknowledged.
@@ -126,7 +154,11 @@ impl Line {
             let most = Duration::from_millis(100 << attempt.min(5));
             tokio::time::sleep(most.mul_f64(self.dice.random_range(0.5..1.0))).await;
             if began.elapsed() > GIVES_UP {
-                return self.ledger.complain(format!("{} was not taken for {} s", event.id(), GIVES_UP.as_secs()));
+                return self.ledger.complain(format!(
+                    "{} was not taken for {} s",
+                    event.id(),
+                    GIVES_UP.as_secs()
+                ));
             }
         }
     }
@@ -148,7 +180,10 @@ impl Line {
             }
             Ok(Some(answer)) => answer,
         };
-        self.ledger.count("answered", format!("{} {}", answer.status, answer.outcome()));
+        self.ledger.count(
+            "answered",
+            format!("{} {}", answer.status, answer.outcome()),
+        );
         match answer.status {
             202 => {
                 self.ledger.acknowledged();
@@ -156,7 +191,11 @@ impl Line {
             }
             503 => false,
             other => {
-                self.ledger.complain(format!("{} was answered {other}: {}", event.id(), answer.text));
+                self.ledger.complain(format!(
+                    "{} was answered {other}: {}",
+                    event.id(),
+                    answer.text
+                ));
                 true
             }
         }

@@ -27,8 +27,14 @@ pub(crate) async fn at_rest(database: &Database, fleet: &Fleet) -> Vec<String> {
         if Instant::now() > until {
             let states = "select string_agg(state || ' x' || n, ', ') from
                               (select state, count(*) as n from hookgate.jobs group by state) s";
-            let states: String = sqlx::query_scalar(states).fetch_one(&pool).await.expect("ask");
-            return vec![format!("{left} jobs are left after {} s of calm: {states}", TIME_LIMIT.as_secs())];
+            let states: String = sqlx::query_scalar(states)
+                .fetch_one(&pool)
+                .await
+                .expect("ask");
+            return vec![format!(
+                "{left} jobs are left after {} s of calm: {states}",
+                TIME_LIMIT.as_secs()
+            )];
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -44,7 +50,9 @@ pub(crate) async fn all_recorded(database: &Database, acknowledged: usize) -> Ve
             return Vec::new();
         }
         if Instant::now() > until {
-            return vec![format!("{acknowledged} were acknowledged and {recorded} are recorded")];
+            return vec![format!(
+                "{acknowledged} were acknowledged and {recorded} are recorded"
+            )];
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -67,8 +75,16 @@ pub(crate) async fn balance(
 
     let deliveries = number(&pool, "select count(*) from hookgate.deliveries").await;
     ledger.add("kept", "deliveries", deliveries as u64);
-    ledger.add("kept", "copies noted", number(&pool, "select count(*) from hookgate.copies").await as u64);
-    for (outcome, n) in rows::<(String, i64)>(&pool, "select outcome, count(*) from hookgate.attempts group by 1").await
+    ledger.add(
+        "kept",
+        "copies noted",
+        number(&pool, "select count(*) from hookgate.copies").await as u64,
+    );
+    for (outcome, n) in rows::<(String, i64)>(
+        &pool,
+        "select outcome, count(*) from hookgate.attempts group by 1",
+    )
+    .await
     {
         ledger.add("attempts", outcome, n as u64);
     }
@@ -118,51 +134,98 @@ pub(crate) async fn left_behind(database: &Database) -> Vec<String> {
 
 /// Checks that the table `effect` has exactly one row for each acknowledged event of a Rust handler, and no other rows.
 async fn effects(pool: &PgPool, events: &[Event], ledger: &Ledger, complaints: &mut Vec<String>) {
-    let counted = rows::<(String, String, i64)>(pool, "select kind, event, count(*) from effect group by 1, 2").await;
-    let mut counted: HashMap<(String, String), i64> =
-        counted.into_iter().map(|(kind, event, n)| ((kind, event), n)).collect();
+    let counted = rows::<(String, String, i64)>(
+        pool,
+        "select kind, event, count(*) from effect group by 1, 2",
+    )
+    .await;
+    let mut counted: HashMap<(String, String), i64> = counted
+        .into_iter()
+        .map(|(kind, event, n)| ((kind, event), n))
+        .collect();
     for event in events.iter().filter(|event| event.kind != Kind::Forwarded) {
-        match counted.remove(&(event.kind.name().to_owned(), event.id())).unwrap_or_default() {
-            1 => ledger.count("processed", format!("{}, effects exactly once", event.kind.name())),
-            0 => complaints.push(format!("{} was acknowledged and never processed", event.id())),
+        match counted
+            .remove(&(event.kind.name().to_owned(), event.id()))
+            .unwrap_or_default()
+        {
+            1 => ledger.count(
+                "processed",
+                format!("{}, effects exactly once", event.kind.name()),
+            ),
+            0 => complaints.push(format!(
+                "{} was acknowledged and never processed",
+                event.id()
+            )),
             n => complaints.push(format!("{} has its effect {n} times", event.id())),
         }
     }
-    complaints
-        .extend(counted.keys().map(|(kind, event)| format!("an effect of {event} for {kind}, which was not sent")));
+    complaints.extend(
+        counted
+            .keys()
+            .map(|(kind, event)| format!("an effect of {event} for {kind}, which was not sent")),
+    );
 }
 
 /// Checks that each key's events were processed in order. Both the sender's event numbers and the lane's sequence
 /// numbers must increase.
 async fn order(pool: &PgPool, kind: Kind, events: &[Event], complaints: &mut Vec<String>) {
-    let sql = format!("select key, n, sequence from effect where kind = '{}' order by id", kind.name());
+    let sql = format!(
+        "select key, n, sequence from effect where kind = '{}' order by id",
+        kind.name()
+    );
     let mut last: HashMap<String, (i64, i64)> = HashMap::new();
     for (key, n, sequence) in rows::<(String, i64, Option<i64>)>(pool, &sql).await {
         let now = (n, sequence.unwrap_or_default());
         if let Some(before) = last.insert(key.clone(), now)
             && (before.0 >= now.0 || before.1 >= now.1)
         {
-            complaints.push(format!("of {key}, number {n} was processed after {}", before.0));
+            complaints.push(format!(
+                "of {key}, number {n} was processed after {}",
+                before.0
+            ));
         }
     }
-    let keys: HashSet<&str> =
-        events.iter().filter(|event| event.kind == kind).map(|event| event.key.as_str()).collect();
+    let keys: HashSet<&str> = events
+        .iter()
+        .filter(|event| event.kind == kind)
+        .map(|event| event.key.as_str())
+        .collect();
     if keys.len() != last.len() {
-        complaints.push(format!("{} keys were sent and {} were processed, {}", keys.len(), last.len(), kind.name()));
+        complaints.push(format!(
+            "{} keys were sent and {} were processed, {}",
+            keys.len(),
+            last.len(),
+            kind.name()
+        ));
     }
 }
 
 /// Checks that the destination accepted every acknowledged event, and that all attempts for an event used the same
 /// idempotency key.
-fn forwards(destination: &Destination, events: &[Event], ledger: &Ledger, complaints: &mut Vec<String>) {
+fn forwards(
+    destination: &Destination,
+    events: &[Event],
+    ledger: &Ledger,
+    complaints: &mut Vec<String>,
+) {
     let mut arrived = destination.arrived();
     for event in events.iter().filter(|event| event.kind == Kind::Forwarded) {
         let arrivals = arrived.remove(&event.id()).unwrap_or_default();
-        ledger.add("processed", "forwarded, requests to the destination", arrivals.requests);
+        ledger.add(
+            "processed",
+            "forwarded, requests to the destination",
+            arrivals.requests,
+        );
         match arrivals.accepted {
-            0 => complaints.push(format!("{} was acknowledged and never accepted by its destination", event.id())),
+            0 => complaints.push(format!(
+                "{} was acknowledged and never accepted by its destination",
+                event.id()
+            )),
             1 => ledger.count("processed", "forwarded, accepted once"),
-            _ => ledger.count("processed", "forwarded, accepted more than once, under one key"),
+            _ => ledger.count(
+                "processed",
+                "forwarded, accepted more than once, under one key",
+            ),
         }
         let one = |of: &BTreeSet<String>| of.len() == 1 && !of.contains("");
         if arrivals.requests > 0 && !(one(&arrivals.keys) && one(&arrivals.ids)) {
@@ -174,16 +237,26 @@ fn forwards(destination: &Destination, events: &[Event], ledger: &Ledger, compla
             ));
         }
     }
-    complaints.extend(arrived.keys().map(|event| format!("{event} was forwarded and not sent")));
+    complaints.extend(
+        arrived
+            .keys()
+            .map(|event| format!("{event} was forwarded and not sent")),
+    );
 }
 
 async fn rows<T>(pool: &PgPool, sql: &str) -> Vec<T>
 where
     T: for<'r> sqlx::FromRow<'r, sqlx::postgres::PgRow> + Send + Unpin,
 {
-    sqlx::query_as(AssertSqlSafe(sql.to_owned())).fetch_all(pool).await.expect("ask")
+    sqlx::query_as(AssertSqlSafe(sql.to_owned()))
+        .fetch_all(pool)
+        .await
+        .expect("ask")
 }
 
 async fn number(pool: &PgPool, sql: &str) -> i64 {
-    sqlx::query_scalar(AssertSqlSafe(sql.to_owned())).fetch_one(pool).await.expect("ask")
+    sqlx::query_scalar(AssertSqlSafe(sql.to_owned()))
+        .fetch_one(pool)
+        .await
+        .expect("ask")
 }

@@ -35,15 +35,25 @@ struct Turnstile {
 
 impl Turnstile {
     fn open() -> Self {
-        Self { allowed: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)), passed: Arc::new(Semaphore::new(0)) }
+        Self {
+            allowed: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
+            passed: Arc::new(Semaphore::new(0)),
+        }
     }
 
     fn closed() -> Self {
-        Self { allowed: Arc::new(Semaphore::new(0)), ..Self::open() }
+        Self {
+            allowed: Arc::new(Semaphore::new(0)),
+            ..Self::open()
+        }
     }
 
     async fn pass(&self, takes: Duration) {
-        self.allowed.acquire().await.expect("nobody closes it").forget();
+        self.allowed
+            .acquire()
+            .await
+            .expect("nobody closes it")
+            .forget();
         rest(takes).await;
         self.passed.add_permits(1);
     }
@@ -51,7 +61,11 @@ impl Turnstile {
     /// Waits until the test handler has run `jobs` times, and returns the elapsed time.
     async fn wait_for(&self, jobs: u64) -> Duration {
         let began = Instant::now();
-        self.passed.acquire_many(jobs as u32).await.expect("nobody closes it").forget();
+        self.passed
+            .acquire_many(jobs as u32)
+            .await
+            .expect("nobody closes it")
+            .forget();
         began.elapsed()
     }
 
@@ -65,20 +79,26 @@ impl Turnstile {
 /// Builds a test handler that sleeps for `takes` in each job.
 fn handler(turnstile: &Turnstile, takes: Duration) -> Handler {
     let turnstile = turnstile.clone();
-    on("s", &["*"]).name("lane").order(Order::Lane).concurrency(PLACES).run(move |_: Raw, _: &mut Context| {
-        let turnstile = turnstile.clone();
-        async move {
-            turnstile.pass(takes).await;
-            Ok::<_, HandlerError>(())
-        }
-    })
+    on("s", &["*"])
+        .name("lane")
+        .order(Order::Lane)
+        .concurrency(PLACES)
+        .run(move |_: Raw, _: &mut Context| {
+            let turnstile = turnstile.clone();
+            async move {
+                turnstile.pass(takes).await;
+                Ok::<_, HandlerError>(())
+            }
+        })
 }
 
 /// Sleeps with microsecond precision. Tokio's timers round up to whole milliseconds, which would distort the measured
 /// time between jobs.
 async fn rest(takes: Duration) {
     if !takes.is_zero() {
-        tokio::task::spawn_blocking(move || std::thread::sleep(takes)).await.expect("no panic");
+        tokio::task::spawn_blocking(move || std::thread::sleep(takes))
+            .await
+            .expect("no panic");
     }
 }
 
@@ -95,26 +115,48 @@ async fn worker(pool: &PgPool, turnstile: &Turnstile, takes: Duration) -> Arc<Wo
         release: 1,
         config_hash: String::new(),
         shares: [6, 3, 1],
-        breaker: breaker::Policy { failures: 1, within: long, open_for: long, longest: long },
+        breaker: breaker::Policy {
+            failures: 1,
+            within: long,
+            open_for: long,
+            longest: long,
+        },
     };
     let pools = Pools::new(&*pool.connect_options(), &config.database);
     let stop = CancellationToken::new();
     let answers = Arc::new(Answers::new(0, stop.clone()));
-    let shared =
-        Shared { state: Arc::default(), wake: Arc::default(), answers, data_keys: Arc::default(), stop, tracer: None };
-    let worker = Arc::new(Worker::new(&pools, settings, vec![handler(turnstile, takes)], shared));
+    let shared = Shared {
+        state: Arc::default(),
+        wake: Arc::default(),
+        answers,
+        data_keys: Arc::default(),
+        stop,
+        tracer: None,
+    };
+    let worker = Arc::new(Worker::new(
+        &pools,
+        settings,
+        vec![handler(turnstile, takes)],
+        shared,
+    ));
     introduce(&worker, pool).await.expect("a worker");
     worker
 }
 
 async fn run(pool: &PgPool, sql: &str) {
-    pool.execute(AssertSqlSafe(sql.to_owned())).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    pool.execute(AssertSqlSafe(sql.to_owned()))
+        .await
+        .unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
 /// Fills the queue with `keys` lanes of one job each, due one after another. If `blocked` is not zero, adds a lane with
 /// that many jobs. The first job of that lane is due in an hour.
 async fn fill(pool: &PgPool, keys: u64, blocked: u64) {
-    run(pool, "truncate hookgate.jobs, hookgate.lanes, hookgate.attempts").await;
+    run(
+        pool,
+        "truncate hookgate.jobs, hookgate.lanes, hookgate.attempts",
+    )
+    .await;
     run(
         pool,
         &format!(
@@ -161,7 +203,9 @@ async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
     for _ in 0..times {
         let began = Instant::now();
         let (claims, _) =
-            claiming::claim(&worker, &mut worker.claim_requests(table, began).0, None).await.expect("a claim");
+            claiming::claim(&worker, &mut worker.claim_requests(table, began).0, None)
+                .await
+                .expect("a claim");
         took.push(began.elapsed());
         assert_eq!(claims.len(), PLACES);
     }
@@ -182,9 +226,14 @@ async fn stage(pool: &PgPool) {
         is_template: false,
         weight: 1,
     };
-    registry::declare(pool, &[source], &[handler(&Turnstile::open(), Duration::ZERO).row()], 1)
-        .await
-        .expect("a registry");
+    registry::declare(
+        pool,
+        &[source],
+        &[handler(&Turnstile::open(), Duration::ZERO).row()],
+        1,
+    )
+    .await
+    .expect("a registry");
     run(
         pool,
         &format!(
@@ -208,7 +257,10 @@ async fn a_blocked_key_and_a_hundred_thousand_others_cost_a_claim_nearly_nothing
         let free = rate(&pool, KEYS, Duration::ZERO).await;
         fill(&pool, KEYS, CROWD).await;
         let beside = rate(&pool, KEYS, Duration::ZERO).await;
-        println!("{round}: {free:.0} jobs/s; beside {CROWD} blocked jobs {beside:.0} jobs/s: {:.2}", beside / free);
+        println!(
+            "{round}: {free:.0} jobs/s; beside {CROWD} blocked jobs {beside:.0} jobs/s: {:.2}",
+            beside / free
+        );
         ratios.push(beside / free);
     }
     ratios.sort_unstable_by(f64::total_cmp);
@@ -230,11 +282,17 @@ async fn a_blocked_key_and_a_hundred_thousand_others_cost_a_claim_nearly_nothing
 /// row versions. The test alternates between the servers, so that other load on the machine affects both equally.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "figures, for a release build on a quiet machine"]
-async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_them_by_a_tenth_at_most() {
+async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_them_by_a_tenth_at_most()
+ {
     const TURN: u64 = 1_000;
     const TURNS: u64 = CROWD / TURN;
     let (free, held) = (Crowded::start().await, Crowded::start().await);
-    let mut holder = held.database.options().connect().await.expect("a connection");
+    let mut holder = held
+        .database
+        .options()
+        .connect()
+        .await
+        .expect("a connection");
     holder
         .execute("begin isolation level repeatable read; select from hookgate.lanes limit 1")
         .await
@@ -252,7 +310,11 @@ async fn a_snapshot_that_is_held_while_a_hundred_thousand_jobs_are_done_slows_th
         if turn % (TURNS / 10) == 0 {
             let rate = |took: Duration| (turn * TURN) as f64 / took.as_secs_f64();
             let (free, held) = (rate(free_took), rate(held_took));
-            println!("{}: {free:.0} jobs/s; with a held snapshot {held:.0} jobs/s: {:.2}", turn * TURN, held / free);
+            println!(
+                "{}: {free:.0} jobs/s; with a held snapshot {held:.0} jobs/s: {:.2}",
+                turn * TURN,
+                held / free
+            );
         }
     }
     holder.execute("commit").await.expect("the end");
@@ -282,7 +344,14 @@ impl Crowded {
         let worker = worker(&pool, &turnstile, Duration::ZERO).await;
         let running = tokio::spawn(Arc::clone(&worker).run(Duration::from_secs(60)));
         pool.close().await;
-        Self { server, _watchdog, database, turnstile, worker, running }
+        Self {
+            server,
+            _watchdog,
+            database,
+            turnstile,
+            worker,
+            running,
+        }
     }
 
     async fn stop(self) {
@@ -299,7 +368,11 @@ async fn one_after_another(pool: &PgPool, jobs: u64, takes: Duration) -> f64 {
     let began = Instant::now();
     for job in 0..jobs {
         rest(takes).await;
-        sqlx::query("insert into done values ($1)").bind(job as i64).execute(&mut *conn).await.expect("a commit");
+        sqlx::query("insert into done values ($1)")
+            .bind(job as i64)
+            .execute(&mut *conn)
+            .await
+            .expect("a commit");
     }
     jobs as f64 / began.elapsed().as_secs_f64()
 }
@@ -317,7 +390,11 @@ async fn a_key_with_a_thousand_jobs_is_worked_off_without_gaps() {
     let mut ratios = Vec::new();
     for round in 1..=5 {
         fill(&pool, 0, JOBS).await;
-        run(&pool, "update hookgate.lanes set due = now(); update hookgate.jobs set due = now()").await;
+        run(
+            &pool,
+            "update hookgate.lanes set due = now(); update hookgate.jobs set due = now()",
+        )
+        .await;
         let ours = rate(&pool, JOBS, TAKES).await;
         let least = one_after_another(&pool, JOBS, TAKES).await;
         println!(

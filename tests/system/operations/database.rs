@@ -26,17 +26,29 @@ static SERVER: LazyLock<Server> = LazyLock::new(|| {
     let (folder, memory) = (fresh_folder(), volatile_folder());
     let watchdogs = [Watchdog::over(&folder), Watchdog::over(&memory)];
     let options = Options::new(memory.join("server")).without_durability();
-    let server = RUNTIME.block_on(Embedded::start(&options)).expect("start Postgres");
+    let server = RUNTIME
+        .block_on(Embedded::start(&options))
+        .expect("start Postgres");
     let options = server.connect_options();
     execute(&options, "create database template");
     let url = TestDatabase::at("template", options.clone()).url();
-    let migrated = command(&folder).arg("migrate").env("HOOKGATE__DATABASE__URL", url).output().expect("run hookgate");
+    let migrated = command(&folder)
+        .arg("migrate")
+        .env("HOOKGATE__DATABASE__URL", url)
+        .output()
+        .expect("run hookgate");
     assert!(migrated.status.success(), "{migrated:?}");
-    Server { options, folder, _running: (server, watchdogs) }
+    Server {
+        options,
+        folder,
+        _running: (server, watchdogs),
+    }
 });
 
 fn execute(options: &PgConnectOptions, sql: &str) {
-    RUNTIME.block_on(async { options.connect().await?.execute(AssertSqlSafe(sql)).await }).expect(sql);
+    RUNTIME
+        .block_on(async { options.connect().await?.execute(AssertSqlSafe(sql)).await })
+        .expect(sql);
 }
 
 /// A folder for one history, which is removed even if the test is killed.
@@ -64,9 +76,19 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) fn new(folder: &Path) -> Self {
         let name = format!("history_{}", uuid::Uuid::new_v4().simple());
-        execute(&SERVER.options, &format!("create database {name} template template"));
-        let connection = RUNTIME.block_on(SERVER.options.clone().database(&name).connect()).expect("connect");
-        let mut database = Self { name, folder: folder.to_owned(), relay: None, connection };
+        execute(
+            &SERVER.options,
+            &format!("create database {name} template template"),
+        );
+        let connection = RUNTIME
+            .block_on(SERVER.options.clone().database(&name).connect())
+            .expect("connect");
+        let mut database = Self {
+            name,
+            folder: folder.to_owned(),
+            relay: None,
+            connection,
+        };
         database.reconnect();
         database
     }
@@ -90,15 +112,21 @@ impl Database {
 
     pub(crate) fn reconnect(&mut self) {
         let name = format!(".s.PGSQL.{}", SERVER.options.get_port());
-        let (near, far) = (self.folder.join(&name), SERVER.options.get_socket().unwrap().join(&name));
+        let (near, far) = (
+            self.folder.join(&name),
+            SERVER.options.get_socket().unwrap().join(&name),
+        );
         let _ = std::fs::remove_file(&near);
-        let listener = RUNTIME.block_on(async { UnixListener::bind(near) }).expect("listen");
+        let listener = RUNTIME
+            .block_on(async { UnixListener::bind(near) })
+            .expect("listen");
         self.relay = Some(RUNTIME.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((mut client, _)) = listener.accept().await {
                 let far = far.clone();
                 connections.spawn(async move {
-                    tokio::io::copy_bidirectional(&mut client, &mut UnixStream::connect(far).await?).await
+                    tokio::io::copy_bidirectional(&mut client, &mut UnixStream::connect(far).await?)
+                        .await
                 });
             }
         }));
@@ -106,11 +134,17 @@ impl Database {
 
     /// Returns a query's only column, which must be text.
     pub(crate) fn look(&mut self, sql: &str) -> sqlx::Result<Vec<String>> {
-        RUNTIME.block_on(sqlx::query_scalar(AssertSqlSafe(sql)).persistent(false).fetch_all(&mut self.connection))
+        RUNTIME.block_on(
+            sqlx::query_scalar(AssertSqlSafe(sql))
+                .persistent(false)
+                .fetch_all(&mut self.connection),
+        )
     }
 
     pub(crate) fn execute(&mut self, sql: &str) {
-        RUNTIME.block_on(self.connection.execute(AssertSqlSafe(sql))).expect(sql);
+        RUNTIME
+            .block_on(self.connection.execute(AssertSqlSafe(sql)))
+            .expect(sql);
     }
 
     /// The tables in which `text` occurs, as text or as bytes.
@@ -120,8 +154,16 @@ impl Database {
               where relnamespace = 'hookgate'::regnamespace and relkind in ('r', 'p') and not relispartition",
         )?;
         let pattern = format!("{text}|{}", hex::encode(text));
-        let search = |table| format!("select '{table}'::text from hookgate.{table} t where t::text ~ '{pattern}'");
-        self.look(&tables.iter().map(search).collect::<Vec<_>>().join(" union "))
+        let search = |table| {
+            format!("select '{table}'::text from hookgate.{table} t where t::text ~ '{pattern}'")
+        };
+        self.look(
+            &tables
+                .iter()
+                .map(search)
+                .collect::<Vec<_>>()
+                .join(" union "),
+        )
     }
 
     /// The rows that a forward has written to a table, which does not exist before the first.
@@ -130,21 +172,34 @@ impl Database {
             "select webhook_id as key, written_in::text, headers::text || encode(body, 'escape') as text
                from public.{table} order by written_at"
         );
-        match RUNTIME.block_on(sqlx::query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(&mut self.connection)) {
-            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("42P01") => Vec::new(),
+        match RUNTIME.block_on(
+            sqlx::query_as(AssertSqlSafe(sql))
+                .persistent(false)
+                .fetch_all(&mut self.connection),
+        ) {
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some("42P01") => {
+                Vec::new()
+            }
             rows => rows.expect(table),
         }
     }
 
     /// Backs up the schema as docs/deploy/backup.md says.
     pub(crate) fn dump(&mut self) {
-        self.tool("pg_dump", &["--schema=hookgate", "--format=custom", "--file=backup"]);
+        self.tool(
+            "pg_dump",
+            &["--schema=hookgate", "--format=custom", "--file=backup"],
+        );
     }
 
     pub(crate) fn restore(&mut self) {
         // A deadlock with a running gateway may end a try.
-        let dropping = |_| RUNTIME.block_on(self.connection.execute("drop schema hookgate cascade"));
-        assert!((0..10).map(dropping).any(|dropped| dropped.is_ok()), "the schema can't be dropped");
+        let dropping =
+            |_| RUNTIME.block_on(self.connection.execute("drop schema hookgate cascade"));
+        assert!(
+            (0..10).map(dropping).any(|dropped| dropped.is_ok()),
+            "the schema can't be dropped"
+        );
         self.tool("pg_restore", &["--single-transaction", "backup"]);
     }
 
@@ -161,10 +216,18 @@ impl Database {
     }
 
     fn tool(&mut self, name: &str, arguments: &[&str]) {
-        let programs = self.look("select setting from pg_config where name = 'BINDIR'").unwrap().remove(0);
+        let programs = self
+            .look("select setting from pg_config where name = 'BINDIR'")
+            .unwrap()
+            .remove(0);
         let url = TestDatabase::at(&self.name, SERVER.options.clone()).url();
         let mut tool = Command::new(Path::new(&programs).join(name));
-        let done = tool.current_dir(&self.folder).args(["--dbname", &url]).args(arguments).output().expect(name);
+        let done = tool
+            .current_dir(&self.folder)
+            .args(["--dbname", &url])
+            .args(arguments)
+            .output()
+            .expect(name);
         assert!(done.status.success(), "{done:?}");
     }
 
@@ -175,12 +238,16 @@ impl Database {
 
     /// Lets the time pass for which a gateway that has ended may still count as archiving. No gateway may be running.
     pub(crate) fn outwait_archiving(&mut self) {
-        self.execute("update hookgate.archive_writer set leased_until = now() where token is not null");
+        self.execute(
+            "update hookgate.archive_writer set leased_until = now() where token is not null",
+        );
     }
 
     /// Lets the time pass for which a repair that was cut off keeps its source.
     pub(crate) fn outwait_repairing(&mut self) {
-        self.execute("update hookgate.repair_sources set leased_until = now() where holder is not null");
+        self.execute(
+            "update hookgate.repair_sources set leased_until = now() where holder is not null",
+        );
     }
 
     /// The state of those sources whose repair has work to do. First lets the time pass for which the comparison after
@@ -209,7 +276,10 @@ impl Database {
     }
 
     pub(crate) fn has_ancient_day(&mut self) -> bool {
-        !self.look("select relname::text from pg_class where relname = 'attempts_long_20010101'").unwrap().is_empty()
+        !self
+            .look("select relname::text from pg_class where relname = 'attempts_long_20010101'")
+            .unwrap()
+            .is_empty()
     }
 }
 
@@ -218,6 +288,13 @@ impl Drop for Database {
         self.cut();
         let sql = format!("drop database {} with (force)", self.name);
         // If this fails, the database is removed with the server.
-        let _ = RUNTIME.block_on(async { SERVER.options.connect().await?.execute(AssertSqlSafe(sql)).await });
+        let _ = RUNTIME.block_on(async {
+            SERVER
+                .options
+                .connect()
+                .await?
+                .execute(AssertSqlSafe(sql))
+                .await
+        });
     }
 }

@@ -60,10 +60,17 @@ pub(crate) struct Destination {
 impl Destination {
     pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("listen");
-        let destination = Self { address: listener.local_addr().unwrap(), state: Arc::default() };
+        let destination = Self {
+            address: listener.local_addr().unwrap(),
+            state: Arc::default(),
+        };
         let state = destination.state.clone();
         std::thread::spawn(move || {
-            for stream in listener.incoming().flatten().take_while(|_| !state.lock().unwrap().is_closed) {
+            for stream in listener
+                .incoming()
+                .flatten()
+                .take_while(|_| !state.lock().unwrap().is_closed)
+            {
                 let state = state.clone();
                 std::thread::spawn(move || serve(&stream, &state));
             }
@@ -73,7 +80,11 @@ impl Destination {
 
     /// Sets the fate of a handler's next call for an event. Later calls succeed.
     pub(crate) fn plan(&self, handler: &str, event: usize, fate: Fate) {
-        self.state.lock().unwrap().fates.insert((handler.to_owned(), event), fate);
+        self.state
+            .lock()
+            .unwrap()
+            .fates
+            .insert((handler.to_owned(), event), fate);
     }
 
     /// Lets all further calls succeed.
@@ -119,24 +130,44 @@ fn serve(stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let text = format!("{head}{}", String::from_utf8_lossy(&body));
     let mut events = events_in(&text);
     if let Some(indexes) = header("hookgate-event-indexes") {
-        let ranges = indexes.split(',').map(|range| range.split_once('-').unwrap_or((range, range)));
-        let indexes = ranges.flat_map(|(first, last)| first.parse::<usize>().unwrap()..=last.parse().unwrap());
-        events = indexes.filter_map(|index| events.get(index).copied()).collect();
+        let ranges = indexes
+            .split(',')
+            .map(|range| range.split_once('-').unwrap_or((range, range)));
+        let indexes = ranges
+            .flat_map(|(first, last)| first.parse::<usize>().unwrap()..=last.parse().unwrap());
+        events = indexes
+            .filter_map(|index| events.get(index).copied())
+            .collect();
     }
     let handler = head.split(['/', '?', ' ']).nth(2)?.to_owned();
     let key = header("idempotency-key").unwrap_or_default().to_owned();
 
     let mut state = state.lock().unwrap();
     if header("hookgate-batch").is_some() {
-        let fate = take_batch(&mut state, &handler, &body, header("hookgate-runs").unwrap_or_default());
+        let fate = take_batch(
+            &mut state,
+            &handler,
+            &body,
+            header("hookgate-runs").unwrap_or_default(),
+        );
         drop(state);
         return answer(stream, fate);
     }
-    let planned = events.iter().find_map(|event| state.fates.remove(&(handler.clone(), *event)));
-    let fate = planned.or(header("x-fate").map(Fate::named)).unwrap_or(Fate::Ok);
+    let planned = events
+        .iter()
+        .find_map(|event| state.fates.remove(&(handler.clone(), *event)));
+    let fate = planned
+        .or(header("x-fate").map(Fate::named))
+        .unwrap_or(Fate::Ok);
     match header("x-request-id").filter(|_| handler == "proxied") {
         Some(key) => state.proxied.push(key.to_owned()),
-        None => state.calls.push(Call { handler, key, events, text, fate }),
+        None => state.calls.push(Call {
+            handler,
+            key,
+            events,
+            text,
+            fate,
+        }),
     }
     drop(state);
     answer(stream, fate)
@@ -145,22 +176,42 @@ fn serve(stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
 /// Records a call for each item. A bad event fails every request that has it, until it has come alone.
 fn take_batch(state: &mut State, handler: &str, body: &[u8], runs: &str) -> Fate {
     let mut items: Vec<serde_json::Value> = serde_json::from_slice(body).unwrap();
-    let stretches = runs.split(',').filter_map(|stretch| stretch.split_once('*'));
-    for (n, run) in stretches.flat_map(|(count, run)| vec![run; count.parse().unwrap()]).enumerate() {
+    let stretches = runs
+        .split(',')
+        .filter_map(|stretch| stretch.split_once('*'));
+    for (n, run) in stretches
+        .flat_map(|(count, run)| vec![run; count.parse().unwrap()])
+        .enumerate()
+    {
         items[n]["headers"]["hookgate-run"] = run.into();
     }
     let call = |item: &serde_json::Value| {
         let (key, text) = (item["key"].as_str().unwrap().to_owned(), item.to_string());
-        Call { handler: handler.to_owned(), key, events: events_in(&text), text, fate: Fate::Ok }
+        Call {
+            handler: handler.to_owned(),
+            key,
+            events: events_in(&text),
+            text,
+            fate: Fate::Ok,
+        }
     };
     let calls: Vec<Call> = items.iter().map(call).collect();
-    let events: Vec<_> = calls.iter().flat_map(|call| &call.events).map(|event| (handler.to_owned(), *event)).collect();
-    let planned = events.iter().filter_map(|event| state.fates.get(event).copied()).find(|fate| *fate != Fate::Ok);
+    let events: Vec<_> = calls
+        .iter()
+        .flat_map(|call| &call.events)
+        .map(|event| (handler.to_owned(), *event))
+        .collect();
+    let planned = events
+        .iter()
+        .filter_map(|event| state.fates.get(event).copied())
+        .find(|fate| *fate != Fate::Ok);
     if let [alone] = &events[..] {
         state.fates.remove(alone);
     }
     let fate = planned.unwrap_or(Fate::Ok);
-    state.calls.extend(calls.into_iter().map(|call| Call { fate, ..call }));
+    state
+        .calls
+        .extend(calls.into_iter().map(|call| Call { fate, ..call }));
     fate
 }
 
@@ -171,5 +222,9 @@ fn answer(mut stream: &TcpStream, fate: Fate) -> Option<()> {
         Fate::Rejected => 422,
         Fate::Lost => return None,
     };
-    write!(stream, "HTTP/1.1 {status} X\r\ncontent-length: 2\r\nconnection: close\r\n\r\nok").ok()
+    write!(
+        stream,
+        "HTTP/1.1 {status} X\r\ncontent-length: 2\r\nconnection: close\r\n\r\nok"
+    )
+    .ok()
 }

@@ -26,12 +26,24 @@ pub(crate) type Checked<T = ()> = Result<T, Fault>;
 
 impl Rule {
     pub(crate) fn broken(self, what: &'static str, detail: impl fmt::Display) -> Fault {
-        Fault { kind: (self, what), detail: detail.to_string() }
+        Fault {
+            kind: (self, what),
+            detail: detail.to_string(),
+        }
     }
 
     /// Fails with `what` if `wrong`.
-    pub(crate) fn forbid(self, wrong: bool, what: &'static str, detail: impl fmt::Display) -> Checked {
-        if wrong { Err(self.broken(what, detail)) } else { Ok(()) }
+    pub(crate) fn forbid(
+        self,
+        wrong: bool,
+        what: &'static str,
+        detail: impl fmt::Display,
+    ) -> Checked {
+        if wrong {
+            Err(self.broken(what, detail))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -43,7 +55,10 @@ impl fmt::Display for Fault {
 }
 
 /// Repeats `check` until it passes, and returns its last fault if it never does.
-pub(crate) fn eventually<T>(patience: Duration, mut check: impl FnMut() -> Checked<T>) -> Checked<T> {
+pub(crate) fn eventually<T>(
+    patience: Duration,
+    mut check: impl FnMut() -> Checked<T>,
+) -> Checked<T> {
     let began = Instant::now();
     loop {
         let is_last = began.elapsed() > patience;
@@ -51,6 +66,8 @@ pub(crate) fn eventually<T>(patience: Duration, mut check: impl FnMut() -> Check
             Err(_) if !is_last => {}
             result => return result,
         }
-        std::thread::sleep((began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(500)));
+        std::thread::sleep(
+            (began.elapsed() / 8).clamp(Duration::from_millis(10), Duration::from_millis(500)),
+        );
     }
 }

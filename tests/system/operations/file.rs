@@ -54,7 +54,11 @@ impl File {
     }
 
     pub(crate) fn app_events(&self) -> &'static str {
-        if self.is_narrow { "invoice.paid" } else { "invoice.*" }
+        if self.is_narrow {
+            "invoice.paid"
+        } else {
+            "invoice.*"
+        }
     }
 
     /// The shop's way of repair, if it has one. Under its new name it always has, because what happens before a source
@@ -68,7 +72,9 @@ impl File {
     }
 
     fn shop_source(&self, provider: Option<SocketAddr>) -> String {
-        let Some(provider) = provider else { return include_str!("shop.toml").to_owned() };
+        let Some(provider) = provider else {
+            return include_str!("shop.toml").to_owned();
+        };
         let mut text = include_str!("shop-with-provider.toml").to_owned();
         if let Some(method) = self.repair() {
             text += &format!(
@@ -109,10 +115,27 @@ impl File {
         if !self.is_bare {
             text += &bucket.map_or_else(|| "[intake]\nlog = 'local'\n".to_owned(), Bucket::options);
             text += &(self.shop_source(provider) + include_str!("hookgate.toml"))
-                .replace("# TYPE", if self.is_mistyped { "event_type = ['json:/object/account']" } else { "" })
-                .replace("# BOOKS", queue.map_or("to = 'DESTINATION/books'\n# BATCH", |queue| &queue.settings))
+                .replace(
+                    "# TYPE",
+                    if self.is_mistyped {
+                        "event_type = ['json:/object/account']"
+                    } else {
+                        ""
+                    },
+                )
+                .replace(
+                    "# BOOKS",
+                    queue.map_or("to = 'DESTINATION/books'\n# BATCH", |queue| &queue.settings),
+                )
                 .replace("SHOP", self.shop)
-                .replace("# BATCH", if self.has_batches { "batch = { events = 3, wait = '20ms' }" } else { "" })
+                .replace(
+                    "# BATCH",
+                    if self.has_batches {
+                        "batch = { events = 3, wait = '20ms' }"
+                    } else {
+                        ""
+                    },
+                )
                 .replace("APP_EVENTS", self.app_events())
                 .replace("FIRST_LINE", &self.first_line())
                 .replace("DESTINATION", &format!("http://{destination}"))

@@ -18,7 +18,12 @@ use crate::{RUNTIME, patience, setting};
 
 static HTTP: LazyLock<reqwest::Client> = LazyLock::new(|| {
     let _ = rustls::crypto::ring::default_provider().install_default();
-    reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).timeout(patience().max(START)).build().unwrap()
+    reqwest::Client::builder()
+        .no_proxy()
+        .pool_max_idle_per_host(0)
+        .timeout(patience().max(START))
+        .build()
+        .unwrap()
 });
 
 /// The least time that a process gets to start, stop or answer, even while shrinking.
@@ -26,10 +31,18 @@ const START: Duration = Duration::from_secs(60);
 
 /// The program under test, with nothing of this process's environment.
 pub(crate) fn command(folder: &Path) -> Command {
-    let program = setting::<PathBuf>("PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_hookgate").into());
+    let program =
+        setting::<PathBuf>("PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_hookgate").into());
     let mut command = Command::new(std::path::absolute(program).unwrap());
-    command.current_dir(folder).env_clear().env("SECRET", SECRET).env("TOKIO_WORKER_THREADS", "2").stdin(Stdio::null());
-    command.env("SEALING_KEY", SEALING_KEY).env("API_KEY", "pdl_sdbx_apikey_1");
+    command
+        .current_dir(folder)
+        .env_clear()
+        .env("SECRET", SECRET)
+        .env("TOKIO_WORKER_THREADS", "2")
+        .stdin(Stdio::null());
+    command
+        .env("SEALING_KEY", SEALING_KEY)
+        .env("API_KEY", "pdl_sdbx_apikey_1");
     command
 }
 
@@ -67,8 +80,13 @@ impl Process {
     pub(crate) fn spawn(command: &mut Command) -> Self {
         let child = command.spawn().expect("run hookgate");
         let mut shell = Command::new("sh");
-        shell.args(["-c", "read _; kill -KILL $0", &child.id().to_string()]).stdin(Stdio::piped());
-        Self { child, watchdog: shell.spawn().expect("start the watchdog") }
+        shell
+            .args(["-c", "read _; kill -KILL $0", &child.id().to_string()])
+            .stdin(Stdio::piped());
+        Self {
+            child,
+            watchdog: shell.spawn().expect("start the watchdog"),
+        }
     }
 }
 
@@ -133,24 +151,46 @@ impl Gateway {
     }
 
     fn start_until(&mut self, last_path: &str) -> Checked<bool> {
-        let log = fs::File::options().create(true).append(true).open(self.folder.join("log")).unwrap();
+        let log = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.join("log"))
+            .unwrap();
         let mut serve = command(&self.folder);
-        serve.args(["--json", "serve", "--roles", self.roles]).stderr(log);
+        serve
+            .args(["--json", "serve", "--roles", self.roles])
+            .stderr(log);
         serve.stdout(fs::File::create(self.folder.join("addresses")).unwrap());
         let mut process = Process::spawn(&mut serve);
         let is_ready = eventually(patience().max(START), || {
             if process.child.try_wait().unwrap().is_some() {
                 return Ok(false);
             }
-            let slow = |detail: String| Rule::Said.broken("a gateway neither starts nor refuses to", detail);
+            let slow = |detail: String| {
+                Rule::Said.broken("a gateway neither starts nor refuses to", detail)
+            };
             let printed = self.read("addresses");
-            let mut values = serde_json::Deserializer::from_str(&printed).into_iter::<Value>().flatten();
-            let addresses =
-                values.find(|value| value["operator"].is_string()).ok_or_else(|| slow(self.last_words()))?;
-            let address = |name: &str| addresses[name].as_str().unwrap_or_default().trim_end_matches('/').to_owned();
+            let mut values = serde_json::Deserializer::from_str(&printed)
+                .into_iter::<Value>()
+                .flatten();
+            let addresses = values
+                .find(|value| value["operator"].is_string())
+                .ok_or_else(|| slow(self.last_words()))?;
+            let address = |name: &str| {
+                addresses[name]
+                    .as_str()
+                    .unwrap_or_default()
+                    .trim_end_matches('/')
+                    .to_owned()
+            };
             (self.ingest, self.operator) = (address("ingest"), address("operator"));
-            self.proxy = addresses["proxies"]["api"].as_str().unwrap_or_default().trim_end_matches('/').to_owned();
-            let answers = ["readyz", last_path].map(|path| fetch(HTTP.get(format!("{}/{path}", self.operator))));
+            self.proxy = addresses["proxies"]["api"]
+                .as_str()
+                .unwrap_or_default()
+                .trim_end_matches('/')
+                .to_owned();
+            let answers = ["readyz", last_path]
+                .map(|path| fetch(HTTP.get(format!("{}/{path}", self.operator))));
             // A gateway with a template buffers for its other sources, but is not ready before it has read the endpoints.
             let buffers = |text: String| {
                 last_path == "readyz"
@@ -167,10 +207,16 @@ impl Gateway {
     }
 
     pub(crate) fn stop(&mut self) -> Checked {
-        let Some(mut process) = self.process.take() else { return Ok(()) };
+        let Some(mut process) = self.process.take() else {
+            return Ok(());
+        };
         kill_process(Pid::from_child(&process.child), Signal::TERM).unwrap();
         eventually(patience().max(START), || {
-            Rule::Said.forbid(process.child.try_wait().unwrap().is_none(), "a gateway does not stop", self.last_words())
+            Rule::Said.forbid(
+                process.child.try_wait().unwrap().is_none(),
+                "a gateway does not stop",
+                self.last_words(),
+            )
         })
     }
 
@@ -191,10 +237,18 @@ impl Gateway {
 
     /// Runs a command with this gateway's file.
     pub(crate) fn run(&self, arguments: &[&str]) -> Answer {
-        let done = command(&self.folder).args(arguments).output().expect("run hookgate");
-        let text = String::from_utf8_lossy(&[done.stdout.as_slice(), &done.stderr].concat()).into_owned();
+        let done = command(&self.folder)
+            .args(arguments)
+            .output()
+            .expect("run hookgate");
+        let text =
+            String::from_utf8_lossy(&[done.stdout.as_slice(), &done.stderr].concat()).into_owned();
         let json = serde_json::from_slice(&done.stdout).unwrap_or_default();
-        Answer { code: done.status.code().map_or(u16::MAX, |code| code as u16), text, json }
+        Answer {
+            code: done.status.code().map_or(u16::MAX, |code| code as u16),
+            text,
+            json,
+        }
     }
 
     /// Runs a command that calls this gateway.
@@ -207,7 +261,10 @@ impl Gateway {
     }
 
     pub(crate) fn post(&self, path: &str, body: &Value) -> Answer {
-        self.ask(|| HTTP.post(format!("{}/api/v1/{path}", self.operator)).json(body))
+        self.ask(|| {
+            HTTP.post(format!("{}/api/v1/{path}", self.operator))
+                .json(body)
+        })
     }
 
     pub(crate) fn send(&self, wire: &Wire) -> Answer {
@@ -217,7 +274,12 @@ impl Gateway {
     /// Calls the API behind the proxy, which lets the call meet `fate`.
     pub(crate) fn through_proxy(&self, key: &str, fate: &str, body: &Value) -> Answer {
         let url = format!("{}/proxied", self.proxy);
-        self.ask(|| HTTP.post(&url).header("idempotency-key", key).header("x-fate", fate).json(body))
+        self.ask(|| {
+            HTTP.post(&url)
+                .header("idempotency-key", key)
+                .header("x-fate", fate)
+                .json(body)
+        })
     }
 
     pub(crate) fn send_once(&self, wire: &Wire) -> Answer {
@@ -227,10 +289,15 @@ impl Gateway {
     fn request(&self, wire: &Wire) -> reqwest::RequestBuilder {
         let url = format!("{}{}", self.ingest, wire.target);
         let request = match &wire.body {
-            Some(body) => HTTP.post(&url).header("content-type", "application/json").body(body.clone()),
+            Some(body) => HTTP
+                .post(&url)
+                .header("content-type", "application/json")
+                .body(body.clone()),
             None => HTTP.get(&url),
         };
-        wire.headers.iter().fold(request, |request, (name, value)| request.header(*name, value))
+        wire.headers.iter().fold(request, |request, (name, value)| {
+            request.header(*name, value)
+        })
     }
 
     /// Repeats a request while it gets 503, as it may after an outage or on a busy machine.
@@ -238,7 +305,8 @@ impl Gateway {
         let mut answer = None;
         let _ = eventually(patience(), || {
             let answer = answer.insert(fetch(request()));
-            let is_away = answer.code == 503 || answer.json["result"]["structuredContent"]["state"] == "unavailable";
+            let is_away = answer.code == 503
+                || answer.json["result"]["structuredContent"]["state"] == "unavailable";
             Rule::Said.forbid(is_away, "the gateway is unavailable", "")
         });
         answer.unwrap()
@@ -251,5 +319,9 @@ fn fetch(request: reqwest::RequestBuilder) -> Answer {
         Ok::<_, reqwest::Error>((response.status().as_u16(), response.text().await?))
     });
     let (code, text) = fetched.unwrap_or_else(|error| (0, format!("{error:?}")));
-    Answer { code, json: serde_json::from_str(&text).unwrap_or_default(), text }
+    Answer {
+        code,
+        json: serde_json::from_str(&text).unwrap_or_default(),
+        text,
+    }
 }

@@ -36,21 +36,33 @@ impl History {
     pub(crate) fn draw(seed: u64, steps: usize, without: &[&str]) -> Self {
         let mut dice = Dice(seed);
         let has_buckets = seed.is_multiple_of(2) && !without.contains(&"buckets");
-        let allowed = ACTIONS.iter().chain(BUCKET_ACTIONS.iter().filter(|_| has_buckets));
+        let allowed = ACTIONS
+            .iter()
+            .chain(BUCKET_ACTIONS.iter().filter(|_| has_buckets));
         let has_repair = seed % 4 >= 2 && !without.contains(&"provider");
         let allowed = allowed.chain(REPAIR_ACTIONS.iter().filter(|_| has_repair));
         let has_queue = seed % 5 >= 3 && !without.contains(&"queue");
         let allowed = allowed.chain(QUEUE_ACTIONS.iter().filter(|_| has_queue));
         let allowed = allowed.filter(|action| !without.contains(&action.name));
-        let chosen = allowed.filter(|action| ["send", "lose"].contains(&action.name) || dice.below(5) < 3);
-        let lots: Vec<&Action> = chosen.flat_map(|action| std::iter::repeat_n(action, action.weight)).collect();
+        let chosen =
+            allowed.filter(|action| ["send", "lose"].contains(&action.name) || dice.below(5) < 3);
+        let lots: Vec<&Action> = chosen
+            .flat_map(|action| std::iter::repeat_n(action, action.weight))
+            .collect();
         let mut step = || {
             let action = lots[dice.below(lots.len())];
             let values = action.arguments.iter().map(|values| {
                 let value = values[dice.below(values.len())];
-                if without.contains(&value) { values[0] } else { value }
+                if without.contains(&value) {
+                    values[0]
+                } else {
+                    value
+                }
             });
-            Step { action, values: values.collect() }
+            Step {
+                action,
+                values: values.collect(),
+            }
         };
         let mut steps: Vec<Step> = (0..steps).map(|_| step()).collect();
         // A history fetches until a step says otherwise, so resends would be rare.
@@ -61,7 +73,10 @@ impl History {
             steps.splice(..0, Self::parse("seal; dump overnight").0);
         }
         if has_queue {
-            steps.splice(..0, Self::parse(&format!("queue {}", KINDS[dice.below(KINDS.len())])).0);
+            steps.splice(
+                ..0,
+                Self::parse(&format!("queue {}", KINDS[dice.below(KINDS.len())])).0,
+            );
         }
         if has_buckets {
             steps.splice(..0, Self::parse("buckets").0);
@@ -83,7 +98,10 @@ impl History {
             let action = action.unwrap_or_else(|| panic!("there is no action {name:?}"));
             let values = action.arguments.iter().map(|values| {
                 let word = words.next().unwrap_or(values[0]);
-                *values.iter().find(|value| **value == word).unwrap_or_else(|| panic!("{word} is not in {values:?}"))
+                *values
+                    .iter()
+                    .find(|value| **value == word)
+                    .unwrap_or_else(|| panic!("{word} is not in {values:?}"))
             });
             let values = values.collect();
             assert_eq!(words.next(), None, "`{text}` has too many words");
@@ -95,7 +113,11 @@ impl History {
     /// Runs the steps on a new installation. At the end an operator mends all that is stuck, after which every event
     /// must have arrived. The shop has a provider and `repair` if any step is about them.
     pub(crate) fn run(&self, patience: Duration) -> Ran {
-        let is_of_repair = |step: &Step| REPAIR_ACTIONS.iter().any(|action| action.name == step.action.name);
+        let is_of_repair = |step: &Step| {
+            REPAIR_ACTIONS
+                .iter()
+                .any(|action| action.name == step.action.name)
+        };
         // A broker's client closes in a task when it is dropped.
         let _runtime = crate::RUNTIME.enter();
         let mut world = World::new(patience, self.0.iter().any(is_of_repair));
@@ -115,13 +137,20 @@ impl History {
         if fault.is_some() && crate::setting::<String>("HISTORY").is_some() {
             eprintln!("{}", world.logs());
         }
-        Ran { tally: std::mem::take(&mut world.tally), fault }
+        Ran {
+            tally: std::mem::take(&mut world.tally),
+            fault,
+        }
     }
 }
 
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = |step: &Step| [&[step.action.name], step.values.as_slice()].concat().join(" ");
+        let words = |step: &Step| {
+            [&[step.action.name], step.values.as_slice()]
+                .concat()
+                .join(" ")
+        };
         f.write_str(&self.0.iter().map(words).collect::<Vec<_>>().join("; "))
     }
 }

@@ -83,9 +83,13 @@ impl Event {
     /// The handlers that subscribe to this event under `file`.
     pub(crate) fn handlers(&self, file: &File) -> &'static [&'static str] {
         match self.source {
-            Source::Shop if file.is_narrow && self.kind != "invoice.paid" => &["books", "mirror", "shop_rows"],
+            Source::Shop if file.is_narrow && self.kind != "invoice.paid" => {
+                &["books", "mirror", "shop_rows"]
+            }
             Source::Shop => &["app", "books", "mirror", "shop_rows"],
-            Source::Bank | Source::Sms | Source::Customer => &["feeds", "digest", "agent", "program", "feed_rows"],
+            Source::Bank | Source::Sms | Source::Customer => {
+                &["feeds", "digest", "agent", "program", "feed_rows"]
+            }
             Source::App => &["messages"],
             Source::Pay => &["charge", "refund", "receipt"],
         }
@@ -219,7 +223,9 @@ impl Ledger {
     }
 
     pub(crate) fn indexes(&self, place: Place) -> Vec<usize> {
-        (0..self.requests.len()).filter(|index| self.requests[*index].place == place).collect()
+        (0..self.requests.len())
+            .filter(|index| self.requests[*index].place == place)
+            .collect()
     }
 
     pub(crate) fn request_of(&self, event: usize) -> &Request {
@@ -227,7 +233,9 @@ impl Ledger {
     }
 
     pub(crate) fn requests_with(&self, event: usize) -> impl Iterator<Item = &Request> {
-        self.requests.iter().filter(move |request| request.events.contains(&event))
+        self.requests
+            .iter()
+            .filter(move |request| request.events.contains(&event))
     }
 
     pub(crate) fn is_later(&self, event: usize, other: usize) -> bool {
@@ -235,32 +243,52 @@ impl Ledger {
     }
 
     pub(crate) fn hours_since(&self, event: usize) -> u64 {
-        self.ageings.iter().filter(|(events, _)| event < *events).map(|(_, hours)| hours).sum()
+        self.ageings
+            .iter()
+            .filter(|(events, _)| event < *events)
+            .map(|(_, hours)| hours)
+            .sum()
     }
 
     pub(crate) fn has_key(&self, index: usize, events: &[Event], key: &str) -> bool {
         let has = |event: &Event| event.key == key || event.account == key || event.is_of(key);
-        self.requests[index].events.iter().any(|event| has(&events[*event]))
+        self.requests[index]
+            .events
+            .iter()
+            .any(|event| has(&events[*event]))
     }
 
     pub(crate) fn is_held(&self, index: usize, events: &[Event]) -> bool {
-        self.holds.values().any(|key| self.has_key(index, events, key))
+        self.holds
+            .values()
+            .any(|key| self.has_key(index, events, key))
     }
 
     pub(crate) fn is_paused(&self, handler: &str, event: &Event) -> bool {
-        ["all", handler, event.sent_to].iter().any(|scope| self.pauses.contains(scope))
+        ["all", handler, event.sent_to]
+            .iter()
+            .any(|scope| self.pauses.contains(scope))
             || self.pauses.iter().any(|scope| event.is_of(scope))
     }
 
     /// The work that is owed and not done. `mirror` need not get an event if a later one has the same key.
     pub(crate) fn open(&self, events: &[Event]) -> Vec<(usize, &'static str)> {
         let is_outdated = |event: usize| {
-            let is_alike = |other: usize| events[other].lane("mirror") == events[event].lane("mirror");
+            let is_alike =
+                |other: usize| events[other].lane("mirror") == events[event].lane("mirror");
             self.request_of(event).is_unplaced
-                || self.recorded.keys().any(|other| is_alike(*other) && self.is_later(*other, event))
+                || self
+                    .recorded
+                    .keys()
+                    .any(|other| is_alike(*other) && self.is_later(*other, event))
         };
-        let open = self.work.iter().filter(|(_, work)| work.is_owed && work.effects == 0).map(|(name, _)| *name);
-        open.filter(|(event, handler)| *handler != "mirror" || !is_outdated(*event)).collect()
+        let open = self
+            .work
+            .iter()
+            .filter(|(_, work)| work.is_owed && work.effects == 0)
+            .map(|(name, _)| *name);
+        open.filter(|(event, handler)| *handler != "mirror" || !is_outdated(*event))
+            .collect()
     }
 }
 

@@ -35,7 +35,10 @@ use history::History;
 fn setting<T: FromStr>(name: &str) -> Option<T> {
     let name = format!("HOOKGATE_OPERATIONS_{name}");
     let text = std::env::var(&name).ok()?;
-    Some(text.parse().unwrap_or_else(|_| panic!("{name} can't be {text:?}")))
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name} can't be {text:?}")),
+    )
 }
 
 /// How long to wait for something that must happen. Only a failing history waits that long.
@@ -44,8 +47,13 @@ fn patience() -> Duration {
 }
 
 /// Histories are written as blocking code, each on its own thread. Their clients share this runtime.
-static RUNTIME: LazyLock<tokio::runtime::Runtime> =
-    LazyLock::new(|| tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap());
+static RUNTIME: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap()
+});
 
 #[test]
 fn random_histories_keep_the_invariants() {
@@ -63,7 +71,11 @@ fn passes(text: &str, effects: &[&str]) {
         panic!("at step {} of `{history}`:\n{fault}", step + 1);
     }
     for effect in effects {
-        assert!(ran.tally.contains_key(effect), "`{history}` never had the effect {effect:?}: {:?}", ran.tally);
+        assert!(
+            ran.tally.contains_key(effect),
+            "`{history}` never had the effect {effect:?}: {:?}",
+            ran.tally
+        );
     }
 }
 
@@ -82,12 +94,23 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     (
         "work survives a rename and a restore",
         "dump; batch; text; restore; send cus_1 acct_1 rejected; refuse; second twin; rename; send; send; duplicate",
-        &["restored", "renamed", "sent to the old name", "released", "rows outlived a restore"],
+        &[
+            "restored",
+            "renamed",
+            "sent to the old name",
+            "released",
+            "rows outlived a restore",
+        ],
     ),
     (
         "a running gateway puts its key and its file back into a restored database",
         "seal; reload events; dump overnight; reload events; restore away; send cus_1 acct_1 ok invoice.created; restore open",
-        &["new data key", "restored under a gateway", "spooled", "restarted after a restore"],
+        &[
+            "new data key",
+            "restored under a gateway",
+            "spooled",
+            "restarted after a restore",
+        ],
     ),
     (
         "a copy of the database takes nothing, and a rolled back release stays nowhere in force",
@@ -97,7 +120,13 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     (
         "a committed message arrives once, through a restart, a restore and an erasure",
         "publish cus_1 ok rollback; publish cus_2 rejected stopped; dump; publish; restore; publish; duplicate; erase cus_1; duplicate",
-        &["publishing rolled back", "published", "published again", "restored", "erased"],
+        &[
+            "publishing rolled back",
+            "published",
+            "published again",
+            "restored",
+            "erased",
+        ],
     ),
     (
         "a released event takes the place of its receipt",
@@ -114,7 +143,12 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         "a proxied request is sent once for each approval",
         "proxied lost large; proxied-decide; dump; proxied-again 0 lost; proxied-again; restore; proxied-again; \
          proxied-decide; proxied-again; proxied lost; age 10d; proxied-decide confirm; proxied-again; proxied-again 1",
-        &["proxied", "proxied request kept back", "proxied request decided", "restored"],
+        &[
+            "proxied",
+            "proxied request kept back",
+            "proxied request decided",
+            "restored",
+        ],
     ),
     (
         "each run of a large refund waits for its own approval",
@@ -124,7 +158,13 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     (
         "what a script skipped or failed arrives once it is mended",
         "script picky; batch cus_1 cus_2 flaky; script broken; text; batch cus_2 cus_10 ok overlapping; rollback",
-        &["skipped by a script", "status was red", "rolled back", "programs run", "rows written"],
+        &[
+            "skipped by a script",
+            "status was red",
+            "rolled back",
+            "programs run",
+            "rows written",
+        ],
     ),
     (
         "events keep their keys and their order when forwards begin and cease to send many at once",
@@ -136,7 +176,13 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
         "an endpoint's events outlive its URL, its deletion and a restore",
         "customer; dump; customer feed-customers.b cus_2 rejected; endpoint; outage cus_1 crash; restore; pause all; \
          customer; endpoint feed-customers.a delete; resume; customer; duplicate 1; erase cus_1",
-        &["sent to an endpoint in an outage", "endpoint changed", "restored", "duplicates", "erased"],
+        &[
+            "sent to an endpoint in an outage",
+            "endpoint changed",
+            "restored",
+            "duplicates",
+            "erased",
+        ],
     ),
     (
         "a tenant that is read from events can be paused and erased",
@@ -157,7 +203,12 @@ const WRITTEN: &[(&str, &str, &[&str])] = &[
     (
         "the bucket log outlives a gateway and its disk",
         "failover cus_1 replaced; bucket-away stopped both",
-        &["spooled", "started during an outage", "sent without the bucket", "refused with both away"],
+        &[
+            "spooled",
+            "started during an outage",
+            "sent without the bucket",
+            "refused with both away",
+        ],
     ),
     (
         "the archive keeps, gives back and erases",
@@ -216,7 +267,9 @@ fn third_passes(first: usize) {
         std::thread::scope(|scope| {
             for (name, text, effects) in histories {
                 let thread = std::thread::Builder::new().name((*name).to_owned());
-                thread.spawn_scoped(scope, move || passes(text, effects)).unwrap();
+                thread
+                    .spawn_scoped(scope, move || passes(text, effects))
+                    .unwrap();
             }
         });
     }

@@ -42,12 +42,28 @@ pub(crate) struct Provider {
 
 impl Provider {
     pub(crate) fn start() -> Self {
-        let listener = RUNTIME.block_on(TcpListener::bind("127.0.0.1:0")).expect("listen");
+        let listener = RUNTIME
+            .block_on(TcpListener::bind("127.0.0.1:0"))
+            .expect("listen");
         let address = listener.local_addr().unwrap();
-        let shared = Arc::new(Shared { events: watch::Sender::new(None), resends: Mutex::default() });
-        let app = axum::Router::new().fallback(answer).with_state(Arc::clone(&shared));
-        let server = RUNTIME.spawn(async move { axum::serve(listener, app).await.expect("serve the provider") });
-        Self { address, resent: BTreeSet::new(), shared, server }
+        let shared = Arc::new(Shared {
+            events: watch::Sender::new(None),
+            resends: Mutex::default(),
+        });
+        let app = axum::Router::new()
+            .fallback(answer)
+            .with_state(Arc::clone(&shared));
+        let server = RUNTIME.spawn(async move {
+            axum::serve(listener, app)
+                .await
+                .expect("serve the provider")
+        });
+        Self {
+            address,
+            resent: BTreeSet::new(),
+            shared,
+            server,
+        }
     }
 
     pub(crate) fn open(&self, events: Vec<Event>) {
@@ -76,11 +92,27 @@ impl Drop for Provider {
     }
 }
 
-async fn answer(State(shared): State<Arc<Shared>>, uri: Uri, Query(query): Query<BTreeMap<String, String>>) -> String {
+async fn answer(
+    State(shared): State<Arc<Shared>>,
+    uri: Uri,
+    Query(query): Query<BTreeMap<String, String>>,
+) -> String {
     let mut opened = shared.events.subscribe();
-    let events: Vec<Event> = opened.wait_for(Option::is_some).await.unwrap().iter().flatten().cloned().collect();
+    let events: Vec<Event> = opened
+        .wait_for(Option::is_some)
+        .await
+        .unwrap()
+        .iter()
+        .flatten()
+        .cloned()
+        .collect();
     let page = |data: Vec<Value>, has_more: bool| json!({"data": data, "meta": {"pagination": {"has_more": has_more}}});
-    let event = |id: &str| events.iter().find(|event| event.number.to_string() == id).expect("a listed event");
+    let event = |id: &str| {
+        events
+            .iter()
+            .find(|event| event.number.to_string() == id)
+            .expect("a listed event")
+    };
     let parts: Vec<&str> = uri.path().split('/').skip(1).collect();
     let body = match parts[..] {
         ["notification-settings"] => page(NAMES.map(endpoint).into(), false),

@@ -53,7 +53,11 @@ impl Queue {
         let mut line_to = async |port| {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let own = listener.local_addr().unwrap().port();
-            lines.push(AbortOnDropHandle::new(tokio::spawn(accept(listener, port, is_cut.clone()))));
+            lines.push(AbortOnDropHandle::new(tokio::spawn(accept(
+                listener,
+                port,
+                is_cut.clone(),
+            ))));
             own
         };
         let mut run = |program: &str, arguments: &str, ready| {
@@ -63,25 +67,49 @@ impl Queue {
             };
             let daemon = daemon.insert(Daemon::new());
             let port = daemon.port();
-            daemon.start(&format!("exec {program:?} {arguments} --port {port}"), ready);
+            daemon.start(
+                &format!("exec {program:?} {arguments} --port {port}"),
+                ready,
+            );
             Some(port)
         };
         let login = "auth.basic = { user = 'hookgate', password = { file = 'queue-password' } }";
         let (settings, consumer) = match kind {
             "redis" => {
-                let port = run("redis-server", "--bind 127.0.0.1 --save ''", "Ready to accept")?;
-                let connection = redis::Client::open(("127.0.0.1", port)).unwrap().get_connection().unwrap();
+                let port = run(
+                    "redis-server",
+                    "--bind 127.0.0.1 --save ''",
+                    "Ready to accept",
+                )?;
+                let connection = redis::Client::open(("127.0.0.1", port))
+                    .unwrap()
+                    .get_connection()
+                    .unwrap();
                 (
-                    format!("to = 'redis://127.0.0.1:{}'\nstream = '{name}'", line_to(port).await),
+                    format!(
+                        "to = 'redis://127.0.0.1:{}'\nstream = '{name}'",
+                        line_to(port).await
+                    ),
                     Consumer::Redis(connection),
                 )
             }
             "nats" => {
                 let port = run("nats-server", "-js -sd . -a 127.0.0.1", "Server is ready")?;
-                let client = async_nats::connect(format!("127.0.0.1:{port}")).await.unwrap();
-                ask(&client, "CREATE", &name, json!({ "name": name, "duplicate_window": 100_000_000 })).await;
+                let client = async_nats::connect(format!("127.0.0.1:{port}"))
+                    .await
+                    .unwrap();
+                ask(
+                    &client,
+                    "CREATE",
+                    &name,
+                    json!({ "name": name, "duplicate_window": 100_000_000 }),
+                )
+                .await;
                 (
-                    format!("to = 'nats://127.0.0.1:{}'\nsubject = '{name}'", line_to(port).await),
+                    format!(
+                        "to = 'nats://127.0.0.1:{}'\nsubject = '{name}'",
+                        line_to(port).await
+                    ),
                     Consumer::Nats(client, 0),
                 )
             }
@@ -89,10 +117,21 @@ impl Queue {
                 let broker = rabbitmq::Broker::shared()?;
                 let connection = broker.connect().await;
                 let channel = connection.open_channel(None).await.unwrap();
-                channel.queue_declare(QueueDeclareArguments::durable_client_named(&name)).await.unwrap();
-                let settings =
-                    format!("to = 'amqp://127.0.0.1:{}'\nrouting_key = '{name}'\n{login}", line_to(broker.port).await);
-                (settings, Consumer::RabbitMq { channel, _connection: connection })
+                channel
+                    .queue_declare(QueueDeclareArguments::durable_client_named(&name))
+                    .await
+                    .unwrap();
+                let settings = format!(
+                    "to = 'amqp://127.0.0.1:{}'\nrouting_key = '{name}'\n{login}",
+                    line_to(broker.port).await
+                );
+                (
+                    settings,
+                    Consumer::RabbitMq {
+                        channel,
+                        _connection: connection,
+                    },
+                )
             }
             _ => {
                 let (front, mut ports) = (Front::before_apache().await?, Vec::new());
@@ -108,7 +147,14 @@ impl Queue {
                 (settings, Consumer::Kafka(0))
             }
         };
-        Some(Self { settings, is_cut, name, consumer, _lines: lines, _daemon: daemon })
+        Some(Self {
+            settings,
+            is_cut,
+            name,
+            consumer,
+            _lines: lines,
+            _daemon: daemon,
+        })
     }
 
     /// The messages since the last time, in order.
@@ -127,26 +173,47 @@ impl Queue {
         match &mut self.consumer {
             Consumer::Redis(connection) => {
                 let mut both = redis::pipe();
-                both.atomic().cmd("XRANGE").arg(name).arg("-").arg("+").cmd("FLUSHALL").ignore();
+                both.atomic()
+                    .cmd("XRANGE")
+                    .arg(name)
+                    .arg("-")
+                    .arg("+")
+                    .cmd("FLUSHALL")
+                    .ignore();
                 for entry in both.query::<(Vec<redis::Value>,)>(connection).unwrap().0 {
-                    let (_, fields): (String, BTreeMap<String, String>) = redis::from_redis_value(entry).unwrap();
+                    let (_, fields): (String, BTreeMap<String, String>) =
+                        redis::from_redis_value(entry).unwrap();
                     got(&fields["webhook-id"], fields["body"].as_bytes());
                 }
             }
             Consumer::Nats(client, read) => {
-                while let Some(message) = ask(client, "MSG.GET", name, json!({ "seq": *read + 1 })).await.get("message")
+                while let Some(message) = ask(client, "MSG.GET", name, json!({ "seq": *read + 1 }))
+                    .await
+                    .get("message")
                 {
-                    let part =
-                        |part: &str| base64::prelude::BASE64_STANDARD.decode(message[part].as_str().unwrap()).unwrap();
+                    let part = |part: &str| {
+                        base64::prelude::BASE64_STANDARD
+                            .decode(message[part].as_str().unwrap())
+                            .unwrap()
+                    };
                     let head = String::from_utf8(part("hdrs")).unwrap();
-                    got(head.lines().find_map(|line| line.strip_prefix("webhook-id: ")).unwrap(), &part("data"));
+                    got(
+                        head.lines()
+                            .find_map(|line| line.strip_prefix("webhook-id: "))
+                            .unwrap(),
+                        &part("data"),
+                    );
                     *read += 1;
                 }
             }
             Consumer::RabbitMq { channel, .. } => {
                 let get = || channel.basic_get(BasicGetArguments::new(name).no_ack(true).finish());
                 while let Some((_, properties, body)) = get().await.unwrap() {
-                    let key = properties.headers().unwrap().get(&"webhook-id".try_into().unwrap()).unwrap();
+                    let key = properties
+                        .headers()
+                        .unwrap()
+                        .get(&"webhook-id".try_into().unwrap())
+                        .unwrap();
                     got(&TryInto::<String>::try_into(key.clone()).unwrap(), &body);
                 }
             }
@@ -165,7 +232,12 @@ impl Queue {
 }
 
 async fn ask(client: &async_nats::Client, action: &str, stream: &str, body: Value) -> Value {
-    let reply = client.request(format!("$JS.API.STREAM.{action}.{stream}"), body.to_string().into()).await;
+    let reply = client
+        .request(
+            format!("$JS.API.STREAM.{action}.{stream}"),
+            body.to_string().into(),
+        )
+        .await;
     serde_json::from_slice(&reply.unwrap().payload).unwrap()
 }
 

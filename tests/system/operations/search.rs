@@ -16,16 +16,23 @@ const HASTE: Duration = Duration::from_secs(5);
 pub(crate) fn run() {
     let seconds: Option<u64> = setting("SECONDS");
     let first: u64 = setting("SEED").unwrap_or(1);
-    let histories: u64 = setting("HISTORIES").unwrap_or(if seconds.is_some() { u64::MAX } else { 1 });
+    let histories: u64 =
+        setting("HISTORIES").unwrap_or(if seconds.is_some() { u64::MAX } else { 1 });
     let steps: usize = setting("STEPS").unwrap_or(if seconds.is_some() { 30 } else { 8 });
     let most: usize = setting("FAILURES").unwrap_or(1);
     let without: String = setting("WITHOUT").unwrap_or_default();
     let without: Vec<&str> = without.split(',').collect();
 
     let (began, drawn) = (Instant::now(), AtomicU64::new(0));
-    let (tally, kinds, reports) = (Mutex::new(Tally::new()), Mutex::new(BTreeSet::new()), Mutex::new(Vec::new()));
+    let (tally, kinds, reports) = (
+        Mutex::new(Tally::new()),
+        Mutex::new(BTreeSet::new()),
+        Mutex::new(Vec::new()),
+    );
     let search = || {
-        while kinds.lock().unwrap().len() < most && seconds.is_none_or(|limit| began.elapsed().as_secs() < limit) {
+        while kinds.lock().unwrap().len() < most
+            && seconds.is_none_or(|limit| began.elapsed().as_secs() < limit)
+        {
             let number = drawn.fetch_add(1, Ordering::Relaxed);
             if number >= histories {
                 break;
@@ -36,12 +43,15 @@ pub(crate) fn run() {
             for (effect, count) in ran.tally.into_iter().chain([("histories", 1)]) {
                 *tally.lock().unwrap().entry(effect).or_default() += count;
             }
-            let Some((at, fault)) = ran.fault else { continue };
+            let Some((at, fault)) = ran.fault else {
+                continue;
+            };
             history.0.truncate(at + 1);
             eprintln!("seed {seed} fails: {fault}\n  {history}");
             if kinds.lock().unwrap().insert(fault.kind) {
                 let (history, fault) = shrunk(history, fault);
-                let report = format!("seed {seed}: {fault}\n  HOOKGATE_OPERATIONS_HISTORY='{history}'");
+                let report =
+                    format!("seed {seed}: {fault}\n  HOOKGATE_OPERATIONS_HISTORY='{history}'");
                 eprintln!("shrunk {report}");
                 reports.lock().unwrap().push(report);
             }
@@ -52,15 +62,26 @@ pub(crate) fn run() {
             scope.spawn(search);
         }
     });
-    eprintln!("in {:.0?} from seed {first}: {:?}", began.elapsed(), tally.lock().unwrap());
+    eprintln!(
+        "in {:.0?} from seed {first}: {:?}",
+        began.elapsed(),
+        tally.lock().unwrap()
+    );
     let reports = reports.into_inner().unwrap();
     assert!(reports.is_empty(), "{}", reports.join("\n"));
 }
 
 /// Returns a shorter history with the same kind of fault, or the given one if the shorter one does not fail again.
 fn shrunk(history: History, fault: Fault) -> (History, Fault) {
-    let fails = |history: &History, patience| history.run(patience).fault.filter(|(_, found)| found.kind == fault.kind);
-    let short = shrink(history.clone(), |candidate| fails(candidate, HASTE.min(patience())).map(|(at, _)| at));
+    let fails = |history: &History, patience| {
+        history
+            .run(patience)
+            .fault
+            .filter(|(_, found)| found.kind == fault.kind)
+    };
+    let short = shrink(history.clone(), |candidate| {
+        fails(candidate, HASTE.min(patience())).map(|(at, _)| at)
+    });
     match fails(&short, patience()) {
         Some((_, fault)) => (short, fault),
         None => (history, fault),
@@ -70,7 +91,9 @@ fn shrunk(history: History, fault: Fault) -> (History, Fault) {
 /// Removes ever shorter runs of steps, then gives steps their simplest arguments. `fails` returns the failing step.
 fn shrink(mut best: History, fails: impl Fn(&History) -> Option<usize>) -> History {
     let try_out = |best: &mut History, mut candidate: History| {
-        let Some(at) = fails(&candidate) else { return false };
+        let Some(at) = fails(&candidate) else {
+            return false;
+        };
         candidate.0.truncate(at + 1);
         *best = candidate;
         true
@@ -104,11 +127,22 @@ fn shrink(mut best: History, fails: impl Fn(&History) -> Option<usize>) -> Histo
 
 #[test]
 fn shrinking_leaves_only_the_steps_and_values_that_a_fault_needs() {
-    let history =
-        History::parse("send cus_2; refuse cus_10 acct_10; batch; pause; text; age 40d; erase cus_2; send; dump");
+    let history = History::parse(
+        "send cus_2; refuse cus_10 acct_10; batch; pause; text; age 40d; erase cus_2; send; dump",
+    );
     let fails = |history: &History| {
-        let refused = history.0.iter().position(|step| step.action.name == "refuse" && step.values[0] == "cus_10")?;
-        history.0.iter().rposition(|step| step.action.name == "erase").filter(|erased| *erased > refused)
+        let refused = history
+            .0
+            .iter()
+            .position(|step| step.action.name == "refuse" && step.values[0] == "cus_10")?;
+        history
+            .0
+            .iter()
+            .rposition(|step| step.action.name == "erase")
+            .filter(|erased| *erased > refused)
     };
-    assert_eq!(shrink(history, fails).to_string(), History::parse("refuse cus_10; erase").to_string());
+    assert_eq!(
+        shrink(history, fails).to_string(),
+        History::parse("refuse cus_10; erase").to_string()
+    );
 }

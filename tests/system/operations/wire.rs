@@ -23,7 +23,11 @@ pub(crate) fn query_content(event: usize) -> String {
 /// The events whose content is in `text`, in order.
 pub(crate) fn events_in(text: &str) -> Vec<usize> {
     let mut events = Vec::new();
-    for event in text.split("content").skip(1).filter_map(|rest| rest.split_once('x')?.0.parse().ok()) {
+    for event in text
+        .split("content")
+        .skip(1)
+        .filter_map(|rest| rest.split_once('x')?.0.parse().ok())
+    {
         if !events.contains(&event) {
             events.push(event);
         }
@@ -50,7 +54,9 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
     let (event, now) = (events[0], chrono::Utc::now().timestamp());
     let (number, text) = (event.number, content(event.number));
     let sign = |text: &str| {
-        let mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).unwrap().chain_update(text);
+        let mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes())
+            .unwrap()
+            .chain_update(text);
         hex::encode(mac.finalize().into_bytes())
     };
     let path = format!("/in/{}", event.sent_to);
@@ -58,12 +64,22 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
         Source::Shop if event.is_listed => {
             let body = notification(event).to_string();
             let signature = format!("ts={now};h1={}", sign(&format!("{now}:{body}")));
-            Wire { target: path, headers: vec![("paddle-signature", signature)], body: Some(body) }
+            Wire {
+                target: path,
+                headers: vec![("paddle-signature", signature)],
+                body: Some(body),
+            }
         }
         Source::Shop => {
-            let object = json!({"id": event.key, "account": event.account, "owner": "cus_1", "note": text});
-            let body = json!({"id": format!("evt_{number}"), "type": event.kind, "object": object}).to_string();
-            Wire { target: path, headers: vec![("x-signature", sign(&body))], body: Some(body) }
+            let object =
+                json!({"id": event.key, "account": event.account, "owner": "cus_1", "note": text});
+            let body = json!({"id": format!("evt_{number}"), "type": event.kind, "object": object})
+                .to_string();
+            Wire {
+                target: path,
+                headers: vec![("x-signature", sign(&body))],
+                body: Some(body),
+            }
         }
         Source::Bank | Source::Customer => {
             let element = |event: &&Event| {
@@ -72,28 +88,59 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
                     "links": {"payment": event.key}, "note": content(event.number),
                 })
             };
-            let body = json!({"events": events.iter().map(element).collect::<Vec<Value>>()}).to_string();
-            Wire { target: path, headers: vec![("webhook-signature", sign(&body))], body: Some(body) }
+            let body =
+                json!({"events": events.iter().map(element).collect::<Vec<Value>>()}).to_string();
+            Wire {
+                target: path,
+                headers: vec![("webhook-signature", sign(&body))],
+                body: Some(body),
+            }
         }
         Source::Sms => {
-            let query = format!("messageId=M{number}&msisdn={}&text={text}&timestamp={now}&type=text", event.key);
+            let query = format!(
+                "messageId=M{number}&msisdn={}&text={text}&timestamp={now}&type=text",
+                event.key
+            );
             let target = format!("{path}?{query}&sig={}", sign(&format!("&{query}")));
-            Wire { target, headers: Vec::new(), body: None }
+            Wire {
+                target,
+                headers: Vec::new(),
+                body: None,
+            }
         }
         Source::App => unreachable!("a message is no request"),
         Source::Pay if event.is_call => {
             let params = json!({"name": "order", "arguments": {"note": text}});
-            let call = json!({"jsonrpc": "2.0", "id": now, "method": "tools/call", "params": params});
+            let call =
+                json!({"jsonrpc": "2.0", "id": now, "method": "tools/call", "params": params});
             let accept = ("accept", "application/json, text/event-stream".to_owned());
             let headers = vec![("authorization", format!("Bearer {secret}")), accept];
-            Wire { target: "/mcp/pay".to_owned(), headers, body: Some(call.to_string()) }
+            Wire {
+                target: "/mcp/pay".to_owned(),
+                headers,
+                body: Some(call.to_string()),
+            }
         }
         Source::Pay => {
-            let query = if event.has_query { format!("?note={}", query_content(number)) } else { String::new() };
-            let query = if event.is_large { query + "&amount=501" } else { query };
-            let headers =
-                vec![("authorization", format!("Bearer {secret}")), ("idempotency-key", format!("k{number}"))];
-            Wire { target: format!("{path}/order{query}"), headers, body: Some(json!({"note": text}).to_string()) }
+            let query = if event.has_query {
+                format!("?note={}", query_content(number))
+            } else {
+                String::new()
+            };
+            let query = if event.is_large {
+                query + "&amount=501"
+            } else {
+                query
+            };
+            let headers = vec![
+                ("authorization", format!("Bearer {secret}")),
+                ("idempotency-key", format!("k{number}")),
+            ];
+            Wire {
+                target: format!("{path}/order{query}"),
+                headers,
+                body: Some(json!({"note": text}).to_string()),
+            }
         }
     }
 }
@@ -101,9 +148,15 @@ pub(crate) fn request(events: &[&Event], secret: &str) -> Wire {
 /// Asks for the state of a command.
 pub(crate) fn command_state(event: &Event) -> Wire {
     let key = match event.is_call {
-        true => hex::encode(Sha256::digest(json!({"key": [content(event.number)]}).to_string())),
+        true => hex::encode(Sha256::digest(
+            json!({"key": [content(event.number)]}).to_string(),
+        )),
         false => format!("k{}", event.number),
     };
     let headers = vec![("authorization", format!("Bearer {SECRET}"))];
-    Wire { target: format!("/in/pay/order/{key}"), headers, body: None }
+    Wire {
+        target: format!("/in/pay/order/{key}"),
+        headers,
+        body: None,
+    }
 }

@@ -78,7 +78,10 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(patience: Duration, has_provider: bool) -> Self {
         let folder = database::folder();
-        let file = File { method: has_provider.then_some("fetch"), ..File::default() };
+        let file = File {
+            method: has_provider.then_some("fetch"),
+            ..File::default()
+        };
         let world = Self {
             listener: None,
             gateway: Gateway::new(folder.path().join("first"), file, ALL_ROLES),
@@ -120,9 +123,21 @@ impl World {
 
     pub(crate) fn install_on(&self, database: &Database, gateway: &Gateway, file: &File) {
         let provider = self.provider.as_ref().map(|provider| provider.address);
-        let text =
-            file.text(&database.url(), self.destination.address, provider, self.bucket.as_ref(), self.queue.as_ref());
-        let text = text.replace("# SEALING", if self.is_sealed { "seal_payloads = true" } else { "" });
+        let text = file.text(
+            &database.url(),
+            self.destination.address,
+            provider,
+            self.bucket.as_ref(),
+            self.queue.as_ref(),
+        );
+        let text = text.replace(
+            "# SEALING",
+            if self.is_sealed {
+                "seal_payloads = true"
+            } else {
+                ""
+            },
+        );
         gateway.write("hookgate.toml", &text);
         gateway.write("queue-password", hookgate_test_support::SECRET);
         gateway.write("spare-secret", SPARE_SECRET);
@@ -131,11 +146,18 @@ impl World {
     /// Starts the first gateway. Its file comes into force unless a higher release is.
     pub(crate) fn start(&mut self) -> Checked {
         self.compared_by = Utc::now();
-        self.ledger.first_events.entry(self.gateway.file.shop).or_insert(self.events.len());
+        self.ledger
+            .first_events
+            .entry(self.gateway.file.shop)
+            .or_insert(self.events.len());
         if self.second.is_none() {
             self.database.outwait_repairing();
         }
-        let is_ready = if self.database.is_cut() { self.gateway.start_buffering()? } else { self.gateway.start()? };
+        let is_ready = if self.database.is_cut() {
+            self.gateway.start_buffering()?
+        } else {
+            self.gateway.start()?
+        };
         Rule::Said.forbid(
             !is_ready,
             "the gateway does not start with a file that it ran with",
@@ -149,7 +171,10 @@ impl World {
 
     /// The names of the archive's objects.
     pub(crate) fn archive(&self) -> Vec<String> {
-        self.bucket.as_ref().map(Bucket::archive).unwrap_or_default()
+        self.bucket
+            .as_ref()
+            .map(Bucket::archive)
+            .unwrap_or_default()
     }
 
     pub(crate) fn stop_second(&mut self) -> Checked {
@@ -159,18 +184,38 @@ impl World {
 
     /// If no running process has the file in force, waits until one has put its own there.
     fn await_taking_back(&mut self) -> Checked {
-        let routing = |file: &File| (file.release, file.is_narrow, file.shop, file.has_batches, file.is_bare);
-        if self.gateways().any(|gateway| routing(&gateway.file) == routing(&self.ledger.in_force)) {
+        let routing = |file: &File| {
+            (
+                file.release,
+                file.is_narrow,
+                file.shop,
+                file.has_batches,
+                file.is_bare,
+            )
+        };
+        if self
+            .gateways()
+            .any(|gateway| routing(&gateway.file) == routing(&self.ledger.in_force))
+        {
             return Ok(());
         }
         // Only a worker puts handlers in force by itself, and of two files each may take back a part.
-        if self.gateway.roles != ALL_ROLES || self.second.as_ref().is_some_and(|second| !second.file.is_bare) {
+        if self.gateway.roles != ALL_ROLES
+            || self
+                .second
+                .as_ref()
+                .is_some_and(|second| !second.file.is_bare)
+        {
             return crate::actions::put_in_force(self);
         }
         eventually(self.patience, || {
             let shown = self.gateway.get("configuration");
             let is_own = |process: &&Value| process["pid"] == json!(self.gateway.pid());
-            let own = shown.json["processes"].as_array().into_iter().flatten().find(is_own);
+            let own = shown.json["processes"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .find(is_own);
             let is_back = own.is_some_and(|own| own["differences"] == json!([]))
                 && shown.json["release"] == self.gateway.file.release;
             Rule::Said.forbid(!is_back, "a file that no process has stays in force", shown)
@@ -182,11 +227,16 @@ impl World {
 
     /// Whether `app` may later get an event that the file in force leaves out now.
     pub(crate) fn may_catch_up(&self) -> bool {
-        self.tally.contains_key("taken back") || self.gateways().any(|it| !it.file.is_narrow && !it.file.is_bare)
+        self.tally.contains_key("taken back")
+            || self
+                .gateways()
+                .any(|it| !it.file.is_narrow && !it.file.is_bare)
     }
 
     fn end_second(&mut self) -> Checked {
-        self.second.take().map_or(Ok(()), |mut second| second.stop())
+        self.second
+            .take()
+            .map_or(Ok(()), |mut second| second.stop())
     }
 
     pub(crate) fn stop_all(&mut self) -> Checked {
@@ -204,7 +254,8 @@ impl World {
     }
 
     pub(crate) fn worker(&self) -> Option<&Gateway> {
-        self.gateways().find(|gateway| gateway.roles.contains("worker"))
+        self.gateways()
+            .find(|gateway| gateway.roles.contains("worker"))
     }
 
     /// What follows each step. A step may itself have left a file that is not in force, and has then checked what is said.
@@ -214,7 +265,10 @@ impl World {
     }
 
     pub(crate) fn logs(&self) -> String {
-        self.gateways().map(|gateway| gateway.read("log")).collect::<Vec<_>>().join("\nthe second process:\n")
+        self.gateways()
+            .map(|gateway| gateway.read("log"))
+            .collect::<Vec<_>>()
+            .join("\nthe second process:\n")
     }
 
     pub(crate) fn settle(&mut self) -> Checked {
@@ -230,22 +284,41 @@ impl World {
     }
 
     fn is_at_rest(&mut self) -> Checked {
-        let busy = |detail: String| Rule::Reached.broken("work that nothing stops does not end", detail);
-        if let Some(spooled) = self.bucket.as_ref().map(Bucket::spooled).filter(|names| !names.is_empty()) {
+        let busy =
+            |detail: String| Rule::Reached.broken("work that nothing stops does not end", detail);
+        if let Some(spooled) = self
+            .bucket
+            .as_ref()
+            .map(Bucket::spooled)
+            .filter(|names| !names.is_empty())
+        {
             return Err(busy(format!("the bucket log: {spooled:?}")));
         }
-        for gateway in self.gateways().filter(|gateway| gateway.roles.contains("ingest")) {
+        for gateway in self
+            .gateways()
+            .filter(|gateway| gateway.roles.contains("ingest"))
+        {
             let intake = gateway.get("intake");
             if intake.json["deliveries"] != 0 {
                 return Err(busy(format!("the intake log: {intake}")));
             }
         }
         completeness::is_at_rest(self)?;
-        if self.database.look("select 'gap' from hookgate.selection_gaps").is_ok_and(|gaps| !gaps.is_empty()) {
-            return Err(busy("the search for events that missed a handler".to_owned()));
+        if self
+            .database
+            .look("select 'gap' from hookgate.selection_gaps")
+            .is_ok_and(|gaps| !gaps.is_empty())
+        {
+            return Err(busy(
+                "the search for events that missed a handler".to_owned(),
+            ));
         }
-        let has_readings = self.database.look("select source from hookgate.readings where has_rival");
-        if has_readings.is_ok_and(|found| !found.is_empty()) && !self.gateways().any(|it| it.file.is_mistyped) {
+        let has_readings = self
+            .database
+            .look("select source from hookgate.readings where has_rival");
+        if has_readings.is_ok_and(|found| !found.is_empty())
+            && !self.gateways().any(|it| it.file.is_mistyped)
+        {
             return Err(busy("the search for events with a wrong type".to_owned()));
         }
         if self.worker().is_none() {
@@ -264,15 +337,27 @@ impl World {
         if handlers.iter().any(|handler| handler == "agent") {
             self.work_as_agent();
         }
-        if handlers.is_empty() { Ok(()) } else { Err(busy(format!("jobs of {handlers:?}"))) }
+        if handlers.is_empty() {
+            Ok(())
+        } else {
+            Err(busy(format!("jobs of {handlers:?}")))
+        }
     }
 
     /// Plays the external worker of the pull handler.
     fn work_as_agent(&self) {
-        let (Some(gateway), claim) = (self.worker(), uuid::Uuid::new_v4()) else { return };
+        let (Some(gateway), claim) = (self.worker(), uuid::Uuid::new_v4()) else {
+            return;
+        };
         let claimed = gateway.post("pull/agent/claim", &json!({"claim": claim, "max": 10}));
         for job in claimed.json["jobs"].as_array().into_iter().flatten() {
-            let (text, key) = (job.to_string(), job["idempotency_key"].as_str().unwrap_or_default().to_owned());
+            let (text, key) = (
+                job.to_string(),
+                job["idempotency_key"]
+                    .as_str()
+                    .unwrap_or_default()
+                    .to_owned(),
+            );
             self.destination.record(Call {
                 handler: "agent".into(),
                 key,
@@ -280,7 +365,10 @@ impl World {
                 text,
                 fate: Fate::Ok,
             });
-            gateway.post("pull/agent/ack", &json!({"claim": claim, "job": job["job"]}));
+            gateway.post(
+                "pull/agent/ack",
+                &json!({"claim": claim, "job": job["job"]}),
+            );
         }
     }
 }

@@ -24,5 +24,8 @@ pub(super) const HEADERS: [(&str, &str); 21] = [
     ("x-github-hook-id", "292430182"),
     ("x-github-hook-installation-target-id", "79929171"),
     ("x-github-hook-installation-target-type", "repository"),
-    ("x-hub-signature-256", "sha256=79de34fd8376a32e5277f06b7d584cce88d3249eaf14b6da48951a54e1f73983"),
+    (
+        "x-hub-signature-256",
+        "sha256=79de34fd8376a32e5277f06b7d584cce88d3249eaf14b6da48951a54e1f73983",
+    ),
 ];

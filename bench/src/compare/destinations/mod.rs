@@ -63,7 +63,10 @@ struct Load {
 
 impl Load {
     /// Each place sends its share of the events, one after the other. `send` gets the place and a body.
-    async fn timed(&self, send: impl AsyncFn(usize, Bytes) -> Result<(), Failed>) -> Result<Duration, Failed> {
+    async fn timed(
+        &self,
+        send: impl AsyncFn(usize, Bytes) -> Result<(), Failed>,
+    ) -> Result<Duration, Failed> {
         let (began, send) = (Instant::now(), &send);
         try_join_all((0..self.places).map(|place| async move {
             for n in (place..self.events).step_by(self.places) {
@@ -78,12 +81,66 @@ impl Load {
 
 pub(crate) async fn run(stage: &Stage<'_>, rounds: usize, kind: Kind) -> Result<Outcome, Failed> {
     match kind {
-        Kind::Nats => race(stage, rounds, "to-nats", nats::start(stage).await, stage.jobs).await,
-        Kind::Redis => race(stage, rounds, "to-redis", redis::start(stage).await, stage.jobs).await,
-        Kind::Rabbitmq => race(stage, rounds, "to-rabbitmq", rabbitmq::start(stage).await, stage.jobs).await,
-        Kind::Kafka => race(stage, rounds, "to-kafka", python::kafka(stage).await, stage.jobs).await,
-        Kind::Sqs => race(stage, rounds, "to-sqs", python::sqs(stage).await, stage.jobs.div_ceil(SQS_SHARE)).await,
-        Kind::Table => race(stage, rounds, "to-table", table::start(stage).await, stage.jobs).await,
+        Kind::Nats => {
+            race(
+                stage,
+                rounds,
+                "to-nats",
+                nats::start(stage).await,
+                stage.jobs,
+            )
+            .await
+        }
+        Kind::Redis => {
+            race(
+                stage,
+                rounds,
+                "to-redis",
+                redis::start(stage).await,
+                stage.jobs,
+            )
+            .await
+        }
+        Kind::Rabbitmq => {
+            race(
+                stage,
+                rounds,
+                "to-rabbitmq",
+                rabbitmq::start(stage).await,
+                stage.jobs,
+            )
+            .await
+        }
+        Kind::Kafka => {
+            race(
+                stage,
+                rounds,
+                "to-kafka",
+                python::kafka(stage).await,
+                stage.jobs,
+            )
+            .await
+        }
+        Kind::Sqs => {
+            race(
+                stage,
+                rounds,
+                "to-sqs",
+                python::sqs(stage).await,
+                stage.jobs.div_ceil(SQS_SHARE),
+            )
+            .await
+        }
+        Kind::Table => {
+            race(
+                stage,
+                rounds,
+                "to-table",
+                table::start(stage).await,
+                stage.jobs,
+            )
+            .await
+        }
     }
 }
 
@@ -95,25 +152,45 @@ async fn race(
     server: Result<impl Server, Failed>,
     events: usize,
 ) -> Result<Outcome, Failed> {
-    let mut outcome = Outcome { name, ..Outcome::default() };
+    let mut outcome = Outcome {
+        name,
+        ..Outcome::default()
+    };
     let server = match server {
         Ok(server) => server,
-        Err(error) => return Ok(Outcome { ours: Side::skipped(error.to_string()), ..outcome }),
+        Err(error) => {
+            return Ok(Outcome {
+                ours: Side::skipped(error.to_string()),
+                ..outcome
+            });
+        }
     };
-    let load = Load { events, places: stage.places, bodies: documents::all().into_iter().map(Bytes::from).collect() };
+    let load = Load {
+        events,
+        places: stage.places,
+        bodies: documents::all().into_iter().map(Bytes::from).collect(),
+    };
     let (mut ours, mut http, mut own) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..rounds {
         // Neither always goes first, so that drift in the machine's speed does not favour one.
         for is_http in [round % 2 == 1, round % 2 == 0] {
             let queue = format!("ours{round}");
-            let lines = if is_http { None } else { Some(server.create(&queue).await?) };
+            let lines = if is_http {
+                None
+            } else {
+                Some(server.create(&queue).await?)
+            };
             let drained = drain(stage, lines, if is_http { stage.jobs } else { events }).await?;
             check(&mut outcome, false, &drained);
             if is_http {
                 http.push(drained.rate());
             } else {
                 let arrived = server.remove(&queue).await?;
-                outcome.check("every event arrived once", arrived == events, format!("found {arrived} of {events}"));
+                outcome.check(
+                    "every event arrived once",
+                    arrived == events,
+                    format!("found {arrived} of {events}"),
+                );
                 ours.push(drained.rate());
             }
         }
@@ -121,7 +198,11 @@ async fn race(
         server.create(&queue).await?;
         own.push(events as f64 / server.send(&queue, &load).await?.as_secs_f64());
         let arrived = server.remove(&queue).await?;
-        outcome.check("the own client's messages arrived", arrived == events, format!("found {arrived} of {events}"));
+        outcome.check(
+            "the own client's messages arrived",
+            arrived == events,
+            format!("found {arrived} of {events}"),
+        );
     }
     outcome.ours = Side::rates("jobs/s", ours);
     outcome.beside("http", Side::rates("jobs/s", http));
@@ -132,7 +213,10 @@ async fn race(
 /// Drains a backlog with the forward in `lines`, or else to HTTP. Only an HTTP endpoint can tell when its first event
 /// came, so the time is that from the start of the first attempt to the end of the last.
 async fn drain(stage: &Stage<'_>, lines: Option<String>, events: usize) -> Result<Drained, Failed> {
-    let (plain, backlog) = (drains::plain_forward(stage, events), format!("forward_{events}"));
+    let (plain, backlog) = (
+        drains::plain_forward(stage, events),
+        format!("forward_{events}"),
+    );
     if !stage.has(&backlog).await? {
         plain.fill(stage, &backlog).await?;
     }
@@ -140,17 +224,38 @@ async fn drain(stage: &Stage<'_>, lines: Option<String>, events: usize) -> Resul
     let handlers = lines.map_or(plain.handlers.clone(), Handlers::Elsewhere);
     stage.copy(&backlog, "leg").await?;
     let pool = stage.connect("leg").await?;
-    let running = Hookgate { handlers, ..plain }.start(stage, "leg", r#"["worker"]"#).await?;
-    let left = emptied_with(&pool, super::hookgate::UNFINISHED, 0, stage.time_limits, PAUSE).await?.left;
-    let books = if is_http { running.books().await? } else { running.stop().await.map(|()| Default::default())? };
+    let running = Hookgate { handlers, ..plain }
+        .start(stage, "leg", r#"["worker"]"#)
+        .await?;
+    let left = emptied_with(
+        &pool,
+        super::hookgate::UNFINISHED,
+        0,
+        stage.time_limits,
+        PAUSE,
+    )
+    .await?
+    .left;
+    let books = if is_http {
+        running.books().await?
+    } else {
+        running.stop().await.map(|()| Default::default())?
+    };
     let summary = "select count(*) filter (where outcome = 'ok'), min(error),
                           coalesce(extract(epoch from max(ended_at) - min(started_at))::float8, 0)
                      from hookgate.attempts";
-    let (done, error, seconds): (i64, Option<String>, f64) = sqlx::query_as(summary).fetch_one(&pool).await?;
+    let (done, error, seconds): (i64, Option<String>, f64) =
+        sqlx::query_as(summary).fetch_one(&pool).await?;
     pool.close().await;
     stage.remove("leg").await?;
     if let Some(error) = error {
         return Err(format!("an attempt failed: {error}").into());
     }
-    Ok(Drained { done: done.cast_unsigned(), seconds, left, books, ..Drained::default() })
+    Ok(Drained {
+        done: done.cast_unsigned(),
+        seconds,
+        left,
+        books,
+        ..Drained::default()
+    })
 }

@@ -20,23 +20,47 @@ pub(super) struct Nats {
 pub(super) async fn start(stage: &Stage<'_>) -> Result<Nats, Failed> {
     let [port] = ports()?;
     let mut command = Command::new(installed("nats-server", "/usr/sbin")?);
-    command.args(["--jetstream", "--store_dir", ".", "--addr", "127.0.0.1", "--port", &port.to_string()]);
+    command.args([
+        "--jetstream",
+        "--store_dir",
+        ".",
+        "--addr",
+        "127.0.0.1",
+        "--port",
+        &port.to_string(),
+    ]);
     let (_daemon, _) = Daemon::start(&mut command, &folder(stage, &[])?, "Server is ready").await?;
     let url = format!("nats://127.0.0.1:{port}");
-    Ok(Nats { client: async_nats::connect(url.as_str()).await?, url, _daemon })
+    Ok(Nats {
+        client: async_nats::connect(url.as_str()).await?,
+        url,
+        _daemon,
+    })
 }
 
 impl Nats {
     async fn call(&self, action: &str, stream: &str, body: String) -> Result<Value, Failed> {
-        let reply = self.client.request(format!("$JS.API.STREAM.{action}.{stream}"), body.into()).await?;
+        let reply = self
+            .client
+            .request(format!("$JS.API.STREAM.{action}.{stream}"), body.into())
+            .await?;
         let reply: Value = serde_json::from_slice(&reply.payload)?;
-        if reply["error"].is_null() { Ok(reply) } else { Err(reply.to_string().into()) }
+        if reply["error"].is_null() {
+            Ok(reply)
+        } else {
+            Err(reply.to_string().into())
+        }
     }
 }
 
 impl Server for Nats {
     async fn create(&self, queue: &str) -> Result<String, Failed> {
-        self.call("CREATE", queue, json!({ "name": queue, "subjects": [queue] }).to_string()).await?;
+        self.call(
+            "CREATE",
+            queue,
+            json!({ "name": queue, "subjects": [queue] }).to_string(),
+        )
+        .await?;
         Ok(format!("to = {:?}\nsubject = {queue:?}", self.url))
     }
 
@@ -47,7 +71,11 @@ impl Server for Nats {
                 headers.insert(name, value);
             }
             headers.insert("Nats-Msg-Id", uuid::Uuid::new_v4().to_string());
-            Ok(self.client.request_with_headers(queue.to_owned(), headers, body).await.map(drop)?)
+            Ok(self
+                .client
+                .request_with_headers(queue.to_owned(), headers, body)
+                .await
+                .map(drop)?)
         })
         .await
     }

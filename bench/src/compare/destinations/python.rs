@@ -10,10 +10,22 @@ use crate::compare::stage::Stage;
 use crate::{Failed, documents};
 
 const FILES: [(&str, &str); 5] = [
-    ("apache.py", include_str!("../../../../tests/support/src/kafka/apache.py")),
-    ("serve_aws.py", include_str!("../../../../tests/support/src/aws/server.py")),
-    ("kafka_client.py", include_str!("../../../clients/kafka_client.py")),
-    ("sqs_client.py", include_str!("../../../clients/sqs_client.py")),
+    (
+        "apache.py",
+        include_str!("../../../../tests/support/src/kafka/apache.py"),
+    ),
+    (
+        "serve_aws.py",
+        include_str!("../../../../tests/support/src/aws/server.py"),
+    ),
+    (
+        "kafka_client.py",
+        include_str!("../../../clients/kafka_client.py"),
+    ),
+    (
+        "sqs_client.py",
+        include_str!("../../../clients/sqs_client.py"),
+    ),
     ("aws_key", "test"),
 ];
 
@@ -28,28 +40,49 @@ pub(super) struct Emulator {
 
 pub(super) async fn kafka(stage: &Stage<'_>) -> Result<Emulator, Failed> {
     let (folder, client) = (prepare(stage)?, "kafka_client.py");
-    let (_daemon, line) = Daemon::start(python().args([client, "serve"]), &folder, "listening on").await?;
+    let (_daemon, line) =
+        Daemon::start(python().args([client, "serve"]), &folder, "listening on").await?;
     let address = line.rsplit(' ').next().unwrap_or_default().to_owned();
     let lines = format!("to = \"kafka://{address}\"\ntopic = \"{{queue}}\"");
-    Ok(Emulator { folder, client, address, lines, _daemon })
+    Ok(Emulator {
+        folder,
+        client,
+        address,
+        lines,
+        _daemon,
+    })
 }
 
 pub(super) async fn sqs(stage: &Stage<'_>) -> Result<Emulator, Failed> {
     let folder = prepare(stage)?;
     // The first line is the port, unless it begins an error.
     let (_daemon, line) = Daemon::start(python().arg("serve_aws.py"), &folder, "").await?;
-    let port: u16 = line.parse().map_err(|_| "moto does not start: pip install 'moto[server]'")?;
-    let (address, key) = (format!("127.0.0.1:{port}"), format!("{{ file = {:?} }}", folder.join("aws_key")));
+    let port: u16 = line
+        .parse()
+        .map_err(|_| "moto does not start: pip install 'moto[server]'")?;
+    let (address, key) = (
+        format!("127.0.0.1:{port}"),
+        format!("{{ file = {:?} }}", folder.join("aws_key")),
+    );
     let lines = format!(
         "to = \"sqs+http://{address}/123456789012/{{queue}}\"\n\
          aws = {{ region = \"us-east-1\", access_key_id = {key}, secret_access_key = {key} }}"
     );
-    Ok(Emulator { folder, client: "sqs_client.py", address, lines, _daemon })
+    Ok(Emulator {
+        folder,
+        client: "sqs_client.py",
+        address,
+        lines,
+        _daemon,
+    })
 }
 
 fn prepare(stage: &Stage<'_>) -> Result<PathBuf, Failed> {
     let folder = folder(stage, &FILES)?;
-    std::fs::write(folder.join("documents.json"), serde_json::to_string(&documents::all())?)?;
+    std::fs::write(
+        folder.join("documents.json"),
+        serde_json::to_string(&documents::all())?,
+    )?;
     Ok(folder)
 }
 
@@ -57,10 +90,21 @@ impl Emulator {
     /// Runs a function of the client, and returns what it prints.
     async fn call(&self, action: &str, queue: &str, numbers: &[usize]) -> Result<String, Failed> {
         let mut command = tokio::process::Command::from(python());
-        command.args([self.client, action, self.address.as_str(), queue]).args(numbers.iter().map(usize::to_string));
-        let output = command.current_dir(&self.folder).kill_on_drop(true).output().await?;
+        command
+            .args([self.client, action, self.address.as_str(), queue])
+            .args(numbers.iter().map(usize::to_string));
+        let output = command
+            .current_dir(&self.folder)
+            .kill_on_drop(true)
+            .output()
+            .await?;
         if !output.status.success() {
-            return Err(format!("{} {action}: {}", self.client, String::from_utf8_lossy(&output.stderr)).into());
+            return Err(format!(
+                "{} {action}: {}",
+                self.client,
+                String::from_utf8_lossy(&output.stderr)
+            )
+            .into());
         }
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
@@ -73,7 +117,11 @@ impl Server for Emulator {
     }
 
     async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
-        Ok(Duration::try_from_secs_f64(self.call("send", queue, &[load.events, load.places]).await?.parse()?)?)
+        Ok(Duration::try_from_secs_f64(
+            self.call("send", queue, &[load.events, load.places])
+                .await?
+                .parse()?,
+        )?)
     }
 
     async fn remove(&self, queue: &str) -> Result<usize, Failed> {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use amqprs::callbacks::ChannelCallback;
 use amqprs::channel::{
-    BasicPublishArguments, Channel, ConfirmSelectArguments, QueueDeclareArguments, QueueDeleteArguments,
+    BasicPublishArguments, Channel, ConfirmSelectArguments, QueueDeclareArguments,
+    QueueDeleteArguments,
 };
 use amqprs::connection::{Connection, OpenConnectionArguments};
 use amqprs::error::Error;
@@ -33,44 +34,84 @@ pub(super) async fn start(stage: &Stage<'_>) -> Result<RabbitMq, Failed> {
     let program = installed("rabbitmq-server", "/usr/lib/rabbitmq/bin")?;
     let [port, epmd_port, node_port] = ports()?;
     let config = format!(r#"[{{rabbit, [{{tcp_listeners, [{{"127.0.0.1", {port}}}]}}]}}]."#);
-    let folder = folder(stage, &[("rabbitmq.config", config.as_str()), ("rabbitmq.sh", NODE)])?;
+    let folder = folder(
+        stage,
+        &[("rabbitmq.config", config.as_str()), ("rabbitmq.sh", NODE)],
+    )?;
     let mut command = Command::new("sh");
-    command.arg("rabbitmq.sh").arg(program).args([epmd_port.to_string(), node_port.to_string()]);
+    command
+        .arg("rabbitmq.sh")
+        .arg(program)
+        .args([epmd_port.to_string(), node_port.to_string()]);
     let (_daemon, _) = Daemon::start(&mut command, &folder, "Server startup complete").await?;
-    let connection = Connection::open(&OpenConnectionArguments::new("127.0.0.1", port, "guest", "guest")).await?;
-    Ok(RabbitMq { port, channel: connection.open_channel(None).await?, connection, _daemon })
+    let connection = Connection::open(&OpenConnectionArguments::new(
+        "127.0.0.1",
+        port,
+        "guest",
+        "guest",
+    ))
+    .await?;
+    Ok(RabbitMq {
+        port,
+        channel: connection.open_channel(None).await?,
+        connection,
+        _daemon,
+    })
 }
 
 impl Server for RabbitMq {
     async fn create(&self, queue: &str) -> Result<String, Failed> {
-        self.channel.queue_declare(QueueDeclareArguments::durable_client_named(queue)).await?;
-        Ok(format!("to = \"amqp://127.0.0.1:{}\"\nrouting_key = {queue:?}", self.port))
+        self.channel
+            .queue_declare(QueueDeclareArguments::durable_client_named(queue))
+            .await?;
+        Ok(format!(
+            "to = \"amqp://127.0.0.1:{}\"\nrouting_key = {queue:?}",
+            self.port
+        ))
     }
 
     async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
         let mut places = Vec::new();
         for _ in 0..load.places {
-            let (channel, answered) = (self.connection.open_channel(None).await?, Arc::new(Notify::new()));
-            channel.register_callback(Answers(Arc::clone(&answered))).await?;
-            channel.confirm_select(ConfirmSelectArguments::default()).await?;
+            let (channel, answered) = (
+                self.connection.open_channel(None).await?,
+                Arc::new(Notify::new()),
+            );
+            channel
+                .register_callback(Answers(Arc::clone(&answered)))
+                .await?;
+            channel
+                .confirm_select(ConfirmSelectArguments::default())
+                .await?;
             places.push((channel, answered));
         }
         let mut headers = FieldTable::new();
         for (name, value) in HEADERS {
             headers.insert(name.try_into()?, value.into());
         }
-        let properties = BasicProperties::default().with_persistence(true).with_headers(headers).finish();
-        let arguments = BasicPublishArguments::new("", queue).mandatory(true).finish();
+        let properties = BasicProperties::default()
+            .with_persistence(true)
+            .with_headers(headers)
+            .finish();
+        let arguments = BasicPublishArguments::new("", queue)
+            .mandatory(true)
+            .finish();
         load.timed(async |place, body| {
             let (channel, answered) = &places[place];
-            channel.basic_publish(properties.clone(), body.to_vec(), arguments.clone()).await?;
+            channel
+                .basic_publish(properties.clone(), body.to_vec(), arguments.clone())
+                .await?;
             Ok(tokio::time::timeout(Duration::from_secs(20), answered.notified()).await?)
         })
         .await
     }
 
     async fn remove(&self, queue: &str) -> Result<usize, Failed> {
-        Ok(self.channel.queue_delete(QueueDeleteArguments::new(queue)).await?.unwrap_or_default() as usize)
+        Ok(self
+            .channel
+            .queue_delete(QueueDeleteArguments::new(queue))
+            .await?
+            .unwrap_or_default() as usize)
     }
 }
 

@@ -20,12 +20,32 @@ pub(super) struct Redis {
 pub(super) async fn start(stage: &Stage<'_>) -> Result<Redis, Failed> {
     let [port] = ports()?;
     let mut command = Command::new(installed("redis-server", "/usr/bin")?);
-    command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", ""]);
-    let (_daemon, _) = Daemon::start(&mut command, &folder(stage, &[])?, "Ready to accept connections").await?;
+    command.args([
+        "--bind",
+        "127.0.0.1",
+        "--port",
+        &port.to_string(),
+        "--save",
+        "",
+    ]);
+    let (_daemon, _) = Daemon::start(
+        &mut command,
+        &folder(stage, &[])?,
+        "Ready to accept connections",
+    )
+    .await?;
     let url = format!("redis://127.0.0.1:{port}");
-    let patient = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-    let connection = Client::open(url.as_str())?.get_multiplexed_async_connection_with_config(&patient).await?;
-    Ok(Redis { url, connection, _daemon })
+    let patient = AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
+    let connection = Client::open(url.as_str())?
+        .get_multiplexed_async_connection_with_config(&patient)
+        .await?;
+    Ok(Redis {
+        url,
+        connection,
+        _daemon,
+    })
 }
 
 impl Server for Redis {
@@ -36,7 +56,13 @@ impl Server for Redis {
     async fn send(&self, queue: &str, load: &Load) -> Result<Duration, Failed> {
         load.timed(async |_, body| {
             let mut connection = self.connection.clone();
-            Ok(cmd("XADD").arg(queue).arg("*").arg("body").arg(&body[..]).exec_async(&mut connection).await?)
+            Ok(cmd("XADD")
+                .arg(queue)
+                .arg("*")
+                .arg("body")
+                .arg(&body[..])
+                .exec_async(&mut connection)
+                .await?)
         })
         .await
     }

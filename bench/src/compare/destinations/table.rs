@@ -22,14 +22,22 @@ pub(super) struct Table {
 pub(super) async fn start(stage: &Stage<'_>) -> Result<Table, Failed> {
     stage.create("application").await?;
     let url = stage.postgres.url_of("application")?;
-    let pool = PgPoolOptions::new().max_connections(stage.places.try_into()?).test_before_acquire(false);
-    Ok(Table { pool: pool.connect(&url).await?, url: folder(stage, &[("url", url.as_str())])?.join("url") })
+    let pool = PgPoolOptions::new()
+        .max_connections(stage.places.try_into()?)
+        .test_before_acquire(false);
+    Ok(Table {
+        pool: pool.connect(&url).await?,
+        url: folder(stage, &[("url", url.as_str())])?.join("url"),
+    })
 }
 
 impl Server for Table {
     /// The forward creates its table.
     async fn create(&self, queue: &str) -> Result<String, Failed> {
-        Ok(format!("to = {{ file = {:?} }}\ntable = {queue:?}", self.url))
+        Ok(format!(
+            "to = {{ file = {:?} }}\ntable = {queue:?}",
+            self.url
+        ))
     }
 
     /// Its table has the forward's two indexes and three large columns.
@@ -38,7 +46,9 @@ impl Server for Table {
             "create table {queue} (id text primary key, headers jsonb, body bytea, payload jsonb, written_in xid8);
              create index on {queue} (written_in, id)"
         );
-        sqlx::raw_sql(AssertSqlSafe(create)).execute(&self.pool).await?;
+        sqlx::raw_sql(AssertSqlSafe(create))
+            .execute(&self.pool)
+            .await?;
         let places = try_join_all((0..load.places).map(|_| self.pool.acquire())).await?;
         let places: Vec<_> = places.into_iter().map(tokio::sync::Mutex::new).collect();
         let insert = format!(
@@ -60,9 +70,12 @@ impl Server for Table {
     }
 
     async fn remove(&self, queue: &str) -> Result<usize, Failed> {
-        let count: i64 =
-            sqlx::query_scalar(AssertSqlSafe(format!("select count(*) from {queue}"))).fetch_one(&self.pool).await?;
-        sqlx::query(AssertSqlSafe(format!("drop table {queue}"))).execute(&self.pool).await?;
+        let count: i64 = sqlx::query_scalar(AssertSqlSafe(format!("select count(*) from {queue}")))
+            .fetch_one(&self.pool)
+            .await?;
+        sqlx::query(AssertSqlSafe(format!("drop table {queue}")))
+            .execute(&self.pool)
+            .await?;
         Ok(count.try_into()?)
     }
 }

@@ -66,7 +66,8 @@ impl Stream {
             numbers: Mutex::default(),
         });
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (destination, shared, mut serving) = (listener.local_addr()?, Arc::clone(&counts), JoinSet::new());
+        let (destination, shared, mut serving) =
+            (listener.local_addr()?, Arc::clone(&counts), JoinSet::new());
         serving.spawn(sink::serve(listener, move |_, headers: &HeaderMap| {
             if let Ok(mut numbers) = shared.numbers.lock() {
                 numbers.extend(number(headers, EVENT));
@@ -74,16 +75,33 @@ impl Stream {
             shared.arrived.fetch_add(1, Relaxed);
             shared.room.add_permits(1);
         }));
-        Ok(Self { plan, counts, destination, _serving: serving })
+        Ok(Self {
+            plan,
+            counts,
+            destination,
+            _serving: serving,
+        })
     }
 
     /// Sends to the system at `to`, and returns its events a second. Events may still be on their way afterwards.
-    pub(super) async fn send(&self, signed: &Arc<Signed>, to: SocketAddr, path: &'static str) -> Result<f64, Failed> {
+    pub(super) async fn send(
+        &self,
+        signed: &Arc<Signed>,
+        to: SocketAddr,
+        path: &'static str,
+    ) -> Result<f64, Failed> {
         let mut senders = JoinSet::new();
         for _ in 0..CONNECTIONS {
-            senders.spawn(sender(to, path, Arc::clone(signed), Arc::clone(&self.counts), self.plan));
+            senders.spawn(sender(
+                to,
+                path,
+                Arc::clone(signed),
+                Arc::clone(&self.counts),
+                self.plan,
+            ));
         }
-        let counted = || [&self.counts.acked, &self.counts.arrived].map(|count| count.load(Relaxed));
+        let counted =
+            || [&self.counts.acked, &self.counts.arrived].map(|count| count.load(Relaxed));
         sleep(self.plan.warming).await;
         let (before, began) = (counted(), Instant::now());
         sleep(self.plan.length).await;
@@ -98,13 +116,22 @@ impl Stream {
 
     /// Says what is wrong, unless each acknowledged event has arrived once.
     pub(super) fn fault(&self, has_numbers: bool) -> Option<String> {
-        let (acked, arrived) = (self.counts.acked.load(Relaxed), self.counts.arrived.load(Relaxed));
-        let mut numbers = self.counts.numbers.lock().map(|numbers| numbers.clone()).unwrap_or_default();
+        let (acked, arrived) = (
+            self.counts.acked.load(Relaxed),
+            self.counts.arrived.load(Relaxed),
+        );
+        let mut numbers = self
+            .counts
+            .numbers
+            .lock()
+            .map(|numbers| numbers.clone())
+            .unwrap_or_default();
         numbers.sort_unstable();
         if arrived != acked {
             return Some(format!("forwarded {arrived} requests for {acked} events"));
         }
-        (has_numbers && !numbers.into_iter().eq(0..acked)).then(|| "repeated one event and left out another".to_owned())
+        (has_numbers && !numbers.into_iter().eq(0..acked))
+            .then(|| "repeated one event and left out another".to_owned())
     }
 }
 
@@ -126,7 +153,9 @@ async fn sender(
         let again = (twice > 0 && event.is_multiple_of(twice)).then(|| request.clone());
         for request in std::iter::once(request).chain(again) {
             let posting = timeout(TIME_LIMIT, post(&mut connection, to, request));
-            posting.await.map_err(|_| format!("event {event} got no answer in {TIME_LIMIT:?}"))??;
+            posting
+                .await
+                .map_err(|_| format!("event {event} got no answer in {TIME_LIMIT:?}"))??;
         }
         counts.acked.fetch_add(1, Relaxed);
     }
@@ -145,7 +174,11 @@ async fn post(
     let answer = connection.send_request(request).await?;
     let status = answer.status();
     answer.into_body().collect().await?;
-    if status.is_success() { Ok(()) } else { Err(format!("an event was answered {status}").into()) }
+    if status.is_success() {
+        Ok(())
+    } else {
+        Err(format!("an event was answered {status}").into())
+    }
 }
 
 #[cfg(test)]
@@ -154,10 +187,22 @@ mod tests {
 
     /// Sends straight to the destination, which is a system that does not deduplicate.
     async fn fault_with(twice: usize) -> Option<String> {
-        let plan = Plan { window: 10, keys: 1, twice, warming: Duration::ZERO, length: Duration::ZERO };
+        let plan = Plan {
+            window: 10,
+            keys: 1,
+            twice,
+            warming: Duration::ZERO,
+            length: Duration::ZERO,
+        };
         let stream = Stream::open(plan).await.unwrap();
         let signed = Arc::new(Signed::of(vec!["{}".to_owned()]).unwrap());
-        let sending = tokio::spawn(sender(stream.destination, "/0", signed, Arc::clone(&stream.counts), plan));
+        let sending = tokio::spawn(sender(
+            stream.destination,
+            "/0",
+            signed,
+            Arc::clone(&stream.counts),
+            plan,
+        ));
         while stream.counts.acked.load(Relaxed) < 30 && !sending.is_finished() {
             tokio::task::yield_now().await;
         }

@@ -69,7 +69,10 @@ impl Drill<'_> {
         self.cluster.act("start", &killed).await?;
 
         let (frozen, at) = self.lose_primary("primary frozen", "freeze").await?;
-        let (replaced, ()) = tokio::try_join!(replacement(self.cluster, self.traffic), self.lose_gateway(at))?;
+        let (replaced, ()) = tokio::try_join!(
+            replacement(self.cluster, self.traffic),
+            self.lose_gateway(at)
+        )?;
         if !self.recovers("freeze", at, replaced).await {
             return Ok(false);
         }
@@ -103,17 +106,29 @@ impl Drill<'_> {
     }
 
     /// Returns the node's name, and a time just after its loss.
-    async fn lose_primary(&mut self, phase: &'static str, fault: &str) -> Result<(String, Duration), Failed> {
+    async fn lose_primary(
+        &mut self,
+        phase: &'static str,
+        fault: &str,
+    ) -> Result<(String, Duration), Failed> {
         // A failover needs both standbys.
         let primary = self.cluster.primary().await?;
         self.begin(phase);
-        Ok((self.cluster.act(fault, &primary.name).await?, self.traffic.now()))
+        Ok((
+            self.cluster.act(fault, &primary.name).await?,
+            self.traffic.now(),
+        ))
     }
 
     /// Waits for direct writes, and notes the failover.
     async fn recovers(&mut self, fault: &'static str, at: Duration, replaced: Duration) -> bool {
         let resumed = self.direct_from(at).await;
-        self.timeline.failovers.push(Failover { fault, at, replaced, resumed });
+        self.timeline.failovers.push(Failover {
+            fault,
+            at,
+            replaced,
+            resumed,
+        });
         resumed.is_some()
     }
 
@@ -121,13 +136,27 @@ impl Drill<'_> {
     async fn lose_gateway(&mut self, outage: Duration) -> Result<(), Failed> {
         let gateway = &self.cluster.gateways()[VICTIM];
         let answered = |sent: &[Sent], only: Option<Answer>| {
-            let replies = sent.iter().filter(|request| request.began >= outage).filter_map(|request| request.reply);
-            replies.filter(|reply| reply.gateway == VICTIM && only.is_none_or(|only| reply.answer == only)).count()
+            let replies = sent
+                .iter()
+                .filter(|request| request.began >= outage)
+                .filter_map(|request| request.reply);
+            replies
+                .filter(|reply| {
+                    reply.gateway == VICTIM && only.is_none_or(|only| reply.answer == only)
+                })
+                .count()
         };
         sleep(self.pause).await;
-        eventually(async || self.traffic.inspect(|sent| answered(sent, None) > 0).then_some(())).await;
+        eventually(async || {
+            self.traffic
+                .inspect(|sent| answered(sent, None) > 0)
+                .then_some(())
+        })
+        .await;
         self.timeline.unchecked += unchecked(gateway).await?;
-        self.timeline.spooled_by_victim = self.traffic.inspect(|sent| answered(sent, Some(Answer::Spooled)));
+        self.timeline.spooled_by_victim = self
+            .traffic
+            .inspect(|sent| answered(sent, Some(Answer::Spooled)));
 
         self.begin("and gateway lost");
         self.traffic.mark_lost(VICTIM, true);
@@ -143,7 +172,11 @@ impl Drill<'_> {
     }
 
     async fn direct_from(&self, since: Duration) -> Option<Duration> {
-        eventually(async || self.traffic.inspect(|sent| ledger::direct_from(sent, since))).await
+        eventually(async || {
+            self.traffic
+                .inspect(|sent| ledger::direct_from(sent, since))
+        })
+        .await
     }
 }
 
@@ -168,12 +201,18 @@ async fn eventually<T>(found: impl AsyncFn() -> Option<T>) -> Option<T> {
 async fn unchecked(gateway: &Gateway) -> Result<u64, Failed> {
     let metrics = get(gateway.operator(), "/metrics").await?;
     let metrics = String::from_utf8_lossy(&metrics);
-    let lines = metrics.lines().filter(|line| line.starts_with(ORDER_UNCHECKED));
-    Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
+    let lines = metrics
+        .lines()
+        .filter(|line| line.starts_with(ORDER_UNCHECKED));
+    Ok(lines
+        .filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok())
+        .sum())
 }
 
 async fn get(address: SocketAddr, path: &str) -> Result<Bytes, Failed> {
-    let request = Request::get(path).header("host", address.to_string()).body(Full::default())?;
+    let request = Request::get(path)
+        .header("host", address.to_string())
+        .body(Full::default())?;
     let response = timeout(NEVER, connect(address).await?.send_request(request)).await??;
     if response.status() != StatusCode::OK {
         return Err(format!("{path} of a gateway answered {}", response.status()).into());

@@ -94,7 +94,9 @@ pub(super) fn by_phase(sent: &[Sent], stored: &Stored, starts: &[Duration]) -> V
     for (event, request) in sent.iter().enumerate() {
         let found = [&receipts, &runs].map(|rows| rows.get(&event).copied().unwrap_or_default());
         let acknowledgement = request.reply.filter(|_| request.is_acknowledged());
-        let phase = starts.partition_point(|start| *start <= request.began).saturating_sub(1);
+        let phase = starts
+            .partition_point(|start| *start <= request.began)
+            .saturating_sub(1);
         phases[phase] += Counts {
             sent: 1,
             spooled: usize::from(request.answer() == Some(Answer::Spooled)),
@@ -122,7 +124,10 @@ fn frequencies(events: &[usize]) -> HashMap<usize, usize> {
 fn overtaken(sent: &[Sent], runs: &[usize]) -> Vec<usize> {
     let mut newest = HashMap::new();
     let mut overtaken = Vec::new();
-    for (event, request) in runs.iter().filter_map(|event| Some((*event, sent.get(*event)?))) {
+    for (event, request) in runs
+        .iter()
+        .filter_map(|event| Some((*event, sent.get(*event)?)))
+    {
         let newest = newest.entry(request.key).or_insert(event);
         if event < *newest && request.is_acknowledged() {
             overtaken.push(event);
@@ -135,12 +140,14 @@ fn overtaken(sent: &[Sent], runs: &[usize]) -> Vec<usize> {
 /// The first time from `since` on after which both gateways wrote all requests directly, for [`STEADY`].
 pub(super) fn direct_from(sent: &[Sent], since: Duration) -> Option<Duration> {
     let later = &sent[sent.partition_point(|request| request.began < since)..];
-    later.split(|request| request.answer() != Some(Answer::Direct)).find_map(|run| {
-        let (first, last) = (run.first()?, run.last()?);
-        let gateway = |request: &Sent| request.reply.map(|reply| reply.gateway);
-        let has_both = run.iter().any(|request| gateway(request) != gateway(first));
-        (has_both && last.began - first.began >= STEADY).then_some(first.began)
-    })
+    later
+        .split(|request| request.answer() != Some(Answer::Direct))
+        .find_map(|run| {
+            let (first, last) = (run.first()?, run.last()?);
+            let gateway = |request: &Sent| request.reply.map(|reply| reply.gateway);
+            let has_both = run.iter().any(|request| gateway(request) != gateway(first));
+            (has_both && last.began - first.began >= STEADY).then_some(first.began)
+        })
 }
 
 #[cfg(test)]
@@ -152,16 +159,33 @@ mod tests {
     fn sent(requests: &[(usize, Answer)]) -> Vec<Sent> {
         let one = |(number, &(key, answer)): (usize, &(usize, Answer))| {
             let time = Duration::from_secs(number as u64);
-            let reply = Reply { answer, gateway: number % 2, is_retried: false, took: time };
-            Sent { key, began: time, reply: Some(reply) }
+            let reply = Reply {
+                answer,
+                gateway: number % 2,
+                is_retried: false,
+                took: time,
+            };
+            Sent {
+                key,
+                began: time,
+                reply: Some(reply),
+            }
         };
         requests.iter().enumerate().map(one).collect()
     }
 
     fn faults(sent: &[Sent], receipts: &[usize], runs: &[usize]) -> [usize; 4] {
-        let stored = Stored { receipts: receipts.to_vec(), runs: runs.to_vec() };
+        let stored = Stored {
+            receipts: receipts.to_vec(),
+            runs: runs.to_vec(),
+        };
         let counts = by_phase(sent, &stored, &[Duration::ZERO])[0];
-        [counts.refused, counts.lost, counts.overtaken, counts.not_once]
+        [
+            counts.refused,
+            counts.lost,
+            counts.overtaken,
+            counts.not_once,
+        ]
     }
 
     #[test]
@@ -187,15 +211,23 @@ mod tests {
     fn a_request_belongs_to_the_phase_in_which_it_began() {
         let sent = sent(&[(0, Direct), (0, Direct), (0, Spooled), (0, Refused)]);
         let phases = by_phase(&sent, &Stored::default(), &[0, 2].map(Duration::from_secs));
-        let seen: Vec<_> = phases.iter().map(|phase| (phase.sent, phase.spooled, phase.slowest.as_secs())).collect();
+        let seen: Vec<_> = phases
+            .iter()
+            .map(|phase| (phase.sent, phase.spooled, phase.slowest.as_secs()))
+            .collect();
         assert_eq!(seen, [(2, 0, 1), (2, 1, 2)]);
     }
 
     #[test]
     fn a_single_direct_write_is_no_resumption() {
-        let answers = [Direct, Direct, Direct, Spooled, Direct, Spooled, Direct, Direct, Direct];
+        let answers = [
+            Direct, Direct, Direct, Spooled, Direct, Spooled, Direct, Direct, Direct,
+        ];
         let sent = sent(&answers.map(|answer| (0, answer)));
-        assert_eq!(direct_from(&sent, Duration::from_secs(1)), Some(Duration::from_secs(6)));
+        assert_eq!(
+            direct_from(&sent, Duration::from_secs(1)),
+            Some(Duration::from_secs(6))
+        );
         assert_eq!(direct_from(&sent[..8], Duration::from_secs(1)), None);
     }
 }

@@ -61,10 +61,19 @@ struct Key {
 impl Traffic {
     pub(super) fn start(addresses: [SocketAddr; 2], rate: u32) -> Result<Self, Failed> {
         let signed = Signed::of(documents::all())?;
-        let shared = Arc::new(Shared { signed, addresses, began: Instant::now(), state: Mutex::default() });
+        let shared = Arc::new(Shared {
+            signed,
+            addresses,
+            began: Instant::now(),
+            state: Mutex::default(),
+        });
         let (stop, stopped) = oneshot::channel();
         let sending = tokio::spawn(send_until(stopped, Arc::clone(&shared), rate));
-        Ok(Self { shared, stop, sending })
+        Ok(Self {
+            shared,
+            stop,
+            sending,
+        })
     }
 
     /// The time since the start, as in [`Sent::began`].
@@ -121,11 +130,22 @@ impl Shared {
             gateway = 1 - gateway;
             answer = self.post(gateway, event, key).await;
         }
-        let (answer, took) = (answer.unwrap_or(Answer::Refused), self.began.elapsed() - began);
+        let (answer, took) = (
+            answer.unwrap_or(Answer::Refused),
+            self.began.elapsed() - began,
+        );
         let mut state = self.state();
-        state.sent[event].reply = Some(Reply { answer, gateway, is_retried, took });
+        state.sent[event].reply = Some(Reply {
+            answer,
+            gateway,
+            is_retried,
+            took,
+        });
         if key.events + 1 < EVENTS_OF_A_KEY {
-            state.free.push(Key { events: key.events + 1, ..key });
+            state.free.push(Key {
+                events: key.events + 1,
+                ..key
+            });
         }
     }
 
@@ -133,17 +153,26 @@ impl Shared {
         let mut state = self.state();
         let key = state.free.pop().unwrap_or_else(|| {
             state.keys += 1;
-            Key { number: state.keys, events: 0 }
+            Key {
+                number: state.keys,
+                events: 0,
+            }
         });
         let began = self.began.elapsed();
-        state.sent.push(Sent { key: key.number, began, reply: None });
+        state.sent.push(Sent {
+            key: key.number,
+            began,
+            reply: None,
+        });
         (state.sent.len() - 1, key, began)
     }
 
     /// Fails if the connection does.
     async fn post(&self, gateway: usize, event: usize, key: Key) -> Result<Answer, Failed> {
         let mut request = self.signed.request(event)?;
-        request.headers_mut().insert("x-github-delivery", event.into());
+        request
+            .headers_mut()
+            .insert("x-github-delivery", event.into());
         request.headers_mut().insert(KEY, key.number.into());
         let mut connection = self.connection(gateway).await?;
         let Ok(response) = timeout(GIVE_UP, connection.send_request(request)).await else {
@@ -155,7 +184,11 @@ impl Shared {
             return Ok(Answer::Refused);
         }
         self.state().idle[gateway].push((connection, Instant::now()));
-        Ok(if body.ends_with(br#""status":"spooled"}"#) { Answer::Spooled } else { Answer::Direct })
+        Ok(if body.ends_with(br#""status":"spooled"}"#) {
+            Answer::Spooled
+        } else {
+            Answer::Direct
+        })
     }
 
     async fn connection(&self, gateway: usize) -> Result<Connection, Failed> {

@@ -41,7 +41,11 @@ impl Shape {
 
     /// The sources, and the forwards to the address `to`.
     fn toml(self, to: &str, places: usize) -> String {
-        let source = |n| format!("[source.c{n}]\nprovider = \"github\"\nsecrets = [{{ env = \"BENCH_SECRET\" }}]\n");
+        let source = |n| {
+            format!(
+                "[source.c{n}]\nprovider = \"github\"\nsecrets = [{{ env = \"BENCH_SECRET\" }}]\n"
+            )
+        };
         let forward = |name: &str, from: &str| {
             format!(
                 "[[forward]]\nname = \"{name}\"\nfrom = \"{from}\"\nto = \"http://{to}/0\"\nsign = \"none\"\n\
@@ -50,12 +54,18 @@ impl Shape {
         };
         match self {
             Self::Endpoints(_) => {
-                format!("[source.c]\ntemplate = true\nprovider = \"github\"\n{}", forward("app", "c"))
+                format!(
+                    "[source.c]\ntemplate = true\nprovider = \"github\"\n{}",
+                    forward("app", "c")
+                )
             }
-            Self::Sources(count) => (0..count).map(source).chain([forward("app", "c*")]).collect(),
-            Self::Forwards(count) => {
-                (0..count).flat_map(|n| [source(n), forward(&format!("app{n}"), &format!("c{n}"))]).collect()
-            }
+            Self::Sources(count) => (0..count)
+                .map(source)
+                .chain([forward("app", "c*")])
+                .collect(),
+            Self::Forwards(count) => (0..count)
+                .flat_map(|n| [source(n), forward(&format!("app{n}"), &format!("c{n}"))])
+                .collect(),
         }
     }
 }
@@ -89,14 +99,26 @@ impl Gateway {
         let file = stage.folder().join("many.toml");
         std::fs::write(&file, toml)?;
         let mut command = Command::new(std::env::current_exe()?);
-        command.env_clear().env("BENCH_SECRET", documents::SECRET).env("BENCH_KEY", SEALING_KEY);
+        command
+            .env_clear()
+            .env("BENCH_SECRET", documents::SECRET)
+            .env("BENCH_KEY", SEALING_KEY);
         command.args(["serve", "--config"]).arg(file);
         let mut runner = Runner::start(command, stage.folder())?;
         let said = runner.json().await?;
         let address = |listener: &str| {
-            said[listener].as_str().unwrap_or_default().trim_start_matches("http://").trim_end_matches('/').parse()
+            said[listener]
+                .as_str()
+                .unwrap_or_default()
+                .trim_start_matches("http://")
+                .trim_end_matches('/')
+                .parse()
         };
-        let gateway = Self { runner, ingest: address("ingest")?, operator: address("operator")? };
+        let gateway = Self {
+            runner,
+            ingest: address("ingest")?,
+            operator: address("operator")?,
+        };
         // A slow start goes on after the listeners are open.
         let ready = tokio::time::timeout(stage.time_limits.longest, gateway.until_ready()).await;
         ready.map_err(|_| gateway.runner.failed("did not become ready"))??;
@@ -105,8 +127,16 @@ impl Gateway {
 
     async fn until_ready(&self) -> Result<(), Failed> {
         loop {
-            let request = Request::get("/readyz").header("host", self.operator.to_string()).body(Full::default())?;
-            if connect(self.operator).await?.send_request(request).await?.status().is_success() {
+            let request = Request::get("/readyz")
+                .header("host", self.operator.to_string())
+                .body(Full::default())?;
+            if connect(self.operator)
+                .await?
+                .send_request(request)
+                .await?
+                .status()
+                .is_success()
+            {
                 return Ok(());
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -115,7 +145,10 @@ impl Gateway {
 
     /// Creates endpoints, while the first of them gets an event every 20 ms. Returns the paths of the endpoints, and the
     /// statuses with which the events were answered.
-    pub(super) async fn create_while_sending(&self, count: usize) -> Result<(Vec<String>, Vec<u16>), Failed> {
+    pub(super) async fn create_while_sending(
+        &self,
+        count: usize,
+    ) -> Result<(Vec<String>, Vec<u16>), Failed> {
         let mut paths = self.create(0..1).await?;
         let (first, is_done) = (paths[0].clone(), AtomicBool::new(false));
         let create = async {
@@ -142,14 +175,20 @@ impl Gateway {
     }
 
     async fn create(&self, numbers: std::ops::Range<usize>) -> Result<Vec<String>, Failed> {
-        let endpoint =
-            |n| json!({"name": format!("c.customer-{n}"), "secret": documents::SECRET, "metadata": {"plan": "pro"}});
+        let endpoint = |n| json!({"name": format!("c.customer-{n}"), "secret": documents::SECRET, "metadata": {"plan": "pro"}});
         let request = json!({"endpoints": numbers.map(endpoint).collect::<Vec<_>>()});
-        let answer = Operator(self.operator).call(Method::POST, "endpoints/bulk", &request).await?;
+        let answer = Operator(self.operator)
+            .call(Method::POST, "endpoints/bulk", &request)
+            .await?;
         let path = |item: &Value| match item["endpoint"]["path"].as_str() {
             Some(path) => Ok(path.to_owned()),
             None => Err(Failed::from(format!("an endpoint was not created: {item}"))),
         };
-        answer["items"].as_array().ok_or("the API did not list the endpoints")?.iter().map(path).collect()
+        answer["items"]
+            .as_array()
+            .ok_or("the API did not list the endpoints")?
+            .iter()
+            .map(path)
+            .collect()
     }
 }

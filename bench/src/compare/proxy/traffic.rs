@@ -22,7 +22,8 @@ use crate::Failed;
 use crate::compare::outcome::Outcome;
 use crate::load::connect;
 
-const CHARGE: &str = r#"{"amount":4900,"currency":"eur","customer":"cus_1","description":"order 1042"}"#;
+const CHARGE: &str =
+    r#"{"amount":4900,"currency":"eur","customer":"cus_1","description":"order 1042"}"#;
 pub(super) const ANSWER: &str = r#"{"id":"ch_1","object":"charge","amount":4900,"currency":"eur","customer":"cus_1","description":"order 1042","paid":true,"status":"succeeded"}"#;
 
 #[derive(Debug, Clone, Copy)]
@@ -48,9 +49,14 @@ pub(super) struct Api {
 impl Api {
     pub(super) async fn start() -> Result<Self, Failed> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let (address, requests, mut serving) = (listener.local_addr()?, Arc::default(), JoinSet::new());
+        let (address, requests, mut serving) =
+            (listener.local_addr()?, Arc::default(), JoinSet::new());
         serving.spawn(serve(listener, Arc::clone(&requests)));
-        Ok(Self { address, requests, _serving: serving })
+        Ok(Self {
+            address,
+            requests,
+            _serving: serving,
+        })
     }
 
     /// Returns the requests a second that this API answers through `proxy`, and notes the checks in `outcome`.
@@ -64,23 +70,37 @@ impl Api {
         let connections = try_join_all((0..load.connections).map(|_| connect(proxy))).await?;
         let (before, started) = (self.requests(), Instant::now());
         let deadline = started + Duration::from_secs(load.seconds);
-        let clients: JoinSet<_> = connections.into_iter().map(|it| client(it, kind, deadline)).collect();
+        let clients: JoinSet<_> = connections
+            .into_iter()
+            .map(|it| client(it, kind, deadline))
+            .collect();
         let (mut answered, mut wrong) = (0, 0);
         for counts in clients.join_all().await {
             let (right, others) = counts?;
             (answered, wrong) = (answered + right, wrong + others);
         }
         let (elapsed, arrived) = (started.elapsed(), self.requests() - before);
-        outcome.check("every request gets the API's response", wrong == 0, format!("{wrong} got another"));
-        outcome.check("each request reaches the API once", arrived == answered, format!("{arrived} for {answered}"));
+        outcome.check(
+            "every request gets the API's response",
+            wrong == 0,
+            format!("{wrong} got another"),
+        );
+        outcome.check(
+            "each request reaches the API once",
+            arrived == answered,
+            format!("{arrived} for {answered}"),
+        );
         Ok(answered as f64 / elapsed.as_secs_f64())
     }
 
     /// Whether a write that is sent twice through `proxy` is answered twice and arrives once.
     pub(super) async fn is_replayed_by(&self, proxy: SocketAddr) -> Result<bool, Failed> {
-        let (mut connection, key, before) = (connect(proxy).await?, Uuid::new_v4(), self.requests());
+        let (mut connection, key, before) =
+            (connect(proxy).await?, Uuid::new_v4(), self.requests());
         let first = exchange(&mut connection, Kind::Write, key).await?;
-        Ok(first && exchange(&mut connection, Kind::Write, key).await? && self.requests() == before + 1)
+        Ok(first
+            && exchange(&mut connection, Kind::Write, key).await?
+            && self.requests() == before + 1)
     }
 
     fn requests(&self) -> u64 {
@@ -97,14 +117,23 @@ async fn serve(listener: TcpListener, requests: Arc<AtomicU64>) {
     }
 }
 
-async fn answer(request: Request<Incoming>, requests: Arc<AtomicU64>) -> Result<Response<Full<Bytes>>, Failed> {
+async fn answer(
+    request: Request<Incoming>,
+    requests: Arc<AtomicU64>,
+) -> Result<Response<Full<Bytes>>, Failed> {
     request.into_body().collect().await?;
     requests.fetch_add(1, Ordering::SeqCst);
-    Ok(Response::builder().header("content-type", "application/json").body(Full::from(ANSWER))?)
+    Ok(Response::builder()
+        .header("content-type", "application/json")
+        .body(Full::from(ANSWER))?)
 }
 
 /// Sends at least one request. Returns how many got the API's response, and how many another.
-async fn client(mut connection: SendRequest<Full<Bytes>>, kind: Kind, deadline: Instant) -> Result<(u64, u64), Failed> {
+async fn client(
+    mut connection: SendRequest<Full<Bytes>>,
+    kind: Kind,
+    deadline: Instant,
+) -> Result<(u64, u64), Failed> {
     let (mut right, mut wrong) = (0, 0);
     loop {
         if exchange(&mut connection, kind, Uuid::new_v4()).await? {
@@ -119,7 +148,11 @@ async fn client(mut connection: SendRequest<Full<Bytes>>, kind: Kind, deadline: 
 }
 
 /// Returns whether the response is the API's.
-async fn exchange(connection: &mut SendRequest<Full<Bytes>>, kind: Kind, key: Uuid) -> Result<bool, Failed> {
+async fn exchange(
+    connection: &mut SendRequest<Full<Bytes>>,
+    kind: Kind,
+    key: Uuid,
+) -> Result<bool, Failed> {
     let (request, body) = match kind {
         Kind::Read => (Request::get("/v1/charges/ch_1"), ""),
         Kind::Write => {
@@ -127,7 +160,10 @@ async fn exchange(connection: &mut SendRequest<Full<Bytes>>, kind: Kind, key: Uu
             (request.header("idempotency-key", key.to_string()), CHARGE)
         }
     };
-    let request = request.header("host", "127.0.0.1").header("authorization", "Bearer bench").body(Full::from(body))?;
+    let request = request
+        .header("host", "127.0.0.1")
+        .header("authorization", "Bearer bench")
+        .body(Full::from(body))?;
     connection.ready().await?;
     let (head, body) = connection.send_request(request).await?.into_parts();
     Ok(body.collect().await?.to_bytes() == ANSWER && head.status.is_success())

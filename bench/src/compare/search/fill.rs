@@ -45,11 +45,19 @@ impl History {
         );
         run(pool, endpoints).await?;
         let first_source: i32 =
-            sqlx::query_scalar("select id from hookgate.sources where name = 'github.0'").fetch_one(pool).await?;
-        let now: i64 = sqlx::query_scalar("select (extract(epoch from now()) * 1000)::bigint").fetch_one(pool).await?;
+            sqlx::query_scalar("select id from hookgate.sources where name = 'github.0'")
+                .fetch_one(pool)
+                .await?;
+        let now: i64 = sqlx::query_scalar("select (extract(epoch from now()) * 1000)::bigint")
+            .fetch_one(pool)
+            .await?;
         for day in 0..self.days {
             let start = (now / 86_400_000 - (self.days - 1 - day)) * 86_400_000;
-            run(pool, self.day(day, (start, (now - start).min(86_400_000)), first_source)).await?;
+            run(
+                pool,
+                self.day(day, (start, (now - start).min(86_400_000)), first_source),
+            )
+            .await?;
         }
         let dead = format!(
             "with failed as (
@@ -64,7 +72,11 @@ impl History {
 
     /// The statements for one day, whose deliveries are spread over `length` milliseconds from `start`.
     fn day(self, day: i64, (start, length): (i64, i64), first_source: i32) -> String {
-        let Self { each_day, body_bytes, .. } = self;
+        let Self {
+            each_day,
+            body_bytes,
+            ..
+        } = self;
         let id = |ms: i64| format!("{ms:012x}{:020}", 0);
         let (first, below, number) = (id(start), id(start + 86_400_000), day * each_day);
         format!(
@@ -113,13 +125,18 @@ impl History {
         );
         let (mut before, mut changed) = (0, Instant::now());
         loop {
-            let left: i64 = sqlx::query_scalar(AssertSqlSafe(left.clone())).bind(self.days).fetch_one(pool).await?;
+            let left: i64 = sqlx::query_scalar(AssertSqlSafe(left.clone()))
+                .bind(self.days)
+                .fetch_one(pool)
+                .await?;
             if left == 0 {
                 return Ok(());
             } else if left != before {
                 (before, changed) = (left, Instant::now());
             } else if changed.elapsed() > Duration::from_secs(300) {
-                return Err(format!("maintenance has stalled with {left} indexes and hours to go").into());
+                return Err(
+                    format!("maintenance has stalled with {left} indexes and hours to go").into(),
+                );
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -131,7 +148,9 @@ impl History {
             "select coalesce(sum(pg_total_relation_size(c.oid)), 0)::float8 from pg_class c
               where {IS_BUILT} or c.relname in ('summed_hours', 'received_sums', 'handled_sums')"
         );
-        let bytes: f64 = sqlx::query_scalar(AssertSqlSafe(query)).fetch_one(pool).await?;
+        let bytes: f64 = sqlx::query_scalar(AssertSqlSafe(query))
+            .fetch_one(pool)
+            .await?;
         Ok(bytes / self.deliveries() as f64)
     }
 
@@ -149,6 +168,8 @@ impl History {
 }
 
 async fn run(pool: &PgPool, statements: String) -> Result<(), Failed> {
-    sqlx::raw_sql(AssertSqlSafe(statements)).execute(pool).await?;
+    sqlx::raw_sql(AssertSqlSafe(statements))
+        .execute(pool)
+        .await?;
     Ok(())
 }

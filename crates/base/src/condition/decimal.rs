@@ -15,32 +15,64 @@ pub(super) struct Decimal {
 impl Decimal {
     /// Reads a number as written in JSON. `None` if it is not a number, or if its exponent is too large.
     pub(super) fn read(text: &str) -> Option<Self> {
-        let (negative, text) = text.strip_prefix('-').map_or((false, text), |rest| (true, rest));
+        let (negative, text) = text
+            .strip_prefix('-')
+            .map_or((false, text), |rest| (true, rest));
         let (mantissa, exponent) = match text.split_once(['e', 'E']) {
             Some((mantissa, exponent)) => (mantissa, exponent.parse::<i64>().ok()?),
             None => (text, 0),
         };
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        if whole.is_empty() || !whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit()) {
+        if whole.is_empty()
+            || !whole
+                .bytes()
+                .chain(fraction.bytes())
+                .all(|byte| byte.is_ascii_digit())
+        {
             return None;
         }
-        let digits: Vec<u8> = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0').collect();
-        let significant = digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1);
+        let digits: Vec<u8> = whole
+            .bytes()
+            .chain(fraction.bytes())
+            .skip_while(|digit| *digit == b'0')
+            .collect();
+        let significant = digits
+            .iter()
+            .rposition(|digit| *digit != b'0')
+            .map_or(0, |last| last + 1);
         if significant == 0 {
-            return Some(Self { negative: false, digits: Vec::new(), exponent: 0 });
+            return Some(Self {
+                negative: false,
+                digits: Vec::new(),
+                exponent: 0,
+            });
         }
         let trailing = i64::try_from(digits.len() - significant).ok()?;
         let places = i64::try_from(fraction.len()).ok()?;
         let exponent = exponent.checked_sub(places)?.checked_add(trailing)?;
-        Some(Self { negative, digits: digits[..significant].to_vec(), exponent })
+        Some(Self {
+            negative,
+            digits: digits[..significant].to_vec(),
+            exponent,
+        })
     }
 
     /// Compares by value.
     pub(super) fn compare(&self, other: &Self) -> Ordering {
-        let sign = |it: &Self| if it.negative { -1 } else { i8::from(!it.digits.is_empty()) };
+        let sign = |it: &Self| {
+            if it.negative {
+                -1
+            } else {
+                i8::from(!it.digits.is_empty())
+            }
+        };
         let magnitude = |it: &Self| i128::from(it.exponent) + it.digits.len() as i128;
         let by_size = (magnitude(self), &self.digits).cmp(&(magnitude(other), &other.digits));
-        sign(self).cmp(&sign(other)).then(if self.negative { by_size.reverse() } else { by_size })
+        sign(self).cmp(&sign(other)).then(if self.negative {
+            by_size.reverse()
+        } else {
+            by_size
+        })
     }
 }
 
@@ -64,7 +96,10 @@ mod tests {
             ("-0", "0"),
             ("0.0e9", "0"),
             ("12.5e-1", "1.25"),
-            ("123456789012345678901234567890", "1.2345678901234567890123456789e29"),
+            (
+                "123456789012345678901234567890",
+                "1.2345678901234567890123456789e29",
+            ),
         ];
         for (one, other) in equal {
             assert!(Decimal::read(one).is_some());
@@ -81,7 +116,17 @@ mod tests {
         for (one, other) in different {
             assert_ne!(Decimal::read(one), Decimal::read(other), "{one} {other}");
         }
-        for none in ["", "-", "true", "\"1\"", "1e", "1e99999999999999999999", "1x", "{}", ".5"] {
+        for none in [
+            "",
+            "-",
+            "true",
+            "\"1\"",
+            "1e",
+            "1e99999999999999999999",
+            "1x",
+            "{}",
+            ".5",
+        ] {
             assert_eq!(Decimal::read(none), None, "{none}");
         }
     }

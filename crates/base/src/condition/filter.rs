@@ -69,16 +69,27 @@ impl Filter {
     /// Validates the conditions and combines them into a filter. An error names the invalid condition and says how to
     /// fix it. `setting` is the configuration key to show in errors, such as `when`.
     pub fn of(setting: &str, conditions: &[Condition]) -> Result<Self, ConditionError> {
-        let mut reader = Reader { left: MOST, pointers: Vec::new(), reads_parameters: false };
-        let tests = reader.list(setting, conditions, 1).map_err(ConditionError)?;
-        Ok(Self { tests, pointers: reader.pointers, reads_parameters: reader.reads_parameters })
+        let mut reader = Reader {
+            left: MOST,
+            pointers: Vec::new(),
+            reads_parameters: false,
+        };
+        let tests = reader
+            .list(setting, conditions, 1)
+            .map_err(ConditionError)?;
+        Ok(Self {
+            tests,
+            pointers: reader.pointers,
+            reads_parameters: reader.reads_parameters,
+        })
     }
 
     /// Parses the conditions stored with a handler. If parsing fails, perhaps because a newer release wrote them, the
     /// filter rejects every event. That is the safe choice: a filtered event can be replayed, but a handler's effects
     /// can't be undone.
     pub fn stored(when: &serde_json::Value) -> Self {
-        let conditions = serde_json::from_value::<Vec<Condition>>(when.clone()).map_err(|error| error.to_string());
+        let conditions = serde_json::from_value::<Vec<Condition>>(when.clone())
+            .map_err(|error| error.to_string());
         conditions.and_then(|conditions| Self::of("when", &conditions).map_err(|it| it.0)).unwrap_or_else(|why| {
             tracing::error!(
                 why,
@@ -112,12 +123,20 @@ struct Reader {
 }
 
 impl Reader {
-    fn list(&mut self, at: &str, conditions: &[Condition], depth: usize) -> Result<Vec<Test>, String> {
+    fn list(
+        &mut self,
+        at: &str,
+        conditions: &[Condition],
+        depth: usize,
+    ) -> Result<Vec<Test>, String> {
         if conditions.is_empty() {
-            return Err(format!("`{at}` is an empty list: add a condition or remove the list"));
+            return Err(format!(
+                "`{at}` is an empty list: add a condition or remove the list"
+            ));
         }
         let each = conditions.iter().enumerate();
-        each.map(|(index, condition)| self.one(&format!("{at}[{index}]"), condition, depth)).collect()
+        each.map(|(index, condition)| self.one(&format!("{at}[{index}]"), condition, depth))
+            .collect()
     }
 
     fn one(&mut self, at: &str, condition: &Condition, depth: usize) -> Result<Test, String> {
@@ -125,9 +144,21 @@ impl Reader {
             format!("`{at}` is one condition too many: the limit per handler is {MOST}, including nested conditions")
         })?;
         if depth > DEEPEST {
-            return Err(format!("`{at}` is nested more than {DEEPEST} deep: reduce the nesting"));
+            return Err(format!(
+                "`{at}` is nested more than {DEEPEST} deep: reduce the nesting"
+            ));
         }
-        let Condition { event, header, json, form, query, not, any, all, .. } = condition;
+        let Condition {
+            event,
+            header,
+            json,
+            form,
+            query,
+            not,
+            any,
+            all,
+            ..
+        } = condition;
         let about = [
             ("event", event.is_some()),
             ("header", header.is_some()),
@@ -138,7 +169,11 @@ impl Reader {
             ("any", any.is_some()),
             ("all", all.is_some()),
         ];
-        let about: Vec<&str> = about.iter().filter(|(_, there)| *there).map(|(name, _)| *name).collect();
+        let about: Vec<&str> = about
+            .iter()
+            .filter(|(_, there)| *there)
+            .map(|(name, _)| *name)
+            .collect();
         match about[..] {
             [one, other, ..] => {
                 return Err(format!(
@@ -150,26 +185,57 @@ impl Reader {
             [about] => refuse_operators(at, condition, about)?,
         }
         match condition {
-            Condition { event: Some(patterns), .. } => event_patterns(at, patterns).map(Test::Event),
-            Condition { header: Some(name), .. } => {
+            Condition {
+                event: Some(patterns),
+                ..
+            } => event_patterns(at, patterns).map(Test::Event),
+            Condition {
+                header: Some(name), ..
+            } => {
                 let name = validate_text(at, "header", name)?;
                 let name: HeaderName = name.to_ascii_lowercase().parse().map_err(|_| {
-                    format!("`{at}.header` is not a header name (`{}`): use letters, digits and -", name.escape_debug())
+                    format!(
+                        "`{at}.header` is not a header name (`{}`): use letters, digits and -",
+                        name.escape_debug()
+                    )
                 })?;
                 let is = operator(at, condition)?;
                 validate_header_test(at, &is)?;
-                Ok(Test::Field(Field::Header(name.as_str().to_owned()), is, written(condition)))
+                Ok(Test::Field(
+                    Field::Header(name.as_str().to_owned()),
+                    is,
+                    written(condition),
+                ))
             }
-            Condition { json: Some(pointer), .. } => {
-                Ok(Test::Field(Field::Json(self.pointer(at, pointer)?), operator(at, condition)?, written(condition)))
-            }
-            Condition { form: Some(name), .. } => self.parameter(at, ("form", Field::Form), name, condition),
-            Condition { query: Some(name), .. } => self.parameter(at, ("query", Field::Query), name, condition),
-            Condition { not: Some(inner), .. } => {
-                Ok(Test::Not(self.one(&format!("{at}.not"), inner, depth + 1)?.into()))
-            }
-            Condition { any: Some(inner), .. } => self.list(&format!("{at}.any"), inner, depth + 1).map(Test::Any),
-            Condition { all: Some(inner), .. } => self.list(&format!("{at}.all"), inner, depth + 1).map(Test::All),
+            Condition {
+                json: Some(pointer),
+                ..
+            } => Ok(Test::Field(
+                Field::Json(self.pointer(at, pointer)?),
+                operator(at, condition)?,
+                written(condition),
+            )),
+            Condition {
+                form: Some(name), ..
+            } => self.parameter(at, ("form", Field::Form), name, condition),
+            Condition {
+                query: Some(name), ..
+            } => self.parameter(at, ("query", Field::Query), name, condition),
+            Condition {
+                not: Some(inner), ..
+            } => Ok(Test::Not(
+                self.one(&format!("{at}.not"), inner, depth + 1)?.into(),
+            )),
+            Condition {
+                any: Some(inner), ..
+            } => self
+                .list(&format!("{at}.any"), inner, depth + 1)
+                .map(Test::Any),
+            Condition {
+                all: Some(inner), ..
+            } => self
+                .list(&format!("{at}.all"), inner, depth + 1)
+                .map(Test::All),
             _ => Err(format!(
                 "`{at}` says nothing about the event: add one of the keys event, header, json, form, query, not, any or all"
             )),
@@ -190,10 +256,16 @@ impl Reader {
         }
         let is = operator(at, condition)?;
         if matches!(is, Is::Null(_)) {
-            return Err(format!("`{at}.null` applies only to JSON: write exists = false"));
+            return Err(format!(
+                "`{at}.null` applies only to JSON: write exists = false"
+            ));
         }
         self.reads_parameters = true;
-        Ok(Test::Field(field(validate_text(at, key, name)?.to_owned()), is, written(condition)))
+        Ok(Test::Field(
+            field(validate_text(at, key, name)?.to_owned()),
+            is,
+            written(condition),
+        ))
     }
 
     fn pointer(&mut self, at: &str, pointer: &str) -> Result<String, String> {
@@ -204,7 +276,11 @@ impl Reader {
                 "`{at}.json` is not a JSON pointer (`{shown}`): it must begin with a slash, as in \"/data/object/id\""
             ));
         }
-        if !pointer.split('~').skip(1).all(|after_tilde| after_tilde.starts_with(['0', '1'])) {
+        if !pointer
+            .split('~')
+            .skip(1)
+            .all(|after_tilde| after_tilde.starts_with(['0', '1']))
+        {
             return Err(format!(
                 "`{at}.json` is not a JSON pointer (`{shown}`): in a name, ~ is written ~0 and / is written ~1"
             ));
@@ -222,9 +298,9 @@ fn refuse_operators(at: &str, condition: &Condition, about: &str) -> Result<(), 
         [first, ..] if about == "event" => Err(format!(
             "`{at}` has `event` and `{first}`: `event` is itself a pattern or a list of them, as in {{ event = \"invoice.*\" }}"
         )),
-        [first, ..] => {
-            Err(format!("`{at}` has `{about}` and `{first}`: put `{first}` into a condition on header or json"))
-        }
+        [first, ..] => Err(format!(
+            "`{at}` has `{about}` and `{first}`: put `{first}` into a condition on header or json"
+        )),
     }
 }
 
@@ -239,61 +315,109 @@ fn operators(condition: &Condition) -> Vec<&'static str> {
         ("exists", condition.exists.is_some()),
         ("null", condition.null.is_some()),
     ];
-    operators.iter().filter(|(_, there)| *there).map(|(name, _)| *name).collect()
+    operators
+        .iter()
+        .filter(|(_, there)| *there)
+        .map(|(name, _)| *name)
+        .collect()
 }
 
 /// The condition's operator with its operand.
 fn written(condition: &Condition) -> String {
     let all = serde_json::to_value(condition).unwrap_or_default();
-    operators(condition).iter().map(|name| format!("{name} = {}", all[name])).collect()
+    operators(condition)
+        .iter()
+        .map(|name| format!("{name} = {}", all[name]))
+        .collect()
 }
 
 fn operator(at: &str, condition: &Condition) -> Result<Is, String> {
     if let [one, other, ..] = operators(condition)[..] {
-        return Err(format!("`{at}` has both `{one}` and `{other}`: write two conditions, one for each"));
+        return Err(format!(
+            "`{at}` has both `{one}` and `{other}`: write two conditions, one for each"
+        ));
     }
     match condition {
-        Condition { equals: Some(scalar), .. } => Ok(Is::OneOf(vec![value(at, "equals", scalar)?])),
-        Condition { one_of: Some(scalars), .. } if scalars.is_empty() => {
-            Err(format!("`{at}.in` is an empty list, so no event can match: write the allowed values"))
-        }
-        Condition { one_of: Some(scalars), .. } if scalars.len() > MOST_VALUES => {
-            Err(format!("`{at}.in` has {} values: at most {MOST_VALUES}", scalars.len()))
-        }
-        Condition { one_of: Some(scalars), .. } => {
-            scalars.iter().map(|scalar| value(at, "in", scalar)).collect::<Result<_, _>>().map(Is::OneOf)
-        }
-        Condition { prefix: Some(prefix), .. } if prefix.is_empty() => {
-            Err(format!("`{at}.prefix` is empty, so it matches every string: write exists = true"))
-        }
-        Condition { prefix: Some(prefix), .. } => Ok(Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned())),
-        Condition { above: Some(scalar), .. } => limit(at, "above", scalar).map(|it| Is::Beyond(Ordering::Greater, it)),
-        Condition { below: Some(scalar), .. } => limit(at, "below", scalar).map(|it| Is::Beyond(Ordering::Less, it)),
-        Condition { exists: Some(wanted), .. } => Ok(Is::There(*wanted)),
-        Condition { null: Some(wanted), .. } => Ok(Is::Null(*wanted)),
-        _ => {
-            Err(format!("`{at}` names a field but no condition for it: add equals, in, prefix, above, below or exists"))
-        }
+        Condition {
+            equals: Some(scalar),
+            ..
+        } => Ok(Is::OneOf(vec![value(at, "equals", scalar)?])),
+        Condition {
+            one_of: Some(scalars),
+            ..
+        } if scalars.is_empty() => Err(format!(
+            "`{at}.in` is an empty list, so no event can match: write the allowed values"
+        )),
+        Condition {
+            one_of: Some(scalars),
+            ..
+        } if scalars.len() > MOST_VALUES => Err(format!(
+            "`{at}.in` has {} values: at most {MOST_VALUES}",
+            scalars.len()
+        )),
+        Condition {
+            one_of: Some(scalars),
+            ..
+        } => scalars
+            .iter()
+            .map(|scalar| value(at, "in", scalar))
+            .collect::<Result<_, _>>()
+            .map(Is::OneOf),
+        Condition {
+            prefix: Some(prefix),
+            ..
+        } if prefix.is_empty() => Err(format!(
+            "`{at}.prefix` is empty, so it matches every string: write exists = true"
+        )),
+        Condition {
+            prefix: Some(prefix),
+            ..
+        } => Ok(Is::Prefix(validate_text(at, "prefix", prefix)?.to_owned())),
+        Condition {
+            above: Some(scalar),
+            ..
+        } => limit(at, "above", scalar).map(|it| Is::Beyond(Ordering::Greater, it)),
+        Condition {
+            below: Some(scalar),
+            ..
+        } => limit(at, "below", scalar).map(|it| Is::Beyond(Ordering::Less, it)),
+        Condition {
+            exists: Some(wanted),
+            ..
+        } => Ok(Is::There(*wanted)),
+        Condition {
+            null: Some(wanted), ..
+        } => Ok(Is::Null(*wanted)),
+        _ => Err(format!(
+            "`{at}` names a field but no condition for it: add equals, in, prefix, above, below or exists"
+        )),
     }
 }
 
 /// Refuses operators that can't apply to headers, whose values are always strings.
 fn validate_header_test(at: &str, is: &Is) -> Result<(), String> {
     match is {
-        Is::Null(_) => Err(format!("`{at}.null` applies only to JSON, not to headers: write exists = false")),
+        Is::Null(_) => Err(format!(
+            "`{at}.null` applies only to JSON, not to headers: write exists = false"
+        )),
         Is::OneOf(values) if !values.iter().all(|value| matches!(value, Value::Text(_))) => {
-            Err(format!("`{at}` compares a header with a value that is not a string: write it in quotes, as in \"1\""))
+            Err(format!(
+                "`{at}` compares a header with a value that is not a string: write it in quotes, as in \"1\""
+            ))
         }
         _ => Ok(()),
     }
 }
 
 fn value(at: &str, operator: &str, scalar: &Scalar) -> Result<Value, String> {
-    let no_number = || format!("`{at}.{operator}` is a number that JSON can't represent: use a finite number");
+    let no_number =
+        || format!("`{at}.{operator}` is a number that JSON can't represent: use a finite number");
     Ok(match &scalar.0 {
         ScalarValue::Text(text) => Value::Text(validate_text(at, operator, text)?.to_owned()),
         ScalarValue::Bool(value) => Value::Bool(*value),
-        ScalarValue::Number(number) => Value::Number(Decimal::read(&number.to_string()).ok_or_else(no_number)?),
+        ScalarValue::Number(number) => {
+            Value::Number(Decimal::read(&number.to_string()).ok_or_else(no_number)?)
+        }
         ScalarValue::NoNumber => return Err(no_number()),
     })
 }
@@ -301,27 +425,46 @@ fn value(at: &str, operator: &str, scalar: &Scalar) -> Result<Value, String> {
 fn limit(at: &str, operator: &str, scalar: &Scalar) -> Result<Decimal, String> {
     match value(at, operator, scalar)? {
         Value::Number(limit) => Ok(limit),
-        _ => Err(format!("`{at}.{operator}` is not a number: write it without quotes, as in {operator} = 500")),
+        _ => Err(format!(
+            "`{at}.{operator}` is not a number: write it without quotes, as in {operator} = 500"
+        )),
     }
 }
 
 fn event_patterns(at: &str, patterns: &Patterns) -> Result<Vec<Pattern>, String> {
     let patterns = patterns.each();
     if patterns.is_empty() {
-        return Err(format!("`{at}.event` is an empty list, so no event could match: write a pattern"));
+        return Err(format!(
+            "`{at}.event` is an empty list, so no event could match: write a pattern"
+        ));
     }
     if patterns.len() > MOST_VALUES {
-        return Err(format!("`{at}.event` has {} patterns: at most {MOST_VALUES}", patterns.len()));
+        return Err(format!(
+            "`{at}.event` has {} patterns: at most {MOST_VALUES}",
+            patterns.len()
+        ));
     }
-    patterns.iter().map(|pattern| pattern.parse().map_err(|why| format!("`{at}.event`: {why}"))).collect()
+    patterns
+        .iter()
+        .map(|pattern| {
+            pattern
+                .parse()
+                .map_err(|why| format!("`{at}.event`: {why}"))
+        })
+        .collect()
 }
 
 fn validate_text<'t>(at: &str, key: &str, text: &'t str) -> Result<&'t str, String> {
     if text.len() > LONGEST {
-        return Err(format!("`{at}.{key}` has {} bytes: at most {LONGEST}", text.len()));
+        return Err(format!(
+            "`{at}.{key}` has {} bytes: at most {LONGEST}",
+            text.len()
+        ));
     }
     if text.contains('\0') {
-        return Err(format!("`{at}.{key}` contains a NUL character, which can't be stored: remove it"));
+        return Err(format!(
+            "`{at}.{key}` contains a NUL character, which can't be stored: remove it"
+        ));
     }
     Ok(text)
 }

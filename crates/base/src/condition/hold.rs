@@ -23,15 +23,29 @@ pub struct HoldWhen {
 
 impl HoldWhen {
     /// Validates the option, whose name for errors is `setting`.
-    pub fn new(setting: &str, WrittenHold(when): WrittenHold) -> Result<Self, super::ConditionError> {
-        let filter = when.as_ref().map(|When(conditions)| Filter::of(setting, conditions)).transpose()?;
-        Ok(Self { written: when.unwrap_or_default().0, filter })
+    pub fn new(
+        setting: &str,
+        WrittenHold(when): WrittenHold,
+    ) -> Result<Self, super::ConditionError> {
+        let filter = when
+            .as_ref()
+            .map(|When(conditions)| Filter::of(setting, conditions))
+            .transpose()?;
+        Ok(Self {
+            written: when.unwrap_or_default().0,
+            filter,
+        })
     }
 
     /// Reads the option as the registry has it. If a newer release wrote what this one can't read, everything waits.
     pub fn stored(written: &serde_json::Value) -> Self {
-        let read = WrittenHold::deserialize(written).ok().and_then(|written| Self::new("hold_when", written).ok());
-        read.unwrap_or(Self { written: Vec::new(), filter: None })
+        let read = WrittenHold::deserialize(written)
+            .ok()
+            .and_then(|written| Self::new("hold_when", written).ok());
+        read.unwrap_or(Self {
+            written: Vec::new(),
+            filter: None,
+        })
     }
 
     /// The JSON pointers that it tests.
@@ -46,13 +60,20 @@ impl HoldWhen {
 
     /// Whether this request has to wait for a person.
     pub fn applies(&self, event_type: Option<&str>, fields: &Fields<'_>) -> bool {
-        self.filter.as_ref().and_then(|filter| filter.verdict(Subject::wary(event_type, fields))) != Some(false)
+        self.filter
+            .as_ref()
+            .and_then(|filter| filter.verdict(Subject::wary(event_type, fields)))
+            != Some(false)
     }
 }
 
 impl Serialize for HoldWhen {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        if self.filter.is_some() { self.written.serialize(out) } else { out.serialize_str(ALWAYS) }
+        if self.filter.is_some() {
+            self.written.serialize(out)
+        } else {
+            out.serialize_str(ALWAYS)
+        }
     }
 }
 
@@ -65,10 +86,16 @@ impl<'de> Deserialize<'de> for WrittenHold {
         impl<'de> Visitor<'de> for AlwaysOrConditions {
             type Value = Option<When>;
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("\"always\", or a condition such as { json = \"/amount\", above = 500 }")
+                f.write_str(
+                    "\"always\", or a condition such as { json = \"/amount\", above = 500 }",
+                )
             }
             fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-                if text == ALWAYS { Ok(None) } else { Err(E::invalid_value(Unexpected::Str(text), &self)) }
+                if text == ALWAYS {
+                    Ok(None)
+                } else {
+                    Err(E::invalid_value(Unexpected::Str(text), &self))
+                }
             }
             fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
                 When::deserialize(MapAccessDeserializer::new(map)).map(Some)

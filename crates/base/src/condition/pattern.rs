@@ -35,7 +35,10 @@ impl Pattern {
     /// Whether some string matches both patterns.
     pub fn overlaps(&self, other: &Self) -> bool {
         if self.is_list || other.is_list {
-            return self.listed().iter().any(|one| other.listed().iter().any(|other| one.overlaps(other)));
+            return self
+                .listed()
+                .iter()
+                .any(|one| other.listed().iter().any(|other| one.overlaps(other)));
         }
         let (one, other) = (self.text.as_bytes(), other.text.as_bytes());
         // `fits[o]` is true if some string matches both `other[o..]` and the suffix of `one` processed so far.
@@ -61,7 +64,10 @@ impl Pattern {
     /// Whether the pattern matches all of `text`. Matching is case-sensitive.
     pub fn matches(&self, text: &str) -> bool {
         match self.is_list {
-            true => self.text.split(OR).any(|one| Self::fits(one.as_bytes(), text.as_bytes())),
+            true => self
+                .text
+                .split(OR)
+                .any(|one| Self::fits(one.as_bytes(), text.as_bytes())),
             false => Self::fits(self.text.as_bytes(), text.as_bytes()),
         }
     }
@@ -96,16 +102,30 @@ impl Pattern {
 pub impl Pattern {
     /// Reads a handler's `from`: a pattern, or several with commas between them. Their order does not matter.
     fn of_sources(text: &str) -> Result<Pattern, String> {
-        let all: BTreeSet<&str> =
-            if text.contains(',') { text.split(',').map(str::trim).collect() } else { [text].into() };
-        all.iter().try_for_each(|one| one.parse::<Pattern>().map(drop))?;
-        Ok(Pattern { is_list: all.len() > 1, text: Vec::from_iter(all).join(OR) })
+        let all: BTreeSet<&str> = if text.contains(',') {
+            text.split(',').map(str::trim).collect()
+        } else {
+            [text].into()
+        };
+        all.iter()
+            .try_for_each(|one| one.parse::<Pattern>().map(drop))?;
+        Ok(Pattern {
+            is_list: all.len() > 1,
+            text: Vec::from_iter(all).join(OR),
+        })
     }
 
     /// The patterns of a list, or else this one.
     fn listed(&self) -> Vec<Pattern> {
-        let one = |text: &str| Pattern { text: text.to_owned(), is_list: false };
-        if self.is_list { self.text.split(OR).map(one).collect() } else { vec![self.clone()] }
+        let one = |text: &str| Pattern {
+            text: text.to_owned(),
+            is_list: false,
+        };
+        if self.is_list {
+            self.text.split(OR).map(one).collect()
+        } else {
+            vec![self.clone()]
+        }
     }
 
     /// The values whose keys match, in order. Only the keys that begin like the pattern are looked at.
@@ -118,7 +138,11 @@ pub impl Pattern {
             };
             let from_start = map.range::<str, _>((Bound::Included(start), end));
             let named = from_start.map(|(key, value)| (<K as Borrow<str>>::borrow(key), value));
-            found.extend(named.take_while(|(key, _)| key.starts_with(start)).filter(|(key, _)| one.matches(key)));
+            found.extend(
+                named
+                    .take_while(|(key, _)| key.starts_with(start))
+                    .filter(|(key, _)| one.matches(key)),
+            );
         }
         found.into_values().collect()
     }
@@ -134,13 +158,20 @@ impl FromStr for Pattern {
         // Allow spaces only for GitLab's event names, such as `Tag Push Hook`. In any other pattern, a space is a
         // mistake.
         let is_gitlab_s = |c: char| c == ' ' && text.ends_with(" Hook");
-        if text.len() > 256 || text.chars().any(|c| c.is_control() || (c.is_whitespace() && !is_gitlab_s(c))) {
+        if text.len() > 256
+            || text
+                .chars()
+                .any(|c| c.is_control() || (c.is_whitespace() && !is_gitlab_s(c)))
+        {
             return Err(format!(
                 "`{}` is not a pattern: at most 256 bytes, without spaces or control characters",
                 text.escape_debug()
             ));
         }
-        Ok(Self { text: text.to_owned(), is_list: false })
+        Ok(Self {
+            text: text.to_owned(),
+            is_list: false,
+        })
     }
 }
 
@@ -214,7 +245,11 @@ mod tests {
             ("a", "*aa", false),
         ];
         for (one, other, expected) in table {
-            assert_eq!(pattern(one).overlaps(&pattern(other)), expected, "{one} {other}");
+            assert_eq!(
+                pattern(one).overlaps(&pattern(other)),
+                expected,
+                "{one} {other}"
+            );
         }
     }
 
@@ -223,9 +258,18 @@ mod tests {
         let list = Pattern::of_sources("stripe,shop-*, stripe").unwrap();
         assert_eq!(list.as_str(), "shop-*, stripe");
         assert!(list.matches("stripe") && list.matches("shop-eu") && !list.matches("github"));
-        assert!(list.overlaps(&pattern("*-eu")) && pattern("stripe").overlaps(&list) && !list.overlaps(&pattern("g*")));
-        assert!(!Pattern::of_sources("a, b").unwrap().is_exact() && Pattern::of_sources("a,").is_err());
-        assert!(!pattern("a,b").matches("a"), "an event's type may have a comma");
+        assert!(
+            list.overlaps(&pattern("*-eu"))
+                && pattern("stripe").overlaps(&list)
+                && !list.overlaps(&pattern("g*"))
+        );
+        assert!(
+            !Pattern::of_sources("a, b").unwrap().is_exact() && Pattern::of_sources("a,").is_err()
+        );
+        assert!(
+            !pattern("a,b").matches("a"),
+            "an event's type may have a comma"
+        );
     }
 
     #[test]
@@ -283,8 +327,12 @@ mod tests {
 
     #[test]
     fn a_pattern_selects_from_a_map_what_it_matches() {
-        let map: BTreeMap<String, &str> = ["a", "ab", "abc", "b", "bc"].map(|name| (name.to_owned(), name)).into();
-        for text in ["a", "ab", "c", "a*", "ab*", "*c", "a*c", "*", "c*", "bc,a", "a*, *c"] {
+        let map: BTreeMap<String, &str> = ["a", "ab", "abc", "b", "bc"]
+            .map(|name| (name.to_owned(), name))
+            .into();
+        for text in [
+            "a", "ab", "c", "a*", "ab*", "*c", "a*c", "*", "c*", "bc,a", "a*, *c",
+        ] {
             let pattern = Pattern::of_sources(text).unwrap();
             let matching: Vec<_> = map.values().filter(|name| pattern.matches(name)).collect();
             assert_eq!(pattern.among(&map), matching, "{text}");

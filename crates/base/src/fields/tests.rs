@@ -9,20 +9,42 @@ use reqwest::Url;
 use super::*;
 
 fn filled(to: &str, body: &str) -> Result<String, String> {
-    let headers: HeaderMap =
-        [(HeaderName::from_static("x-shop"), HeaderValue::from_static("a b"))].into_iter().collect();
-    url::fill(&Url::parse(to).unwrap(), &of(&headers, Some("n=7"), body.as_bytes()), &[("key", "k-1")])
-        .map_err(|error| error.to_string())
+    let headers: HeaderMap = [(
+        HeaderName::from_static("x-shop"),
+        HeaderValue::from_static("a b"),
+    )]
+    .into_iter()
+    .collect();
+    url::fill(
+        &Url::parse(to).unwrap(),
+        &of(&headers, Some("n=7"), body.as_bytes()),
+        &[("key", "k-1")],
+    )
+    .map_err(|error| error.to_string())
 }
 
 #[test]
 fn each_kind_of_field_goes_where_it_is_written() {
     let to = "https://a.example/{json:/o/0/id}/{key}?s={header:X-Shop}&n={query:n}&f={other}";
     let expected = "https://a.example/9007199254740993/k-1?s=a%20b&n=7&f={other}";
-    assert_eq!(filled(to, r#"{"o":[{"id":9007199254740993}]}"#).as_deref(), Ok(expected));
+    assert_eq!(
+        filled(to, r#"{"o":[{"id":9007199254740993}]}"#).as_deref(),
+        Ok(expected)
+    );
     assert_eq!(url::as_written(&Url::parse(to).unwrap()), to);
-    for id in ["null", "\"\"", "[]", "{}", "\"..\"", "\"a/../b\"", "\"..;\""] {
-        assert!(filled(to, &format!(r#"{{"o":[{{"id":{id}}}]}}"#)).is_err(), "{id}");
+    for id in [
+        "null",
+        "\"\"",
+        "[]",
+        "{}",
+        "\"..\"",
+        "\"a/../b\"",
+        "\"..;\"",
+    ] {
+        assert!(
+            filled(to, &format!(r#"{{"o":[{{"id":{id}}}]}}"#)).is_err(),
+            "{id}"
+        );
     }
     assert!(url::check(&Url::parse("https://a.example/{json:id}").unwrap()).is_err());
 }

@@ -31,14 +31,20 @@ pub struct Values(Vec<(String, String)>);
 impl Values {
     /// Adds the value for `{name}`.
     pub fn and(mut self, name: &str, value: &str) -> Self {
-        self.0.push((name.to_owned(), percent_encoded(value, RESERVED)));
+        self.0
+            .push((name.to_owned(), percent_encoded(value, RESERVED)));
         self
     }
 }
 
 /// The URL with these values in it.
 pub fn put(url: &Url, Values(values): &Values) -> String {
-    let value = |name: &str| values.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
+    let value = |name: &str| {
+        values
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.clone())
+    };
     replace(url, |name, _| Ok(value(name))).unwrap_or_else(|_| url.to_string())
 }
 
@@ -65,11 +71,16 @@ pub fn values(url: &Url, fields: &Fields<'_>, own: &[(&str, &str)]) -> Result<Va
 /// The URL as people write it. Parsing has escaped the braces in its path.
 pub fn as_written(url: &Url) -> String {
     let is_known = |name: &str| name == "key" || field(name).is_ok_and(|field| field.is_some());
-    replace(url, |name, _| Ok(is_known(name).then(|| format!("{{{name}}}")))).unwrap_or_else(|_| url.to_string())
+    replace(url, |name, _| {
+        Ok(is_known(name).then(|| format!("{{{name}}}")))
+    })
+    .unwrap_or_else(|_| url.to_string())
 }
 
 fn field(name: &str) -> Result<Option<Field>, FieldError> {
-    let is_meant = ["json:", "form:", "query:", "header:"].iter().any(|kind| name.starts_with(kind));
+    let is_meant = ["json:", "form:", "query:", "header:"]
+        .iter()
+        .any(|kind| name.starts_with(kind));
     is_meant.then(|| super::parse(name)).transpose()
 }
 
@@ -79,11 +90,18 @@ fn replace(
     mut value: impl FnMut(&str, bool) -> Result<Option<String>, FieldError>,
 ) -> Result<String, FieldError> {
     let first = |text: &str, braces: [&str; 2]| {
-        braces.into_iter().filter_map(|brace| Some((text.find(brace)?, brace.len()))).min()
+        braces
+            .into_iter()
+            .filter_map(|brace| Some((text.find(brace)?, brace.len())))
+            .min()
     };
     let text = url.as_str();
     let authority = text.find("://").map_or(0, |at| at + 3);
-    let (start, mut rest) = text.split_at(text[authority..].find('/').map_or(text.len(), |at| authority + at));
+    let (start, mut rest) = text.split_at(
+        text[authority..]
+            .find('/')
+            .map_or(text.len(), |at| authority + at),
+    );
     let mut done = start.to_owned();
     while let Some((open, length)) = first(rest, ["{", "%7B"]) {
         done += &rest[..open];
@@ -93,7 +111,10 @@ fn replace(
             done += brace;
             continue;
         };
-        match value(&percent_decode_str(&inside[..close]).decode_utf8_lossy(), !done.contains('?'))? {
+        match value(
+            &percent_decode_str(&inside[..close]).decode_utf8_lossy(),
+            !done.contains('?'),
+        )? {
             Some(value) => {
                 done += &value;
                 rest = &inside[close + length..];

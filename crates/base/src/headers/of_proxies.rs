@@ -44,7 +44,11 @@ const OF_SENDERS: &str = "cf-webhook-*";
 
 /// Whether a proxy wrote the header `name` (in lower case). A header that belongs to the provider's signature is the
 /// sender's, whatever its name. `lines` are all headers of the request.
-pub fn is_of_a_proxy<'h>(name: &str, provider: &Provider, lines: impl Iterator<Item = (&'h str, &'h [u8])>) -> bool {
+pub fn is_of_a_proxy<'h>(
+    name: &str,
+    provider: &Provider,
+    lines: impl Iterator<Item = (&'h str, &'h [u8])>,
+) -> bool {
     OF_PROXIES.iter().any(|pattern| matches(pattern, name))
         && !matches(OF_SENDERS, name)
         && !provider.signature_needs(name, lines)
@@ -56,17 +60,31 @@ mod tests {
 
     fn is_dropped(name: &str, provider: &str, lines: &[(&str, &str)]) -> bool {
         let provider = hookgate_providers::find(provider).expect("a provider");
-        is_of_a_proxy(name, provider, lines.iter().map(|(name, value)| (*name, value.as_bytes())))
+        is_of_a_proxy(
+            name,
+            provider,
+            lines.iter().map(|(name, value)| (*name, value.as_bytes())),
+        )
     }
 
     #[test]
     fn a_vendors_proxy_is_told_from_its_webhooks() {
-        for name in ["via", "x-forwarded-host", "x_forwarded_for", "cf-connecting-ip", "tailscale-user-login"] {
+        for name in [
+            "via",
+            "x-forwarded-host",
+            "x_forwarded_for",
+            "cf-connecting-ip",
+            "tailscale-user-login",
+        ] {
             assert!(is_dropped(name, "stripe", &[]), "{name}");
         }
-        for name in
-            ["cf-webhook-auth", "tailscale-webhook-signature", "x-goog-channel-token", "x-request-id", "viaduct"]
-        {
+        for name in [
+            "cf-webhook-auth",
+            "tailscale-webhook-signature",
+            "x-goog-channel-token",
+            "x-request-id",
+            "viaduct",
+        ] {
             assert!(!is_dropped(name, "stripe", &[]), "{name}");
         }
     }
@@ -74,8 +92,17 @@ mod tests {
     #[test]
     fn a_header_that_a_request_lists_as_signed_is_the_senders() {
         for (provider, line) in [
-            ("contentful", ("x-contentful-signed-headers", "x-contentful-timestamp, CF-Space")),
-            ("coinbase-cdp", ("x-hook0-signature", "t=1,h=content-type cf-space,v1=ab")),
+            (
+                "contentful",
+                (
+                    "x-contentful-signed-headers",
+                    "x-contentful-timestamp, CF-Space",
+                ),
+            ),
+            (
+                "coinbase-cdp",
+                ("x-hook0-signature", "t=1,h=content-type cf-space,v1=ab"),
+            ),
         ] {
             assert!(!is_dropped("cf-space", provider, &[line]), "{provider}");
             assert!(is_dropped("cf-ray", provider, &[line]), "{provider}");

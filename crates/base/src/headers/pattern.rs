@@ -29,7 +29,10 @@ impl FromStr for HeaderPattern {
         if text == "*" || !name.contains('*') && name.parse::<HeaderName>().is_ok() {
             return Ok(Self(text.to_ascii_lowercase()));
         }
-        Err(format!("`{}` is not a header name: use letters, digits and -, and * only at the end", text.escape_debug()))
+        Err(format!(
+            "`{}` is not a header name: use letters, digits and -, and * only at the end",
+            text.escape_debug()
+        ))
     }
 }
 
@@ -48,15 +51,24 @@ pub(super) fn matches(pattern: &str, name: &str) -> bool {
         None => (pattern, name.len() == pattern.len()),
     };
     let dashed = |byte| if byte == b'_' { b'-' } else { byte };
-    fits && start.bytes().zip(name.bytes()).all(|(one, other)| dashed(one) == dashed(other))
+    fits && start
+        .bytes()
+        .zip(name.bytes())
+        .all(|(one, other)| dashed(one) == dashed(other))
 }
 
 /// Whether the user chose to keep the header `name`, or `None` if neither list has it. The closer pattern wins, and
 /// `keep` wins a tie. `Content-Encoding` always stays, because the body can't be read without it.
 pub fn is_kept(name: &str, keep: &[HeaderPattern], drop: &[HeaderPattern]) -> Option<bool> {
-    let closest = |patterns: &[HeaderPattern]| patterns.iter().filter_map(|pattern| pattern.closeness(name)).max();
+    let closest = |patterns: &[HeaderPattern]| {
+        patterns
+            .iter()
+            .filter_map(|pattern| pattern.closeness(name))
+            .max()
+    };
     let (keep, drop) = (closest(keep), closest(drop));
-    keep.or(drop).map(|_| keep >= drop || name == "content-encoding")
+    keep.or(drop)
+        .map(|_| keep >= drop || name == "content-encoding")
 }
 
 #[cfg(test)]
@@ -65,10 +77,34 @@ mod tests {
 
     #[test]
     fn the_closer_pattern_decides() {
-        let list = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>();
-        let (keep, drop) = (list(&["X-*", "x-a-1", "both"]), list(&["x_a-*", "both", "content-*"]));
-        let names = ["x-b", "x-a-2", "x_a_1", "both", "content-type", "content-encoding", "x"];
-        let expected = [Some(true), Some(false), Some(true), Some(true), Some(false), Some(true), None];
+        let list = |texts: &[&str]| {
+            texts
+                .iter()
+                .map(|text| text.parse().unwrap())
+                .collect::<Vec<_>>()
+        };
+        let (keep, drop) = (
+            list(&["X-*", "x-a-1", "both"]),
+            list(&["x_a-*", "both", "content-*"]),
+        );
+        let names = [
+            "x-b",
+            "x-a-2",
+            "x_a_1",
+            "both",
+            "content-type",
+            "content-encoding",
+            "x",
+        ];
+        let expected = [
+            Some(true),
+            Some(false),
+            Some(true),
+            Some(true),
+            Some(false),
+            Some(true),
+            None,
+        ];
         assert_eq!(names.map(|name| is_kept(name, &keep, &drop)), expected);
         for wrong in ["", "a b", "a:", "*-id", "a**", "é"] {
             assert!(wrong.parse::<HeaderPattern>().is_err(), "{wrong}");

@@ -9,68 +9,140 @@ use super::{Asked, Meaning};
 
 /// The parameters in which a login page is told where to return to: those of Django, NextAuth, ASP.NET, Spring and Google, and of
 /// oauth2-proxy and Authelia.
-const WAYS_BACK: [&str; 8] =
-    ["next", "callbackurl", "returnurl", "return_to", "continue", "rd", "redirect_uri", "redirect_url"];
-const OF_LOGINS: [&str; 6] = ["login", "log-in", "signin", "sign-in", "sign_in", "oauth2/start"];
+const WAYS_BACK: [&str; 8] = [
+    "next",
+    "callbackurl",
+    "returnurl",
+    "return_to",
+    "continue",
+    "rd",
+    "redirect_uri",
+    "redirect_url",
+];
+const OF_LOGINS: [&str; 6] = [
+    "login",
+    "log-in",
+    "signin",
+    "sign-in",
+    "sign_in",
+    "oauth2/start",
+];
 /// Where an identity provider returns to oauth2-proxy, AWS's load balancer and ASP.NET. Any other `redirect_uri` may be
 /// that of a payment that was made, and that a bank asks its customer to confirm.
 const CALLBACKS: [&str; 3] = ["/oauth2/callback", "/oauth2/idpresponse", "/signin-oidc"];
 /// Where an application sends its user back to a form, or to an explanation.
 const OF_FAILURES: [&str; 7] = ["new", "edit", "error", "fail", "cancel", "denied", "declin"];
-const OF_RESULTS: [&str; 8] = ["thank", "success", "confirm", "receipt", "done", "complete", "account", "dashboard"];
+const OF_RESULTS: [&str; 8] = [
+    "thank",
+    "success",
+    "confirm",
+    "receipt",
+    "done",
+    "complete",
+    "account",
+    "dashboard",
+];
 
 pub(super) const UNCLEAR: &str = "a redirect that does not show whether the request took effect";
 
 pub fn is_of_a_login(path: &str) -> bool {
     // Not the "sso" in /lessons.
     let path = path.to_ascii_lowercase();
-    OF_LOGINS.iter().any(|word| path.contains(word)) || path.split('/').any(|segment| segment == "sso")
+    OF_LOGINS.iter().any(|word| path.contains(word))
+        || path.split('/').any(|segment| segment == "sso")
 }
 
 fn target(path: &str, headers: &HeaderMap) -> Option<Url> {
-    Url::parse("http://api.invalid").ok()?.join(path).ok()?.join(headers.get(LOCATION)?.to_str().ok()?).ok()
+    Url::parse("http://api.invalid")
+        .ok()?
+        .join(path)
+        .ok()?
+        .join(headers.get(LOCATION)?.to_str().ok()?)
+        .ok()
 }
 
 /// A 307 asks for the request again, but it is also what Starlette sends unless it is told otherwise:
 /// <https://www.starlette.io/responses/#redirectresponse>. So it proves nothing if it leads where finished work does.
 pub(super) fn may_follow_work(path: &str, headers: &HeaderMap) -> bool {
-    let Some(target) = target(path, headers) else { return false };
+    let Some(target) = target(path, headers) else {
+        return false;
+    };
     let there = target.path().trim_end_matches('/').to_ascii_lowercase();
     let last = there.rsplit('/').next().unwrap_or_default();
-    let is_result = last.contains(|it: char| it.is_ascii_digit()) || OF_RESULTS.iter().any(|word| last.contains(word));
-    let is_list = path.to_ascii_lowercase().trim_end_matches('/').starts_with(&format!("{there}/"))
+    let is_result = last.contains(|it: char| it.is_ascii_digit())
+        || OF_RESULTS.iter().any(|word| last.contains(word));
+    let is_list = path
+        .to_ascii_lowercase()
+        .trim_end_matches('/')
+        .starts_with(&format!("{there}/"))
         || target.path() == path && target.query().is_some();
     (is_list || !are_namesakes(path, &there) && (is_result || is_of_a_login(&there)))
-        && meaning(Asked::Call { path, is_json: false }, headers).0 != Meaning::NotNow
+        && meaning(
+            Asked::Call {
+                path,
+                is_json: false,
+            },
+            headers,
+        )
+        .0 != Meaning::NotNow
 }
 
 /// Whether two paths end in the same segment.
 pub fn are_namesakes(one: &str, other: &str) -> bool {
-    let last = |path: &str| path.trim_end_matches('/').rsplit('/').next().map(str::to_ascii_lowercase);
+    let last = |path: &str| {
+        path.trim_end_matches('/')
+            .rsplit('/')
+            .next()
+            .map(str::to_ascii_lowercase)
+    };
     last(one) == last(other)
 }
 
 pub(super) fn meaning(asked: Asked<'_>, headers: &HeaderMap) -> (Meaning, Option<&'static str>) {
-    let path = if let Asked::Call { path, .. } = asked { path } else { "/" };
-    let Some(target) = target(path, headers) else { return (Meaning::Unknown, None) };
-    let below = target.path().strip_prefix(path.trim_end_matches('/')).and_then(|rest| rest.strip_prefix('/'));
+    let path = if let Asked::Call { path, .. } = asked {
+        path
+    } else {
+        "/"
+    };
+    let Some(target) = target(path, headers) else {
+        return (Meaning::Unknown, None);
+    };
+    let below = target
+        .path()
+        .strip_prefix(path.trim_end_matches('/'))
+        .and_then(|rest| rest.strip_prefix('/'));
     let below = below.filter(|rest| !rest.is_empty() && path != "/");
-    let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
+    let has = |text: &str, words: &[&str]| {
+        words
+            .iter()
+            .any(|word| text.to_ascii_lowercase().contains(word))
+    };
     let is_login = is_of_a_login(below.unwrap_or(target.path()));
     // A form that creates something leads to the login too, but does not ask to be sent again.
     let is_this = |back: &str| {
         let back = back.split('?').next().unwrap_or_default();
-        back.trim_end_matches('/').ends_with(path.trim_end_matches('/'))
+        back.trim_end_matches('/')
+            .ends_with(path.trim_end_matches('/'))
     };
-    let comes_back = target.query_pairs().any(|(name, value)| match name.to_ascii_lowercase().as_str() {
-        "samlrequest" => true,
-        "redirect_uri" if CALLBACKS.iter().any(|callback| value.ends_with(callback)) => true,
-        name => is_login && WAYS_BACK.contains(&name) && is_this(&value),
-    });
+    let comes_back =
+        target
+            .query_pairs()
+            .any(|(name, value)| match name.to_ascii_lowercase().as_str() {
+                "samlrequest" => true,
+                "redirect_uri" if CALLBACKS.iter().any(|callback| value.ends_with(callback)) => {
+                    true
+                }
+                name => is_login && WAYS_BACK.contains(&name) && is_this(&value),
+            });
     let is_made = |rest: &str| rest.contains(|it: char| it.is_ascii_digit()) && !rest.contains('.');
     match below {
         _ if comes_back => (Meaning::NotNow, Some("a redirect to a login")),
-        Some(rest) if is_made(rest) && !is_login && !has(rest, &OF_FAILURES) && target.query().is_none() => {
+        Some(rest)
+            if is_made(rest)
+                && !is_login
+                && !has(rest, &OF_FAILURES)
+                && target.query().is_none() =>
+        {
             (Meaning::Done, None)
         }
         _ => (Meaning::Unknown, Some(UNCLEAR)),

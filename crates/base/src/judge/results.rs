@@ -13,7 +13,10 @@ fn contains_error(json: &Value) -> bool {
         Value::Array(items) => items.iter().any(contains_error),
         Value::Object(fields) => {
             let is_failed = json["status"] == "failed" || !has_nothing(&json["numErrors"]);
-            is_failed || has_error_status(json) || is_error(json) || fields.values().any(contains_error)
+            is_failed
+                || has_error_status(json)
+                || is_error(json)
+                || fields.values().any(contains_error)
         }
         _ => false,
     }
@@ -21,22 +24,31 @@ fn contains_error(json: &Value) -> bool {
 
 fn has_error_status(json: &Value) -> bool {
     let is_error_code = |name: &&str| matches!(json[name].as_u64(), Some(400..600));
-    ["status", "statusCode", "status_code", "code"].iter().any(is_error_code)
+    ["status", "statusCode", "status_code", "code"]
+        .iter()
+        .any(is_error_code)
         || matches!(json["status"].as_str(), Some("error" | "fail"))
 }
 
 /// Whether the body is an error instead of a result, as with Slack's `"ok": false` or GraphQL's `errors`. A record with
 /// a status of its own, such as a declined payment, is a result.
 pub(super) fn is_error(json: &Value) -> bool {
-    let is_negative = ["ok", "success", "status"].iter().any(|name| json[name] == false);
-    let has_message = ["error", "errors", "errorMessage"].iter().any(|name| !has_nothing(&json[name]));
+    let is_negative = ["ok", "success", "status"]
+        .iter()
+        .any(|name| json[name] == false);
+    let has_message = ["error", "errors", "errorMessage"]
+        .iter()
+        .any(|name| !has_nothing(&json[name]));
     let has_own_status = json["status"].is_string() || json["state"].is_string();
     is_negative || has_message && !has_own_status || has_error_status(json) && !has_id(json)
 }
 
 /// Whether it has an id, or wraps a thing that has one.
 pub(super) fn names_an_id(json: &Value) -> bool {
-    has_id(json) || json.as_object().is_some_and(|members| members.values().any(has_id))
+    has_id(json)
+        || json
+            .as_object()
+            .is_some_and(|members| members.values().any(has_id))
 }
 
 /// Without case and punctuation.
@@ -54,7 +66,9 @@ pub(super) fn has_record(body: &[u8], json: Option<&Value>) -> bool {
         Some(json) if json["resourceType"] == "Bundle" && json["total"] == 0 => false,
         Some(json) if json.get("id").is_some_and(has_nothing) => false,
         Some(Value::Object(members)) if is_a_record(members) => true,
-        Some(json @ Value::Object(members)) if !has_id(json) => !has_nothing(json) && !is_empty_envelope(members),
+        Some(json @ Value::Object(members)) if !has_id(json) => {
+            !has_nothing(json) && !is_empty_envelope(members)
+        }
         Some(json) => !has_nothing(json),
     }
 }
@@ -63,8 +77,14 @@ fn is_empty_text(text: &str) -> bool {
     let text = text.trim_start_matches('\u{feff}').trim();
     let is_empty_xml = text.starts_with('<')
         && !text.contains(" id=")
-        && text.split('<').skip(1).all(|tag| tag.trim_end().ends_with('>'));
-    let is_csv_header = text.contains(',') && text.chars().all(|it| it.is_alphabetic() || ",_\"".contains(it));
+        && text
+            .split('<')
+            .skip(1)
+            .all(|tag| tag.trim_end().ends_with('>'));
+    let is_csv_header = text.contains(',')
+        && text
+            .chars()
+            .all(|it| it.is_alphabetic() || ",_\"".contains(it));
     let is_negative = matches!(plain(text).as_str(), "" | "no" | "none" | "null" | "false");
     is_negative || is_empty_xml || is_csv_header || denies(text) || plain(text).starts_with("error")
 }
@@ -85,35 +105,63 @@ fn is_a_record(members: &Map<String, Value>) -> bool {
         "trace",
         "correlation",
     ];
-    let filled =
-        || members.iter().filter(|(name, value)| *name != "status" && !value.is_boolean() && !has_nothing(value));
+    let filled = || {
+        members
+            .iter()
+            .filter(|(name, value)| *name != "status" && !value.is_boolean() && !has_nothing(value))
+    };
     filled().count() >= 3
-        && filled().any(|(name, _)| ["id", "number"].iter().any(|end| plain(name).ends_with(end)))
-        && !members.keys().any(|name| OF_ENVELOPES.iter().any(|start| plain(name).starts_with(start)))
+        && filled().any(|(name, _)| {
+            ["id", "number"]
+                .iter()
+                .any(|end| plain(name).ends_with(end))
+        })
+        && !members.keys().any(|name| {
+            OF_ENVELOPES
+                .iter()
+                .any(|start| plain(name).starts_with(start))
+        })
         && !members.values().filter_map(Value::as_str).any(denies)
 }
 
 fn denies(text: &str) -> bool {
-    const PHRASES: [&str; 7] = ["notfound", "nosuch", "notexist", "norecord", "noresult", "nothing", "unknown"];
+    const PHRASES: [&str; 7] = [
+        "notfound", "nosuch", "notexist", "norecord", "noresult", "nothing", "unknown",
+    ];
     let words = plain(text);
-    text.to_ascii_lowercase().starts_with("no ") || words == "missing" || PHRASES.iter().any(|it| words.contains(it))
+    text.to_ascii_lowercase().starts_with("no ")
+        || words == "missing"
+        || PHRASES.iter().any(|it| words.contains(it))
 }
 
 fn has_id(json: &Value) -> bool {
-    ["id", "Id", "ID", "_id", "uuid"].iter().any(|name| !has_nothing(&json[name]))
+    ["id", "Id", "ID", "_id", "uuid"]
+        .iter()
+        .any(|name| !has_nothing(&json[name]))
 }
 
 fn is_empty_envelope(members: &Map<String, Value>) -> bool {
     const COUNTS: [&str; 3] = ["total", "count", "totalcount"];
     const EXTRAS: [&str; 5] = ["metadata", "tags", "note", "description", "price"];
-    const REMARKS: [&str; 9] = ["message", "detail", "msg", "status", "ok", "success", "error", "errors", "code"];
-    let content = || members.iter().filter(|(name, _)| !REMARKS.contains(&plain(name).as_str()));
-    let is_thing = |value: &Value| has_id(value) || value.as_array().is_some_and(|items| !items.is_empty());
-    let is_vacant = |value: &Value| (value.is_null() || value.is_object() || value.is_array()) && has_nothing(value);
+    const REMARKS: [&str; 9] = [
+        "message", "detail", "msg", "status", "ok", "success", "error", "errors", "code",
+    ];
+    let content = || {
+        members
+            .iter()
+            .filter(|(name, _)| !REMARKS.contains(&plain(name).as_str()))
+    };
+    let is_thing =
+        |value: &Value| has_id(value) || value.as_array().is_some_and(|items| !items.is_empty());
+    let is_vacant = |value: &Value| {
+        (value.is_null() || value.is_object() || value.is_array()) && has_nothing(value)
+    };
     members.values().filter_map(Value::as_str).any(denies)
         || members.values().any(is_error)
-        || content().any(|(name, value)| COUNTS.contains(&plain(name).as_str()) && has_nothing(value))
-        || content().any(|(name, value)| is_vacant(value) && !EXTRAS.contains(&plain(name).as_str()))
+        || content()
+            .any(|(name, value)| COUNTS.contains(&plain(name).as_str()) && has_nothing(value))
+        || content()
+            .any(|(name, value)| is_vacant(value) && !EXTRAS.contains(&plain(name).as_str()))
             && !content().any(|(_, value)| is_thing(value))
 }
 
@@ -126,7 +174,8 @@ fn has_nothing(value: &Value) -> bool {
         Value::Array(items) => items.is_empty(),
         Value::Object(members) => {
             let mut lists = members.values().filter_map(Value::as_array).peekable();
-            let has_object = members.contains_key("id") || members.get("data").is_some_and(|data| !has_nothing(data));
+            let has_object = members.contains_key("id")
+                || members.get("data").is_some_and(|data| !has_nothing(data));
             let is_empty_page = !has_object && lists.peek().is_some() && lists.all(Vec::is_empty);
             is_empty_page || members.values().all(has_nothing)
         }

@@ -14,7 +14,10 @@ use crate::{fields, unpack};
 pub type WrittenRules = Vec<WrittenRule>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a rule such as { status = 409, means = \"done\" }")]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a rule such as { status = 409, means = \"done\" }"
+)]
 pub struct WrittenRule {
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<serde_json::Value>,
@@ -59,7 +62,10 @@ impl AnswerRules {
 
     /// Validates the option, whose name for errors is `setting`.
     pub fn new(setting: &str, written: WrittenRules) -> Result<Self, String> {
-        let each = written.into_iter().enumerate().map(|(n, rule)| Rule::new(&format!("{setting}[{n}]"), rule));
+        let each = written
+            .into_iter()
+            .enumerate()
+            .map(|(n, rule)| Rule::new(&format!("{setting}[{n}]"), rule));
         each.collect::<Result<_, _>>().map(Self)
     }
 
@@ -68,9 +74,17 @@ impl AnswerRules {
         self.0.iter().any(Rule::reads_body)
     }
 
-    pub(super) fn decide(&self, is_lookup: bool, heard: &Heard<'_>) -> Option<(Meaning, &'static str)> {
+    pub(super) fn decide(
+        &self,
+        is_lookup: bool,
+        heard: &Heard<'_>,
+    ) -> Option<(Meaning, &'static str)> {
         let is_about = |rule: &&Rule| {
-            rule.is_of_lookup() == is_lookup && rule.statuses.iter().any(|range| range.contains(&heard.status))
+            rule.is_of_lookup() == is_lookup
+                && rule
+                    .statuses
+                    .iter()
+                    .any(|range| range.contains(&heard.status))
         };
         let mut lacks_success = false;
         let mut lacks_absence = false;
@@ -86,10 +100,16 @@ impl AnswerRules {
                 }
                 None => {}
             }
-            return Some((Meaning::Unknown, "with a body that `answers` can't be applied to"));
+            return Some((
+                Meaning::Unknown,
+                "with a body that `answers` can't be applied to",
+            ));
         }
         if lacks_absence {
-            return Some((Meaning::NotNow, "without what `answers` asks of \"missing\""));
+            return Some((
+                Meaning::NotNow,
+                "without what `answers` asks of \"missing\"",
+            ));
         }
         lacks_success.then_some((Meaning::Unknown, "without what `answers` asks of a success"))
     }
@@ -97,16 +117,25 @@ impl AnswerRules {
 
 impl Rule {
     fn new(at: &str, written: WrittenRule) -> Result<Self, String> {
-        let filter = written.when.as_ref().map(|When(conditions)| Filter::of(&format!("{at}.when"), conditions));
+        let filter = written
+            .when
+            .as_ref()
+            .map(|When(conditions)| Filter::of(&format!("{at}.when"), conditions));
         let filter = filter.transpose().map_err(|error| error.to_string())?;
         let statuses = match &written.status {
-            None if filter.is_none() => return Err(format!("`{at}` is about every answer: add `status` or `when`")),
+            None if filter.is_none() => {
+                return Err(format!(
+                    "`{at}` is about every answer: add `status` or `when`"
+                ));
+            }
             None => Some(vec![200..=299]),
             Some(serde_json::Value::Array(list)) => list.iter().map(range).collect(),
             Some(one) => range(one).map(|one| vec![one]),
         };
         let statuses = statuses.filter(|all| !all.is_empty());
-        let statuses = statuses.ok_or(format!("`{at}.status` is no status: write 409, \"4xx\" or a list of these"))?;
+        let statuses = statuses.ok_or(format!(
+            "`{at}.status` is no status: write 409, \"4xx\" or a list of these"
+        ))?;
         let list = match written.each.as_deref() {
             Some(_) if filter.is_none() => return Err(format!("`{at}.each` needs `when`, which tests each result")),
             Some("") => Some(Field::Json(String::new())),
@@ -115,7 +144,12 @@ impl Rule {
             })?),
             None => None,
         };
-        Ok(Self { written, statuses, list, filter })
+        Ok(Self {
+            written,
+            statuses,
+            list,
+            filter,
+        })
     }
 
     fn is_of_lookup(&self) -> bool {
@@ -123,7 +157,8 @@ impl Rule {
     }
 
     fn reads_body(&self) -> bool {
-        let reads = |filter: &Filter| filter.reads_parameters() || filter.pointers().next().is_some();
+        let reads =
+            |filter: &Filter| filter.reads_parameters() || filter.pointers().next().is_some();
         self.list.is_some() || self.filter.as_ref().is_some_and(reads)
     }
 
@@ -150,7 +185,10 @@ impl Rule {
     fn absence_counts(&self, heard: &Heard<'_>) -> bool {
         let (body, is_all) = unpack::start(heard.headers, heard.body);
         let allows_resend = self.written.means == Means::Missing && heard.status < 300;
-        match signs::json(&Heard { body: &body, ..*heard }) {
+        match signs::json(&Heard {
+            body: &body,
+            ..*heard
+        }) {
             Some(json) if allows_resend => !results::is_error(&json) && json["status"] != "failed",
             Some(_) => true,
             None if !is_all => body.starts_with(b"{"),
@@ -160,19 +198,26 @@ impl Rule {
 
     /// `None` if the answer does not tell.
     fn applies(&self, heard: &Heard<'_>) -> Option<bool> {
-        let Some(filter) = &self.filter else { return Some(true) };
+        let Some(filter) = &self.filter else {
+            return Some(true);
+        };
         if self.reads_body() && heard.extent != Extent::Whole {
             return None;
         }
         let all = fields::of(heard.headers, None, heard.body);
         let pointers: Vec<&str> = filter.pointers().collect();
         let holds = |part: &Fields<'_>| {
-            let json: Vec<_> = pointers.iter().copied().zip(part.last_values(&pointers)).collect();
+            let json: Vec<_> = pointers
+                .iter()
+                .copied()
+                .zip(part.last_values(&pointers))
+                .collect();
             filter.verdict(Subject::literal(None, &all, &json))
         };
         let Some(list) = &self.list else {
             let is_met = holds(&all)?;
-            let is_by_absence = is_met && !pointers.is_empty() && holds(&all.with_json(b"{}")) == Some(true);
+            let is_by_absence =
+                is_met && !pointers.is_empty() && holds(&all.with_json(b"{}")) == Some(true);
             return (!is_by_absence || self.absence_counts(heard)).then_some(is_met);
         };
         let results: Vec<&RawValue> = match all.find(list) {
@@ -180,8 +225,10 @@ impl Rule {
             Found::Absent => return Some(false),
             _ => return None,
         };
-        let each: Vec<bool> =
-            results.iter().map(|one| holds(&all.with_json(one.get().as_bytes()))).collect::<Option<_>>()?;
+        let each: Vec<bool> = results
+            .iter()
+            .map(|one| holds(&all.with_json(one.get().as_bytes())))
+            .collect::<Option<_>>()?;
         // One result is enough for doubt. A claim about the whole request needs them all.
         Some(match self.written.means {
             Means::Unknown | Means::Found => each.contains(&true),
@@ -193,7 +240,9 @@ impl Rule {
 }
 
 fn range(status: &serde_json::Value) -> Option<RangeInclusive<u16>> {
-    let text = status.as_str().map_or_else(|| status.to_string(), str::to_owned);
+    let text = status
+        .as_str()
+        .map_or_else(|| status.to_string(), str::to_owned);
     let range = text.replace("xx", "00").parse().ok()?..=text.replace("xx", "99").parse().ok()?;
     (text.len() == 3 && (200..600).contains(range.start())).then_some(range)
 }

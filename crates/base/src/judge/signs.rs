@@ -18,7 +18,10 @@ fn start(body: &[u8]) -> String {
 
 pub(super) fn json(heard: &Heard<'_>) -> Option<Value> {
     // Its texts may be in Latin-1.
-    let read = || serde_json::from_str(String::from_utf8_lossy(heard.body).trim_start_matches('\u{feff}')).ok();
+    let read = || {
+        serde_json::from_str(String::from_utf8_lossy(heard.body).trim_start_matches('\u{feff}'))
+            .ok()
+    };
     (heard.extent == Extent::Whole).then(read).flatten()
 }
 
@@ -26,16 +29,29 @@ pub(super) fn json(heard: &Heard<'_>) -> Option<Value> {
 pub fn is_web_page(body: &[u8]) -> bool {
     let text = start(body);
     text.starts_with('<')
-        && ["<!doctype html", "<html", "<head>", "<h1>", "<b>fatal error"].iter().any(|tag| text.contains(tag))
+        && [
+            "<!doctype html",
+            "<html",
+            "<head>",
+            "<h1>",
+            "<b>fatal error",
+        ]
+        .iter()
+        .any(|tag| text.contains(tag))
 }
 
 pub(super) fn is_login_page(body: &[u8]) -> bool {
-    is_web_page(body) && start(body).replace(['"', '\''], "").contains("type=password")
+    is_web_page(body)
+        && start(body)
+            .replace(['"', '\''], "")
+            .contains("type=password")
 }
 
 /// Stripe's and OpenAI's libraries obey these: <https://docs.stripe.com/error-low-level#the-stripe-should-retry-header>
 pub(super) fn should_retry(headers: &HeaderMap, answer: &str) -> bool {
-    ["stripe-should-retry", "x-should-retry"].iter().any(|name| headers.get(*name).is_some_and(|value| value == answer))
+    ["stripe-should-retry", "x-should-retry"]
+        .iter()
+        .any(|name| headers.get(*name).is_some_and(|value| value == answer))
 }
 
 /// The 4xx of a server that has no route to the API: a web page, or the words of Traefik and Go, ingress-nginx, Kong,
@@ -48,7 +64,10 @@ pub(super) fn is_of_a_router(heard: &Heard<'_>) -> bool {
         "no static resource", "no endpoint", "cannot get /", "cannot post /", "route get:/", "route post:/",
     ];
     let text = start(heard.body);
-    let is_envoy = heard.headers.get("server").is_some_and(|name| name.as_bytes().ends_with(b"envoy"));
+    let is_envoy = heard
+        .headers
+        .get("server")
+        .is_some_and(|name| name.as_bytes().ends_with(b"envoy"));
     is_web_page(heard.body)
         || WORDS.iter().any(|words| text.contains(words))
         || heard.headers.contains_key("apigw-requestid") && text == r#"{"message":"not found"}"#
@@ -64,11 +83,24 @@ fn misses_the_way(heard: &Heard<'_>, text: &str) -> bool {
         "route", "routes", "routing", "endpoint", "application", "app", "deployment", "service", "upstream", "backend",
         "proxy", "tunnel", "host", "site", "function", "handler", "url", "uri",
     ];
-    const MARKS: [&str; 4] = ["routererror", "render-routing", "railway-fallback", "ngrok-error"];
+    const MARKS: [&str; 4] = [
+        "routererror",
+        "render-routing",
+        "railway-fallback",
+        "ngrok-error",
+    ];
     // Neither the names of members nor links say what is missing.
-    let prose = text.split([' ', ',', '{']).filter(|part| !part.contains('/')).filter_map(|it| it.rsplit("\":").next());
-    prose.flat_map(|part| part.split(|it: char| !it.is_alphanumeric())).any(|word| WAYS.contains(&word))
-        || heard.headers.keys().any(|name| MARKS.iter().any(|mark| name.as_str().contains(mark)))
+    let prose = text
+        .split([' ', ',', '{'])
+        .filter(|part| !part.contains('/'))
+        .filter_map(|it| it.rsplit("\":").next());
+    prose
+        .flat_map(|part| part.split(|it: char| !it.is_alphanumeric()))
+        .any(|word| WAYS.contains(&word))
+        || heard
+            .headers
+            .keys()
+            .any(|name| MARKS.iter().any(|mark| name.as_str().contains(mark)))
 }
 
 /// - <https://docs.aws.amazon.com/waf/latest/developerguide/waf-captcha-and-challenge-actions.html>
@@ -84,25 +116,39 @@ pub(super) fn has_error_header(headers: &HeaderMap) -> bool {
 /// because it may have tried a server first.
 pub(super) fn has_no_backend(heard: &Heard<'_>) -> bool {
     let text = start(heard.body);
-    ["no healthy upstream", "no available server"].contains(&text.as_str()) || text.contains("from the ring-balancer")
+    ["no healthy upstream", "no available server"].contains(&text.as_str())
+        || text.contains("from the ring-balancer")
 }
 
 /// The 503 of Varnish or Envoy when the API broke off or took too long. Varnish adds `Retry-After` to each:
 /// <https://github.com/varnishcache/varnish-cache/blob/master/bin/varnishd/builtin.vcl>
 pub(super) fn has_lost_backend(heard: &Heard<'_>) -> bool {
     let text = start(heard.body);
-    ["backend fetch failed", "reset before headers", "timeout", "timed out"].iter().any(|words| text.contains(words))
+    [
+        "backend fetch failed",
+        "reset before headers",
+        "timeout",
+        "timed out",
+    ]
+    .iter()
+    .any(|words| text.contains(words))
 }
 
 /// Whether a 404 says no more than "not found", as those of routers and frameworks do.
 pub(super) fn names_nothing(heard: &Heard<'_>) -> bool {
     let is_bare = |text: &str| {
-        let letters: String = text.to_ascii_lowercase().chars().filter(|it| it.is_alphabetic()).collect();
+        let letters: String = text
+            .to_ascii_lowercase()
+            .chars()
+            .filter(|it| it.is_alphabetic())
+            .collect();
         matches!(letters.as_str(), "" | "notfound" | "resourcenotfound")
     };
     match json(heard) {
         Some(Value::Object(members)) => members.iter().all(|(name, value)| {
-            ["timestamp", "path"].contains(&name.as_str()) || value.is_number() || value.as_str().is_some_and(is_bare)
+            ["timestamp", "path"].contains(&name.as_str())
+                || value.is_number()
+                || value.as_str().is_some_and(is_bare)
         }),
         _ => is_bare(&start(heard.body)),
     }
@@ -131,7 +177,10 @@ pub(super) fn is_a_duplicate(heard: &Heard<'_>) -> bool {
 }
 
 pub(super) fn is_of_kind(heard: &Heard<'_>, kind: &str) -> bool {
-    heard.headers.get("content-type").is_some_and(|it| it.to_str().is_ok_and(|it| it.contains(kind)))
+    heard
+        .headers
+        .get("content-type")
+        .is_some_and(|it| it.to_str().is_ok_and(|it| it.contains(kind)))
 }
 
 /// Whether JSON or an event stops in the middle. Without a length or chunks, HTTP can't tell that from a whole body.
@@ -139,23 +188,36 @@ pub(super) fn ends_early(heard: &Heard<'_>) -> bool {
     let is_open = || match heard.extent {
         Extent::Ends => !matches!(heard.body.trim_ascii().last(), Some(b'}' | b']')),
         _ => {
-            let mut values = serde_json::Deserializer::from_slice(heard.body).into_iter::<IgnoredAny>();
-            values.find_map(Result::err).is_some_and(|error| error.is_eof())
+            let mut values =
+                serde_json::Deserializer::from_slice(heard.body).into_iter::<IgnoredAny>();
+            values
+                .find_map(Result::err)
+                .is_some_and(|error| error.is_eof())
         }
     };
     matches!(heard.extent, Extent::Whole | Extent::Ends)
         && !heard.body.trim_ascii().is_empty()
         && (is_of_kind(heard, "json") && is_open()
-            || is_of_kind(heard, "event-stream") && !matches!(heard.body.last(), Some(b'\n' | b'\r')))
+            || is_of_kind(heard, "event-stream")
+                && !matches!(heard.body.last(), Some(b'\n' | b'\r')))
 }
 
 /// Elasticsearch says at the start of a long bulk answer that a part has failed.
 pub(super) fn begins_partial(heard: &Heard<'_>) -> bool {
-    heard.body.starts_with(b"{") && start(&heard.body[..heard.body.len().min(60)]).contains(r#""errors":true"#)
+    heard.body.starts_with(b"{")
+        && start(&heard.body[..heard.body.len().min(60)]).contains(r#""errors":true"#)
 }
 
 /// AWS and Meta answer 400 to too many requests, and to a token that has expired.
 pub(super) fn will_pass(heard: &Heard<'_>) -> bool {
     let text = start(heard.body);
-    ["throttl", "rate limit", "request limit", "expiredtoken", "oauthexception"].iter().any(|it| text.contains(it))
+    [
+        "throttl",
+        "rate limit",
+        "request limit",
+        "expiredtoken",
+        "oauthexception",
+    ]
+    .iter()
+    .any(|it| text.contains(it))
 }

@@ -5,16 +5,31 @@ use serde_json::json;
 use super::Meaning::{Done, NotNow, Refused, Unknown};
 use super::*;
 
-const CALL: Asked<'_> = Asked::Call { path: "/orders", is_json: true };
+const CALL: Asked<'_> = Asked::Call {
+    path: "/orders",
+    is_json: true,
+};
 
 /// `answer` is a status, and then a body or one header.
 fn judged(asked: Asked<'_>, answer: &str, extent: Extent, rules: &AnswerRules) -> Meaning {
     let (status, rest) = answer.split_once(' ').unwrap_or((answer, ""));
-    let header = rest.split_once(": ").and_then(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
+    let header = rest
+        .split_once(": ")
+        .and_then(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
     let body = if header.is_some() { "" } else { rest }.as_bytes();
     let headers = &HeaderMap::from_iter(header);
-    judge(asked, &Heard { status: status.parse().unwrap(), headers, body, extent, may_be_a_proxys: false }, rules)
-        .meaning
+    judge(
+        asked,
+        &Heard {
+            status: status.parse().unwrap(),
+            headers,
+            body,
+            extent,
+            may_be_a_proxys: false,
+        },
+        rules,
+    )
+    .meaning
 }
 
 fn by_default(asked: Asked<'_>, answer: &str) -> Meaning {
@@ -22,20 +37,34 @@ fn by_default(asked: Asked<'_>, answer: &str) -> Meaning {
 }
 
 fn rules(written: serde_json::Value) -> Result<AnswerRules, String> {
-    AnswerRules::new("answers", serde_json::from_value(written).map_err(|error| error.to_string())?)
+    AnswerRules::new(
+        "answers",
+        serde_json::from_value(written).map_err(|error| error.to_string())?,
+    )
 }
 
 #[test]
 fn the_manuals_table_is_what_the_judge_does() {
     let manual = include_str!("../../../../docs/handle/http.md");
-    let rows = manual.lines().map(|line| line.split(" | ").collect::<Vec<_>>()).filter(|cells| cells.len() == 5);
+    let rows = manual
+        .lines()
+        .map(|line| line.split(" | ").collect::<Vec<_>>())
+        .filter(|cells| cells.len() == 5);
     let rows: Vec<_> = rows.filter(|cells| cells[1].starts_with('`')).collect();
     assert!(rows.len() > 15);
     for cells in rows {
-        for (asked, cell) in [Asked::Event, CALL, Asked::Lookup].into_iter().zip(&cells[2..]) {
+        for (asked, cell) in [Asked::Event, CALL, Asked::Lookup]
+            .into_iter()
+            .zip(&cells[2..])
+        {
             let written: Meaning =
-                serde_json::from_value(cell.trim_end_matches(" |").replace(' ', "_").into()).unwrap();
-            assert_eq!(by_default(asked, cells[1].trim_matches('`')), written, "{cells:?} {cell}");
+                serde_json::from_value(cell.trim_end_matches(" |").replace(' ', "_").into())
+                    .unwrap();
+            assert_eq!(
+                by_default(asked, cells[1].trim_matches('`')),
+                written,
+                "{cells:?} {cell}"
+            );
         }
     }
 }
@@ -72,7 +101,11 @@ fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
         r#"{"id":"","amount":0,"created":"0001-01-01T00:00:00Z"}"#,
         r#"{"resourceType":"Bundle","id":"b1","total":0}"#,
     ] {
-        assert_eq!(by_default(Asked::Lookup, &format!("200 {nothing}")), Unknown, "{nothing}");
+        assert_eq!(
+            by_default(Asked::Lookup, &format!("200 {nothing}")),
+            Unknown,
+            "{nothing}"
+        );
     }
     for thing in [
         r#"{"id":7,"error":null,"refunds":[]}"#,
@@ -91,7 +124,11 @@ fn a_lookup_finds_a_record_in_any_state_but_no_empty_result() {
         r#"{"order":"A","status":"failed","error":"card declined"}"#,
         "<order><status>failed</status></order>",
     ] {
-        assert_eq!(by_default(Asked::Lookup, &format!("200 {thing}")), Done, "{thing}");
+        assert_eq!(
+            by_default(Asked::Lookup, &format!("200 {thing}")),
+            Done,
+            "{thing}"
+        );
     }
 }
 
@@ -102,13 +139,25 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
         (CALL, "200 <br /><b>Fatal error</b>", Unknown),
         (CALL, "200 x-amzn-waf-action: challenge", Unknown),
         (Asked::Event, "207 accepted", Done),
-        (Asked::Event, r#"207 {"results":[{"status":201}],"numErrors":1}"#, Unknown),
+        (
+            Asked::Event,
+            r#"207 {"results":[{"status":201}],"numErrors":1}"#,
+            Unknown,
+        ),
         (CALL, r#"409 {"error":"already refunded"}"#, Refused),
         (CALL, r#"409 {"error":"already in progress"}"#, NotNow),
         (CALL, "409 Duplicate entry for user", Refused),
         (CALL, "409 stripe-should-retry: false", Refused),
-        (CALL, r#"404 {"timestamp":"today","status":404,"error":"Not Found","path":"/orders"}"#, NotNow),
-        (Asked::Lookup, r#"404 {"message":"Route GET:/orders/7 not found"}"#, NotNow),
+        (
+            CALL,
+            r#"404 {"timestamp":"today","status":404,"error":"Not Found","path":"/orders"}"#,
+            NotNow,
+        ),
+        (
+            Asked::Lookup,
+            r#"404 {"message":"Route GET:/orders/7 not found"}"#,
+            NotNow,
+        ),
     ] {
         assert_eq!(by_default(asked, answer), meaning, "{answer}");
     }
@@ -116,37 +165,89 @@ fn errors_and_routers_are_known_in_other_words_and_encodings() {
     let packed = [b"\x01\x0c\0\xf3\xff", &br#"{"ok":false}"#[..]].concat();
     for (status, (name, value), body, meaning) in [
         (200, ("content-encoding", "deflate"), &packed[..], Done),
-        (200, ("content-type", "application/json"), b"{\"error\":\"ung\xfcltig\"}", Done),
-        (202, ("content-type", "text/event-stream"), b"data: {\"te", Unknown),
-        (200, ("content-type", "application/json"), b"{\"id\":1,\"ok\":fa", Unknown),
-        (503, ("retry-after", "5"), b"<h1>Error 503 Backend fetch failed</h1>", Unknown),
+        (
+            200,
+            ("content-type", "application/json"),
+            b"{\"error\":\"ung\xfcltig\"}",
+            Done,
+        ),
+        (
+            202,
+            ("content-type", "text/event-stream"),
+            b"data: {\"te",
+            Unknown,
+        ),
+        (
+            200,
+            ("content-type", "application/json"),
+            b"{\"id\":1,\"ok\":fa",
+            Unknown,
+        ),
+        (
+            503,
+            ("retry-after", "5"),
+            b"<h1>Error 503 Backend fetch failed</h1>",
+            Unknown,
+        ),
     ] {
         let headers = &HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
-        let heard = Heard { status, headers, body, extent: Extent::Whole, may_be_a_proxys: false };
-        assert_eq!(judge(CALL, &heard, AnswerRules::NONE).meaning, meaning, "{value}");
-        assert_eq!(judge(Asked::Event, &heard, AnswerRules::NONE).is_doubted_success(), status == 200, "{value}");
+        let heard = Heard {
+            status,
+            headers,
+            body,
+            extent: Extent::Whole,
+            may_be_a_proxys: false,
+        };
+        assert_eq!(
+            judge(CALL, &heard, AnswerRules::NONE).meaning,
+            meaning,
+            "{value}"
+        );
+        assert_eq!(
+            judge(Asked::Event, &heard, AnswerRules::NONE).is_doubted_success(),
+            status == 200,
+            "{value}"
+        );
     }
 }
 
 #[test]
 fn a_complete_2xx_is_final_and_only_an_explicit_error_is_reported() {
     for (body, is_reported) in [
-        (r#"{"id":"pay_2","status":"declined","error":"no funds"}"#, false),
+        (
+            r#"{"id":"pay_2","status":"declined","error":"no funds"}"#,
+            false,
+        ),
         (r#"{"status":"rejected"}"#, false),
         (r#"{"id":7,"state":"queued","last_error":"timeout"}"#, false),
         (r#"{"id":8,"imported":98,"failed":2}"#, false),
-        (r#"{"data":{"refundCreate":{"refund":null,"userErrors":[{"message":"no"}]}}}"#, false),
-        ("<s:Envelope><s:Body><s:Fault/></s:Body></s:Envelope>", false),
+        (
+            r#"{"data":{"refundCreate":{"refund":null,"userErrors":[{"message":"no"}]}}}"#,
+            false,
+        ),
+        (
+            "<s:Envelope><s:Body><s:Fault/></s:Body></s:Envelope>",
+            false,
+        ),
         ("TOKEN=1&ACK=Failure", false),
         ("false", false),
         (r#"{"ok":false}"#, true),
         (r#"{"errors":true,"items":[]}"#, true),
     ] {
         let headers = &HeaderMap::new();
-        let heard =
-            Heard { status: 201, headers, body: body.as_bytes(), extent: Extent::Whole, may_be_a_proxys: false };
+        let heard = Heard {
+            status: 201,
+            headers,
+            body: body.as_bytes(),
+            extent: Extent::Whole,
+            may_be_a_proxys: false,
+        };
         let verdict = judge(CALL, &heard, AnswerRules::NONE);
-        assert_eq!((verdict.meaning, verdict.is_doubted_success()), (Done, is_reported), "{body}");
+        assert_eq!(
+            (verdict.meaning, verdict.is_doubted_success()),
+            (Done, is_reported),
+            "{body}"
+        );
     }
 }
 
@@ -159,9 +260,14 @@ fn a_404_that_speaks_of_the_way_to_the_api_is_a_routers() {
         "The endpoint x is offline.",
         "x-render-routing: no-server",
     ] {
-        assert_eq!([CALL, Asked::Lookup].map(|asked| by_default(asked, &format!("404 {said}"))), [NotNow; 2], "{said}");
+        assert_eq!(
+            [CALL, Asked::Lookup].map(|asked| by_default(asked, &format!("404 {said}"))),
+            [NotNow; 2],
+            "{said}"
+        );
     }
-    let of_api = r#"404 {"error":"no such order","host":"a","doc":"https://api.example/route/errors"}"#;
+    let of_api =
+        r#"404 {"error":"no such order","host":"a","doc":"https://api.example/route/errors"}"#;
     assert_eq!(by_default(Asked::Lookup, of_api), Refused);
 }
 
@@ -169,8 +275,14 @@ fn a_404_that_speaks_of_the_way_to_the_api_is_a_routers() {
 fn a_redirect_proves_little() {
     for (location, meaning) in [
         ("/accounts/login/?next=/orders", NotNow),
-        ("https://id.example/authorize?client_id=1&redirect_uri=https%3A%2F%2Fa.example%2Foauth2%2Fcallback", NotNow),
-        ("https://bank.example/authorize?payment=7&redirect_uri=/orders", Unknown),
+        (
+            "https://id.example/authorize?client_id=1&redirect_uri=https%3A%2F%2Fa.example%2Foauth2%2Fcallback",
+            NotNow,
+        ),
+        (
+            "https://bank.example/authorize?payment=7&redirect_uri=/orders",
+            Unknown,
+        ),
         ("/login?next=/orders/7", Unknown),
         ("https://away.example/orders/index.html", Unknown),
         ("/users/sign_in", Unknown),
@@ -181,7 +293,11 @@ fn a_redirect_proves_little() {
         ("/ordersx/7", Unknown),
         ("orders/7", Done),
     ] {
-        assert_eq!(by_default(CALL, &format!("302 location: {location}")), meaning, "{location}");
+        assert_eq!(
+            by_default(CALL, &format!("302 location: {location}")),
+            meaning,
+            "{location}"
+        );
     }
 }
 
@@ -201,26 +317,52 @@ fn rules_come_first_and_never_guess() {
         (CALL, "302", Done),
         (CALL, "404 404 page not found", NotNow),
         (Asked::Event, r#"200 {"ok":false}"#, Refused),
-        (Asked::Event, r#"200 {"ok":true,"items":[{"status":201}]}"#, Done),
-        (Asked::Event, r#"200 {"ok":true,"items":[{"status":503}]}"#, NotNow),
-        (Asked::Event, r#"200 {"ok":true,"items":[{"status":201},{"status":503}]}"#, Unknown),
+        (
+            Asked::Event,
+            r#"200 {"ok":true,"items":[{"status":201}]}"#,
+            Done,
+        ),
+        (
+            Asked::Event,
+            r#"200 {"ok":true,"items":[{"status":503}]}"#,
+            NotNow,
+        ),
+        (
+            Asked::Event,
+            r#"200 {"ok":true,"items":[{"status":201},{"status":503}]}"#,
+            Unknown,
+        ),
         (Asked::Event, "200 thanks", Unknown),
         (Asked::Lookup, "409", NotNow),
         (Asked::Lookup, "404 <html>", Refused),
         (Asked::Lookup, r#"200 {"state":"paid"}"#, Done),
         (Asked::Lookup, r#"200 {"id":1,"state":"open"}"#, Unknown),
     ] {
-        assert_eq!(judged(asked, answer, Extent::Whole, &own), meaning, "{answer}");
+        assert_eq!(
+            judged(asked, answer, Extent::Whole, &own),
+            meaning,
+            "{answer}"
+        );
     }
-    let exact = rules(json!([{"status": 404, "when": {"json": "/code", "equals": 7}, "means": "missing"}])).unwrap();
+    let exact =
+        rules(json!([{"status": 404, "when": {"json": "/code", "equals": 7}, "means": "missing"}]))
+            .unwrap();
     let looked_up = |answer| judged(Asked::Lookup, answer, Extent::Whole, &exact);
-    assert_eq!([looked_up(r#"404 {"code":7}"#), looked_up("404 {}")], [Refused, NotNow]);
-    assert_eq!(judged(CALL, r#"200 {"ok":true}"#, Extent::Start, &own), Unknown);
+    assert_eq!(
+        [looked_up(r#"404 {"code":7}"#), looked_up("404 {}")],
+        [Refused, NotNow]
+    );
+    assert_eq!(
+        judged(CALL, r#"200 {"ok":true}"#, Extent::Start, &own),
+        Unknown
+    );
 }
 
 #[test]
 fn what_a_page_or_an_error_lacks_proves_nothing() {
-    let lacking = |means: &str| rules(json!([{"when": {"json": "/a", "exists": false}, "means": means}])).unwrap();
+    let lacking = |means: &str| {
+        rules(json!([{"when": {"json": "/a", "exists": false}, "means": means}])).unwrap()
+    };
     for (asked, means, answer, meaning) in [
         (CALL, "done", "200 <html>", Unknown),
         (CALL, "done", "204", Done),
@@ -230,25 +372,53 @@ fn what_a_page_or_an_error_lacks_proves_nothing() {
         (Asked::Lookup, "missing", r#"200 {"ok":false}"#, Unknown),
         (Asked::Lookup, "missing", r#"200 {"ok":true}"#, Refused),
     ] {
-        assert_eq!(judged(asked, answer, Extent::Whole, &lacking(means)), meaning, "{means} {answer}");
+        assert_eq!(
+            judged(asked, answer, Extent::Whole, &lacking(means)),
+            meaning,
+            "{means} {answer}"
+        );
     }
 }
 
 #[test]
 fn ordinary_things_need_no_person() {
-    assert_eq!(by_default(Asked::Lookup, r#"200 {"refund_id":"re_1","order":"A","amount":9,"note":null}"#), Done);
-    assert_eq!(by_default(Asked::Lookup, r#"200 {"order_id":"A","status":"ok","refund":null}"#), Unknown);
+    assert_eq!(
+        by_default(
+            Asked::Lookup,
+            r#"200 {"refund_id":"re_1","order":"A","amount":9,"note":null}"#
+        ),
+        Done
+    );
+    assert_eq!(
+        by_default(
+            Asked::Lookup,
+            r#"200 {"order_id":"A","status":"ok","refund":null}"#
+        ),
+        Unknown
+    );
 }
 
 #[test]
 fn a_rule_that_can_not_work_is_named() {
     for (rule, said) in [
         (json!({"means": "done"}), "add `status` or `when`"),
-        (json!({"status": 99, "means": "done"}), "`answers[0].status` is no status"),
+        (
+            json!({"status": 99, "means": "done"}),
+            "`answers[0].status` is no status",
+        ),
         (json!({"status": [], "means": "done"}), "is no status"),
-        (json!({"status": 200, "each": "/a", "means": "done"}), "needs `when`"),
-        (json!({"each": "a", "when": {"json": "/a", "exists": true}, "means": "done"}), "no JSON pointer"),
-        (json!({"when": {"json": "/a"}, "means": "done"}), "`answers[0].when[0]`"),
+        (
+            json!({"status": 200, "each": "/a", "means": "done"}),
+            "needs `when`",
+        ),
+        (
+            json!({"each": "a", "when": {"json": "/a", "exists": true}, "means": "done"}),
+            "no JSON pointer",
+        ),
+        (
+            json!({"when": {"json": "/a"}, "means": "done"}),
+            "`answers[0].when[0]`",
+        ),
         (json!({"status": 200, "means": "ok"}), "not_now"),
     ] {
         let error = rules(json!([rule])).unwrap_err();

@@ -53,7 +53,9 @@ pub fn is_public(host: &str) -> bool {
 
 /// A destination's address is not allowed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("leads to {address}, {what}: if that is right, add \"{address}\" or its network to `outbound.allow`")]
+#[error(
+    "leads to {address}, {what}: if that is right, add \"{address}\" or its network to `outbound.allow`"
+)]
 pub struct Unexpected {
     address: IpAddr,
     what: &'static str,
@@ -67,7 +69,11 @@ pub fn judge(controller: Controller, address: IpAddr, allow: &[Network]) -> Resu
         (HostKind::Private, Controller::Owner) => "an address of a private network",
         (HostKind::Special(what), _) => what,
     };
-    if allow.iter().any(|network| network.contains(address)) { Ok(()) } else { Err(Unexpected { address, what }) }
+    if allow.iter().any(|network| network.contains(address)) {
+        Ok(())
+    } else {
+        Err(Unexpected { address, what })
+    }
 }
 
 /// Replaces the system's name resolution in tests.
@@ -93,29 +99,46 @@ pub struct Resolver {
 impl Resolver {
     /// Creates a resolver for destinations that the operator configured.
     pub fn of_operators(allow: &[Network], names: Option<Names>) -> Self {
-        Self { controller: Controller::of, allow: allow.into(), names, always: None }
+        Self {
+            controller: Controller::of,
+            allow: allow.into(),
+            names,
+            always: None,
+        }
     }
 
     /// Creates a resolver for outgoing requests that a webhook's sender can trigger, such as key fetches. The resolver
     /// allows only public addresses.
     pub fn of_strangers() -> Self {
-        Self { controller: |_| Controller::Owner, ..Self::of_operators(&[], None) }
+        Self {
+            controller: |_| Controller::Owner,
+            ..Self::of_operators(&[], None)
+        }
     }
 
     /// Creates a resolver that refuses nothing: for what a user types after a command, and for metadata services.
     pub fn unrestricted() -> Self {
-        let everybody: Vec<Network> = ["0.0.0.0/0", "::/0"].iter().filter_map(|all| all.parse().ok()).collect();
+        let everybody: Vec<Network> = ["0.0.0.0/0", "::/0"]
+            .iter()
+            .filter_map(|all| all.parse().ok())
+            .collect();
         Self::of_operators(&everybody, None)
     }
 
     /// Creates a resolver for tests, which leads every name to one address and port.
     pub fn always(at: SocketAddr) -> Self {
-        Self { always: Some(at), ..Self::of_strangers() }
+        Self {
+            always: Some(at),
+            ..Self::of_strangers()
+        }
     }
 
     /// Also lets any name lead to a private address, as those of AWS's services do behind a VPC endpoint.
     pub fn with_private(&self) -> Self {
-        Self { controller: |_| Controller::Operator, ..self.clone() }
+        Self {
+            controller: |_| Controller::Operator,
+            ..self.clone()
+        }
     }
 
     /// The resolver for a proxy. The operator has named it, whoever has chosen the address behind it.
@@ -126,15 +149,28 @@ impl Resolver {
     async fn look_up(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         match &self.names {
             None => Ok(tokio::net::lookup_host((name, 0)).await?.collect()),
-            Some(names) => Ok((names.lead)(name).into_iter().map(|address| (address, 0).into()).collect()),
+            Some(names) => Ok((names.lead)(name)
+                .into_iter()
+                .map(|address| (address, 0).into())
+                .collect()),
         }
     }
 
     /// Like [`Self::right_addresses`], for the host of a URL, which may be an address itself.
-    pub async fn addresses_of(&self, host: &str) -> Result<Vec<IpAddr>, Box<dyn std::error::Error + Send + Sync>> {
+    pub async fn addresses_of(
+        &self,
+        host: &str,
+    ) -> Result<Vec<IpAddr>, Box<dyn std::error::Error + Send + Sync>> {
         match host.trim_matches(['[', ']']).parse() {
-            Ok(address) => Ok(judge(Controller::Operator, address, &self.allow).map(|()| vec![address])?),
-            Err(_) => Ok(self.right_addresses(host).await?.iter().map(SocketAddr::ip).collect()),
+            Ok(address) => {
+                Ok(judge(Controller::Operator, address, &self.allow).map(|()| vec![address])?)
+            }
+            Err(_) => Ok(self
+                .right_addresses(host)
+                .await?
+                .iter()
+                .map(SocketAddr::ip)
+                .collect()),
         }
     }
 
@@ -155,7 +191,11 @@ impl Resolver {
                 Err(unexpected) => why = unexpected.into(),
             }
         }
-        if right.is_empty() { Err(why) } else { Ok(right) }
+        if right.is_empty() {
+            Err(why)
+        } else {
+            Ok(right)
+        }
     }
 }
 
@@ -200,7 +240,10 @@ mod tests {
 
     #[test]
     fn private_addresses_are_for_the_operators_word_and_special_ones_for_his_list() {
-        let list = ["10.0.0.0/8".parse().unwrap(), "169.254.169.254".parse().unwrap()];
+        let list = [
+            "10.0.0.0/8".parse().unwrap(),
+            "169.254.169.254".parse().unwrap(),
+        ];
         // The three booleans say whether the address is allowed for `Controller::Operator`, for `Controller::Owner`,
         // and for `Controller::Owner` with an allow list.
         let table = [
@@ -213,9 +256,14 @@ mod tests {
             ("0.0.0.0", [false, false, false]),
         ];
         for (address, expected) in table {
-            let right = |controller, allow: &[Network]| judge(controller, address.parse().unwrap(), allow).is_ok();
-            let found =
-                [right(Controller::Operator, &[]), right(Controller::Owner, &[]), right(Controller::Owner, &list)];
+            let right = |controller, allow: &[Network]| {
+                judge(controller, address.parse().unwrap(), allow).is_ok()
+            };
+            let found = [
+                right(Controller::Operator, &[]),
+                right(Controller::Owner, &[]),
+                right(Controller::Owner, &list),
+            ];
             assert_eq!(found, expected, "{address}");
         }
     }
@@ -227,7 +275,17 @@ mod tests {
             recheck: RECHECK,
         };
         let resolver = Resolver::of_operators(&[], Some(names));
-        assert_eq!(resolver.right_addresses("example.com").await.unwrap(), ["1.1.1.1:0".parse().unwrap()]);
-        assert_eq!(resolver.right_addresses("app.internal").await.unwrap().len(), 2);
+        assert_eq!(
+            resolver.right_addresses("example.com").await.unwrap(),
+            ["1.1.1.1:0".parse().unwrap()]
+        );
+        assert_eq!(
+            resolver
+                .right_addresses("app.internal")
+                .await
+                .unwrap()
+                .len(),
+            2
+        );
     }
 }

@@ -29,7 +29,11 @@ impl Resolver {
             return false;
         }
         let found = self.look_up(host).await.unwrap_or_default();
-        let is_found = |used: &IpAddr| found.iter().any(|found| found.ip().to_canonical() == used.to_canonical());
+        let is_found = |used: &IpAddr| {
+            found
+                .iter()
+                .any(|found| found.ip().to_canonical() == used.to_canonical())
+        };
         !found.is_empty() && !used.iter().all(is_found)
     }
 }
@@ -67,7 +71,10 @@ impl<T: Send + Sync + 'static> Renewable<T> {
     where
         F: Future<Output = Option<T>> + Send + 'static,
     {
-        if locked(&self.due).take_if(|due| *due <= Instant::now()).is_none() {
+        if locked(&self.due)
+            .take_if(|due| *due <= Instant::now())
+            .is_none()
+        {
             return;
         }
         let this = Arc::clone(self);

@@ -51,7 +51,9 @@ impl FromStr for Network {
 
 impl<'de> Deserialize<'de> for Network {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        String::deserialize(input)?.parse().map_err(de::Error::custom)
+        String::deserialize(input)?
+            .parse()
+            .map_err(de::Error::custom)
     }
 }
 
@@ -76,13 +78,20 @@ mod tests {
             assert!(!network.contains(outside.parse().unwrap()), "{outside}");
         }
         let one: Network = "fd00::1".parse().unwrap();
-        assert!(one.contains("fd00::1".parse().unwrap()) && !one.contains("fd00::2".parse().unwrap()));
+        assert!(
+            one.contains("fd00::1".parse().unwrap()) && !one.contains("fd00::2".parse().unwrap())
+        );
     }
 
     #[test]
     fn what_is_no_network_is_refused_with_an_example() {
         for text in ["", "10.0.0.0/33", "10.0.0/8", "proxy.internal", "*"] {
-            assert!(text.parse::<Network>().unwrap_err().contains("as in \"10.0.0.0/8\""), "{text}");
+            assert!(
+                text.parse::<Network>()
+                    .unwrap_err()
+                    .contains("as in \"10.0.0.0/8\""),
+                "{text}"
+            );
         }
     }
 }

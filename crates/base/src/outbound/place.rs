@@ -17,9 +17,11 @@ pub(super) enum HostKind {
 }
 
 const METADATA: HostKind = HostKind::Special("where cloud metadata services expose credentials");
-const NOBODY: HostKind = HostKind::Special("which is not a valid destination address; this machine is 127.0.0.1");
+const NOBODY: HostKind =
+    HostKind::Special("which is not a valid destination address; this machine is 127.0.0.1");
 const RESERVED: HostKind = HostKind::Special("which is a reserved address");
-const WRAPPED: HostKind = HostKind::Special("an IPv4 address embedded in IPv6; write the IPv4 address itself");
+const WRAPPED: HostKind =
+    HostKind::Special("an IPv4 address embedded in IPv6; write the IPv4 address itself");
 
 impl HostKind {
     pub(super) fn of(address: IpAddr) -> Self {
@@ -35,10 +37,14 @@ impl HostKind {
             // The whole link-local range, plus Alibaba's and Azure's metadata addresses, which are outside that range.
             [169, 254, ..] | [100, 100, 100, 200] | [168, 63, 129, 16] => METADATA,
             // 100.64.0.0/10 is reserved for carrier-grade NAT. Tailscale and some clusters also use this range.
-            [10 | 127, ..] | [172, 16..=31, ..] | [192, 168, ..] | [100, 64..=127, ..] => Self::Private,
-            [192, 0, 0 | 2, _] | [192, 88, 99, _] | [198, 18 | 19, ..] | [198, 51, 100, _] | [203, 0, 113, _] => {
-                RESERVED
+            [10 | 127, ..] | [172, 16..=31, ..] | [192, 168, ..] | [100, 64..=127, ..] => {
+                Self::Private
             }
+            [192, 0, 0 | 2, _]
+            | [192, 88, 99, _]
+            | [198, 18 | 19, ..]
+            | [198, 51, 100, _]
+            | [203, 0, 113, _] => RESERVED,
             [224..=255, ..] => RESERVED,
             _ => Self::Public,
         }
@@ -53,13 +59,20 @@ impl HostKind {
             [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
                 let [[a, b], [c, d]] = [high.to_be_bytes(), low.to_be_bytes()];
                 let leads_to = Self::of_v4(Ipv4Addr::new(a, b, c, d));
-                if leads_to == Self::Public { leads_to } else { WRAPPED }
+                if leads_to == Self::Public {
+                    leads_to
+                } else {
+                    WRAPPED
+                }
             }
             // IPv4-mapped, IPv4-compatible, Teredo, 6to4, and local NAT64 addresses.
             [0, 0, 0, 0, 0, 0 | 0xffff, ..] | [0, 0, 0, 0, 0xffff, 0, ..] => WRAPPED,
             [0x2001, 0, ..] | [0x2002, ..] | [0x64, 0xff9b, ..] => WRAPPED,
             // Link-local, and the metadata addresses of Amazon, Google and Scaleway.
-            [0xfe80..=0xfebf, ..] | [0xfd00, 0xec2, ..] | [0xfd20, 0xce, ..] | [0xfd00, 0x42, 0, ..] => METADATA,
+            [0xfe80..=0xfebf, ..]
+            | [0xfd00, 0xec2, ..]
+            | [0xfd20, 0xce, ..]
+            | [0xfd00, 0x42, 0, ..] => METADATA,
             [0xfc00..=0xfdff, ..] => Self::Private,
             [0x2001, 1..=0x1ff | 0xdb8, ..] | [0x3fff, 0..=0xfff, ..] => RESERVED,
             [0x2000..=0x3fff, ..] => Self::Public,
@@ -82,7 +95,15 @@ mod tests {
     fn only_what_the_internet_routes_is_public() {
         are(
             HostKind::Public,
-            &["1.1.1.1", "52.94.5.1", "100.128.0.1", "172.32.0.1", "198.20.0.1", "2606:4700::1111", "2600:1f18::1"],
+            &[
+                "1.1.1.1",
+                "52.94.5.1",
+                "100.128.0.1",
+                "172.32.0.1",
+                "198.20.0.1",
+                "2606:4700::1111",
+                "2600:1f18::1",
+            ],
         );
         are(HostKind::Public, &["64:ff9b::1.1.1.1"]);
     }
@@ -131,7 +152,15 @@ mod tests {
                 "64:ff9b::10.0.0.1",
             ],
         );
-        are(WRAPPED, &["64:ff9b::169.254.169.254", "64:ff9b:1::1", "2001::1", "2002:a00:1::"]);
+        are(
+            WRAPPED,
+            &[
+                "64:ff9b::169.254.169.254",
+                "64:ff9b:1::1",
+                "2001::1",
+                "2002:a00:1::",
+            ],
+        );
         are(
             RESERVED,
             &[
@@ -145,6 +174,17 @@ mod tests {
                 "240.0.0.1",
             ],
         );
-        are(RESERVED, &["255.255.255.255", "100::1", "2001:db8::1", "3fff::1", "fec0::1", "ff02::1", "4000::1"]);
+        are(
+            RESERVED,
+            &[
+                "255.255.255.255",
+                "100::1",
+                "2001:db8::1",
+                "3fff::1",
+                "fec0::1",
+                "ff02::1",
+                "4000::1",
+            ],
+        );
     }
 }

@@ -47,13 +47,19 @@ pub struct DataKeys {
 /// Does not print keys.
 impl std::fmt::Debug for DataKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DataKeys").field("seals", &self.seals).finish_non_exhaustive()
+        f.debug_struct("DataKeys")
+            .field("seals", &self.seals)
+            .finish_non_exhaustive()
     }
 }
 
 impl DataKeys {
     pub fn new(sealing: SealingKeys, seals: bool) -> Self {
-        Self { sealing, seals, ..Self::default() }
+        Self {
+            sealing,
+            seals,
+            ..Self::default()
+        }
     }
 
     /// Whether new payloads are encrypted.
@@ -71,7 +77,10 @@ impl DataKeys {
     pub fn learn(&self, row: &DataKey) -> Result<Cipher, Unopened> {
         let key = self.sealing.open(&row.key_id, &row.sealed, ROW)?;
         let cipher = Cipher::new(key.expose()).ok_or(Unopened::Altered)?;
-        self.known.write().unwrap_or_else(PoisonError::into_inner).insert(row.number, cipher.clone());
+        self.known
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(row.number, cipher.clone());
         Ok(cipher)
     }
 
@@ -85,29 +94,44 @@ impl DataKeys {
 
     /// Forgets which numbers stand for which keys, because the database may be another.
     pub fn forget_numbers(&self) {
-        self.known.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.known
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clear();
     }
 
     /// Returns the database row of the data key that encrypts new payloads.
     pub fn in_use(&self) -> Option<DataKey> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(|(row, _)| row.clone())
+        self.current
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()
+            .map(|(row, _)| row.clone())
     }
 
     /// Returns the number and cipher of the data key for new payloads, or `None` if payload encryption is off.
     pub fn current(&self) -> Option<(i32, Cipher)> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
-        current.as_ref().map(|(row, cipher)| (row.number, cipher.clone()))
+        current
+            .as_ref()
+            .map(|(row, cipher)| (row.number, cipher.clone()))
     }
 
     /// Returns the cipher for the data key with this number, if the key is cached.
     pub fn known(&self, number: i32) -> Option<Cipher> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned()
+        self.known
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&number)
+            .cloned()
     }
 
     /// Encrypts data that is written to disk while the database is unreachable. Uses the sealing key directly, because
     /// the data keys are stored in that unreachable database. Returns `None` if payload encryption is off.
     pub fn seal_on_disk(&self, plain: &[u8], name: &str) -> Option<Sealed> {
-        self.seals.then(|| self.seal_directly(plain, name)).flatten()
+        self.seals
+            .then(|| self.seal_directly(plain, name))
+            .flatten()
     }
 
     /// Like [`DataKeys::seal_on_disk`], but also if payload encryption is off. Returns `None` without a sealing key.

@@ -50,33 +50,80 @@ impl DataKeys {
         headers: &[u8],
         body: &[u8],
     ) -> Result<Option<SealedRequest>, TooLarge> {
-        let Some((data_key, cipher)) = self.current() else { return Ok(None) };
+        let Some((data_key, cipher)) = self.current() else {
+            return Ok(None);
+        };
         let length = u32::try_from(target.len()).map_err(|_| TooLarge)?;
         let head = [&length.to_le_bytes(), target.as_bytes(), headers].concat();
         let head = cipher.seal(&head, &format!("{id}/head")).ok_or(TooLarge)?;
         let body = cipher.seal(body, &format!("{id}/body")).ok_or(TooLarge)?;
-        Ok(Some(SealedRequest { data_key, head, body }))
+        Ok(Some(SealedRequest {
+            data_key,
+            head,
+            body,
+        }))
     }
 
-    pub fn seal_answer(&self, key: AnswerKey, headers: Vec<u8>, body: Vec<u8>) -> Result<StoredAnswer, TooLarge> {
-        let Some((number, cipher)) = self.current() else { return Ok(StoredAnswer { data_key: None, headers, body }) };
-        let headers = cipher.seal(&headers, &answer_row(key, "headers")).ok_or(TooLarge)?;
-        let body = cipher.seal(&body, &answer_row(key, "body")).ok_or(TooLarge)?;
-        Ok(StoredAnswer { data_key: Some(number), headers, body })
+    pub fn seal_answer(
+        &self,
+        key: AnswerKey,
+        headers: Vec<u8>,
+        body: Vec<u8>,
+    ) -> Result<StoredAnswer, TooLarge> {
+        let Some((number, cipher)) = self.current() else {
+            return Ok(StoredAnswer {
+                data_key: None,
+                headers,
+                body,
+            });
+        };
+        let headers = cipher
+            .seal(&headers, &answer_row(key, "headers"))
+            .ok_or(TooLarge)?;
+        let body = cipher
+            .seal(&body, &answer_row(key, "body"))
+            .ok_or(TooLarge)?;
+        Ok(StoredAnswer {
+            data_key: Some(number),
+            headers,
+            body,
+        })
     }
 
     /// Encrypts the result of a durable step. If payload encryption is off, returns no data key and the unchanged
     /// result.
-    pub fn seal_result(&self, step: Uuid, result: &[u8]) -> Result<(Option<i32>, Vec<u8>), TooLarge> {
-        let Some((number, cipher)) = self.current() else { return Ok((None, result.to_vec())) };
-        Ok((Some(number), cipher.seal(result, &format!("{step}/result")).ok_or(TooLarge)?))
+    pub fn seal_result(
+        &self,
+        step: Uuid,
+        result: &[u8],
+    ) -> Result<(Option<i32>, Vec<u8>), TooLarge> {
+        let Some((number, cipher)) = self.current() else {
+            return Ok((None, result.to_vec()));
+        };
+        Ok((
+            Some(number),
+            cipher
+                .seal(result, &format!("{step}/result"))
+                .ok_or(TooLarge)?,
+        ))
     }
 
     /// Encrypts a message's JSON. The result is also valid JSON: a string with the ciphertext in base64.
-    pub fn seal_message(&self, message: Uuid, json: &str) -> Result<(Option<i32>, String), TooLarge> {
-        let Some((number, cipher)) = self.current() else { return Ok((None, json.to_owned())) };
-        let sealed = cipher.seal(json.as_bytes(), &format!("{message}/message")).ok_or(TooLarge)?;
-        Ok((Some(number), format!("\"{}\"", BASE64_STANDARD.encode(sealed))))
+    pub fn seal_message(
+        &self,
+        message: Uuid,
+        json: &str,
+    ) -> Result<(Option<i32>, String), TooLarge> {
+        let Some((number, cipher)) = self.current() else {
+            return Ok((None, json.to_owned()));
+        };
+        let sealed = cipher
+            .seal(json.as_bytes(), &format!("{message}/message"))
+            .ok_or(TooLarge)?;
+        Ok((
+            Some(number),
+            format!("\"{}\"", BASE64_STANDARD.encode(sealed)),
+        ))
     }
 
     /// Encrypts a handler's error text, because the text may quote the payload.
@@ -90,10 +137,15 @@ impl DataKeys {
     }
 
     fn seal_text_within(&self, delivery: Uuid, text: &str, longest: usize) -> String {
-        let Some((number, cipher)) = self.current() else { return text.to_owned() };
+        let Some((number, cipher)) = self.current() else {
+            return text.to_owned();
+        };
         let text = &text[..text.floor_char_boundary(longest)];
         let sealed = cipher.seal(text.as_bytes(), &format!("{delivery}/text"));
-        format!("{TEXT}{number}:{}", BASE64_STANDARD.encode(sealed.unwrap_or_default()))
+        format!(
+            "{TEXT}{number}:{}",
+            BASE64_STANDARD.encode(sealed.unwrap_or_default())
+        )
     }
 }
 
@@ -106,14 +158,28 @@ impl Cipher {
     ) -> Result<(String, Vec<u8>, Vec<u8>), Unopened> {
         let head = self.open(head, &format!("{id}/head"))?;
         let (length, rest) = head.split_first_chunk::<4>().ok_or(Unopened::Altered)?;
-        let (target, headers) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or(Unopened::Altered)?;
+        let (target, headers) = rest
+            .split_at_checked(u32::from_le_bytes(*length) as usize)
+            .ok_or(Unopened::Altered)?;
         let target = String::from_utf8_lossy(target).into_owned();
-        Ok((target, headers.to_vec(), self.open(body, &format!("{id}/body"))?))
+        Ok((
+            target,
+            headers.to_vec(),
+            self.open(body, &format!("{id}/body"))?,
+        ))
     }
 
     /// Decrypts a handler's stored response, and returns its headers and body.
-    pub fn open_answer(&self, key: AnswerKey, headers: &[u8], body: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Unopened> {
-        Ok((self.open(headers, &answer_row(key, "headers"))?, self.open(body, &answer_row(key, "body"))?))
+    pub fn open_answer(
+        &self,
+        key: AnswerKey,
+        headers: &[u8],
+        body: &[u8],
+    ) -> Result<(Vec<u8>, Vec<u8>), Unopened> {
+        Ok((
+            self.open(headers, &answer_row(key, "headers"))?,
+            self.open(body, &answer_row(key, "body"))?,
+        ))
     }
 
     pub fn open_result(&self, step: Uuid, sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
@@ -121,7 +187,9 @@ impl Cipher {
     }
 
     pub fn open_message(&self, message: Uuid, sealed: &str) -> Result<String, Unopened> {
-        let sealed = BASE64_STANDARD.decode(sealed.trim_matches('"')).map_err(|_| Unopened::Altered)?;
+        let sealed = BASE64_STANDARD
+            .decode(sealed.trim_matches('"'))
+            .map_err(|_| Unopened::Altered)?;
         let json = self.open(&sealed, &format!("{message}/message"))?;
         String::from_utf8(json).map_err(|_| Unopened::Altered)
     }
@@ -141,12 +209,21 @@ pub fn sealed_text(text: &str) -> Option<(i32, Vec<u8>)> {
 /// Returns an encrypted text with the number that `own` gives for its data key. Other text is unchanged.
 pub fn renumbered_text(text: &str, own: impl FnOnce(i32) -> i32) -> String {
     match sealed_text(text) {
-        Some((number, sealed)) => format!("{TEXT}{}:{}", own(number), BASE64_STANDARD.encode(sealed)),
+        Some((number, sealed)) => {
+            format!("{TEXT}{}:{}", own(number), BASE64_STANDARD.encode(sealed))
+        }
         None => text.to_owned(),
     }
 }
 
-fn answer_row(AnswerKey { delivery, event, subscription }: AnswerKey, part: &str) -> String {
+fn answer_row(
+    AnswerKey {
+        delivery,
+        event,
+        subscription,
+    }: AnswerKey,
+    part: &str,
+) -> String {
     format!("{delivery}/{event}/{subscription}/answer/{part}")
 }
 

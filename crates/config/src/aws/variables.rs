@@ -49,22 +49,37 @@ impl Variables {
     /// A blank variable is not set.
     pub fn of(env: &BTreeMap<String, String>) -> Self {
         let value = |name| {
-            let text = env_file::variable(env, name).map(|text| text.map(str::trim).filter(|text| !text.is_empty()));
-            Some((name, text.transpose()?.map(SecretString::from).map_err(|error| error.to_string())))
+            let text = env_file::variable(env, name)
+                .map(|text| text.map(str::trim).filter(|text| !text.is_empty()));
+            Some((
+                name,
+                text.transpose()?
+                    .map(SecretString::from)
+                    .map_err(|error| error.to_string()),
+            ))
         };
-        Self { set: NAMES.into_iter().filter_map(value).collect() }
+        Self {
+            set: NAMES.into_iter().filter_map(value).collect(),
+        }
     }
 
     /// Those that are set and can be read.
     pub fn each(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.set.iter().filter_map(|(name, value)| Some((*name, value.as_ref().ok()?.expose_secret())))
+        self.set
+            .iter()
+            .filter_map(|(name, value)| Some((*name, value.as_ref().ok()?.expose_secret())))
     }
 
     pub(super) fn get(&self, name: &str) -> Result<Option<&str>, String> {
         debug_assert!(NAMES.contains(&name), "{name} is missing from NAMES");
         self.set
             .get(name)
-            .map(|value| value.as_ref().map(ExposeSecret::expose_secret).map_err(Clone::clone))
+            .map(|value| {
+                value
+                    .as_ref()
+                    .map(ExposeSecret::expose_secret)
+                    .map_err(Clone::clone)
+            })
             .transpose()
     }
 }
@@ -89,6 +104,15 @@ impl Group for Variables {
     /// Lets a reload notice a change in the env file.
     fn secret_values(&self) -> SecretValues {
         let each = self.set.iter().filter(|(name, _)| name.starts_with("AWS_"));
-        each.map(|(name, value)| (*name, value.iter().map(|text| text.expose_secret().into()).collect())).collect()
+        each.map(|(name, value)| {
+            (
+                *name,
+                value
+                    .iter()
+                    .map(|text| text.expose_secret().into())
+                    .collect(),
+            )
+        })
+        .collect()
     }
 }

@@ -7,8 +7,15 @@ use crate::internal::*;
 use crate::{Forward, Order, Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
-    for source in config.sources.values().filter(|source| source.provider.takes_commands()) {
-        for (setting, is_set) in [("delivery_id", source.delivery_id.is_some()), ("reply", source.reply.is_some())] {
+    for source in config
+        .sources
+        .values()
+        .filter(|source| source.provider.takes_commands())
+    {
+        for (setting, is_set) in [
+            ("delivery_id", source.delivery_id.is_some()),
+            ("reply", source.reply.is_some()),
+        ] {
             if is_set {
                 found.error(format!(
                     "`source.{}.{setting}` has no effect with the provider \"api\", whose callers send an \
@@ -18,8 +25,16 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             }
         }
         let ignored = [
-            ("on_conflict", true, "a key that comes with another body gets 422"),
-            ("replay_guard", true, "equal bodies under different keys are different commands"),
+            (
+                "on_conflict",
+                true,
+                "a key that comes with another body gets 422",
+            ),
+            (
+                "replay_guard",
+                true,
+                "equal bodies under different keys are different commands",
+            ),
             ("tolerance", true, "commands have no signed time"),
             ("signed", true, "commands are not signed"),
             ("subpaths", !source.subpaths, "the path names the operation"),
@@ -34,10 +49,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         }
     }
     for forward in &config.forwards {
-        let commands = config
-            .sources
-            .values()
-            .find(|source| source.provider.takes_commands() && forward.from.matches(source.name.as_str()));
+        let commands = config.sources.values().find(|source| {
+            source.provider.takes_commands() && forward.from.matches(source.name.as_str())
+        });
         repeats(forward, commands, found);
         if let Some(source) = commands.filter(|_| forward.policy.order == Order::Latest) {
             found.warning(format!(
@@ -61,7 +75,11 @@ fn repeats(forward: &Forward, commands: Option<&SourceSettings>, found: &mut Fin
         ("hold", repeats.hold && commands.is_some()),
         ("idempotent", repeats.idempotent),
     ];
-    let chosen: Vec<&str> = ways.into_iter().filter(|(_, is_chosen)| *is_chosen).map(|(way, _)| way).collect();
+    let chosen: Vec<&str> = ways
+        .into_iter()
+        .filter(|(_, is_chosen)| *is_chosen)
+        .map(|(way, _)| way)
+        .collect();
     if let [one, another, ..] = chosen[..] {
         found.error(format!(
             "`forward.{name}` has `{one}` and `{another}`: choose one way to prevent duplicate requests"

@@ -41,7 +41,9 @@ fn intake(config: &Settings, found: &mut Findings) {
 }
 
 fn archive(config: &Settings, found: &mut Findings) {
-    let (Some(keep), short) = (config.archive.keep, config.retention.short) else { return };
+    let (Some(keep), short) = (config.archive.keep, config.retention.short) else {
+        return;
+    };
     if config.archive.url.is_none() {
         found.error(
             "`archive.keep` is set and `archive.url` is not, so nothing is archived: set `archive.url` to a bucket URL",
@@ -64,7 +66,12 @@ fn store(config: &Settings, found: &mut Findings) {
         }
         return;
     }
-    if s3.kms_key.is_some() && !s3.encryption.as_deref().is_some_and(|kind| kind.starts_with("aws:kms")) {
+    if s3.kms_key.is_some()
+        && !s3
+            .encryption
+            .as_deref()
+            .is_some_and(|kind| kind.starts_with("aws:kms"))
+    {
         found.error(
             "`s3.kms_key` is set and `s3.encryption` does not use KMS: set it to \"aws:kms\", or remove the key",
         );
@@ -73,7 +80,10 @@ fn store(config: &Settings, found: &mut Findings) {
         Ok(access) => access,
         Err(why) => return found.error(why),
     };
-    if let Some(why) = config.buckets().find_map(|bucket| s3.address(&access, bucket).err()) {
+    if let Some(why) = config
+        .buckets()
+        .find_map(|bucket| s3.address(&access, bucket).err())
+    {
         return found.error(why);
     }
     refuse_forbidden("s3.endpoint", &access.endpoint, config, found);
@@ -82,7 +92,10 @@ fn store(config: &Settings, found: &mut Findings) {
         found.note(caveat);
     }
     if !matches!(access.credentials, Credentials::Options { .. }) || s3.endpoint.is_none() {
-        let store = access.endpoint.as_ref().map_or("Amazon S3", |url| url.as_str().trim_end_matches('/'));
+        let store = access
+            .endpoint
+            .as_ref()
+            .map_or("Amazon S3", |url| url.as_str().trim_end_matches('/'));
         found.note(format!(
             "`[s3]` uses {store} in the region {}, with credentials from {}",
             access.region, access.credentials

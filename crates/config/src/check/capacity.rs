@@ -13,14 +13,23 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     body("server.max_body", config.server.max_body, config, found);
     for source in config.sources.values() {
         if let Some(max_body) = source.max_body {
-            body(&format!("source.{}.max_body", source.name), max_body, config, found);
+            body(
+                &format!("source.{}.max_body", source.name),
+                max_body,
+                config,
+                found,
+            );
         }
     }
 }
 
 fn pooler(config: &Settings, found: &mut Findings) {
     let database = &config.database;
-    for remark in database.url.iter().flat_map(|url| url.remarks(database.pooler)) {
+    for remark in database
+        .url
+        .iter()
+        .flat_map(|url| url.remarks(database.pooler))
+    {
         found.warning(remark);
     }
     if database.pooler && database.listen {
@@ -74,7 +83,10 @@ fn recorder(config: &Settings, found: &mut Findings) {
 }
 
 fn connections(config: &Settings, found: &mut Findings) {
-    let (of_one, in_all) = (config.server.connections_per_peer, config.server.connections);
+    let (of_one, in_all) = (
+        config.server.connections_per_peer,
+        config.server.connections,
+    );
     if of_one >= in_all {
         found.warning(format!(
             "`server.connections_per_peer` ({of_one}) is not less than `server.connections` ({in_all}), so one \
@@ -103,8 +115,10 @@ fn body(setting: &str, max_body: usize, config: &Settings, found: &mut Findings)
             show(in_flight)
         ));
     }
-    let mut holders =
-        vec![("server.bytes_in_flight", in_flight), ("recorder.queue_bytes", config.recorder.queue_bytes)];
+    let mut holders = vec![
+        ("server.bytes_in_flight", in_flight),
+        ("recorder.queue_bytes", config.recorder.queue_bytes),
+    ];
     if config.intake.has_log() {
         holders.push(("intake.size", config.intake.size));
     }

@@ -16,7 +16,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             continue;
         }
         // Quote the provider's most severe warning in the message. That warning is first in the list.
-        let Some(worst) = warnings.first() else { continue };
+        let Some(worst) = warnings.first() else {
+            continue;
+        };
         found.warning(format!(
             "`source.{}`: {} does not sign the body (body_not_signed). {worst} `hookgate providers show {}` says what is \
              protected",
@@ -29,9 +31,14 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 /// with unsigned ids, and another for those with unsigned types.
 fn open_headers(config: &Settings, found: &mut Findings) {
     let mut note = |warning: Warning, consequence: &str| {
-        let sources = config.sources.values().filter(|source| source.enabled && source.provider.covers.body);
+        let sources = config
+            .sources
+            .values()
+            .filter(|source| source.enabled && source.provider.covers.body);
         let open = sources.filter(|source| source.provider.warnings().contains(&warning));
-        let open: Vec<String> = open.map(|source| format!("`source.{}`", source.name)).collect();
+        let open: Vec<String> = open
+            .map(|source| format!("`source.{}`", source.name))
+            .collect();
         if !open.is_empty() {
             found.note(format!("{}: {consequence}", open.join(", ")));
         }

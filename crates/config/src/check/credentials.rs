@@ -14,7 +14,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 }
 
 fn oauth2(forward: &ForwardSettings, config: &Settings, found: &mut Findings) {
-    let Some(url) = forward.oauth2.as_ref().map(|oauth2| &oauth2.token_url.0) else { return };
+    let Some(url) = forward.oauth2.as_ref().map(|oauth2| &oauth2.token_url.0) else {
+        return;
+    };
     let option = format!("forward.{}.oauth2.token_url", forward.name);
     super::destinations::refuse_forbidden(&option, [url], config, found);
     if url.scheme() == "http" && !is_loopback(url) {
@@ -31,10 +33,12 @@ fn aws(forward: &ForwardSettings, found: &mut Findings) {
     match forward.aws_access() {
         Err(why) => found.error(why),
         // What the file does not show.
-        Ok((service, access)) if !matches!(access.credentials, Credentials::Options { .. }) => found.note(format!(
-            "`forward.{}` signs for {service} in the region {}, with credentials from {}",
-            forward.name, access.region, access.credentials
-        )),
+        Ok((service, access)) if !matches!(access.credentials, Credentials::Options { .. }) => {
+            found.note(format!(
+                "`forward.{}` signs for {service} in the region {}, with credentials from {}",
+                forward.name, access.region, access.credentials
+            ))
+        }
         Ok(_) => {}
     }
 }
@@ -42,12 +46,18 @@ fn aws(forward: &ForwardSettings, found: &mut Findings) {
 fn queue(forward: &ForwardSettings, found: &mut Findings) {
     let name = &forward.name;
     if let Some(address) = hosts::queue_address(forward.to.as_str()) {
-        let remedy = if forward.to_is_secret { "add aws = {}".to_owned() } else { format!("write to = \"{address}\"") };
+        let remedy = if forward.to_is_secret {
+            "add aws = {}".to_owned()
+        } else {
+            format!("write to = \"{address}\"")
+        };
         found.warning(format!(
             "`forward.{name}.to` is the URL of an SQS queue, which rejects plain HTTP requests: {remedy}"
         ));
     }
-    if let Some(advice) = hosts::emulator_advice(forward.to.as_str()).filter(|_| !forward.signs_for_aws()) {
+    if let Some(advice) =
+        hosts::emulator_advice(forward.to.as_str()).filter(|_| !forward.signs_for_aws())
+    {
         found.warning(format!("`forward.{name}.to` {advice}"));
     }
     if !forward.is_to_sqs() {

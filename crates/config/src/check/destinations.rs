@@ -22,8 +22,18 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         found.error("`outbound.proxy_auth` is set without `outbound.proxy`: set both or neither");
     }
     refuse_forbidden("traces.otlp", &config.traces.otlp, config, found);
-    config.traces.standard.warnings.iter().for_each(|sentence| found.warning(sentence));
-    config.traces.standard.notes.iter().for_each(|sentence| found.note(sentence));
+    config
+        .traces
+        .standard
+        .warnings
+        .iter()
+        .for_each(|sentence| found.warning(sentence));
+    config
+        .traces
+        .standard
+        .notes
+        .iter()
+        .for_each(|sentence| found.note(sentence));
     for forward in &config.forwards {
         let name = &forward.name;
         if forward.transform.is_none() && forward.transform_env.entries().next().is_some() {
@@ -32,8 +42,17 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
                  they were received: set `transform`, or remove `transform_env`"
             ));
         }
-        reachable(&format!("forward.{name}"), forward.servers(), &forward.connection, config, found);
-        for (option, place) in forward.places().filter(|(_, place)| has_unknown_placeholder(place, forward)) {
+        reachable(
+            &format!("forward.{name}"),
+            forward.servers(),
+            &forward.connection,
+            config,
+            found,
+        );
+        for (option, place) in forward
+            .places()
+            .filter(|(_, place)| has_unknown_placeholder(place, forward))
+        {
             found.warning(format!(
                 "`forward.{name}.{option}` is \"{place}\", and only {{event}} and {{source}} are replaced, so the \
                  other braces are published as they are: check the spelling"
@@ -51,7 +70,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             } else {
                 "which speaks only HTTP: use the address of the destination server"
             };
-            found.error(format!("`forward.{name}.to` is hookgate's own `{setting}`, {advice}"));
+            found.error(format!(
+                "`forward.{name}.to` is hookgate's own `{setting}`, {advice}"
+            ));
         }
     }
 }
@@ -59,17 +80,40 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 /// A word in braces that seems to name a part of the event, as it would in a topic. No other word is returned, because
 /// the URL may be secret.
 fn unreplaced_in_url(forward: &ForwardSettings) -> Option<&'static str> {
-    const OF_EVENTS: [&str; 8] = ["event", "source", "type", "event_type", "event.type", "tenant", "provider", "id"];
+    const OF_EVENTS: [&str; 8] = [
+        "event",
+        "source",
+        "type",
+        "event_type",
+        "event.type",
+        "tenant",
+        "provider",
+        "id",
+    ];
     let to = forward.to.as_str().replace("%7B", "{").replace("%7D", "}");
-    OF_EVENTS.into_iter().find(|word| forward.is_http() && to.contains(&format!("{{{word}}}")))
+    OF_EVENTS
+        .into_iter()
+        .find(|word| forward.is_http() && to.contains(&format!("{{{word}}}")))
 }
 
 /// In the key of a Redis stream, braces are usual: they choose the slot in a cluster. There, only those count that
 /// seem to name a part of the event.
 fn has_unknown_placeholder(place: &str, forward: &ForwardSettings) -> bool {
-    const OF_EVENTS: [&str; 7] = ["{type}", "{event_type}", "{event.", "{tenant}", "{provider}", "{key}", "{id}"];
+    const OF_EVENTS: [&str; 7] = [
+        "{type}",
+        "{event_type}",
+        "{event.",
+        "{tenant}",
+        "{provider}",
+        "{key}",
+        "{id}",
+    ];
     let rest = place.replace("{event}", "").replace("{source}", "");
-    if forward.stream.is_some() { OF_EVENTS.iter().any(|it| rest.contains(it)) } else { rest.contains(['{', '}']) }
+    if forward.stream.is_some() {
+        OF_EVENTS.iter().any(|it| rest.contains(it))
+    } else {
+        rest.contains(['{', '}'])
+    }
 }
 
 /// Reports each URL of an option that the outbound rules forbid. Only IP addresses are checked here. A host name is
@@ -87,19 +131,36 @@ pub(super) fn refuse_forbidden<'u>(
 }
 
 /// Checks where a forward or a proxy connects to.
-pub(super) fn reachable(table: &str, to: &[Url], how: &Connection, config: &Settings, found: &mut Findings) {
+pub(super) fn reachable(
+    table: &str,
+    to: &[Url],
+    how: &Connection,
+    config: &Settings,
+    found: &mut Findings,
+) {
     refuse_forbidden(&format!("{table}.to"), to, config, found);
     refuse_forbidden(&format!("{table}.proxy"), &how.proxy, config, found);
-    let is_proxied =
-        |url: &Url| how.proxy.is_some() || url.host_str().and_then(|it| config.outbound.proxy_for(it)).is_some();
-    if how.http2 != Http2::PriorKnowledge && to.iter().any(|url| url.scheme().ends_with("http") && is_proxied(url)) {
+    let is_proxied = |url: &Url| {
+        how.proxy.is_some()
+            || url
+                .host_str()
+                .and_then(|it| config.outbound.proxy_for(it))
+                .is_some()
+    };
+    if how.http2 != Http2::PriorKnowledge
+        && to
+            .iter()
+            .any(|url| url.scheme().ends_with("http") && is_proxied(url))
+    {
         found.warning(format!(
             "`{table}.to` has no TLS and is called through a proxy, which may replace `Host` or send its own \
              response, so a 403, 404 or 413 is always retried and a lookup's 404 is not trusted: use https://, or \
              call it without the proxy"
         ));
     }
-    if config.outbound.allow.is_empty() && to.iter().filter_map(Url::host_str).any(is_usually_private) {
+    if config.outbound.allow.is_empty()
+        && to.iter().filter_map(Url::host_str).any(is_usually_private)
+    {
         found.note(format!(
             "`{table}.to` has a host name that is not reserved for private use, so it may resolve only to public \
              addresses: if the host is in your network, add that network to `outbound.allow`"
@@ -110,13 +171,27 @@ pub(super) fn reachable(table: &str, to: &[Url], how: &Connection, config: &Sett
 /// Whether `host` ends in a suffix such as `.lan`, which private networks commonly use although no standard reserves
 /// it.
 fn is_usually_private(host: &str) -> bool {
-    const ENDINGS: [&str; 7] = ["lan", "home", "corp", "intranet", "private", "localdomain", "lab"];
-    host.trim_end_matches('.').rsplit_once('.').is_some_and(|(_, last)| ENDINGS.contains(&last))
+    const ENDINGS: [&str; 7] = [
+        "lan",
+        "home",
+        "corp",
+        "intranet",
+        "private",
+        "localdomain",
+        "lab",
+    ];
+    host.trim_end_matches('.')
+        .rsplit_once('.')
+        .is_some_and(|(_, last)| ENDINGS.contains(&last))
 }
 
 fn address(url: &Url) -> Option<IpAddr> {
     // In a URL, an IPv6 address is in brackets.
-    url.host_str()?.trim_start_matches('[').trim_end_matches(']').parse().ok()
+    url.host_str()?
+        .trim_start_matches('[')
+        .trim_end_matches(']')
+        .parse()
+        .ok()
 }
 
 /// Names the settings whose address matches the forward's URL, meaning that the gateway would forward to itself. Loops
@@ -124,11 +199,23 @@ fn address(url: &Url) -> Option<IpAddr> {
 fn own(forward: &ForwardSettings, config: &Settings) -> Vec<String> {
     let server = &config.server;
     let operator = (!server.platform).then_some(("server.operator", server.operator));
-    let listeners = [("server.ingest", server.ingest)].into_iter().chain(operator);
+    let listeners = [("server.ingest", server.ingest)]
+        .into_iter()
+        .chain(operator);
     let listeners = listeners.filter(|(_, listener)| reaches(&forward.to, *listener));
-    let is_under = |public_url: &Option<String>| public_url.as_ref().is_some_and(|url| is_below(&forward.to, url));
+    let is_under = |public_url: &Option<String>| {
+        public_url
+            .as_ref()
+            .is_some_and(|url| is_below(&forward.to, url))
+    };
     // Most forwards need not be compared with each source.
-    let sources = forward.to.path().contains("/in/").then(|| config.sources.values()).into_iter().flatten();
+    let sources = forward
+        .to
+        .path()
+        .contains("/in/")
+        .then(|| config.sources.values())
+        .into_iter()
+        .flatten();
     let sources = sources.filter(|source| is_under(&source.public_url));
     (listeners.map(|(setting, _)| (*setting).to_owned()))
         .chain(is_under(&server.public_url).then(|| "server.public_url".to_owned()))
@@ -161,7 +248,8 @@ pub(super) fn reaches(to: &Url, listener: SocketAddr) -> bool {
         None => {
             let name = to.host_str().unwrap_or_default().trim_end_matches('.');
             let is_localhost = name == "localhost" || name.ends_with(".localhost");
-            is_localhost && (listens_to_all || listener.ip().is_loopback()) || listens_to_all && name == host_name()
+            is_localhost && (listens_to_all || listener.ip().is_loopback())
+                || listens_to_all && name == host_name()
         }
     }
 }
@@ -172,5 +260,8 @@ fn is_of_this_machine(ip: IpAddr) -> bool {
 }
 
 fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase()
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .to_ascii_lowercase()
 }

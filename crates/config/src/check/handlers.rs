@@ -16,7 +16,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     }
     responders(config, found);
     waits(config, found);
-    for pull in config.pulls.iter().filter(|pull| pull.hold_for.is_some() && pull.hold_when.is_none()) {
+    for pull in config
+        .pulls
+        .iter()
+        .filter(|pull| pull.hold_for.is_some() && pull.hold_when.is_none())
+    {
         found.error(format!(
             "`pull.{}.hold_for` is set, but no job needs approval: add `hold_when`, or remove it",
             pull.name
@@ -24,7 +28,12 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     }
 }
 
-fn conflicts(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, found: &mut Findings) {
+fn conflicts(
+    section: &str,
+    policy: &HandlerPolicy,
+    defaults: &HandlerPolicy,
+    found: &mut Findings,
+) {
     for conflict in policy.conflicts(defaults) {
         found.error(match conflict {
             Conflict::BurstWithoutRate => format!(
@@ -48,7 +57,11 @@ fn conflicts(section: &str, policy: &HandlerPolicy, defaults: &HandlerPolicy, fo
 /// With `order = "latest"`, `"skip"` and `"halt"` are errors even if they are inherited, and `"block"` never is.
 fn latest_has_no_head(section: &str, policy: &HandlerPolicy, found: &mut Findings) {
     if policy.order == Order::Latest && policy.on_failure != OnFailure::Block {
-        let said = if policy.on_failure == OnFailure::Skip { "skip" } else { "halt" };
+        let said = if policy.on_failure == OnFailure::Skip {
+            "skip"
+        } else {
+            "halt"
+        };
         found.error(format!(
             "`{section}.on_failure` is \"{said}\" and `{section}.order` is \"latest\", which does not support that: a \
              failed job waits for its retry unless a newer version replaces it; write on_failure = \"block\" or order \
@@ -58,19 +71,32 @@ fn latest_has_no_head(section: &str, policy: &HandlerPolicy, found: &mut Finding
 }
 
 fn waits(config: &Settings, found: &mut Findings) {
-    let inherited = config.handler_defaults.handler.waiting(Order::Lane).debounce;
+    let inherited = config
+        .handler_defaults
+        .handler
+        .waiting(Order::Lane)
+        .debounce;
     let forwards = config.forwards.iter().map(|it| (&it.handler, it.respond));
     let own = forwards.chain(config.pulls.iter().map(|it| (&it.handler, false)));
     for (handler, (settings, responds)) in config.handlers().zip(own) {
         let written = settings.waiting(Order::Lane);
-        let waiting = if written.debounce == inherited { settings.waiting(handler.policy.order) } else { written };
+        let waiting = if written.debounce == inherited {
+            settings.waiting(handler.policy.order)
+        } else {
+            written
+        };
         if let Some((option, why)) = waiting.fault(handler.policy, responds) {
             found.error(format!("`{}.{option}` {why}", handler.section));
         }
-        let mut sources = config.sources.values().filter(|source| handler.from.matches(source.name.as_str()));
+        let mut sources = config
+            .sources
+            .values()
+            .filter(|source| handler.from.matches(source.name.as_str()));
         let limits = settings.tenant_limits();
         if limits != config.handler_defaults.handler.tenant_limits()
-            && !sources.any(|source| source.template || source.tenant.is_some() || source.tenant_from.is_some())
+            && !sources.any(|source| {
+                source.template || source.tenant.is_some() || source.tenant_from.is_some()
+            })
         {
             found.warning(format!(
                 "`{}.per_tenant` has no effect, because none of the handler's sources has tenants: set `tenant_from` \
@@ -82,10 +108,19 @@ fn waits(config: &Settings, found: &mut Findings) {
 }
 
 fn responders(config: &Settings, found: &mut Findings) {
-    let responders: Vec<_> = config.forwards.iter().filter(|forward| forward.respond).collect();
+    let responders: Vec<_> = config
+        .forwards
+        .iter()
+        .filter(|forward| forward.respond)
+        .collect();
     for (index, forward) in responders.iter().enumerate() {
         for other in &responders[..index] {
-            if shared_event((&other.from, &other.events), (&forward.from, &forward.events)).is_some() {
+            if shared_event(
+                (&other.from, &other.events),
+                (&forward.from, &forward.events),
+            )
+            .is_some()
+            {
                 found.error(format!(
                     "`forward.{}.respond` and `forward.{}.respond` are both true and their events overlap, but a request \
                      can have only one response: narrow the events of one of them, or let only one respond",
@@ -109,6 +144,8 @@ pub fn shared_event<'p>(
     (from, events): (&Pattern, &'p [Pattern]),
     (other_from, other_events): (&Pattern, &'p [Pattern]),
 ) -> Option<(&'p Pattern, &'p Pattern)> {
-    let mut pairs = events.iter().flat_map(|one| other_events.iter().map(move |other| (one, other)));
+    let mut pairs = events
+        .iter()
+        .flat_map(|one| other_events.iter().map(move |other| (one, other)));
     pairs.find(|(one, other)| one.overlaps(other) && from.overlaps(other_from))
 }

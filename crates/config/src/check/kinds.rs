@@ -6,22 +6,34 @@ use crate::{ProcessRole, Settings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for forward in &config.forwards {
-        let (name, Some(program)) = (&forward.name, &forward.command) else { continue };
+        let (name, Some(program)) = (&forward.name, &forward.command) else {
+            continue;
+        };
         // A process that only receives webhooks may be on a machine without the program.
         if config.server.roles.contains(&ProcessRole::Worker)
             && let Err(why) = program.place(forward).check()
         {
             found.error(format!("`forward.{name}.command`: {why}"));
         }
-        let is_for_a_shell = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
-        if program.arguments().iter().take_while(|word| !is_for_a_shell(word)).any(|word| has_reference(word)) {
+        let is_for_a_shell =
+            |word: &String| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
+        if program
+            .arguments()
+            .iter()
+            .take_while(|word| !is_for_a_shell(word))
+            .any(|word| has_reference(word))
+        {
             found.note(format!(
                 "`forward.{name}.command` has a $NAME, which {program} gets as it is, because no shell is involved: \
                  read the variable in the program"
             ));
         }
     }
-    for forward in config.forwards.iter().filter(|it| it.stream.is_some() && it.servers().len() > 1) {
+    for forward in config
+        .forwards
+        .iter()
+        .filter(|it| it.stream.is_some() && it.servers().len() > 1)
+    {
         if forward.min_replicas.is_none() {
             found.note(format!(
                 "`forward.{}` does not wait for replicas, so a failover of Redis can lose events whose jobs are done: set \
@@ -30,8 +42,16 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             ));
         }
     }
-    for forward in config.forwards.iter().filter(|forward| forward.table.is_some()) {
-        for remark in forward.database().map(|database| database.remarks).unwrap_or_default() {
+    for forward in config
+        .forwards
+        .iter()
+        .filter(|forward| forward.table.is_some())
+    {
+        for remark in forward
+            .database()
+            .map(|database| database.remarks)
+            .unwrap_or_default()
+        {
             found.warning(format!("`forward.{}.to` {remark}", forward.name));
         }
     }

@@ -11,14 +11,26 @@ use crate::{ForwardSettings, Settings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     // A script can change the path or the content, or skip the event.
-    let forwards = config.forwards.iter().filter(|forward| forward.is_http() && forward.transform.is_none());
+    let forwards = config
+        .forwards
+        .iter()
+        .filter(|forward| forward.is_http() && forward.transform.is_none());
     let forwards: Vec<&ForwardSettings> = forwards.collect();
 
     for (index, second) in forwards.iter().enumerate() {
         // One problem for each forward is enough, however many others it overlaps.
-        let mut overlaps = forwards[..index].iter().filter_map(|first| Overlap::of(first, second));
+        let mut overlaps = forwards[..index]
+            .iter()
+            .filter_map(|first| Overlap::of(first, second));
         let certain = overlaps.clone().find(|overlap| overlap.is_certain);
-        let Some(Overlap { first, events, is_certain }) = certain.or_else(|| overlaps.next()) else { continue };
+        let Some(Overlap {
+            first,
+            events,
+            is_certain,
+        }) = certain.or_else(|| overlaps.next())
+        else {
+            continue;
+        };
 
         let problem = format!(
             "`forward.{}` and `forward.{}` both send \"{}\" events to the same URL",
@@ -26,10 +38,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             second.name,
             events.as_str()
         );
-        let consequence =
-            "The two requests have different idempotency keys, so the application processes the event twice";
+        let consequence = "The two requests have different idempotency keys, so the application processes the event twice";
         if is_certain {
-            found.warning(format!("{problem}. {consequence}: narrow `events` in one forward, or use separate URLs"));
+            found.warning(format!(
+                "{problem}. {consequence}: narrow `events` in one forward, or use separate URLs"
+            ));
         } else {
             found.note(format!("{problem}, unless `when` prevents it. Make sure that no event matches both forwards"));
         }
@@ -50,16 +63,30 @@ impl<'f> Overlap<'f> {
             return None;
         }
 
-        let (one, other) = shared_event((&first.from, &first.events), (&second.from, &second.events))?;
-        let events = if one.matches(other.as_str()) { other } else { one };
-        let is_certain = first.when == second.when || includes(first, second) || includes(second, first);
-        Some(Self { first, events, is_certain })
+        let (one, other) =
+            shared_event((&first.from, &first.events), (&second.from, &second.events))?;
+        let events = if one.matches(other.as_str()) {
+            other
+        } else {
+            one
+        };
+        let is_certain =
+            first.when == second.when || includes(first, second) || includes(second, first);
+        Some(Self {
+            first,
+            events,
+            is_certain,
+        })
     }
 }
 
 /// Whether `wide` takes every event of a shared source that `narrow` takes.
 fn includes(wide: &ForwardSettings, narrow: &ForwardSettings) -> bool {
-    let is_included = |events: &Pattern| wide.events.iter().any(|pattern| pattern.matches(events.as_str()));
+    let is_included = |events: &Pattern| {
+        wide.events
+            .iter()
+            .any(|pattern| pattern.matches(events.as_str()))
+    };
     wide.when.is_empty() && narrow.events.iter().all(is_included)
 }
 

@@ -36,10 +36,16 @@ fn tenants(source: &SourceSettings, found: &mut Findings) {
 /// Without the note, the user would notice the mistake only when the source refuses every request.
 fn pasted(source: &SourceSettings, found: &mut Findings) {
     let provider = &source.provider;
-    if matches!(provider.scheme, Scheme::StandardWebhooks(_)) || ["stripe", "hmac"].contains(&provider.name) {
+    if matches!(provider.scheme, Scheme::StandardWebhooks(_))
+        || ["stripe", "hmac"].contains(&provider.name)
+    {
         return;
     }
-    for secret in source.secrets.iter().filter(|secret| secret.expose().starts_with("whsec_")) {
+    for secret in source
+        .secrets
+        .iter()
+        .filter(|secret| secret.expose().starts_with("whsec_"))
+    {
         found.note(format!(
             "`source.{}.secrets` ({}) begins with `whsec_`, as secrets of Stripe and of Standard Webhooks do: check \
              that you copied the secret from {}",
@@ -88,7 +94,8 @@ fn promises(source: &SourceSettings, config: &Settings, found: &mut Findings) {
                 if config.server.platform { "\"s3\"" } else { "\"local\" or \"s3\"" }
             ));
         } else {
-            let remedy = RepairRules::of(provider.name).map(|_| format!(", unless you set `source.{name}.repair`"));
+            let remedy = RepairRules::of(provider.name)
+                .map(|_| format!(", unless you set `source.{name}.repair`"));
             found.note(format!(
                 "`source.{name}`: {} does not retry automatically, so you must manually resend webhooks that arrive \
                  while hookgate is down{}",
@@ -158,8 +165,14 @@ fn coverage(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     }
     let url_is_known = source.public_url.is_some() || config.server.public_url.is_some();
     // The public URL is also needed if the response to a handshake contains a hash of that URL, as for eBay.
-    let answers_with_url = provider.handshake.iter().any(|handshake| matches!(handshake.answer, Answer::Hashed(..)));
-    if (provider.scheme.signs_url() || answers_with_url) && !url_is_known && config.server.trusted_proxies.is_empty() {
+    let answers_with_url = provider
+        .handshake
+        .iter()
+        .any(|handshake| matches!(handshake.answer, Answer::Hashed(..)));
+    if (provider.scheme.signs_url() || answers_with_url)
+        && !url_is_known
+        && config.server.trusted_proxies.is_empty()
+    {
         found.warning(format!(
             "`source.{name}`: {} uses the request URL for verification. Behind a proxy, hookgate does not know that \
              URL and rejects every request: set `server.public_url` or `source.{name}.public_url`, or else \
@@ -174,10 +187,17 @@ fn deletions(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     if source.provider.name != "shopify" || source.ordering_key.is_some() {
         return;
     }
-    let handlers = config.handlers().filter(|it| it.from.matches(source.name.as_str()));
-    for handler in handlers.filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none()) {
+    let handlers = config
+        .handlers()
+        .filter(|it| it.from.matches(source.name.as_str()));
+    for handler in
+        handlers.filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none())
+    {
         let is_taken = |topic: &&str| handler.events.iter().any(|pattern| pattern.matches(topic));
-        for topic in ["inventory_levels/disconnect", "payment_terms/delete"].into_iter().filter(is_taken) {
+        for topic in ["inventory_levels/disconnect", "payment_terms/delete"]
+            .into_iter()
+            .filter(is_taken)
+        {
             found.warning(format!(
                 "`{}` takes {topic}, which lacks its object's key, so a late update can undo it: set `ordering_key` or `events`",
                 handler.section
@@ -190,9 +210,13 @@ fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
     if source.provider.objects() != hookgate_providers::Objects::Unknown {
         return;
     }
-    let handlers = config.handlers().filter(|handler| handler.from.matches(source.name.as_str()));
+    let handlers = config
+        .handlers()
+        .filter(|handler| handler.from.matches(source.name.as_str()));
     if !source.provider.ordering_key.is_empty() {
-        for handler in handlers.filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none()) {
+        for handler in handlers
+            .filter(|it| it.policy.order == Order::Latest && it.policy.ordering_key.is_none())
+        {
             found.warning(format!(
                 "`{}.order` is \"latest\", but the provider of `source.{}` defines no objects, so every event runs: set \
                  `ordering_key` to say which events replace each other",
@@ -202,9 +226,9 @@ fn lanes(source: &SourceSettings, config: &Settings, found: &mut Findings) {
         return;
     }
 
-    for handler in
-        handlers.filter(|handler| handler.policy.order != Order::None && handler.policy.ordering_key.is_none())
-    {
+    for handler in handlers.filter(|handler| {
+        handler.policy.order != Order::None && handler.policy.ordering_key.is_none()
+    }) {
         found.warning(format!(
             "`{}.order` is \"{}\" and `source.{}` has no `ordering_key`, nor does its provider declare one, so all \
              its events share one lane: set `ordering_key` to the location of the key",
@@ -226,8 +250,12 @@ mod tests {
         let warns = |options: &str| {
             let source = "[source.own]\nprovider = 'hmac'\nsecrets = ['a']\nhmac.header = 'x-a'";
             let text = format!("{source}\n[[pull]]\nname = 'agent'\nfrom = 'own'\n{options}");
-            let problems = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap().contradictions();
-            problems.iter().any(|problem| problem.sentence.starts_with("`pull.agent.order`"))
+            let problems = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev)
+                .unwrap()
+                .contradictions();
+            problems
+                .iter()
+                .any(|problem| problem.sentence.starts_with("`pull.agent.order`"))
         };
         assert!(warns("order = 'lane'"));
         assert!(!warns("order = 'lane'\nordering_key = 'json:/id'"));
@@ -237,14 +265,26 @@ mod tests {
     #[test]
     fn latest_gets_a_warning_if_no_event_can_replace_another() {
         let warns = |source: &str, handler: &str| {
-            let text = format!("[source.s]\nsecrets = ['a']\n{source}\n[[pull]]\nname = 'p'\nfrom = 's'\n{handler}");
-            let problems = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap().contradictions();
-            problems.iter().any(|problem| problem.sentence.contains("defines no objects"))
+            let text = format!(
+                "[source.s]\nsecrets = ['a']\n{source}\n[[pull]]\nname = 'p'\nfrom = 's'\n{handler}"
+            );
+            let problems = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev)
+                .unwrap()
+                .contradictions();
+            problems
+                .iter()
+                .any(|problem| problem.sentence.contains("defines no objects"))
         };
         assert!(warns("provider = 'line'", "order = 'latest'"));
         assert!(!warns("provider = 'line'", "order = 'lane'"));
-        assert!(!warns("provider = 'line'", "order = 'latest'\nordering_key = 'json:/id'"));
-        assert!(!warns("provider = 'line'\nordering_key = 'json:/id'", "order = 'latest'"));
+        assert!(!warns(
+            "provider = 'line'",
+            "order = 'latest'\nordering_key = 'json:/id'"
+        ));
+        assert!(!warns(
+            "provider = 'line'\nordering_key = 'json:/id'",
+            "order = 'latest'"
+        ));
         assert!(!warns("provider = 'github'", "order = 'latest'"));
     }
 }

@@ -8,7 +8,9 @@ use crate::{Group, RepairRules, RepairSettings, Settings, SourceSettings};
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for source in config.sources.values() {
-        let Some(repair) = &source.repair else { continue };
+        let Some(repair) = &source.repair else {
+            continue;
+        };
         let table = format!("source.{}.repair", source.name);
         let Some(rules) = RepairRules::of(source.provider.name) else {
             let known = crate::repair::providers::ALL.map(|rules| rules.provider);
@@ -28,7 +30,9 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
             found.error(format!("`{table}`: {why}"));
         }
         if source.template && repair.endpoint.is_some() {
-            found.error(format!("`{table}.endpoint` is set in a template: remove it, and give it to each endpoint"));
+            found.error(format!(
+                "`{table}.endpoint` is set in a template: remove it, and give it to each endpoint"
+            ));
         }
         identity(&table, source, found);
         connection(&table, repair, config, found);
@@ -37,8 +41,13 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
 
 fn options(table: &str, repair: &RepairSettings, rules: &RepairRules, found: &mut Findings) {
     let unset = repair.unset();
-    let set = RepairSettings::declared().into_iter().map(|option| option.name).filter(|name| !unset.contains(name));
-    for foreign in set.filter(|name| !RepairSettings::COMMON.contains(name) && !rules.options.contains(name)) {
+    let set = RepairSettings::declared()
+        .into_iter()
+        .map(|option| option.name)
+        .filter(|name| !unset.contains(name));
+    for foreign in
+        set.filter(|name| !RepairSettings::COMMON.contains(name) && !rules.options.contains(name))
+    {
         found.error(format!(
             "`{table}.{foreign}` is not supported for {}, whose options are `{}`: remove it",
             rules.provider,
@@ -65,11 +74,15 @@ fn connection(table: &str, repair: &RepairSettings, config: &Settings, found: &m
     refuse_forbidden(&format!("{table}.api_url"), api_url, config, found);
     refuse_forbidden(&format!("{table}.proxy"), proxy, config, found);
     if repair.proxy_auth.is_some() && proxy.is_none() {
-        found.error(format!("`{table}.proxy_auth` is set without `{table}.proxy`: set both or neither"));
+        found.error(format!(
+            "`{table}.proxy_auth` is set without `{table}.proxy`: set both or neither"
+        ));
     }
     if api_url.is_some_and(|url| url.scheme() == "http") {
         if repair.tls.is_some() {
-            found.error(format!("`{table}.tls` needs https:// in `{table}.api_url`: without TLS it does nothing"));
+            found.error(format!(
+                "`{table}.tls` needs https:// in `{table}.api_url`: without TLS it does nothing"
+            ));
         }
         if proxy.is_some() {
             found.error(format!(

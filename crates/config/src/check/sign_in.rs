@@ -17,7 +17,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         }
         return;
     }
-    if operator.groups.as_ref().is_none_or(|groups| groups.roles().next().is_none()) {
+    if operator
+        .groups
+        .as_ref()
+        .is_none_or(|groups| groups.roles().next().is_none())
+    {
         found.error(
             "`operator.groups` names no group, so everybody who signs in would be rejected: add [operator.groups] \
              with a line such as admin = [\"platform\"]",
@@ -39,9 +43,21 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
              with `openssl rand -base64 32`, and use the same key on every gateway",
         );
     }
-    refuse_forbidden("operator.oidc.issuer", &Url::parse(&oidc.issuer), config, found);
-    refuse_forbidden("operator.oidc.proxy", &oidc.connection().proxy, config, found);
+    refuse_forbidden(
+        "operator.oidc.issuer",
+        &Url::parse(&oidc.issuer),
+        config,
+        found,
+    );
+    refuse_forbidden(
+        "operator.oidc.proxy",
+        &oidc.connection().proxy,
+        config,
+        found,
+    );
     if oidc.proxy_auth.is_some() && oidc.proxy.is_none() {
-        found.error("`operator.oidc.proxy_auth` is set without `operator.oidc.proxy`: set both or neither");
+        found.error(
+            "`operator.oidc.proxy_auth` is set without `operator.oidc.proxy`: set both or neither",
+        );
     }
 }

@@ -11,10 +11,20 @@ use crate::events::{self, Doubt, doubt};
 pub(super) fn check(config: &Settings, found: &mut Findings) {
     for handler in config.handlers() {
         let patterns = handler.events.iter().map(Pattern::as_str);
-        found.0.extend(doubts(config, &format!("`{}.events`", handler.section), handler.from, patterns));
+        found.0.extend(doubts(
+            config,
+            &format!("`{}.events`", handler.section),
+            handler.from,
+            patterns,
+        ));
     }
     for handler in config.handlers() {
-        found.0.extend(suspicions(config, &format!("`{}.when`", handler.section), handler.from, handler.when));
+        found.0.extend(suspicions(
+            config,
+            &format!("`{}.when`", handler.section),
+            handler.from,
+            handler.when,
+        ));
     }
 }
 
@@ -28,11 +38,18 @@ fn doubts<'p>(
 ) -> Vec<Problem> {
     let sources = from.among(&config.sources);
     let told = |pattern: &str| {
-        let doubts: Option<Vec<Doubt>> = sources.iter().map(|source| doubt(source, pattern)).collect();
+        let doubts: Option<Vec<Doubt>> = sources
+            .iter()
+            .map(|source| doubt(source, pattern))
+            .collect();
         let doubt = doubts?.into_iter().next()?;
         let source = sources.first()?;
         let title = source.provider.title;
-        let severity = if doubt == Doubt::Unknown { Severity::Note } else { Severity::Warning };
+        let severity = if doubt == Doubt::Unknown {
+            Severity::Note
+        } else {
+            Severity::Warning
+        };
         let why = match doubt {
             Doubt::Misspelt(meant) => format!("{title} does not send: did you mean \"{meant}\"?"),
             Doubt::TooShort(longer) => format!("matches no event of {title}: write \"{longer}\""),
@@ -41,38 +58,81 @@ fn doubts<'p>(
                 "matches no event of {title} that hookgate knows: check the spelling in the provider's documentation"
             ),
         };
-        Some(Problem { severity, sentence: format!("{setting} has \"{pattern}\", which {why}") })
+        Some(Problem {
+            severity,
+            sentence: format!("{setting} has \"{pattern}\", which {why}"),
+        })
     };
     patterns.filter_map(told).collect()
 }
 
 /// Checks a Rust handler's event patterns. Returns a log message for each pattern that matches no event of the
 /// handler's sources.
-pub fn of_handler(config: &Settings, name: &str, from: &Pattern, patterns: &[String]) -> Vec<Problem> {
-    doubts(config, &format!("the handler `{name}`"), from, patterns.iter().map(String::as_str))
+pub fn of_handler(
+    config: &Settings,
+    name: &str,
+    from: &Pattern,
+    patterns: &[String],
+) -> Vec<Problem> {
+    doubts(
+        config,
+        &format!("the handler `{name}`"),
+        from,
+        patterns.iter().map(String::as_str),
+    )
 }
 
 /// A warning for each test that the samples show to be wrong, and a note for each that only looks so.
-pub fn suspicions(config: &Settings, setting: &str, from: &Pattern, when: &[Condition]) -> Vec<Problem> {
-    let Ok(filter) = Filter::of("when", when) else { return Vec::new() };
+pub fn suspicions(
+    config: &Settings,
+    setting: &str,
+    from: &Pattern,
+    when: &[Condition],
+) -> Vec<Problem> {
+    let Ok(filter) = Filter::of("when", when) else {
+        return Vec::new();
+    };
     let mut providers = events::providers_of(config, from);
     providers.sort_unstable_by_key(|provider| provider.name);
     providers.dedup_by_key(|provider| provider.name);
     // The samples say nothing about a sender whose users write the body. Those do not sign it.
-    let is_known = providers.iter().all(|provider| provider.covers.body && !provider.samples.is_empty());
-    let of_each = providers.iter().flat_map(|provider| provider.samples.iter().map(|sample| json(provider, sample)));
+    let is_known = providers
+        .iter()
+        .all(|provider| provider.covers.body && !provider.samples.is_empty());
+    let of_each = providers
+        .iter()
+        .flat_map(|provider| provider.samples.iter().map(|sample| json(provider, sample)));
     let samples: Vec<Vec<u8>> = of_each.filter(|_| is_known).collect();
     let problem = |(is_certain, why)| Problem {
-        severity: if is_certain { Severity::Warning } else { Severity::Note },
+        severity: if is_certain {
+            Severity::Warning
+        } else {
+            Severity::Note
+        },
         sentence: format!("{setting} has {why}"),
     };
-    filter.suspicions(&samples).into_iter().map(problem).collect()
+    filter
+        .suspicions(&samples)
+        .into_iter()
+        .map(problem)
+        .collect()
 }
 
 /// The JSON of a sample's first event.
 fn json(provider: &Provider, sample: &Sample) -> Vec<u8> {
     let (headers, body) = sample.render("1", 0);
-    let request = Request { method: "POST", url: "", headers: &headers, body: &body };
-    let pointer = provider.claimed_events(&request).into_iter().next().and_then(|event| event.pointer);
-    element(&document(provider, &request), &pointer.unwrap_or_default()).unwrap_or_default().into()
+    let request = Request {
+        method: "POST",
+        url: "",
+        headers: &headers,
+        body: &body,
+    };
+    let pointer = provider
+        .claimed_events(&request)
+        .into_iter()
+        .next()
+        .and_then(|event| event.pointer);
+    element(&document(provider, &request), &pointer.unwrap_or_default())
+        .unwrap_or_default()
+        .into()
 }

@@ -4,7 +4,9 @@ use super::Findings;
 use crate::Settings;
 
 pub(super) fn check(config: &Settings, found: &mut Findings) {
-    let Some(template) = config.sources.values().find(|source| source.template) else { return };
+    let Some(template) = config.sources.values().find(|source| source.template) else {
+        return;
+    };
     let name = &template.name;
     if !config.secrets.endpoint_keys.can_seal() {
         found.error(format!(

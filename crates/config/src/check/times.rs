@@ -41,7 +41,12 @@ fn policy(section: &str, policy: &HandlerPolicy, config: &Settings, found: &mut 
     // A shutdown does not interrupt a pull worker: its claim is stored in the database.
     if policy.timeout > grace && !section.starts_with("pull.") {
         // A command's timeout is longer by default, and no shutdown should wait that long for one that hangs.
-        let is_command = |name: &str| config.forwards.iter().any(|it| it.name.as_str() == name && it.command.is_some());
+        let is_command = |name: &str| {
+            config
+                .forwards
+                .iter()
+                .any(|it| it.name.as_str() == name && it.command.is_some())
+        };
         let sentence = format!(
             "`{section}.timeout` ({}) is longer than `server.shutdown_grace` ({}), so a shutdown can interrupt an \
              attempt and the job will run again: raise the grace period or lower the timeout",

@@ -17,18 +17,31 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     for tool in &config.tools {
         let name = &tool.name;
         if !names.insert(name) {
-            found.error(format!("two tools are named `{name}`: give one of them another name"));
+            found.error(format!(
+                "two tools are named `{name}`: give one of them another name"
+            ));
         }
         target(config, tool, found);
         let rules = &tool.input_schema.rules;
-        for argument in tool.key.iter().filter(|argument| !rules.required.contains(*argument)) {
+        for argument in tool
+            .key
+            .iter()
+            .filter(|argument| !rules.required.contains(*argument))
+        {
             found.error(format!(
                 "`tool.{name}.key` names {argument:?}, which `input_schema` does not list under `required`, so a call \
                  might have no key: add it there"
             ));
         }
-        if matches!(rules.additional_properties, Some(Additional::Allowed(false))) {
-            for argument in rules.required.iter().filter(|argument| !rules.properties.contains_key(*argument)) {
+        if matches!(
+            rules.additional_properties,
+            Some(Additional::Allowed(false))
+        ) {
+            for argument in rules
+                .required
+                .iter()
+                .filter(|argument| !rules.properties.contains_key(*argument))
+            {
                 found.error(format!(
                     "`tool.{name}.input_schema` requires {argument:?}, which is not among its `properties`, so every \
                      call would be rejected: add it there"
@@ -37,7 +50,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
         }
         holding(tool, found);
         refusals(config, tool, found);
-        let unenforced: Vec<String> = rules.unenforced().into_iter().map(|keyword| format!("{keyword:?}")).collect();
+        let unenforced: Vec<String> = rules
+            .unenforced()
+            .into_iter()
+            .map(|keyword| format!("{keyword:?}"))
+            .collect();
         if !unenforced.is_empty() {
             found.warning(format!(
                 "`tool.{name}.input_schema` has {}, which models are shown but hookgate does not enforce: check the \
@@ -52,7 +69,9 @@ fn holding(tool: &ToolSettings, found: &mut Findings) {
     let name = &tool.name;
     let Some(when) = &tool.hold_when else {
         if tool.hold_for.is_some() {
-            found.error(format!("`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"));
+            found.error(format!(
+                "`tool.{name}.hold_for` has no effect without `hold_when`: add that, or remove it"
+            ));
         }
         return;
     };
@@ -61,7 +80,10 @@ fn holding(tool: &ToolSettings, found: &mut Findings) {
             "`tool.{name}.hold_when` tests a form or a query, and arguments are JSON: write json = \"/NAME\""
         ));
     }
-    for pointer in when.pointers().filter(|pointer| tool.input_schema.rules.rules_out(pointer)) {
+    for pointer in when
+        .pointers()
+        .filter(|pointer| tool.input_schema.rules.rules_out(pointer))
+    {
         found.error(format!(
             "`tool.{name}.hold_when` tests {pointer:?}, which `input_schema` does not allow: correct one of them"
         ));
@@ -71,8 +93,15 @@ fn holding(tool: &ToolSettings, found: &mut Findings) {
 /// A forward retries every refusal by default, which suits webhooks but not a caller who waits for the answer.
 fn refusals(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
     let Some(source) = &tool.source else { return };
-    for forward in config.forwards.iter().filter(|it| it.is_http() && it.from.matches(source.as_str())) {
-        let takes_calls = forward.events.iter().any(|events| events.matches(tool.operation()));
+    for forward in config
+        .forwards
+        .iter()
+        .filter(|it| it.is_http() && it.from.matches(source.as_str()))
+    {
+        let takes_calls = forward
+            .events
+            .iter()
+            .any(|events| events.matches(tool.operation()));
         if takes_calls && !(400..500).any(|status| forward.permanent.holds(status)) {
             found.warning(format!(
                 "`forward.{}` takes the calls of `tool.{}` and has no `permanent`, so a rejection such as 402 is \
@@ -87,20 +116,32 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
     let name = &tool.name;
     let misplaced = |options: &[(&str, bool)], with: &str, found: &mut Findings| {
         for (option, _) in options.iter().filter(|(_, is_set)| *is_set) {
-            found.error(format!("`tool.{name}.{option}` has no effect with {with}: remove it"));
+            found.error(format!(
+                "`tool.{name}.{option}` has no effect with {with}: remove it"
+            ));
         }
     };
     match (&tool.source, &tool.proxy) {
         (Some(source), None) => {
-            misplaced(&[("route", tool.route.is_some()), ("form", tool.form)], "`source`", found);
-            if !config.sources.get(source).is_some_and(|source| source.provider.takes_commands()) {
+            misplaced(
+                &[("route", tool.route.is_some()), ("form", tool.form)],
+                "`source`",
+                found,
+            );
+            if !config
+                .sources
+                .get(source)
+                .is_some_and(|source| source.provider.takes_commands())
+            {
                 found.error(format!(
                     "`tool.{name}.source` is \"{source}\", and no source of that name has provider = \"api\": choose \
                      a source with that provider"
                 ));
             }
         }
-        (None, Some(_)) if tool.operation.is_some() => misplaced(&[("operation", true)], "`proxy`", found),
+        (None, Some(_)) if tool.operation.is_some() => {
+            misplaced(&[("operation", true)], "`proxy`", found)
+        }
         (None, Some(proxy)) => {
             let Some((_, route)) = config.route_of(tool) else {
                 return found.error(format!(
@@ -111,14 +152,29 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
             let has_key = !tool.key.is_empty();
             let section = format!("proxy.{proxy}.route.{}", route.name);
             match &route.method {
-                None => found.error(format!("`tool.{name}` can't tell which method to use: set `{section}.method`")),
+                None => found.error(format!(
+                    "`tool.{name}` can't tell which method to use: set `{section}.method`"
+                )),
                 Some(method) if method.0.is_safe() => {
-                    let options = [("key", has_key), ("hold_when", tool.hold_when.is_some()), ("form", tool.form)];
+                    let options = [
+                        ("key", has_key),
+                        ("hold_when", tool.hold_when.is_some()),
+                        ("form", tool.form),
+                    ];
                     misplaced(&options, "a route that only reads", found);
                 }
-                Some(_) => misplaced(&[("key", has_key && route.key.is_some())], &format!("`{section}.key`"), found),
+                Some(_) => misplaced(
+                    &[("key", has_key && route.key.is_some())],
+                    &format!("`{section}.key`"),
+                    found,
+                ),
             }
-            if tool.form && route.hold_when.as_ref().is_some_and(|when| when.pointers().next().is_some()) {
+            if tool.form
+                && route
+                    .hold_when
+                    .as_ref()
+                    .is_some_and(|when| when.pointers().next().is_some())
+            {
                 found.warning(format!(
                     "`tool.{name}` sends a form, and `{section}.hold_when` tests JSON, so it can't read the calls: write \
                      form = \"NAME\" there"
@@ -130,13 +186,19 @@ fn target(config: &Settings, tool: &ToolSettings, found: &mut Findings) {
                 ));
             }
             let required = &tool.input_schema.rules.required;
-            for argument in route.path.names().filter(|argument| !required.iter().any(|it| it == argument)) {
+            for argument in route
+                .path
+                .names()
+                .filter(|argument| !required.iter().any(|it| it == argument))
+            {
                 found.error(format!(
                     "`{section}.path` has {{{argument}}}, which `tool.{name}.input_schema` does not list under \
                      `required`: add it there"
                 ));
             }
         }
-        _ => found.error(format!("`tool.{name}` has no destination: set either `source` or `proxy`")),
+        _ => found.error(format!(
+            "`tool.{name}` has no destination: set either `source` or `proxy`"
+        )),
     }
 }

@@ -18,7 +18,11 @@ pub(super) fn check(config: &Settings, found: &mut Findings) {
     if config.server.platform {
         platform(config, found);
     }
-    if config.sources.keys().any(|name| name.as_str() == builtin_source::SOURCE) {
+    if config
+        .sources
+        .keys()
+        .any(|name| name.as_str() == builtin_source::SOURCE)
+    {
         found.error(format!(
             "`source.{0}` has the name of the built-in source for hookgate's own events: rename it",
             builtin_source::SOURCE
@@ -45,8 +49,14 @@ fn listeners(config: &Settings, found: &mut Findings) {
              for the operator listener"
         ));
     }
-    for (setting, address) in [("ingest", server.public_listener()), ("operator", server.operator_listener())] {
-        if let Some((address, health)) = address.zip(server.health).filter(|(one, other)| overlap(*one, *other)) {
+    for (setting, address) in [
+        ("ingest", server.public_listener()),
+        ("operator", server.operator_listener()),
+    ] {
+        if let Some((address, health)) = address
+            .zip(server.health)
+            .filter(|(one, other)| overlap(*one, *other))
+        {
             found.error(format!(
                 "`server.{setting}` ({address}) and `server.health` ({health}) use the same port: remove \
                  `server.health`, because the other listener has the health checks too"
@@ -60,7 +70,12 @@ fn listeners(config: &Settings, found: &mut Findings) {
         );
     }
     let mut names = BTreeSet::new();
-    for token in config.operator.tokens.iter().filter(|token| !names.insert(&token.name)) {
+    for token in config
+        .operator
+        .tokens
+        .iter()
+        .filter(|token| !names.insert(&token.name))
+    {
         found.error(format!(
             "two tokens in `operator.token` have the `name` \"{}\", so the audit trail could not tell them apart: \
              rename one",
@@ -68,7 +83,12 @@ fn listeners(config: &Settings, found: &mut Findings) {
         ));
     }
     let hash = |secret: &crate::Secret| crate::TokenHash::of_secret(secret.expose()).0;
-    let mut hashes: BTreeSet<_> = config.operator.tokens.iter().map(|token| hash(&token.secret)).collect();
+    let mut hashes: BTreeSet<_> = config
+        .operator
+        .tokens
+        .iter()
+        .map(|token| hash(&token.secret))
+        .collect();
     for token in config.operator.tenant_token.iter().flatten() {
         let name = format!("{}/{}", token.tenant.escape_debug(), token.name);
         if !config.operator.is_guarded() {
@@ -110,7 +130,8 @@ fn listeners(config: &Settings, found: &mut Findings) {
 
 /// Whether two listeners can't both be bound. A wildcard address (`0.0.0.0` or `::`) overlaps with every other.
 pub(super) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
-    let is_shared = one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified();
+    let is_shared =
+        one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified();
     one.port() != 0 && one.port() == other.port() && is_shared
 }
 
@@ -132,7 +153,12 @@ fn platform(config: &Settings, found: &mut Findings) {
              `server.operator` is not used"
         });
     }
-    if server.sender_header.is_none() && config.sources.values().any(|source| !source.allow_from.is_empty()) {
+    if server.sender_header.is_none()
+        && config
+            .sources
+            .values()
+            .any(|source| !source.allow_from.is_empty())
+    {
         found.note(
             "`allow_from` is set and `server.sender_header` is not, so the platform's router must put the sender's \
              address last in X-Forwarded-For: if it reports that address in another header, name that header",
@@ -144,7 +170,11 @@ fn platform(config: &Settings, found: &mut Findings) {
 /// the client address that the proxy reports.
 fn addresses(config: &Settings, found: &mut Findings) {
     let server = &config.server;
-    for source in config.sources.values().filter(|source| !source.allow_from.is_empty()) {
+    for source in config
+        .sources
+        .values()
+        .filter(|source| !source.allow_from.is_empty())
+    {
         let setting = format!("source.{}.allow_from", source.name);
         if source.allow_from.iter().any(Network::is_everybody) {
             found.warning(format!(
@@ -189,23 +219,38 @@ fn origin(handler: &ConfiguredHandler<'_>, config: &Settings, found: &mut Findin
     if handler.from.as_str() == builtin_source::SOURCE {
         return own_events(handler, found);
     }
-    handler.from.listed().iter().for_each(|from| has_source(handler, from, config, found));
+    handler
+        .from
+        .listed()
+        .iter()
+        .for_each(|from| has_source(handler, from, config, found));
 }
 
 /// Checks one of the patterns in a handler's `from`.
-fn has_source(handler: &ConfiguredHandler<'_>, from: &Pattern, config: &Settings, found: &mut Findings) {
+fn has_source(
+    handler: &ConfiguredHandler<'_>,
+    from: &Pattern,
+    config: &Settings,
+    found: &mut Findings,
+) {
     let verb = if from == handler.from { "is" } else { "has" };
     if from.as_str() == OUTBOX || !from.among(&config.sources).is_empty() {
         return;
     }
-    let template = config.sources.get(declared_name(from.as_str())).filter(|source| source.template);
+    let template = config
+        .sources
+        .get(declared_name(from.as_str()))
+        .filter(|source| source.template);
     if let Some(template) = template {
         return found.error(format!(
             "`{}.from` {verb} \"{from}\", and a handler takes all endpoints of a template: write from = \"{}\"",
             handler.section, template.name
         ));
     }
-    let sentence = format!("`{}.from` {verb} \"{from}\", which matches no [source.NAME]", handler.section);
+    let sentence = format!(
+        "`{}.from` {verb} \"{from}\", which matches no [source.NAME]",
+        handler.section
+    );
     if !from.is_exact() {
         return found.warning(format!("{sentence} yet, so it gets no events"));
     }
@@ -220,7 +265,11 @@ fn has_source(handler: &ConfiguredHandler<'_>, from: &Pattern, config: &Settings
 /// at least one built-in event type.
 fn own_events(handler: &ConfiguredHandler<'_>, found: &mut Findings) {
     let kinds: Vec<&str> = builtin_source::event_types().into_iter().collect();
-    for pattern in handler.events.iter().filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind))) {
+    for pattern in handler
+        .events
+        .iter()
+        .filter(|pattern| !kinds.iter().any(|kind| pattern.matches(kind)))
+    {
         found.error(format!(
             "`{}.events` has \"{pattern}\", and hookgate's own events are {}",
             handler.section,

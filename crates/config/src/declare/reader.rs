@@ -33,7 +33,12 @@ pub enum Stop {
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(keyring: Keyring<'a>, written: Written) -> Self {
-        Self { keyring, errors: Errors::default(), newer: Vec::new(), written: Arc::new(written) }
+        Self {
+            keyring,
+            errors: Errors::default(),
+            newer: Vec::new(),
+            written: Arc::new(written),
+        }
     }
 
     /// The recorded errors, each after the slips that may have caused it.
@@ -42,8 +47,17 @@ impl<'a> Reader<'a> {
         let mut doubts: Vec<_> = self.written.doubts.iter().collect();
         // Several options can need one unreadable line of an env file.
         let mut said = BTreeSet::new();
-        for error in self.errors.0.into_iter().filter(|error| said.insert(error.clone())) {
-            sentences.extend(doubts.extract_if(.., |doubt| doubt.explains(&error)).map(|it| it.sentence.clone()));
+        for error in self
+            .errors
+            .0
+            .into_iter()
+            .filter(|error| said.insert(error.clone()))
+        {
+            sentences.extend(
+                doubts
+                    .extract_if(.., |doubt| doubt.explains(&error))
+                    .map(|it| it.sentence.clone()),
+            );
             sentences.push(error);
         }
         Errors(sentences).into_error()
@@ -72,8 +86,15 @@ pub struct Entry<'t> {
 impl<'t> Entry<'t> {
     pub(crate) fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Stop> {
         T::deserialize(ValueDeserializer::from(self.value.clone())).map_err(|error| {
-            let words = if error.message().starts_with("wanted ") { words_of::<T>() } else { None };
-            words.map_or_else(|| malformed(&error, self.value.span()), |words| self.is_not(&words))
+            let words = if error.message().starts_with("wanted ") {
+                words_of::<T>()
+            } else {
+                None
+            };
+            words.map_or_else(
+                || malformed(&error, self.value.span()),
+                |words| self.is_not(&words),
+            )
         })
     }
 
@@ -88,30 +109,75 @@ impl<'t> Entry<'t> {
 
     /// The elements of a list. Each has the list's key.
     pub(crate) fn list(self) -> Result<Vec<Self>, Stop> {
-        let list = self.value.get_ref().as_array().ok_or_else(|| self.is_not("a sequence"))?;
-        Ok(list.iter().map(|value| Self { key: self.key.clone(), value: value.clone() }).collect())
+        let list = self
+            .value
+            .get_ref()
+            .as_array()
+            .ok_or_else(|| self.is_not("a sequence"))?;
+        Ok(list
+            .iter()
+            .map(|value| Self {
+                key: self.key.clone(),
+                value: value.clone(),
+            })
+            .collect())
     }
 
     /// The entries of a table whose keys are names, each with its name.
     pub(crate) fn named(self) -> Result<Vec<(Self, Self)>, Stop> {
-        let table = self.value.get_ref().as_table().ok_or_else(|| self.is_not("a map"))?;
+        let table = self
+            .value
+            .get_ref()
+            .as_table()
+            .ok_or_else(|| self.is_not("a map"))?;
         let each = table.iter().map(|(name, value)| {
             let key = format!("{}.{}", self.key, name.get_ref());
             let name = Spanned::new(name.span(), DeValue::String(name.get_ref().clone()));
-            (Self { key: key.clone(), value: name }, Self { key, value: value.clone() })
+            (
+                Self {
+                    key: key.clone(),
+                    value: name,
+                },
+                Self {
+                    key,
+                    value: value.clone(),
+                },
+            )
         });
         Ok(each.collect())
     }
 
     /// Opens a table of these options. Fails if it has any other key.
     pub(crate) fn table(self, declared: Vec<Declared>) -> Result<Table<'t>, Stop> {
-        let entries = self.value.get_ref().as_table().ok_or_else(|| self.is_not("a table of settings"))?;
-        if let Some(unknown) = entries.keys().find(|key| declared.iter().all(|option| option.name != key.get_ref())) {
-            let known: Vec<String> = declared.iter().map(|option| format!("`{}`", option.name)).collect();
-            let message = format!("unknown field `{}`, expected one of {}", unknown.get_ref(), known.join(", "));
-            return Err(Stop::Malformed { message, at: unknown.span().start });
+        let entries = self
+            .value
+            .get_ref()
+            .as_table()
+            .ok_or_else(|| self.is_not("a table of settings"))?;
+        if let Some(unknown) = entries
+            .keys()
+            .find(|key| declared.iter().all(|option| option.name != key.get_ref()))
+        {
+            let known: Vec<String> = declared
+                .iter()
+                .map(|option| format!("`{}`", option.name))
+                .collect();
+            let message = format!(
+                "unknown field `{}`, expected one of {}",
+                unknown.get_ref(),
+                known.join(", ")
+            );
+            return Err(Stop::Malformed {
+                message,
+                at: unknown.span().start,
+            });
         }
-        Ok(Table { entries: entries.clone(), at: self.value.span().start, path: self.key, declared })
+        Ok(Table {
+            entries: entries.clone(),
+            at: self.value.span().start,
+            path: self.key,
+            declared,
+        })
     }
 
     /// The error for a value of another type.
@@ -121,7 +187,10 @@ impl<'t> Entry<'t> {
             DeValue::Float(_) => "floating point",
             other => other.type_str(),
         };
-        Stop::Malformed { message: format!("invalid type: {found}, expected {expected}"), at: self.value.span().start }
+        Stop::Malformed {
+            message: format!("invalid type: {found}, expected {expected}"),
+            at: self.value.span().start,
+        }
     }
 }
 
@@ -129,11 +198,20 @@ impl<'t> Entry<'t> {
 fn words_of<T: DeserializeOwned>() -> Option<String> {
     let no_word = Spanned::new(0..0, DeValue::String("".into()));
     let error = T::deserialize(ValueDeserializer::from(no_word)).err()?;
-    Some(error.message().strip_prefix("unknown variant ``, expected ")?.trim_end().replace('`', "\""))
+    Some(
+        error
+            .message()
+            .strip_prefix("unknown variant ``, expected ")?
+            .trim_end()
+            .replace('`', "\""),
+    )
 }
 
 fn malformed(error: &toml::de::Error, or_else: Range<usize>) -> Stop {
-    Stop::Malformed { message: error.message().to_owned(), at: error.span().unwrap_or(or_else).start }
+    Stop::Malformed {
+        message: error.message().to_owned(),
+        at: error.span().unwrap_or(or_else).start,
+    }
 }
 
 /// A table whose keys are all declared.
@@ -148,22 +226,40 @@ pub(crate) struct Table<'t> {
 impl<'t> Table<'t> {
     /// A table in which every option has its default.
     pub(crate) fn empty(path: String, declared: Vec<Declared>) -> Self {
-        Self { path, at: 0, entries: DeTable::new(), declared }
+        Self {
+            path,
+            at: 0,
+            entries: DeTable::new(),
+            declared,
+        }
     }
 
     /// Appends the table's option `name` to its path, as messages do for a `[[forward]]`.
     pub(crate) fn with_name(self) -> Self {
-        let name = self.entries.get("name").and_then(|name| name.get_ref().as_str());
-        Self { path: self.key(name.unwrap_or_default()), ..self }
+        let name = self
+            .entries
+            .get("name")
+            .and_then(|name| name.get_ref().as_str());
+        Self {
+            path: self.key(name.unwrap_or_default()),
+            ..self
+        }
     }
 
     /// The full key of an option.
     pub(crate) fn key(&self, option: &str) -> String {
-        if self.path.is_empty() { option.to_owned() } else { format!("{}.{option}", self.path) }
+        if self.path.is_empty() {
+            option.to_owned()
+        } else {
+            format!("{}.{option}", self.path)
+        }
     }
 
     pub(crate) fn entry(&self, option: &str) -> Option<Entry<'t>> {
-        self.entries.get(option).map(|value| Entry { key: self.key(option), value: value.clone() })
+        self.entries.get(option).map(|value| Entry {
+            key: self.key(option),
+            value: value.clone(),
+        })
     }
 
     /// Opens a table inside this one. If it is not written, it is empty.
@@ -190,7 +286,10 @@ impl<'t> Table<'t> {
         let mut all = Vec::new();
         for (name, entry) in self.entry(kind).map_or(Ok(Vec::new()), Entry::named)? {
             let name: Name = name.deserialize()?;
-            all.extend(unless_refused(read(&name, &entry.table(self.options_in(kind))?))?.map(|it| (name, it)));
+            all.extend(
+                unless_refused(read(&name, &entry.table(self.options_in(kind))?))?
+                    .map(|it| (name, it)),
+            );
         }
         Ok(all.into_iter().collect())
     }
@@ -203,13 +302,17 @@ impl<'t> Table<'t> {
     ) -> Result<Vec<T>, Stop> {
         let mut all = Vec::new();
         for entry in self.entry(kind).map_or(Ok(Vec::new()), Entry::list)? {
-            all.extend(unless_refused(read(&entry.table(self.options_in(kind))?.with_name()))?);
+            all.extend(unless_refused(read(
+                &entry.table(self.options_in(kind))?.with_name(),
+            ))?);
         }
         Ok(all)
     }
 
     fn options_in(&self, table: &str) -> Vec<Declared> {
-        self.declared(table).map(|table| (table.options)()).unwrap_or_default()
+        self.declared(table)
+            .map(|table| (table.options)())
+            .unwrap_or_default()
     }
 
     /// Reads an option, or else its default.
@@ -228,7 +331,10 @@ impl<'t> Table<'t> {
         unset: &mut Vec<&'static str>,
     ) -> Result<T, Stop> {
         let value: T = self.get(option, reader)?;
-        if self.default(option, reader).is_ok_and(|default: T| default.shown() == value.shown()) {
+        if self
+            .default(option, reader)
+            .is_ok_and(|default: T| default.shown() == value.shown())
+        {
             unset.push(option);
         } else {
             reader.newer.push(self.key(option));
@@ -239,8 +345,13 @@ impl<'t> Table<'t> {
     /// The options that are written with another value than their default.
     pub(crate) fn set_options(&self) -> impl Iterator<Item = &Declared> {
         self.declared.iter().filter(|option| {
-            let default = || option.default.and_then(|text| text.parse::<toml::Value>().ok());
-            self.entry(option.name).is_some_and(|entry| entry.deserialize::<toml::Value>().ok() != default())
+            let default = || {
+                option
+                    .default
+                    .and_then(|text| text.parse::<toml::Value>().ok())
+            };
+            self.entry(option.name)
+                .is_some_and(|entry| entry.deserialize::<toml::Value>().ok() != default())
         })
     }
 
@@ -256,14 +367,24 @@ impl<'t> Table<'t> {
 
     fn default<T: Value>(&self, option: &str, reader: &mut Reader<'_>) -> Result<T, Stop> {
         let Some(text) = self.declared(option).and_then(|declared| declared.default) else {
-            return T::absent()
-                .ok_or_else(|| Stop::Malformed { message: format!("missing field `{option}`"), at: self.at });
+            return T::absent().ok_or_else(|| Stop::Malformed {
+                message: format!("missing field `{option}`"),
+                at: self.at,
+            });
         };
         let value = DeValue::parse(text).map_err(|error| malformed(&error, 0..0))?;
-        T::read(Entry { key: self.key(option), value }, reader)
+        T::read(
+            Entry {
+                key: self.key(option),
+                value,
+            },
+            reader,
+        )
     }
 
     pub(crate) fn declared(&self, option: &str) -> Option<&Declared> {
-        self.declared.iter().find(|declared| declared.name == option)
+        self.declared
+            .iter()
+            .find(|declared| declared.name == option)
     }
 }

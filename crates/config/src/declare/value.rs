@@ -175,7 +175,14 @@ impl<T: Inner> Value for T {
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         let table = entry.table(T::declared())?;
-        Read::read(&if T::NAME.is_some() { table.with_name() } else { table }, reader)
+        Read::read(
+            &if T::NAME.is_some() {
+                table.with_name()
+            } else {
+                table
+            },
+            reader,
+        )
     }
 
     fn options() -> Vec<Declared> {
@@ -183,7 +190,10 @@ impl<T: Inner> Value for T {
     }
 
     fn inner_faults(&self) -> Vec<Fault> {
-        T::NAME.map_or_else(|| self.faults(), |name| Fault::within(name(self).as_str(), self.faults()).collect())
+        T::NAME.map_or_else(
+            || self.faults(),
+            |name| Fault::within(name(self).as_str(), self.faults()).collect(),
+        )
     }
 
     fn secrets(&self) -> Vec<Vec<u8>> {
@@ -227,7 +237,11 @@ impl<T: Value> Value for Vec<T> {
     const IS_LIST: bool = true;
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        entry.list()?.into_iter().filter_map(|entry| unless_refused(T::read(entry, reader)).transpose()).collect()
+        entry
+            .list()?
+            .into_iter()
+            .filter_map(|entry| unless_refused(T::read(entry, reader)).transpose())
+            .collect()
     }
 
     fn options() -> Vec<Declared> {
@@ -245,7 +259,9 @@ impl<T: Value> Value for Vec<T> {
 
 impl<T: Shown> Shown for Vec<T> {
     fn shown(&self) -> Option<toml::Value> {
-        Some(toml::Value::Array(self.iter().filter_map(T::shown).collect()))
+        Some(toml::Value::Array(
+            self.iter().filter_map(T::shown).collect(),
+        ))
     }
 }
 
@@ -259,9 +275,20 @@ mod tests {
     #[test]
     fn a_header_value_is_printable_ascii() {
         let mut reader = Reader::new(Keyring::EMPTY, Default::default());
-        let entry = |text| Entry { key: "team".to_owned(), value: DeValue::parse(text).unwrap() };
-        assert_eq!(HeaderValue::read(entry("'a b'"), &mut reader).ok().shown(), Some("a b".into()));
+        let entry = |text| Entry {
+            key: "team".to_owned(),
+            value: DeValue::parse(text).unwrap(),
+        };
+        assert_eq!(
+            HeaderValue::read(entry("'a b'"), &mut reader).ok().shown(),
+            Some("a b".into())
+        );
         assert!(HeaderValue::read(entry("'é'"), &mut reader).is_err());
-        assert!(reader.refusal().to_string().starts_with("`team` can't be sent in a header"));
+        assert!(
+            reader
+                .refusal()
+                .to_string()
+                .starts_with("`team` can't be sent in a header")
+        );
     }
 }

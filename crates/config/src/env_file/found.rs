@@ -16,7 +16,11 @@ const FOUND: &str = "=found ";
 pub fn read(env: &mut Env, file: &Path) {
     env.retain(|key, _| !key.trim_start_matches(UNREADABLE).starts_with(&FOUND[1..]));
     // Some password managers make `.env` a pipe, which would block. For Python, it can be a folder.
-    let bytes = if file.is_file() { std::fs::read(file).unwrap_or_default() } else { Vec::new() };
+    let bytes = if file.is_file() {
+        std::fs::read(file).unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     let path = file.display().to_string();
     let mut all = env.clone();
     add(&mut all, &path, &bytes);
@@ -36,7 +40,9 @@ pub fn path(env: &Env) -> Option<PathBuf> {
 
 /// The names and values in the file.
 pub fn variables(env: &Env) -> impl Iterator<Item = (&str, &str)> {
-    let all = env.iter().filter_map(|(key, value)| Some((key.strip_prefix(FOUND)?, value.as_str())));
+    let all = env
+        .iter()
+        .filter_map(|(key, value)| Some((key.strip_prefix(FOUND)?, value.as_str())));
     all.filter(|(name, _)| !name.is_empty())
 }
 
@@ -58,11 +64,25 @@ mod tests {
         std::fs::write(&file, "SET=file\nMISSING=file\nODD=$(date)\n").unwrap();
         let mut env = Env::from([("SET".to_owned(), "real".to_owned())]);
         read(&mut env, file.path());
-        assert_eq!(["SET", "MISSING", ""].map(|name| named(&env, name).unwrap()), [Some("real"), Some("file"), None]);
-        assert!(named(&env, "ODD").unwrap_err().to_string().contains(":3: the value of ODD"));
-        assert_eq!(["MISSING", "ODD"].map(|name| variable(&env, name).unwrap()), [None, None]);
+        assert_eq!(
+            ["SET", "MISSING", ""].map(|name| named(&env, name).unwrap()),
+            [Some("real"), Some("file"), None]
+        );
+        assert!(
+            named(&env, "ODD")
+                .unwrap_err()
+                .to_string()
+                .contains(":3: the value of ODD")
+        );
+        assert_eq!(
+            ["MISSING", "ODD"].map(|name| variable(&env, name).unwrap()),
+            [None, None]
+        );
         std::fs::write(&file, "").unwrap();
         read(&mut env, file.path());
-        assert_eq!(["MISSING", "ODD"].map(|name| named(&env, name).unwrap()), [None, None]);
+        assert_eq!(
+            ["MISSING", "ODD"].map(|name| named(&env, name).unwrap()),
+            [None, None]
+        );
     }
 }

@@ -8,8 +8,11 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 use super::*;
 
 fn read(bytes: impl AsRef<[u8]>) -> Env {
-    let mut env =
-        Env::from([("DB_USER".into(), "ann".into()), ("HOME".into(), "/h".into()), ("S".into(), "old".into())]);
+    let mut env = Env::from([
+        ("DB_USER".into(), "ann".into()),
+        ("HOME".into(), "/h".into()),
+        ("S".into(), "old".into()),
+    ]);
     add(&mut env, ".env", bytes.as_ref());
     env
 }
@@ -35,7 +38,10 @@ fn the_usual_ways_to_write_a_value_are_read() {
         ("S=it's", "it's"),
         (r#"S="a\"b\\c\$d'""#, r#"a"b\c$d'"#),
         ("S='a\r\n# b\r\nc' # d", "a\n# b\nc"),
-        (r#"S="-----BEGIN KEY-----\na\n-----END KEY-----""#, "-----BEGIN KEY-----\na\n-----END KEY-----"),
+        (
+            r#"S="-----BEGIN KEY-----\na\n-----END KEY-----""#,
+            "-----BEGIN KEY-----\na\n-----END KEY-----",
+        ),
         (r#"S=["ingest", "worker"]"#, r#"["ingest", "worker"]"#),
         ("S=postgres://h/d?a=1&b=2", "postgres://h/d?a=1&b=2"),
         ("S=host=h dbname=d", "host=h dbname=d"),
@@ -67,7 +73,9 @@ fn a_value_that_programs_read_differently_is_refused_with_its_line_and_cause() {
         ("S=-----BEGIN hunter2-----\na", "next line"),
         ("S+=hunter2", "the form S=value"),
     ] {
-        let error = variable(&read(format!("A='1\n2'\n{text}")), "S").unwrap_err().to_string();
+        let error = variable(&read(format!("A='1\n2'\n{text}")), "S")
+            .unwrap_err()
+            .to_string();
         assert!(
             error.starts_with(".env:3: ") && error.contains(cause) && !error.contains("hunter2"),
             "{text}: {error}"
@@ -77,21 +85,35 @@ fn a_value_that_programs_read_differently_is_refused_with_its_line_and_cause() {
 
 #[test]
 fn a_refused_line_that_two_options_need_is_named_once() {
-    let source = |name: &str| format!("[source.{name}]\nprovider = 'stripe'\nsecrets = [{{ env = 'S' }}]\n");
+    let source =
+        |name: &str| format!("[source.{name}]\nprovider = 'stripe'\nsecrets = [{{ env = 'S' }}]\n");
     let text = [source("a"), source("b")].concat();
     let error = crate::Config::from_toml(&text, &read("S=a$$b"), crate::Mode::Serve).unwrap_err();
-    assert_eq!(error.sentences().filter(|sentence| sentence.contains(".env:1: ")).count(), 1, "{error}");
+    assert_eq!(
+        error
+            .sentences()
+            .filter(|sentence| sentence.contains(".env:1: "))
+            .count(),
+        1,
+        "{error}"
+    );
 }
 
 #[test]
 fn a_line_that_was_meant_to_set_a_variable_explains_why_it_is_missing() {
     for (text, said) in [
-        ("\nset TOKEN=a", ".env:2: the line does not have the form TOKEN=value"),
+        (
+            "\nset TOKEN=a",
+            ".env:2: the line does not have the form TOKEN=value",
+        ),
         ("$env:TOKEN = 'a'", "the form TOKEN=value"),
         ("TOKEN a", "the form TOKEN=value"),
         ("TO\u{200b}KEN=a", "invisible"),
         ("A=1\nT\0O\0K\0E\0N\0=\0a\0\r\0\n\0", "another encoding"),
-        ("A=\"a\nTOKEN=b\nC=c\"", ".env:2: TOKEN is inside the quotes that open in line 1"),
+        (
+            "A=\"a\nTOKEN=b\nC=c\"",
+            ".env:2: TOKEN is inside the quotes that open in line 1",
+        ),
     ] {
         let error = variable(&read(text), "TOKEN").unwrap_err().to_string();
         assert!(error.contains(said), "{text}: {error}");
@@ -100,8 +122,16 @@ fn a_line_that_was_meant_to_set_a_variable_explains_why_it_is_missing() {
 
 #[test]
 fn lines_of_other_programs_do_not_disturb() {
-    for other in ["A=\"open", "A='open", "A=$(date)", "[section]", "if true; then", "a.b-c='1\nS=inner\n'", "=", "é=é"]
-    {
+    for other in [
+        "A=\"open",
+        "A='open",
+        "A=$(date)",
+        "[section]",
+        "if true; then",
+        "a.b-c='1\nS=inner\n'",
+        "=",
+        "é=é",
+    ] {
         for quote in ["", "'", "\""] {
             let env = read(format!("{other}\nS={quote}a{quote}\n{other}"));
             assert_eq!(variable(&env, "S").unwrap(), Some("a"), "{other} {quote}");
@@ -113,16 +143,29 @@ fn lines_of_other_programs_do_not_disturb() {
 fn utf_16_is_read_and_other_encodings_cost_only_their_values() {
     for text in ["\u{feff}S=é\r\n", "S=é\r\n"] {
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-            assert_eq!(read(text.encode_utf16().flat_map(unit).collect::<Vec<_>>())["S"], "é");
+            assert_eq!(
+                read(text.encode_utf16().flat_map(unit).collect::<Vec<_>>())["S"],
+                "é"
+            );
         }
     }
     let env = read(b"S=a # caf\xe9\nB=caf\xe9\n");
     assert_eq!(env["S"], "a");
-    assert!(variable(&env, "B").unwrap_err().to_string().contains("UTF-8"));
+    assert!(
+        variable(&env, "B")
+            .unwrap_err()
+            .to_string()
+            .contains("UTF-8")
+    );
 }
 
 fn runner(cases: u32) -> TestRunner {
-    TestRunner::new(Config { cases, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })
+    TestRunner::new(Config {
+        cases,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..Config::default()
+    })
 }
 
 /// No combination of these names a command or a file.
@@ -160,15 +203,27 @@ fn texts() -> impl Strategy<Value = String> {
 fn in_a_shell(text: &str) -> Option<String> {
     let folder = tempfile::tempdir().unwrap();
     let mut shell = Command::new("/bin/sh");
-    shell.current_dir(&folder).env_clear().env("PATH", folder.path()).env("DB_USER", "ann");
-    let output = shell.args(["-euc", "eval \"$1\"; printf %s \"$S\"", "sh", text]).output().unwrap();
-    (output.status.success() && output.stderr.is_empty()).then(|| String::from_utf8(output.stdout).unwrap())
+    shell
+        .current_dir(&folder)
+        .env_clear()
+        .env("PATH", folder.path())
+        .env("DB_USER", "ann");
+    let output = shell
+        .args(["-euc", "eval \"$1\"; printf %s \"$S\"", "sh", text])
+        .output()
+        .unwrap();
+    (output.status.success() && output.stderr.is_empty())
+        .then(|| String::from_utf8(output.stdout).unwrap())
 }
 
 #[test]
 fn what_a_shell_reads_too_has_the_same_value() {
     let compared = Cell::new(0);
-    let files = (select(&["", "'", "\""][..]), texts(), select(&["", " ", " # 'B"][..]));
+    let files = (
+        select(&["", "'", "\""][..]),
+        texts(),
+        select(&["", " ", " # 'B"][..]),
+    );
     let same = runner(1500).run(&files, |(quote, text, end)| {
         let file = format!("S={quote}{text}{quote}{end}\n");
         if let Some(ours) = read(&file).get("S")
@@ -185,14 +240,20 @@ fn what_a_shell_reads_too_has_the_same_value() {
 
 #[test]
 fn any_secret_survives_in_single_quotes_after_any_other_line() {
-    let survives = runner(3000).run(&(texts(), texts(), any::<Vec<u8>>()), |(other, secret, bytes)| {
-        read(bytes);
-        let other = other.replace(['\n', '\''], "");
-        let env = read(format!("A={other}\nexport S = '{}' # live", secret.replace('\'', r"'\''")));
-        // Double quotes that open in the other line may close inside the secret.
-        prop_assume!(!(other.contains('"') && secret.contains('"')));
-        prop_assert_eq!(variable(&env, "S").unwrap(), Some(secret.as_str()));
-        Ok(())
-    });
+    let survives = runner(3000).run(
+        &(texts(), texts(), any::<Vec<u8>>()),
+        |(other, secret, bytes)| {
+            read(bytes);
+            let other = other.replace(['\n', '\''], "");
+            let env = read(format!(
+                "A={other}\nexport S = '{}' # live",
+                secret.replace('\'', r"'\''")
+            ));
+            // Double quotes that open in the other line may close inside the secret.
+            prop_assume!(!(other.contains('"') && secret.contains('"')));
+            prop_assert_eq!(variable(&env, "S").unwrap(), Some(secret.as_str()));
+            Ok(())
+        },
+    );
     survives.unwrap();
 }

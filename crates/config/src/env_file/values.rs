@@ -20,7 +20,8 @@ type Cause = &'static str;
 const UNCLOSED: Cause = "has no closing quote";
 const AFTER_QUOTE: Cause = "has text after its closing quote: put all of it in one pair of quotes, and a space before \
     a comment";
-const BACKTICK: Cause = "has a backtick, with which a shell runs a command: put the value in single quotes";
+const BACKTICK: Cause =
+    "has a backtick, with which a shell runs a command: put the value in single quotes";
 const BACKSLASH: Cause = "has a backslash, which programs read differently: put the value in single quotes, where a \
                           backslash is kept and a line break is written as one";
 const DOLLAR: Cause = "has a `$`, which programs read differently: put the value in single quotes to keep it, or \
@@ -42,14 +43,25 @@ pub(super) fn read(text: &str, env: &Env) -> (Result<String, Cause>, usize) {
     let (value, length) = match line[opening..].chars().next() {
         Some(quote @ ('\'' | '"' | '`')) => {
             let inside = &text[opening + 1..];
-            let Some(closing) = closing(inside, quote) else { return (Err(UNCLOSED), line.len()) };
+            let Some(closing) = closing(inside, quote) else {
+                return (Err(UNCLOSED), line.len());
+            };
             let (inside, after) = (&inside[..closing], first_line(&inside[closing + 1..]));
             if !without_comment(after).trim().is_empty() {
                 // A quote in a later line probably opens another value, so that line is read by itself.
-                return (Err(if inside.contains('\n') { UNCLOSED } else { AFTER_QUOTE }), line.len());
+                return (
+                    Err(if inside.contains('\n') {
+                        UNCLOSED
+                    } else {
+                        AFTER_QUOTE
+                    }),
+                    line.len(),
+                );
             }
             let value = match quote {
-                '\'' => Ok(APOSTROPHES.iter().fold(inside.to_owned(), |text, form| text.replace(form, "'"))),
+                '\'' => Ok(APOSTROPHES
+                    .iter()
+                    .fold(inside.to_owned(), |text, form| text.replace(form, "'"))),
                 '"' => expand(inside, true, env),
                 _ => Err(BACKTICK),
             };
@@ -58,7 +70,10 @@ pub(super) fn read(text: &str, env: &Env) -> (Result<String, Cause>, usize) {
         _ => (unquoted(line, env), line.len()),
     };
     match value {
-        Ok(value) if value.contains('\0') => (Err("has bytes that are not UTF-8 text: save the file as UTF-8"), length),
+        Ok(value) if value.contains('\0') => (
+            Err("has bytes that are not UTF-8 text: save the file as UTF-8"),
+            length,
+        ),
         value => (value, length),
     }
 }
@@ -72,7 +87,10 @@ fn closing(text: &str, quote: char) -> Option<usize> {
         if at < skip_to {
             continue;
         }
-        if let Some(form) = APOSTROPHES.iter().find(|form| quote == '\'' && text[at..].starts_with(*form)) {
+        if let Some(form) = APOSTROPHES
+            .iter()
+            .find(|form| quote == '\'' && text[at..].starts_with(*form))
+        {
             skip_to = at + form.len();
         } else if c == '\\' && quote == '"' {
             skip_to = at + 2;
@@ -85,7 +103,9 @@ fn closing(text: &str, quote: char) -> Option<usize> {
 
 /// Only a `#` after white space begins a comment. Any other is part of the value, as in a shell.
 fn without_comment(line: &str) -> &str {
-    let comment = line.match_indices('#').find(|(at, _)| line[..*at].ends_with(char::is_whitespace));
+    let comment = line
+        .match_indices('#')
+        .find(|(at, _)| line[..*at].ends_with(char::is_whitespace));
     comment.map_or(line, |(at, _)| &line[..at])
 }
 
@@ -93,13 +113,19 @@ fn unquoted(line: &str, env: &Env) -> Result<String, Cause> {
     const QUOTES: [char; 2] = ['\'', '"'];
     let written = without_comment(line);
     let value = written.trim();
-    let assigns = |word: &str| word.split_once('=').is_some_and(|(name, _)| is_variable(name));
+    let assigns = |word: &str| {
+        word.split_once('=')
+            .is_some_and(|(name, _)| is_variable(name))
+    };
     // A list or table keeps its quotes, and so does a word with an apostrophe.
-    let keeps_quotes = value.starts_with(['[', '{']) || line.matches(QUOTES).count() == 1 && !value.ends_with(QUOTES);
+    let keeps_quotes = value.starts_with(['[', '{'])
+        || line.matches(QUOTES).count() == 1 && !value.ends_with(QUOTES);
     if value.contains(QUOTES) && !keeps_quotes {
         Err("has quotes that do not surround it: put the whole value in quotes")
     } else if value.contains(';') || written.split(char::is_whitespace).skip(1).any(assigns) {
-        Err("has a `;` or a second NAME=, where a shell would end it: put it in single quotes, or use two lines")
+        Err(
+            "has a `;` or a second NAME=, where a shell would end it: put it in single quotes, or use two lines",
+        )
     } else if value.starts_with(PEM) && !value.contains("-----END ") {
         Err("goes on in the next line: put all its lines in one pair of quotes")
     } else {
@@ -123,7 +149,9 @@ fn expand(written: &str, quoted: bool, env: &Env) -> Result<String, Cause> {
             (b'\\', Some('r')) if breaks_lines => ("\r", 1),
             (b'\\', _) => return Err(BACKSLASH),
             (_, Some('{')) => braced(after, env)?,
-            (_, Some(c)) if c.is_ascii_alphanumeric() || "_$([@*#?!-".contains(c) => unbraced(after, env)?,
+            (_, Some(c)) if c.is_ascii_alphanumeric() || "_$([@*#?!-".contains(c) => {
+                unbraced(after, env)?
+            }
             _ => ("$", 0),
         };
         value += text;
@@ -142,8 +170,13 @@ fn is_in_name(c: char) -> bool {
 /// The value and the length of the `{NAME}` or `{NAME:-default}` with which `text` begins.
 fn braced<'a>(text: &'a str, env: &'a Env) -> Result<(&'a str, usize), Cause> {
     let (inside, _) = text[1..].split_once('}').ok_or(DOLLAR)?;
-    let (name, default) = inside.split_once(":-").map_or((inside, None), |(name, default)| (name, Some(default)));
-    if name.is_empty() || !name.chars().all(is_in_name) || inside.contains(['$', '\\', '`', '\'', '"']) {
+    let (name, default) = inside
+        .split_once(":-")
+        .map_or((inside, None), |(name, default)| (name, Some(default)));
+    if name.is_empty()
+        || !name.chars().all(is_in_name)
+        || inside.contains(['$', '\\', '`', '\'', '"'])
+    {
         return Err(DOLLAR);
     }
     let value = match (variable(env, name), default) {
@@ -157,6 +190,8 @@ fn braced<'a>(text: &'a str, env: &'a Env) -> Result<(&'a str, usize), Cause> {
 /// Without braces, only a name that no secret holds by chance is replaced: one like `DB_USER`, which is set.
 fn unbraced<'a>(text: &str, env: &'a Env) -> Result<(&'a str, usize), Cause> {
     let name = &text[..text.len() - text.trim_start_matches(is_in_name).len()];
-    let value = env.get(name).filter(|_| is_variable(name) && name.trim_matches('_').contains('_'));
+    let value = env
+        .get(name)
+        .filter(|_| is_variable(name) && name.trim_matches('_').contains('_'));
     Ok((value.ok_or(DOLLAR)?, name.len()))
 }

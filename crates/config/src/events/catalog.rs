@@ -18,12 +18,20 @@ use hookgate_providers::Provider;
 /// Returns the provider's known event names, and whether that list was complete when it was written.
 pub(super) fn events(provider: &Provider) -> (Vec<String>, bool) {
     let (names, is_complete) = marked(provider);
-    (names.iter().map(|name| name.trim_end_matches('?').to_owned()).collect(), is_complete)
+    (
+        names
+            .iter()
+            .map(|name| name.trim_end_matches('?').to_owned())
+            .collect(),
+        is_complete,
+    )
 }
 
 /// The event types that the provider with this name offers to every account.
 pub fn current(provider: &str) -> Vec<String> {
-    let names = hookgate_providers::find(provider).into_iter().flat_map(|provider| marked(provider).0);
+    let names = hookgate_providers::find(provider)
+        .into_iter()
+        .flat_map(|provider| marked(provider).0);
     names.filter(|name| !name.ends_with('?')).collect()
 }
 
@@ -35,20 +43,35 @@ fn marked(provider: &Provider) -> (Vec<String>, bool) {
         "shopify" => include_str!("shopify.txt"),
         _ => "",
     };
-    let (between, is_complete) = if provider.name == "shopify" { ('/', false) } else { ('.', !list.is_empty()) };
+    let (between, is_complete) = if provider.name == "shopify" {
+        ('/', false)
+    } else {
+        ('.', !list.is_empty())
+    };
     let written = list.lines().flat_map(|line| {
         let (object, actions) = line.split_once(':').unwrap_or((line, ""));
         let plain = actions.trim().is_empty().then(|| object.to_owned());
-        actions.split_whitespace().map(move |action| format!("{object}{between}{action}")).chain(plain)
+        actions
+            .split_whitespace()
+            .map(move |action| format!("{object}{between}{action}"))
+            .chain(plain)
     });
-    let samples = provider.samples.iter().map(|sample| sample.event.to_owned());
+    let samples = provider
+        .samples
+        .iter()
+        .map(|sample| sample.event.to_owned());
     (written.chain(samples).collect(), is_complete)
 }
 
 /// Returns the event types that GitLab sends when its `X-Gitlab-Event` header is `value`. The list is empty if the
 /// provider is not GitLab, or if `value` does not end in ` Hook`.
 pub(super) fn under_header(provider: &Provider, value: &str) -> Vec<String> {
-    let Some(name) = value.strip_suffix(" Hook").filter(|_| provider.name == "gitlab") else { return Vec::new() };
+    let Some(name) = value
+        .strip_suffix(" Hook")
+        .filter(|_| provider.name == "gitlab")
+    else {
+        return Vec::new();
+    };
     let name = name.to_lowercase().replace(' ', "_");
     let kinds = match name.as_str() {
         "issue" => vec!["issue", "work_item"],
@@ -59,7 +82,10 @@ pub(super) fn under_header(provider: &Provider, value: &str) -> Vec<String> {
         "subgroup" => vec!["subgroup_*"],
         name => vec![name],
     };
-    kinds.into_iter().flat_map(|kind| [kind.to_owned(), format!("{kind}.*")]).collect()
+    kinds
+        .into_iter()
+        .flat_map(|kind| [kind.to_owned(), format!("{kind}.*")])
+        .collect()
 }
 
 /// Returns advice if `pattern` is a name that the provider uses for something other than an event type, such as Slack's
@@ -73,7 +99,9 @@ pub(super) fn advice(provider: &Provider, pattern: &str) -> Option<&'static str>
         "shopify" if pattern.contains('_') && !pattern.contains(char::is_lowercase) => {
             Some("write the topic as in X-Shopify-Topic, such as \"orders/create\"")
         }
-        "gitlab" if pattern.contains(' ') => Some("write the body's `object_kind` or `event_name`, such as \"issue\""),
+        "gitlab" if pattern.contains(' ') => {
+            Some("write the body's `object_kind` or `event_name`, such as \"issue\"")
+        }
         _ => None,
     }
 }

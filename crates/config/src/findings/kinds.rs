@@ -4,7 +4,9 @@
 //! `HOOKGATE_RENEW=1 ./x test --test it monitoring::generated`.
 
 use super::FindingKind;
-use super::IncidentKind::{AtRisk, DeadJobs, HandlerFailing, MissingEvents, NeedsReview, Rejected, Stalled, Storage};
+use super::IncidentKind::{
+    AtRisk, DeadJobs, HandlerFailing, MissingEvents, NeedsReview, Rejected, Stalled, Storage,
+};
 
 macro_rules! declare {
     ($($name:ident = $declaration:expr;)+) => {

@@ -8,7 +8,9 @@ use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use serde::{Serialize, Serializer};
 
-use super::{Form, Forward, Rules, Signing, StaticHeader, WrittenForward, auth_header, has_credentials};
+use super::{
+    Form, Forward, Rules, Signing, StaticHeader, WrittenForward, auth_header, has_credentials,
+};
 use crate::Mode;
 use crate::declare::{Declared, Entry, Fault, Group, Reader, SecretValues, Stop, Value};
 use crate::secret::{Keyring, Reference, Secret, WrittenSecret};
@@ -35,13 +37,30 @@ pub enum Login {
 }
 
 impl Addressed {
-    pub(super) fn new(forward: Forward, Address { servers, written, .. }: Address) -> Self {
-        Self { servers: if servers.len() > 1 { servers } else { Vec::new() }, written, ..forward.into() }
+    pub(super) fn new(
+        forward: Forward,
+        Address {
+            servers, written, ..
+        }: Address,
+    ) -> Self {
+        Self {
+            servers: if servers.len() > 1 {
+                servers
+            } else {
+                Vec::new()
+            },
+            written,
+            ..forward.into()
+        }
     }
 
     /// Every server in `to`, in the order in which they are written. The field `to` is the first.
     pub fn servers(&self) -> &[Url] {
-        if self.servers.is_empty() { std::slice::from_ref(&self.to) } else { &self.servers }
+        if self.servers.is_empty() {
+            std::slice::from_ref(&self.to)
+        } else {
+            &self.servers
+        }
     }
 
     /// The whole text of `to`, for a kind with [`Form::Own`].
@@ -51,11 +70,17 @@ impl Addressed {
 
     /// The credentials from `auth`, or from a secret `to`.
     pub fn login(&self) -> Option<Login> {
-        match std::str::from_utf8(self.auth.as_ref()?.value.as_bytes()).ok()?.split_once(' ')? {
+        match std::str::from_utf8(self.auth.as_ref()?.value.as_bytes())
+            .ok()?
+            .split_once(' ')?
+        {
             ("Basic", pair) => {
                 let pair = String::from_utf8(BASE64_STANDARD.decode(pair).ok()?).ok()?;
                 let (user, password) = pair.split_once(':').unwrap_or((&pair, ""));
-                Some(Login::Password { user: user.to_owned(), password: password.to_owned() })
+                Some(Login::Password {
+                    user: user.to_owned(),
+                    password: password.to_owned(),
+                })
             }
             (_, token) => Some(Login::Token(token.to_owned())),
         }
@@ -64,7 +89,13 @@ impl Addressed {
 
 impl From<Forward> for Addressed {
     fn from(forward: Forward) -> Self {
-        Self { forward, servers: Vec::new(), written: None, server_name: None, spellings: Vec::new() }
+        Self {
+            forward,
+            servers: Vec::new(),
+            written: None,
+            server_name: None,
+            spellings: Vec::new(),
+        }
     }
 }
 
@@ -89,9 +120,18 @@ impl Serialize for Addressed {
         }
         let mut shown = toml::Table::try_from(&self.forward).map_err(serde::ser::Error::custom)?;
         if !self.servers.is_empty() {
-            shown.insert("to".to_owned(), self.servers.iter().map(Url::as_str).collect::<Vec<_>>().into());
+            shown.insert(
+                "to".to_owned(),
+                self.servers
+                    .iter()
+                    .map(Url::as_str)
+                    .collect::<Vec<_>>()
+                    .into(),
+            );
         }
-        if let (Some(name), Some(toml::Value::Table(tls))) = (&self.server_name, shown.get_mut("tls")) {
+        if let (Some(name), Some(toml::Value::Table(tls))) =
+            (&self.server_name, shown.get_mut("tls"))
+        {
             tls.insert("server_name".to_owned(), name.as_str().into());
         }
         shown.serialize(out)
@@ -108,13 +148,27 @@ impl Group for Addressed {
     }
 
     fn secret_values(&self) -> SecretValues {
-        let line = |header: &StaticHeader| [header.name.as_str().as_bytes(), b":", header.value.as_bytes()].concat();
+        let line = |header: &StaticHeader| {
+            [
+                header.name.as_str().as_bytes(),
+                b":",
+                header.value.as_bytes(),
+            ]
+            .concat()
+        };
         let mut values = self.connection.secret_values();
         values.extend([
-            ("to", [vec![self.to.as_str().into()], self.written.secrets()].concat()),
+            (
+                "to",
+                [vec![self.to.as_str().into()], self.written.secrets()].concat(),
+            ),
             (
                 "headers",
-                self.headers.iter().map(line).chain(self.spellings.iter().map(|it| it.as_str().into())).collect(),
+                self.headers
+                    .iter()
+                    .map(line)
+                    .chain(self.spellings.iter().map(|it| it.as_str().into()))
+                    .collect(),
             ),
             ("auth", self.auth.secrets()),
             ("proxy_auth", self.connection.proxy_auth.secrets()),
@@ -123,8 +177,13 @@ impl Group for Addressed {
             Signing::StandardWebhooks { secret } => values.extend([("secret", secret.secrets())]),
             // Compare the provider's signing rules too. With provider "hmac", these rules come from the source's
             // settings, so editing the source changes the forward's signatures.
-            Signing::Provider { provider, secret, .. } => {
-                values.extend([("secret", secret.secrets()), ("sign", vec![format!("{provider:?}").into_bytes()])]);
+            Signing::Provider {
+                provider, secret, ..
+            } => {
+                values.extend([
+                    ("secret", secret.secrets()),
+                    ("sign", vec![format!("{provider:?}").into_bytes()]),
+                ]);
             }
             Signing::None => {}
         }
@@ -140,7 +199,11 @@ impl Value for WrittenTo {
 
     fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
         let is_list = entry.value.get_ref().as_array().is_some();
-        Ok(Self(if is_list { entry.deserialize()? } else { vec![entry.deserialize()?] }))
+        Ok(Self(if is_list {
+            entry.deserialize()?
+        } else {
+            vec![entry.deserialize()?]
+        }))
     }
 }
 
@@ -172,7 +235,8 @@ impl Address {
         let mut servers = Vec::<Url>::new();
         let mut login = None::<StaticHeader>;
         for text in texts {
-            let may_log_in = is_hidden || keyring.mode == Mode::Dev || *text.reference() != Reference::Literal;
+            let may_log_in =
+                is_hidden || keyring.mode == Mode::Dev || *text.reference() != Reference::Literal;
             let parts = match rules.form {
                 Form::Servers => listed(prefix, text.expose(), servers.first().map(Url::scheme))?,
                 _ => vec![text.expose().to_owned()],
@@ -181,22 +245,45 @@ impl Address {
                 if rules.form == Form::Servers
                     && let Some(found) = take_login(prefix, &mut part, may_log_in)?
                 {
-                    let found = auth_header::of_login(&format!("{prefix}.to"), &found, text.reference())?;
-                    if login.replace(found.clone()).is_some_and(|other| other.value != found.value) {
-                        return Err(format!("`{prefix}.to` has different credentials for its servers: use one login"));
+                    let found =
+                        auth_header::of_login(&format!("{prefix}.to"), &found, text.reference())?;
+                    if login
+                        .replace(found.clone())
+                        .is_some_and(|other| other.value != found.value)
+                    {
+                        return Err(format!(
+                            "`{prefix}.to` has different credentials for its servers: use one login"
+                        ));
                     }
                 }
-                if servers.first().is_some_and(|first| !part.to_ascii_lowercase().starts_with(&scheme_of(first))) {
-                    return Err(format!("`{prefix}.to` has servers with different schemes: use one for all"));
+                if servers
+                    .first()
+                    .is_some_and(|first| !part.to_ascii_lowercase().starts_with(&scheme_of(first)))
+                {
+                    return Err(format!(
+                        "`{prefix}.to` has servers with different schemes: use one for all"
+                    ));
                 }
                 servers.push((rules.address)(prefix, &part)?);
             }
         }
-        if servers.iter().filter_map(Url::host_str).any(|host| host.contains("${")) {
+        if servers
+            .iter()
+            .filter_map(Url::host_str)
+            .any(|host| host.contains("${"))
+        {
             return Err(format!("`{prefix}.to` does not name a host"));
         }
-        let first = servers.first().cloned().ok_or_else(|| format!("`{prefix}.to` is empty: write a URL"))?;
-        Ok(Self { first, servers, login, written: texts.first().filter(|_| rules.form == Form::Own).cloned() })
+        let first = servers
+            .first()
+            .cloned()
+            .ok_or_else(|| format!("`{prefix}.to` is empty: write a URL"))?;
+        Ok(Self {
+            first,
+            servers,
+            login,
+            written: texts.first().filter(|_| rules.form == Form::Own).cloned(),
+        })
     }
 }
 
@@ -206,20 +293,31 @@ fn scheme_of(url: &Url) -> String {
 
 /// Splits a list of servers at its commas. A server without a scheme gets that of the first.
 fn listed(prefix: &str, text: &str, scheme: Option<&str>) -> Result<Vec<String>, String> {
-    let scheme = scheme.or(text.trim().split_once("://").map(|(scheme, _)| scheme)).unwrap_or_default();
-    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+    let scheme = scheme
+        .or(text.trim().split_once("://").map(|(scheme, _)| scheme))
+        .unwrap_or_default();
+    let parts = text
+        .split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty());
     let complete = |part: &str| match (part.contains("://"), part.contains('@')) {
         (true, _) => Ok(part.to_owned()),
         (false, false) => Ok(format!("{scheme}://{part}")),
-        (false, true) => Err(format!("`{prefix}.to` seems to have a comma in a password: write it as %2C")),
+        (false, true) => Err(format!(
+            "`{prefix}.to` seems to have a comma in a password: write it as %2C"
+        )),
     };
     parts.map(complete).collect()
 }
 
 /// Removes the credentials from a URL, and returns them.
 fn take_login(prefix: &str, text: &mut String, is_allowed: bool) -> Result<Option<Login>, String> {
-    let Some((before, server)) = text.rsplit_once('@') else { return Ok(None) };
-    let Some((scheme, credentials)) = before.split_once("://") else { return Ok(None) };
+    let Some((before, server)) = text.rsplit_once('@') else {
+        return Ok(None);
+    };
+    let Some((scheme, credentials)) = before.split_once("://") else {
+        return Ok(None);
+    };
     // Otherwise a part of the password would be taken for the server or its path, and be shown.
     if credentials.contains(['/', '?', '#']) {
         return Err(format!(
@@ -241,7 +339,10 @@ fn take_login(prefix: &str, text: &mut String, is_allowed: bool) -> Result<Optio
     let login = match credentials.split_once(':') {
         None if credentials.is_empty() => None,
         None => Some(Login::Token(decoded(credentials)?)),
-        Some((user, password)) => Some(Login::Password { user: decoded(user)?, password: decoded(password)? }),
+        Some((user, password)) => Some(Login::Password {
+            user: decoded(user)?,
+            password: decoded(password)?,
+        }),
     };
     *text = format!("{scheme}://{server}");
     Ok(login)
@@ -262,43 +363,80 @@ mod tests {
 
     #[test]
     fn servers_are_listed_with_commas_or_in_a_list_and_all_are_shown() {
-        for to in ["'nats://a, b:1,'", "'nats://a,nats://b:1'", "['nats://a', 'b:1']", "['nats://a', { env = 'URL' }]"]
-        {
+        for to in [
+            "'nats://a, b:1,'",
+            "'nats://a,nats://b:1'",
+            "['nats://a', 'b:1']",
+            "['nats://a', { env = 'URL' }]",
+        ] {
             let settings = load(to, "nats://b:1").unwrap();
-            let servers: Vec<&str> = settings.forwards[0].servers().iter().map(Url::as_str).collect();
+            let servers: Vec<&str> = settings.forwards[0]
+                .servers()
+                .iter()
+                .map(Url::as_str)
+                .collect();
             assert_eq!(servers, ["nats://a:4222", "nats://b:1"], "{to}");
-            assert!(settings.to_toml().contains(r#"to = ["nats://a:4222", "nats://b:1"]"#), "{to}");
+            assert!(
+                settings
+                    .to_toml()
+                    .contains(r#"to = ["nats://a:4222", "nats://b:1"]"#),
+                "{to}"
+            );
         }
     }
 
     #[test]
     fn the_credentials_in_a_secret_url_become_the_login_and_never_show() {
-        let password = |user: &str, password: &str| Login::Password { user: user.into(), password: password.into() };
+        let password = |user: &str, password: &str| Login::Password {
+            user: user.into(),
+            password: password.into(),
+        };
         for (url, login) in [
             ("nats://me:hunter%402@a,b", password("me", "hunter@2")),
             ("nats://:hunter:2@a", password("", "hunter:2")),
-            ("nats://hunter2@a,nats://hunter2@b", Login::Token("hunter2".into())),
+            (
+                "nats://hunter2@a,nats://hunter2@b",
+                Login::Token("hunter2".into()),
+            ),
         ] {
             let settings = load("{ env = 'URL' }", url).unwrap();
             assert!(settings.forwards[0].login() == Some(login), "{url}");
-            assert!(!format!("{}{:?}", settings.to_toml(), settings.forwards).contains("hunter"), "{url}");
+            assert!(
+                !format!("{}{:?}", settings.to_toml(), settings.forwards).contains("hunter"),
+                "{url}"
+            );
         }
     }
 
     #[test]
     fn what_can_not_work_is_refused_without_quoting_it() {
         for (to, url, why) in [
-            ("'nats://me:hunter2@a'", "", "write the whole URL as a secret"),
+            (
+                "'nats://me:hunter2@a'",
+                "",
+                "write the whole URL as a secret",
+            ),
             ("{ env = 'URL' }", "nats://me:1/hunter2@a", "%2F"),
             ("{ env = 'URL' }", "nats://me:hunter2,x@a", "%2C"),
-            ("{ env = 'URL' }", "nats://hunter2@a,nats://hunter3@b", "use one login"),
-            ("{ env = 'URL' }\nauth.bearer = { env = 'URL' }", "nats://hunter2@a", "remove one of the two"),
+            (
+                "{ env = 'URL' }",
+                "nats://hunter2@a,nats://hunter3@b",
+                "use one login",
+            ),
+            (
+                "{ env = 'URL' }\nauth.bearer = { env = 'URL' }",
+                "nats://hunter2@a",
+                "remove one of the two",
+            ),
             ("'nats://a,tls://b'", "", "different schemes"),
             ("['http://a', 'http://b']", "", "takes one address"),
             ("[]", "", "is empty"),
         ] {
             let refused = load(to, url).map(drop).unwrap_err();
-            assert!(refused.contains(why) && !refused.contains("hunter"), "{refused}");
+            assert!(
+                refused.contains(why) && !refused.contains("hunter"),
+                "{refused}"
+            );
         }
     }
 }

@@ -12,7 +12,11 @@ use crate::secret::{Keyring, Reference, WrittenSecret};
 
 /// How hookgate authenticates to a destination.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "lowercase", expecting = "{ bearer = … } or { basic = { user, password } }")]
+#[serde(
+    deny_unknown_fields,
+    rename_all = "lowercase",
+    expecting = "{ bearer = … } or { basic = { user, password } }"
+)]
 enum Auth {
     Bearer(WrittenSecret),
     Basic(Basic),
@@ -38,7 +42,11 @@ impl Value for StaticHeader {
             let why = "takes `bearer` or `basic`: for NATS, write the option `nats_credentials` or `nkey` instead";
             return reader.accept(Err(format!("`{}` {why}", entry.key)));
         }
-        reader.accept(entry.deserialize::<Auth>()?.resolve(&entry.key, &reader.keyring))
+        reader.accept(
+            entry
+                .deserialize::<Auth>()?
+                .resolve(&entry.key, &reader.keyring),
+        )
     }
 
     fn secrets(&self) -> Vec<Vec<u8>> {
@@ -53,24 +61,43 @@ impl Auth {
                 let key = format!("{prefix}.bearer");
                 let token = keyring.fetch(&key, token)?;
                 let value = sensitive(&key, &format!("Bearer {}", token.expose()))?;
-                Ok(StaticHeader { name: header::AUTHORIZATION, value, reference: token.reference().clone() })
+                Ok(StaticHeader {
+                    name: header::AUTHORIZATION,
+                    value,
+                    reference: token.reference().clone(),
+                })
             }
-            Self::Basic(basic) => basic.resolve(&format!("{prefix}.basic"), header::AUTHORIZATION, keyring),
+            Self::Basic(basic) => {
+                basic.resolve(&format!("{prefix}.basic"), header::AUTHORIZATION, keyring)
+            }
         }
     }
 }
 
 impl Basic {
-    pub(super) fn resolve(self, key: &str, name: HeaderName, keyring: &Keyring<'_>) -> Result<StaticHeader, String> {
+    pub(super) fn resolve(
+        self,
+        key: &str,
+        name: HeaderName,
+        keyring: &Keyring<'_>,
+    ) -> Result<StaticHeader, String> {
         refuse_colon(&format!("`{key}.user`"), &self.user)?;
         let password = keyring.fetch(&format!("{key}.password"), self.password)?;
         let value = sensitive(key, &basic(&self.user, password.expose()))?;
-        Ok(StaticHeader { name, value, reference: password.reference().clone() })
+        Ok(StaticHeader {
+            name,
+            value,
+            reference: password.reference().clone(),
+        })
     }
 }
 
 /// The credentials from the URL in the option `key`, as if they were written in `auth`.
-pub(super) fn of_login(key: &str, login: &Login, reference: &Reference) -> Result<StaticHeader, String> {
+pub(super) fn of_login(
+    key: &str,
+    login: &Login,
+    reference: &Reference,
+) -> Result<StaticHeader, String> {
     let text = match login {
         Login::Token(token) => format!("Bearer {token}"),
         Login::Password { user, password } => {
@@ -78,12 +105,19 @@ pub(super) fn of_login(key: &str, login: &Login, reference: &Reference) -> Resul
             basic(user, password)
         }
     };
-    Ok(StaticHeader { name: header::AUTHORIZATION, value: sensitive(key, &text)?, reference: reference.clone() })
+    Ok(StaticHeader {
+        name: header::AUTHORIZATION,
+        value: sensitive(key, &text)?,
+        reference: reference.clone(),
+    })
 }
 
 /// The value for Basic authentication (RFC 7617).
 fn basic(user: &str, password: &str) -> String {
-    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+    format!(
+        "Basic {}",
+        BASE64_STANDARD.encode(format!("{user}:{password}"))
+    )
 }
 
 fn refuse_colon(whose: &str, user: &str) -> Result<(), String> {
@@ -92,9 +126,9 @@ fn refuse_colon(whose: &str, user: &str) -> Result<(), String> {
 }
 
 fn sensitive(key: &str, text: &str) -> Result<HeaderValue, String> {
-    let mut value: HeaderValue = text
-        .parse()
-        .map_err(|_| format!("`{key}` has a line break or control character in it: a credential is one line"))?;
+    let mut value: HeaderValue = text.parse().map_err(|_| {
+        format!("`{key}` has a line break or control character in it: a credential is one line")
+    })?;
     value.set_sensitive(true);
     Ok(value)
 }

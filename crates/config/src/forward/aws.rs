@@ -49,7 +49,10 @@ impl Value for ForwardAws {
     const KIND: &'static str = AwsSettings::KIND;
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Ok(Self { written: Value::read(entry, reader)?, ..Self::default() })
+        Ok(Self {
+            written: Value::read(entry, reader)?,
+            ..Self::default()
+        })
     }
 
     fn absent() -> Option<Self> {
@@ -65,8 +68,16 @@ impl Value for ForwardAws {
     }
 
     fn secrets(&self) -> Vec<Vec<u8>> {
-        let variables = self.variables.iter().flat_map(|variables| variables.secret_values().into_values().flatten());
-        self.written.secrets().into_iter().chain(variables).chain(self.files.clone()).collect()
+        let variables = self
+            .variables
+            .iter()
+            .flat_map(|variables| variables.secret_values().into_values().flatten());
+        self.written
+            .secrets()
+            .into_iter()
+            .chain(variables)
+            .chain(self.files.clone())
+            .collect()
     }
 }
 
@@ -76,8 +87,11 @@ shown!(ForwardAws, |it| &it.written);
 /// any other.
 pub(super) fn or_queue(to: Secret, table: &Table<'_>) -> Secret {
     let has = |option| table.entry(option).is_some();
-    let is_http = to.expose().starts_with("https:") && (has("sign") || has("secret")) && !has("aws");
-    hosts::queue_address(to.expose()).filter(|_| !is_http).map_or(to, Secret::of_program)
+    let is_http =
+        to.expose().starts_with("https:") && (has("sign") || has("secret")) && !has("aws");
+    hosts::queue_address(to.expose())
+        .filter(|_| !is_http)
+        .map_or(to, Secret::of_program)
 }
 
 impl ForwardSettings {
@@ -93,7 +107,12 @@ impl ForwardSettings {
     /// Keeps AWS's variables, if this forward needs them.
     pub(crate) fn keep_aws_variables(&mut self, env: &BTreeMap<String, String>) {
         self.aws.variables = self.signs_for_aws().then(|| Variables::of(env));
-        self.aws.files = self.aws.variables.iter().flat_map(crate::aws::shared_files).collect();
+        self.aws.files = self
+            .aws
+            .variables
+            .iter()
+            .flat_map(crate::aws::shared_files)
+            .collect();
     }
 
     /// The service that requests are signed for, and the region and credentials.
@@ -113,17 +132,20 @@ impl ForwardSettings {
             _ if self.is_to_sqs() => Some("sqs"),
             _ => service_of_host,
         };
-        let agreed = |option: &str, written: Option<&str>, of_to: Option<&str>| match written.zip(of_to) {
-            Some((written, of_to)) if written != of_to => {
-                Err(format!("`{section}.{option}` differs from that of `{to}`, which is {of_to}: remove it"))
-            }
-            _ => Ok(()),
-        };
+        let agreed =
+            |option: &str, written: Option<&str>, of_to: Option<&str>| match written.zip(of_to) {
+                Some((written, of_to)) if written != of_to => Err(format!(
+                    "`{section}.{option}` differs from that of `{to}`, which is {of_to}: remove it"
+                )),
+                _ => Ok(()),
+            };
         let service = options.and_then(|it| it.service.as_deref());
         let region = options.and_then(|it| it.region.as_deref());
         agreed("service", service, service_of_to)?;
         agreed("region", region, region_of_host)?;
-        let is_name = |name: &&str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+        let is_name = |name: &&str| {
+            !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+        };
         let service = service.or(service_of_to).filter(is_name).ok_or_else(|| {
             format!(
                 "`{section}.service` names no service, and neither does the host of `{to}`: write one such as \
@@ -141,9 +163,10 @@ impl ForwardSettings {
             ca: None,
         };
         if written.session_token.is_some() && written.access_key_id.is_none() {
-            return Err(
-                format!("`{section}.session_token` has no `{section}.access_key_id`: add that, or remove it").into()
-            );
+            return Err(format!(
+                "`{section}.session_token` has no `{section}.access_key_id`: add that, or remove it"
+            )
+            .into());
         }
         Ok((service, Access::choose(&written, variables)?))
     }

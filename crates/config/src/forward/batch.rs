@@ -41,8 +41,11 @@ values!(BatchFormat => "word");
 
 pub fn batch_events(events: &usize) -> Result<(), Invalid> {
     at_least_one(events)?;
-    refuse_if(*events > 1000, "is above 1000, and the results of a batch are stored together: lower it")
-        .map_err(Invalid::from)
+    refuse_if(
+        *events > 1000,
+        "is above 1000, and the results of a batch are stored together: lower it",
+    )
+    .map_err(Invalid::from)
 }
 
 pub fn batch_wait(wait: &Duration) -> Result<(), Invalid> {

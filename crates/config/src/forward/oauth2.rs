@@ -57,8 +57,12 @@ values!(ClientAuth => "word", Params => "table");
 
 /// A parameter may be sent only once, and these values are printed.
 fn not_options(Params(params): &Params) -> Result<(), String> {
-    let own =
-        [("client_id", "client_id"), ("client_secret", "client_secret"), ("scope", "scopes"), ("audience", "audience")];
+    let own = [
+        ("client_id", "client_id"),
+        ("client_secret", "client_secret"),
+        ("scope", "scopes"),
+        ("audience", "audience"),
+    ];
     match own.into_iter().find(|(name, _)| params.contains_key(*name)) {
         Some((name, option)) => Err(format!("has `{name}`: write it as `oauth2.{option}`")),
         None => Ok(()),

@@ -23,10 +23,14 @@ impl<'de> Deserialize<'de> for Permanent {
                 f.write_str("a list such as [400, 410], or \"4xx\"")
             }
             fn visit_i64<E: de::Error>(self, status: i64) -> Result<Permanent, E> {
-                Statuses::one(status.into()).map(|one| Permanent(vec![one])).map_err(E::custom)
+                Statuses::one(status.into())
+                    .map(|one| Permanent(vec![one]))
+                    .map_err(E::custom)
             }
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Permanent, E> {
-                text.parse().map(|one| Permanent(vec![one])).map_err(E::custom)
+                text.parse()
+                    .map(|one| Permanent(vec![one]))
+                    .map_err(E::custom)
             }
             fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Permanent, A::Error> {
                 Vec::deserialize(SeqAccessDeserializer::new(list)).map(Permanent)
@@ -71,11 +75,15 @@ fn is_retryable(status: u16) -> bool {
 impl Statuses {
     fn one(status: i128) -> Result<Self, String> {
         match u16::try_from(status) {
-            Ok(status) if (300..600).contains(&status) && !is_retryable(status) => Ok(Self::One(status)),
-            Ok(200..300) => Err(format!("{status} is a success: nothing is retried after it anyway")),
-            Ok(status @ 300..600) => {
-                Err(format!("{status} indicates a temporary failure, so it is always retried: leave it out"))
+            Ok(status) if (300..600).contains(&status) && !is_retryable(status) => {
+                Ok(Self::One(status))
             }
+            Ok(200..300) => Err(format!(
+                "{status} is a success: nothing is retried after it anyway"
+            )),
+            Ok(status @ 300..600) => Err(format!(
+                "{status} indicates a temporary failure, so it is always retried: leave it out"
+            )),
             _ => Err(format!(
                 "{status} is not an HTTP status that can end a job: use 300 to 499, or \"3xx\" and \"4xx\""
             )),
@@ -90,7 +98,10 @@ impl FromStr for Statuses {
         match text {
             "3xx" => Ok(Self::Class(3)),
             "4xx" => Ok(Self::Class(4)),
-            "5xx" => Err("\"5xx\" indicates a temporary failure, so it is always retried: leave it out".to_owned()),
+            "5xx" => Err(
+                "\"5xx\" indicates a temporary failure, so it is always retried: leave it out"
+                    .to_owned(),
+            ),
             _ => match text.parse() {
                 Ok(status) => Self::one(status),
                 Err(_) => Err(format!(
@@ -138,7 +149,12 @@ mod tests {
     use super::*;
 
     fn listed(texts: &[&str]) -> Permanent {
-        Permanent(texts.iter().map(|text| text.parse().unwrap_or_else(|why| panic!("{why}"))).collect())
+        Permanent(
+            texts
+                .iter()
+                .map(|text| text.parse().unwrap_or_else(|why| panic!("{why}")))
+                .collect(),
+        )
     }
 
     #[test]
@@ -150,24 +166,39 @@ mod tests {
         for status in [302, 408, 425, 429, 500, 503, 599] {
             assert!(!permanent.holds(status), "{status}");
         }
-        assert!(listed(&["410"]).holds(410) && !listed(&["410"]).holds(404) && !Permanent::default().holds(410));
+        assert!(
+            listed(&["410"]).holds(410)
+                && !listed(&["410"]).holds(404)
+                && !Permanent::default().holds(410)
+        );
     }
 
     #[test]
     fn what_is_always_retried_cannot_be_listed() {
-        for text in ["429", "408", "425", "500", "503", "5xx", "200", "2xx", "100", "600", "99999999", "-1", "4XX", ""]
-        {
+        for text in [
+            "429", "408", "425", "500", "503", "5xx", "200", "2xx", "100", "600", "99999999", "-1",
+            "4XX", "",
+        ] {
             assert!(text.parse::<Statuses>().is_err(), "{text}");
         }
-        assert!("429".parse::<Statuses>().is_err_and(|why| why.contains("always retried")));
+        assert!(
+            "429"
+                .parse::<Statuses>()
+                .is_err_and(|why| why.contains("always retried"))
+        );
     }
 
     /// A user may write `-404` to mean "except 404". Reading it as 404 would do the opposite.
     #[test]
     fn a_negative_status_is_refused() {
         for value in ["-404", "[-404]", "['4xx', -404]"] {
-            let read = toml::from_str::<std::collections::BTreeMap<String, Permanent>>(&format!("permanent = {value}"));
-            assert!(read.is_err_and(|why| why.message().contains("-404 is not an HTTP status")), "{value}");
+            let read = toml::from_str::<std::collections::BTreeMap<String, Permanent>>(&format!(
+                "permanent = {value}"
+            ));
+            assert!(
+                read.is_err_and(|why| why.message().contains("-404 is not an HTTP status")),
+                "{value}"
+            );
         }
     }
 }

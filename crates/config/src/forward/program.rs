@@ -36,16 +36,20 @@ impl Value for Program {
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         let read = match entry.value.get_ref().as_str() {
-            Some(line) => {
-                Err(format!("must be a list, because it is not run by a shell: write command = {}", as_list(line)))
-            }
+            Some(line) => Err(format!(
+                "must be a list, because it is not run by a shell: write command = {}",
+                as_list(line)
+            )),
             None => Self::new(entry.deserialize()?, reader),
         };
         reader.accept(read.map_err(|why| format!("`{}` {why}", entry.key)))
     }
 }
 
-shown!(Program, |it| [&it.name].into_iter().chain(&it.arguments).collect::<Vec<_>>());
+shown!(Program, |it| [&it.name]
+    .into_iter()
+    .chain(&it.arguments)
+    .collect::<Vec<_>>());
 
 /// Only the program's name, since an argument may be long.
 impl fmt::Display for Program {
@@ -60,7 +64,9 @@ fn as_list(line: &str) -> toml::Value {
     let words: Vec<&str> = line.split_whitespace().collect();
     let list = match words.first() {
         None => vec!["./deploy.sh"],
-        Some(first) if line.chars().all(is_plain) && !first.contains('=') && *first != "cd" => words,
+        Some(first) if line.chars().all(is_plain) && !first.contains('=') && *first != "cd" => {
+            words
+        }
         Some(_) => vec!["sh", "-c", line],
     };
     list.into()
@@ -69,17 +75,44 @@ fn as_list(line: &str) -> toml::Value {
 impl Program {
     fn new(mut words: Vec<String>, reader: &Reader<'_>) -> Result<Self, String> {
         let is_unnamed = words.first().is_none_or(|name| name.trim().is_empty());
-        refuse_if(is_unnamed, "names no program: write a list such as [\"./deploy.sh\", \"--prod\"]")?;
-        refuse_if(words.iter().any(|word| word.contains('\0')), "has a NUL character: remove it")?;
-        let base = std::path::absolute(Path::new(".").join(&reader.written.folder))
-            .map_err(|error| format!("can't be found, because the working directory can't be read: {error}"))?;
-        let env = |name: &str| reader.keyring.env.get(name).filter(|value| !value.is_empty()).cloned();
+        refuse_if(
+            is_unnamed,
+            "names no program: write a list such as [\"./deploy.sh\", \"--prod\"]",
+        )?;
+        refuse_if(
+            words.iter().any(|word| word.contains('\0')),
+            "has a NUL character: remove it",
+        )?;
+        let base =
+            std::path::absolute(Path::new(".").join(&reader.written.folder)).map_err(|error| {
+                format!("can't be found, because the working directory can't be read: {error}")
+            })?;
+        let env = |name: &str| {
+            reader
+                .keyring
+                .env
+                .get(name)
+                .filter(|value| !value.is_empty())
+                .cloned()
+        };
         let given = env("PATH").unwrap_or_default();
         // A relative folder would mean another one in the program's working directory.
-        let mut path: Vec<&str> = given.split(':').filter(|folder| folder.starts_with('/')).collect();
-        let missing: Vec<&str> = USUAL_PATH.into_iter().filter(|usual| !path.contains(usual)).collect();
+        let mut path: Vec<&str> = given
+            .split(':')
+            .filter(|folder| folder.starts_with('/'))
+            .collect();
+        let missing: Vec<&str> = USUAL_PATH
+            .into_iter()
+            .filter(|usual| !path.contains(usual))
+            .collect();
         path.extend(missing);
-        Ok(Self { name: words.remove(0), arguments: words, base, path: path.join(":"), home: user_files::home(&env) })
+        Ok(Self {
+            name: words.remove(0),
+            arguments: words,
+            base,
+            path: path.join(":"),
+            home: user_files::home(&env),
+        })
     }
 
     pub fn arguments(&self) -> &[String] {
@@ -94,11 +127,17 @@ impl Program {
 
     /// Where this forward looks for the program, and runs it.
     pub fn place<'a>(&'a self, forward: &'a ForwardSettings) -> Launch<'a> {
-        let own_path = forward.command_env.entries().find(|(name, ..)| *name == "PATH");
+        let own_path = forward
+            .command_env
+            .entries()
+            .find(|(name, ..)| *name == "PATH");
         Launch {
             program: self,
             path: own_path.map_or(self.path.as_str(), |(_, path, _)| path),
-            folder: forward.command_dir.as_ref().map_or_else(|| self.base.clone(), |folder| self.base.join(folder)),
+            folder: forward
+                .command_dir
+                .as_ref()
+                .map_or_else(|| self.base.clone(), |folder| self.base.join(folder)),
         }
     }
 }
@@ -120,20 +159,30 @@ impl Launch<'_> {
         }
         let advice = || match base.join(name).is_file() {
             true => format!("for the file beside the configuration, write \"./{name}\""),
-            false => self.advice("install it, or write its whole path").to_owned(),
+            false => self
+                .advice("install it, or write its whole path")
+                .to_owned(),
         };
-        self.search(name).ok_or_else(|| format!("{} is not in PATH: {}", self.program, advice()).into())
+        self.search(name)
+            .ok_or_else(|| format!("{} is not in PATH: {}", self.program, advice()).into())
     }
 
     fn search(&self, name: &str) -> Option<PathBuf> {
-        let mut files = self.path.split(':').map(|folder| self.folder.join(folder).join(name));
+        let mut files = self
+            .path
+            .split(':')
+            .map(|folder| self.folder.join(folder).join(name));
         files.find(|file| file.is_file() && is_executable(file))
     }
 
     fn advice<'t>(&self, otherwise: &'t str) -> &'t str {
         match self.program.name.as_str() {
-            name if name.starts_with(['~', '$']) => "only a shell replaces ~ and $NAME, so write the whole path",
-            name if name.contains(' ') => "write each argument as a string of its own, as in [\"git\", \"pull\"]",
+            name if name.starts_with(['~', '$']) => {
+                "only a shell replaces ~ and $NAME, so write the whole path"
+            }
+            name if name.contains(' ') => {
+                "write each argument as a string of its own, as in [\"git\", \"pull\"]"
+            }
             _ => otherwise,
         }
     }
@@ -143,7 +192,9 @@ impl Launch<'_> {
         let folder = self.folder.display();
         refuse_if(
             !self.folder.is_dir() || !is_executable(&self.folder),
-            format!("{folder} is not a folder that this user may enter: create it, or change `command_dir`"),
+            format!(
+                "{folder} is not a folder that this user may enter: create it, or change `command_dir`"
+            ),
         )?;
         let file = self.file()?;
         let shown = file.display();
@@ -151,11 +202,19 @@ impl Launch<'_> {
             let advice = self.advice("a relative path begins at the configuration file");
             Invalid::caused(format!("{shown} can't be run: {error}; {advice}"), error)
         })?;
-        refuse_if(!found.is_file(), format!("{shown} is not a file: name the program itself"))?;
-        refuse_if(!is_executable(&file), format!("{shown} is not executable for this user: run `chmod +x` on it"))?;
+        refuse_if(
+            !found.is_file(),
+            format!("{shown} is not a file: name the program itself"),
+        )?;
+        refuse_if(
+            !is_executable(&file),
+            format!("{shown} is not executable for this user: run `chmod +x` on it"),
+        )?;
         let mut head = Vec::new();
         match File::open(&file).and_then(|opened| opened.take(HEAD).read_to_end(&mut head)) {
-            Ok(_) => self.check_head(&head).map_err(|why| format!("{shown} {why}").into()),
+            Ok(_) => self
+                .check_head(&head)
+                .map_err(|why| format!("{shown} {why}").into()),
             // A compiled program need not be readable.
             Err(_) => Ok(()),
         }
@@ -163,19 +222,36 @@ impl Launch<'_> {
 
     fn check_head(&self, head: &[u8]) -> Result<(), String> {
         let is_marked = head.starts_with(b"\xef\xbb\xbf") || is_utf16(head);
-        refuse_if(is_marked, "is UTF-16 or begins with a byte order mark: save it as UTF-8 without one")?;
-        let Some(line) = head.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next()) else {
+        refuse_if(
+            is_marked,
+            "is UTF-16 or begins with a byte order mark: save it as UTF-8 without one",
+        )?;
+        let Some(line) = head
+            .strip_prefix(b"#!")
+            .and_then(|rest| rest.split(|byte| *byte == b'\n').next())
+        else {
             let is_text = !head.contains(&0);
-            return refuse_if(is_text, "does not name its interpreter: make `#!/bin/sh` or the like its first line");
+            return refuse_if(
+                is_text,
+                "does not name its interpreter: make `#!/bin/sh` or the like its first line",
+            );
         };
-        refuse_if(line.ends_with(b"\r"), "has Windows line ends (CRLF): save it with LF, or run `dos2unix` on it")?;
+        refuse_if(
+            line.ends_with(b"\r"),
+            "has Windows line ends (CRLF): save it with LF, or run `dos2unix` on it",
+        )?;
         let line = String::from_utf8_lossy(line);
         let missing = match line.split_whitespace().collect::<Vec<_>>()[..] {
             [interpreter, ..] if !self.folder.join(interpreter).is_file() => interpreter,
-            ["/usr/bin/env", name] if !name.contains(['/', '=']) && self.search(name).is_none() => name,
+            ["/usr/bin/env", name] if !name.contains(['/', '=']) && self.search(name).is_none() => {
+                name
+            }
             _ => return Ok(()),
         };
-        Err(format!("needs `{}`, which is not installed: install it, or change the first line", missing.escape_debug()))
+        Err(format!(
+            "needs `{}`, which is not installed: install it, or change the first line",
+            missing.escape_debug()
+        ))
     }
 }
 
@@ -188,8 +264,14 @@ pub(super) fn variables(env: &ScriptEnv) -> Result<(), String> {
     env.entries().try_for_each(|(name, value, _)| {
         let shown = name.escape_debug();
         let is_name = !name.is_empty() && !name.contains(['=', '\0']);
-        refuse_if(!is_name, format!("has `{shown}`, which is not a variable's name: use letters, digits and _"))?;
-        refuse_if(value.contains('\0'), format!("has a NUL character in `{shown}`, which no variable can hold"))
+        refuse_if(
+            !is_name,
+            format!("has `{shown}`, which is not a variable's name: use letters, digits and _"),
+        )?;
+        refuse_if(
+            value.contains('\0'),
+            format!("has a NUL character in `{shown}`, which no variable can hold"),
+        )
     })
 }
 

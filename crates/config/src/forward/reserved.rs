@@ -31,14 +31,19 @@ pub fn is_of_a_hop(name: &str) -> bool {
 pub fn is_ours(name: &str) -> bool {
     let name = normalize(name);
     name.starts_with("hookgate-")
-        || matches!(&*name, "webhook-id" | "webhook-timestamp" | "webhook-signature" | "idempotency-key")
+        || matches!(
+            &*name,
+            "webhook-id" | "webhook-timestamp" | "webhook-signature" | "idempotency-key"
+        )
 }
 
 /// Refuses a name in `drop_headers` or `keep_headers` that would have no effect.
 pub(super) fn refuse_reserved(patterns: &[HeaderPattern]) -> Result<(), String> {
     let mut names = patterns.iter().map(HeaderPattern::as_str);
     match names.find(|name| is_of_a_hop(name) || is_ours(name) || *name == "content-encoding") {
-        Some(name) => Err(format!("has `{name}`, which hookgate or HTTP sets itself: remove it")),
+        Some(name) => Err(format!(
+            "has `{name}`, which hookgate or HTTP sets itself: remove it"
+        )),
         None => Ok(()),
     }
 }
@@ -46,5 +51,9 @@ pub(super) fn refuse_reserved(patterns: &[HeaderPattern]) -> Result<(), String> 
 /// Replaces `_` with `-` in a header name, so that a sender can't set a reserved header by spelling it with `_`. CGI,
 /// WSGI and PHP treat `webhook_id` and `webhook-id` as the same header.
 fn normalize(name: &str) -> Cow<'_, str> {
-    if name.contains('_') { name.replace('_', "-").into() } else { name.into() }
+    if name.contains('_') {
+        name.replace('_', "-").into()
+    } else {
+        name.into()
+    }
 }

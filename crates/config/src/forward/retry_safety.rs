@@ -53,7 +53,10 @@ options! {
 }
 
 pub(crate) fn allows_approval(limit: &Option<Duration>) -> Result<(), String> {
-    refuse_if(limit.is_zero(), "is 0, so every job would be rejected at once: write a time such as \"7d\"")
+    refuse_if(
+        limit.is_zero(),
+        "is 0, so every job would be rejected at once: write a time such as \"7d\"",
+    )
 }
 
 values!(Method => "word");
@@ -91,12 +94,21 @@ pub fn with_key(url: &Url, key: &str) -> String {
 }
 
 pub(super) fn as_written<S: Serializer>(url: &Option<Url>, out: S) -> Result<S::Ok, S::Error> {
-    out.serialize_str(&url.as_ref().map(hookgate_base::fields::url::as_written).unwrap_or_default())
+    out.serialize_str(
+        &url.as_ref()
+            .map(hookgate_base::fields::url::as_written)
+            .unwrap_or_default(),
+    )
 }
 
 impl Repeats {
     fn with_lookup_wait(self, _: &Table<'_>) -> Self {
-        Self { lookup_wait: self.lookup_wait.or(self.lookup.as_ref().map(|_| Self::LOOKUP_WAIT)), ..self }
+        Self {
+            lookup_wait: self
+                .lookup_wait
+                .or(self.lookup.as_ref().map(|_| Self::LOOKUP_WAIT)),
+            ..self
+        }
     }
 
     /// Refuses an option that is set without the one that it qualifies.
@@ -108,7 +120,9 @@ impl Repeats {
             ));
         }
         if self.lookup_wait.is_some() && table.entry("lookup").is_none() {
-            return Err(format!("`{prefix}.lookup_wait` is set without `{prefix}.lookup`: add that, or remove it"));
+            return Err(format!(
+                "`{prefix}.lookup_wait` is set without `{prefix}.lookup`: add that, or remove it"
+            ));
         }
         if self.hold_for.is_some() && !self.hold && table.entry("hold_when").is_none() {
             return Err(format!(
@@ -142,7 +156,13 @@ mod tests {
     #[test]
     fn the_key_goes_where_it_is_written() {
         let url = |text: &str| with_key(&Url::parse(text).unwrap(), "k-1");
-        assert_eq!(url("https://a.example/charges/{key}"), "https://a.example/charges/k-1");
-        assert_eq!(url("https://a.example/charges?ref={key}&x=1"), "https://a.example/charges?ref=k-1&x=1");
+        assert_eq!(
+            url("https://a.example/charges/{key}"),
+            "https://a.example/charges/k-1"
+        );
+        assert_eq!(
+            url("https://a.example/charges?ref={key}&x=1"),
+            "https://a.example/charges?ref=k-1&x=1"
+        );
     }
 }

@@ -39,8 +39,16 @@ pub enum Form {
     Implied(&'static str),
 }
 
-static ALL: [Rules; 8] =
-    [http::RULES, nats::RULES, command::RULES, table::RULES, sqs::RULES, kafka::RULES, rabbitmq::RULES, redis::RULES];
+static ALL: [Rules; 8] = [
+    http::RULES,
+    nats::RULES,
+    command::RULES,
+    table::RULES,
+    sqs::RULES,
+    kafka::RULES,
+    rabbitmq::RULES,
+    redis::RULES,
+];
 
 impl Rules {
     /// The rules for HTTP.
@@ -53,16 +61,24 @@ impl Rules {
 
     /// The rules for this scheme, or else those for HTTP.
     pub(super) fn of(scheme: &str) -> &'static Self {
-        Self::all().find(|rules| rules.schemes.contains(&scheme)).unwrap_or(Self::DEFAULT)
+        Self::all()
+            .find(|rules| rules.schemes.contains(&scheme))
+            .unwrap_or(Self::DEFAULT)
     }
 
     /// The rules for a forward with this `to`. The error lists the schemes that exist.
     pub(super) fn of_written(prefix: &str, to: &str) -> Result<&'static Self, String> {
         let to = to.trim();
         // The parser of URLs also takes `https:/host`.
-        let scheme = to.split_once(":/").map_or(String::new(), |(scheme, _)| scheme.to_ascii_lowercase());
-        let is_it = |rules: &&Self| rules.schemes.contains(&scheme.as_str()) && !matches!(rules.form, Form::Implied(_));
-        Self::all().find(is_it).ok_or_else(|| schemes::unknown(prefix, to))
+        let scheme = to
+            .split_once(":/")
+            .map_or(String::new(), |(scheme, _)| scheme.to_ascii_lowercase());
+        let is_it = |rules: &&Self| {
+            rules.schemes.contains(&scheme.as_str()) && !matches!(rules.form, Form::Implied(_))
+        };
+        Self::all()
+            .find(is_it)
+            .ok_or_else(|| schemes::unknown(prefix, to))
     }
 
     /// The rules of the kind that an option selects instead of `to`, with that option's name.
@@ -78,7 +94,11 @@ impl Rules {
     }
 
     pub(super) fn takes(&self, option: &Declared) -> bool {
-        option.only.is_empty() || option.only.iter().any(|scheme| self.schemes.contains(scheme))
+        option.only.is_empty()
+            || option
+                .only
+                .iter()
+                .any(|scheme| self.schemes.contains(scheme))
     }
 
     /// Refuses an option that is set, if it is for other kinds only.
@@ -88,14 +108,31 @@ impl Rules {
             return Ok(());
         }
         let others: Vec<&Self> = Self::all().filter(|other| other.takes(option)).collect();
-        let names = others.iter().map(|other| other.name).collect::<Vec<_>>().join(" or ");
+        let names = others
+            .iter()
+            .map(|other| other.name)
+            .collect::<Vec<_>>()
+            .join(" or ");
         let advice = match (self.form, others.first()) {
-            (Form::Implied(own), _) => format!(", and this forward has `{own}`: remove one of the two"),
-            (_, Some(Self { form: Form::Implied(theirs), .. })) => {
+            (Form::Implied(own), _) => {
+                format!(", and this forward has `{own}`: remove one of the two")
+            }
+            (
+                _,
+                Some(Self {
+                    form: Form::Implied(theirs),
+                    ..
+                }),
+            ) => {
                 format!(": write `{theirs}` instead of `{prefix}.to`, or remove it")
             }
-            (_, Some(other)) if self.is_http() => format!(": write {} in `{prefix}.to`, or remove it", other.example),
-            _ => format!(", and `{prefix}.to` is {}: remove one of the two", self.noun),
+            (_, Some(other)) if self.is_http() => {
+                format!(": write {} in `{prefix}.to`, or remove it", other.example)
+            }
+            _ => format!(
+                ", and `{prefix}.to` is {}: remove one of the two",
+                self.noun
+            ),
         };
         Err(format!("`{prefix}.{setting}` is for {names}{advice}"))
     }
@@ -104,10 +141,13 @@ impl Rules {
     pub(super) fn permit_tls(&self, prefix: &str, scheme: &str) -> Result<(), String> {
         match self.tls_schemes {
             schemes if schemes.contains(&scheme) => Ok(()),
-            [] => Err(format!("`{prefix}.tls` does nothing for {}: remove it", self.noun)),
-            [secure, ..] => {
-                Err(format!("`{prefix}.tls` needs {secure}:// in `{prefix}.to`: without TLS it does nothing"))
-            }
+            [] => Err(format!(
+                "`{prefix}.tls` does nothing for {}: remove it",
+                self.noun
+            )),
+            [secure, ..] => Err(format!(
+                "`{prefix}.tls` needs {secure}:// in `{prefix}.to`: without TLS it does nothing"
+            )),
         }
     }
 }
@@ -120,8 +160,19 @@ mod tests {
     #[test]
     fn a_setting_of_another_kind_is_refused_and_a_common_one_is_not() {
         let all = ForwardSettings::declared();
-        let permit = |to, name: &str| Rules::of(to).permit("f", all.iter().find(|it| it.name == name).unwrap()).err();
-        assert_eq!([permit("http", "proxy"), permit("tls", "subject"), permit("nats", "rate")], [None, None, None]);
+        let permit = |to, name: &str| {
+            Rules::of(to)
+                .permit("f", all.iter().find(|it| it.name == name).unwrap())
+                .err()
+        };
+        assert_eq!(
+            [
+                permit("http", "proxy"),
+                permit("tls", "subject"),
+                permit("nats", "rate")
+            ],
+            [None, None, None]
+        );
         assert_eq!(
             permit("https", "subject").as_deref(),
             Some("`f.subject` is for NATS: write nats://host:4222 in `f.to`, or remove it")
@@ -134,8 +185,18 @@ mod tests {
 
     #[test]
     fn an_option_for_some_kinds_names_known_schemes_and_is_not_inherited_by_the_others() {
-        for Declared { name, only, inherited, .. } in ForwardSettings::declared() {
-            assert!(only.iter().all(|scheme| Rules::all().any(|rules| rules.schemes.contains(scheme))), "{name}");
+        for Declared {
+            name,
+            only,
+            inherited,
+            ..
+        } in ForwardSettings::declared()
+        {
+            assert!(
+                only.iter()
+                    .all(|scheme| Rules::all().any(|rules| rules.schemes.contains(scheme))),
+                "{name}"
+            );
             assert!(only.is_empty() || !inherited, "{name}");
         }
     }

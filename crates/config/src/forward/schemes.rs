@@ -5,15 +5,44 @@ use super::{Form, Rules};
 /// What people write, or copy from other programs, with the scheme that they mean.
 const MEANT: [(&[&str], &str); 11] = [
     (&["rabbitmq", "rabbit", "pyamqp"], "amqp"),
-    (&["rabbitmqs", "amqp+ssl", "amqp+tls", "rabbitmq+ssl", "rabbitmq+tls"], "amqps"),
+    (
+        &[
+            "rabbitmqs",
+            "amqp+ssl",
+            "amqp+tls",
+            "rabbitmq+ssl",
+            "rabbitmq+tls",
+        ],
+        "amqps",
+    ),
     (&["plaintext", "sasl_plaintext", "redpanda"], "kafka"),
-    (&["kafkas", "kafka+ssl", "kafka+sasl_ssl", "ssl", "sasl_ssl"], "kafka+tls"),
-    (&["valkey", "keydb", "dragonfly", "redis+stream", "redis-stream"], "redis"),
+    (
+        &["kafkas", "kafka+ssl", "kafka+sasl_ssl", "ssl", "sasl_ssl"],
+        "kafka+tls",
+    ),
+    (
+        &[
+            "valkey",
+            "keydb",
+            "dragonfly",
+            "redis+stream",
+            "redis-stream",
+        ],
+        "redis",
+    ),
     (&["valkeys", "redis+ssl", "redis+tls"], "rediss"),
     (&["jetstream"], "nats"),
     (&["natss", "nats+ssl", "nats+tls"], "tls"),
     (
-        &["pg", "pgsql", "psql", "jdbc:postgresql", "postgresql+psycopg", "postgresql+psycopg2", "postgresql+asyncpg"],
+        &[
+            "pg",
+            "pgsql",
+            "psql",
+            "jdbc:postgresql",
+            "postgresql+psycopg",
+            "postgresql+psycopg2",
+            "postgresql+asyncpg",
+        ],
         "postgres",
     ),
     (&["aws-sqs", "awssqs", "sqs+https"], "sqs"),
@@ -42,26 +71,52 @@ pub(super) fn unknown(prefix: &str, to: &str) -> String {
     }
     let with_url = Rules::all().filter(|rules| !matches!(rules.form, Form::Implied(_)));
     let known: Vec<&str> = with_url.flat_map(|rules| rules.schemes).copied().collect();
-    let is_scheme =
-        |text: &&str| text.len() < 24 && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-_:".contains(c));
-    let scheme = to.split_once("://").map(|(scheme, _)| scheme).filter(is_scheme).map(str::to_ascii_lowercase);
+    let is_scheme = |text: &&str| {
+        text.len() < 24
+            && text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "+-_:".contains(c))
+    };
+    let scheme = to
+        .split_once("://")
+        .map(|(scheme, _)| scheme)
+        .filter(is_scheme)
+        .map(str::to_ascii_lowercase);
     let (fault, meant) = match &scheme {
         Some(scheme) => {
-            let meant = MEANT.iter().find(|(written, _)| written.contains(&scheme.as_str()));
-            (format!("has the unknown scheme `{scheme}`"), meant.map(|(_, meant)| *meant))
+            let meant = MEANT
+                .iter()
+                .find(|(written, _)| written.contains(&scheme.as_str()));
+            (
+                format!("has the unknown scheme `{scheme}`"),
+                meant.map(|(_, meant)| *meant),
+            )
         }
         None => ("is not a URL".to_owned(), by_shape(to)),
     };
-    let is_program = scheme.as_deref().map_or(to.starts_with("./") || to.ends_with(".sh"), |it| PROGRAMS.contains(&it));
+    let is_program = scheme
+        .as_deref()
+        .map_or(to.starts_with("./") || to.ends_with(".sh"), |it| {
+            PROGRAMS.contains(&it)
+        });
     let advice = match meant.filter(|meant| known.contains(meant)) {
-        _ if is_program => "to run a program, write command = [\"./program\"] instead of `to`".to_owned(),
+        _ if is_program => {
+            "to run a program, write command = [\"./program\"] instead of `to`".to_owned()
+        }
         Some(meant) => {
             let rules = Rules::of(meant);
-            format!("for {}, begin it with {meant}://, as in {}", rules.name, with_scheme(rules.example, meant))
+            format!(
+                "for {}, begin it with {meant}://, as in {}",
+                rules.name,
+                with_scheme(rules.example, meant)
+            )
         }
         None => format!("write one such as {}", Rules::DEFAULT.example),
     };
-    format!("`{prefix}.to` {fault}: {advice}. The schemes are {}", known.join(", "))
+    format!(
+        "`{prefix}.to` {fault}: {advice}. The schemes are {}",
+        known.join(", ")
+    )
 }
 
 /// Guesses the scheme of an address that has none.
@@ -70,10 +125,16 @@ fn by_shape(to: &str) -> Option<&'static str> {
         return Some("sqs");
     }
     let (_, port) = to.split([',', '/']).next()?.rsplit_once(':')?;
-    let known = PORTS.iter().find(|(known, _)| *known == port).map(|(_, scheme)| *scheme);
+    let known = PORTS
+        .iter()
+        .find(|(known, _)| *known == port)
+        .map(|(_, scheme)| *scheme);
     known.or(port.parse::<u16>().ok().map(|_| "http"))
 }
 
 fn with_scheme(example: &str, scheme: &str) -> String {
-    format!("{scheme}://{}", example.split_once("://").map_or(example, |(_, rest)| rest))
+    format!(
+        "{scheme}://{}",
+        example.split_once("://").map_or(example, |(_, rest)| rest)
+    )
 }

@@ -31,15 +31,27 @@ impl ScriptSource {
         if is_file_name(text) {
             return Self::of_file(Path::new(text), folder);
         }
-        Ok(Self { name: Self::INLINE.to_owned(), text: text.to_owned() })
+        Ok(Self {
+            name: Self::INLINE.to_owned(),
+            text: text.to_owned(),
+        })
     }
 
     fn of_file(file: &Path, folder: &Path) -> Result<Self, Invalid> {
         let path = folder.join(file);
         let text = read_utf8(&path).map_err(|error| {
-            Invalid::caused(format!("names the file {}, which cannot be read: {error}", path.display()), error)
+            Invalid::caused(
+                format!(
+                    "names the file {}, which cannot be read: {error}",
+                    path.display()
+                ),
+                error,
+            )
         })?;
-        Ok(Self { name: file.display().to_string(), text })
+        Ok(Self {
+            name: file.display().to_string(),
+            text,
+        })
     }
 }
 
@@ -56,7 +68,10 @@ impl Value for ScriptSource {
 
     fn read(entry: Entry<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         #[derive(Deserialize)]
-        #[serde(deny_unknown_fields, expecting = "a JavaScript function in quotes, or { file = \"path\" }")]
+        #[serde(
+            deny_unknown_fields,
+            expecting = "a JavaScript function in quotes, or { file = \"path\" }"
+        )]
         struct InFile {
             file: PathBuf,
         }
@@ -75,7 +90,10 @@ impl Shown for ScriptSource {
         if self.name == Self::INLINE {
             return Some(self.text.as_str().into());
         }
-        let fields = [("file", self.name.clone()), ("sha256", hex::encode(Sha256::digest(&self.text)))];
+        let fields = [
+            ("file", self.name.clone()),
+            ("sha256", hex::encode(Sha256::digest(&self.text))),
+        ];
         Some(BTreeMap::from(fields).into())
     }
 }
@@ -87,20 +105,32 @@ pub struct ScriptEnv(Arc<BTreeMap<String, (String, Reference)>>);
 impl ScriptEnv {
     /// Each name with its value and where that came from. Any value but a literal is a secret.
     pub fn entries(&self) -> impl Iterator<Item = (&str, &str, &Reference)> {
-        self.0.iter().map(|(name, (value, reference))| (name.as_str(), value.as_str(), reference))
+        self.0
+            .iter()
+            .map(|(name, (value, reference))| (name.as_str(), value.as_str(), reference))
     }
 
     /// Replaces each secret in `text` by `***`, also where it is quoted for JSON or for a URL.
     pub fn hide(&self, text: &str) -> String {
         let mut forms = Vec::new();
-        for (_, secret, _) in self.entries().filter(|(.., reference)| **reference != Reference::Literal) {
+        for (_, secret, _) in self
+            .entries()
+            .filter(|(.., reference)| **reference != Reference::Literal)
+        {
             let quoted = serde_json::Value::from(secret).to_string();
-            forms.extend([secret.to_owned(), secret.trim().to_owned(), quoted[1..quoted.len() - 1].to_owned()]);
+            forms.extend([
+                secret.to_owned(),
+                secret.trim().to_owned(),
+                quoted[1..quoted.len() - 1].to_owned(),
+            ]);
             forms.push(utf8_percent_encode(secret, URI_COMPONENT).to_string());
         }
         // One secret can be a part of another.
         forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
-        forms.iter().filter(|form| !form.is_empty()).fold(text.to_owned(), |text, form| text.replace(form, "***"))
+        forms
+            .iter()
+            .filter(|form| !form.is_empty())
+            .fold(text.to_owned(), |text, form| text.replace(form, "***"))
     }
 }
 
@@ -118,7 +148,12 @@ const URI_COMPONENT: &percent_encoding::AsciiSet = &NON_ALPHANUMERIC
 
 impl FromIterator<(String, String, Reference)> for ScriptEnv {
     fn from_iter<I: IntoIterator<Item = (String, String, Reference)>>(entries: I) -> Self {
-        Self(Arc::new(entries.into_iter().map(|(name, value, reference)| (name, (value, reference))).collect()))
+        Self(Arc::new(
+            entries
+                .into_iter()
+                .map(|(name, value, reference)| (name, (value, reference)))
+                .collect(),
+        ))
     }
 }
 
@@ -138,9 +173,14 @@ impl Value for ScriptEnv {
                 toml::Value::String(text) => Some((text, Reference::Literal)),
                 toml::Value::Table(_) => {
                     let secret = reader.keyring.fetch_any(&value.key, value.deserialize()?);
-                    unless_refused(reader.accept(secret))?.map(|it| (it.expose().to_owned(), it.reference().clone()))
+                    unless_refused(reader.accept(secret))?
+                        .map(|it| (it.expose().to_owned(), it.reference().clone()))
                 }
-                _ => return Err(value.is_not("a string in quotes, { env = \"VARIABLE\" } or { file = \"path\" }")),
+                _ => {
+                    return Err(value.is_not(
+                        "a string in quotes, { env = \"VARIABLE\" } or { file = \"path\" }",
+                    ));
+                }
             };
             let name: String = name.deserialize()?;
             entries.extend(read.map(|(text, reference)| (name, text, reference)));
@@ -159,10 +199,15 @@ impl Value for ScriptEnv {
 
 impl Shown for ScriptEnv {
     fn shown(&self) -> Option<toml::Value> {
-        let shown = self.entries().map(|(name, value, reference)| match reference {
-            Reference::Literal => (name.to_owned(), value.into()),
-            _ => (name.to_owned(), format!("{reference} (set, {} bytes)", value.len()).into()),
-        });
+        let shown = self
+            .entries()
+            .map(|(name, value, reference)| match reference {
+                Reference::Literal => (name.to_owned(), value.into()),
+                _ => (
+                    name.to_owned(),
+                    format!("{reference} (set, {} bytes)", value.len()).into(),
+                ),
+            });
         (!self.0.is_empty()).then(|| shown.collect::<toml::Table>().into())
     }
 }
@@ -183,5 +228,8 @@ settings! {
 }
 
 fn holds_the_engine(memory: &Size) -> Result<(), String> {
-    refuse_if(memory.0 < 1 << 20, "is too small for any script: make it at least 1MB")
+    refuse_if(
+        memory.0 < 1 << 20,
+        "is too small for any script: make it at least 1MB",
+    )
 }

@@ -33,7 +33,11 @@ pub impl Forward {
 impl Addressed {
     /// Like [`Forward::shown_to`], with every server of a list.
     pub fn shown_servers(&self) -> String {
-        let others = self.servers().iter().skip(1).map(|server| format!(",{server}"));
+        let others = self
+            .servers()
+            .iter()
+            .skip(1)
+            .map(|server| format!(",{server}"));
         self.shown_to().to_string() + &others.collect::<String>()
     }
 }
@@ -48,7 +52,9 @@ impl ForwardSettings {
             ("routing_key", &self.routing_key),
             ("stream", &self.stream),
         ];
-        options.into_iter().filter_map(|(option, value)| Some((option, value.as_deref()?)))
+        options
+            .into_iter()
+            .filter_map(|(option, value)| Some((option, value.as_deref()?)))
     }
 }
 
@@ -65,12 +71,17 @@ impl Serialize for Forward {
 
 impl fmt::Debug for Forward {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Forward({})", serde_json::to_value(self).unwrap_or_default())
+        write!(
+            f,
+            "Forward({})",
+            serde_json::to_value(self).unwrap_or_default()
+        )
     }
 }
 
 /// Whether `HOOKGATE__FORWARD__NAME__TO` sets the forward's URL.
 pub(super) fn is_overridden(name: &Name, env: &BTreeMap<String, String>) -> bool {
     let wanted = format!("HOOKGATE__FORWARD__{name}__TO").replace('-', "_");
-    env.keys().any(|variable| variable.replace('-', "_").eq_ignore_ascii_case(&wanted))
+    env.keys()
+        .any(|variable| variable.replace('-', "_").eq_ignore_ascii_case(&wanted))
 }

@@ -41,10 +41,19 @@ pub enum Signing {
 impl Signing {
     /// Returns the names of the headers in `headers` that signing the request would overwrite.
     pub(super) fn written_by_it<'h>(&self, headers: &'h [StaticHeader]) -> Vec<&'h str> {
-        let Self::Provider { provider, .. } = self else { return Vec::new() };
-        let names: Headers = headers.iter().map(|header| (header.name.as_str(), "")).collect();
+        let Self::Provider { provider, .. } = self else {
+            return Vec::new();
+        };
+        let names: Headers = headers
+            .iter()
+            .map(|header| (header.name.as_str(), ""))
+            .collect();
         let written = signature_headers(provider, &names);
-        headers.iter().map(|header| header.name.as_str()).filter(|name| written.contains(name)).collect()
+        headers
+            .iter()
+            .map(|header| header.name.as_str())
+            .filter(|name| written.contains(name))
+            .collect()
     }
 }
 
@@ -87,13 +96,23 @@ impl WrittenSigning {
         } else if self.secret.is_some() {
             return self;
         }
-        Self { sign: Sign::None, secret: None }
+        Self {
+            sign: Sign::None,
+            secret: None,
+        }
     }
 
     /// The settings for a forward with a script and without `sign`. It usually posts to a service such as Slack, which
     /// verifies no signature.
     pub(super) fn for_a_script(self) -> Self {
-        if self.secret.is_none() { Self { sign: Sign::None, secret: None } } else { self }
+        if self.secret.is_none() {
+            Self {
+                sign: Sign::None,
+                secret: None,
+            }
+        } else {
+            self
+        }
     }
 
     pub(super) fn resolve(
@@ -106,9 +125,9 @@ impl WrittenSigning {
     ) -> Option<Signing> {
         let signing = match (self.sign, self.secret) {
             (Sign::None, None) => Ok(Signing::None),
-            (Sign::None, Some(_)) => {
-                Err(format!("`{prefix}.sign` is \"none\" and `{prefix}.secret` is set: remove one of the two"))
-            }
+            (Sign::None, Some(_)) => Err(format!(
+                "`{prefix}.sign` is \"none\" and `{prefix}.secret` is set: remove one of the two"
+            )),
             (Sign::StandardWebhooks, None) => Err(format!(
                 "`{prefix}.secret` is missing: write secret = {{ env = \"VARIABLE\" }} with a whsec_… secret, or \
                  sign = \"none\" to forward unsigned"
@@ -121,14 +140,19 @@ impl WrittenSigning {
                 if taken.is_empty() && errors.any() {
                     return None;
                 }
-                one_provider(prefix, from, &taken).and_then(|provider| as_provider(prefix, provider, secret, keyring))
+                one_provider(prefix, from, &taken)
+                    .and_then(|provider| as_provider(prefix, provider, secret, keyring))
             }
         };
         errors.take(signing)
     }
 }
 
-fn standard_webhooks(prefix: &str, secret: WrittenSecret, keyring: &Keyring<'_>) -> Result<Signing, String> {
+fn standard_webhooks(
+    prefix: &str,
+    secret: WrittenSecret,
+    keyring: &Keyring<'_>,
+) -> Result<Signing, String> {
     let secret = keyring.fetch(&format!("{prefix}.secret"), secret)?;
     if SharedKey::is_standard(secret.expose().as_bytes()) {
         return Ok(Signing::StandardWebhooks { secret });
@@ -141,7 +165,11 @@ fn standard_webhooks(prefix: &str, secret: WrittenSecret, keyring: &Keyring<'_>)
 }
 
 /// Returns the provider that the sources in `taken` share. Fails if `taken` is empty or the providers differ.
-fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s SourceSettings]) -> Result<&'s Provider, String> {
+fn one_provider<'s>(
+    prefix: &str,
+    from: &Pattern,
+    taken: &[&'s SourceSettings],
+) -> Result<&'s Provider, String> {
     let Some(first) = taken.first() else {
         return Err(format!(
             "`{prefix}.sign` is \"provider\" and `{prefix}.from` (\"{from}\") matches no [source.NAME], so there is no \
@@ -150,7 +178,12 @@ fn one_provider<'s>(prefix: &str, from: &Pattern, taken: &[&'s SourceSettings]) 
     };
     // Two sources with provider "hmac" use the same signature scheme only if their `hmac` tables are equal.
     let kind = |source: &SourceSettings| {
-        (source.provider.name, source.provider.signed, source.hmac.clone(), source.token_in.clone())
+        (
+            source.provider.name,
+            source.provider.signed,
+            source.hmac.clone(),
+            source.token_in.clone(),
+        )
     };
     match taken.iter().find(|source| kind(source) != kind(first)) {
         None => Ok(&first.provider),
@@ -177,7 +210,9 @@ fn as_provider(
     };
     let setting = format!("{prefix}.secret");
     let secret = keyring.fetch(&setting, secret)?;
-    let malformed = |error: hookgate_providers::SecretError| format!("`{setting}` ({}): {error}", secret.reference());
+    let malformed = |error: hookgate_providers::SecretError| {
+        format!("`{setting}` ({}): {error}", secret.reference())
+    };
     let key = Key::new(secret.expose()).map_err(malformed)?;
     match provider.check_resigning(&key) {
         Err(SignError::Secret(error)) => return Err(malformed(error)),
@@ -189,7 +224,11 @@ fn as_provider(
         }
         Ok(()) => provider.check_secret(&key).map_err(malformed)?,
     }
-    Ok(Signing::Provider { provider: Box::new(*provider), secret, key })
+    Ok(Signing::Provider {
+        provider: Box::new(*provider),
+        secret,
+        key,
+    })
 }
 
 #[cfg(test)]
@@ -219,24 +258,41 @@ mod tests {
     #[test]
     fn a_forward_signs_as_the_one_provider_it_takes_from_with_the_destinations_secret() {
         let config = loaded("from = 'shop*'\nsecret = 'whsec_of_the_app'").expect("accepted");
-        let Signing::Provider { provider, .. } = &config.forwards[0].signing else { panic!("another signature") };
+        let Signing::Provider { provider, .. } = &config.forwards[0].signing else {
+            panic!("another signature")
+        };
         assert_eq!(provider.name, "stripe");
         let shown = config.to_toml();
-        assert!(shown.contains("sign = \"provider\"") && !shown.contains("whsec_of_the_app"), "{shown}");
+        assert!(
+            shown.contains("sign = \"provider\"") && !shown.contains("whsec_of_the_app"),
+            "{shown}"
+        );
     }
 
     #[test]
     fn what_cannot_be_signed_is_refused_by_name_with_what_to_write_instead() {
         let table = [
-            ("from = '*o*'\nsecret = 'x'", "code (github) and login (svix)"),
-            ("from = 'own-*'\nsecret = 'x'", "own-a (hmac) and own-b (hmac)"),
+            (
+                "from = '*o*'\nsecret = 'x'",
+                "code (github) and login (svix)",
+            ),
+            (
+                "from = 'own-*'\nsecret = 'x'",
+                "own-a (hmac) and own-b (hmac)",
+            ),
             ("from = 'none'\nsecret = 'x'", "matches no [source.NAME]"),
-            ("from = 'shop'", "the secret that the destination verifies Stripe with"),
+            (
+                "from = 'shop'",
+                "the secret that the destination verifies Stripe with",
+            ),
             (
                 "from = 'games'\nsecret = '3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29'",
                 "the keys that a receiver has; write sign = \"standard-webhooks\" or sign = \"none\"",
             ),
-            ("from = 'mail'\nsecret = 'x'", "into the body, which is sent on as it was received; write sign ="),
+            (
+                "from = 'mail'\nsecret = 'x'",
+                "into the body, which is sent on as it was received; write sign =",
+            ),
             (
                 "from = 'login'\nsecret = 'whsec_not base64'",
                 "`forward.app.secret` (literal): the secret is not valid base64",
@@ -249,7 +305,10 @@ mod tests {
         ];
         for (forward, why) in table {
             let refused = loaded(forward).map(|_| ()).expect_err(forward);
-            assert!(refused.contains(why) && refused.contains("forward.app"), "{forward}\n{refused}");
+            assert!(
+                refused.contains(why) && refused.contains("forward.app"),
+                "{forward}\n{refused}"
+            );
         }
     }
 
@@ -257,7 +316,9 @@ mod tests {
     fn what_is_wrong_with_a_source_is_said_once() {
         let text = "[source.shop]\nprovider = 'strpie'\nsecrets = ['x']\n[[forward]]\nname = 'app'\nfrom = 'shop'\n\
                     to = 'http://127.0.0.1:3000/'\nsign = 'provider'\nsecret = 'x'\n";
-        let refused = Config::from_toml(text, &BTreeMap::new(), Mode::Dev).expect_err("refused").to_string();
+        let refused = Config::from_toml(text, &BTreeMap::new(), Mode::Dev)
+            .expect_err("refused")
+            .to_string();
         assert_eq!(refused.lines().count(), 1, "{refused}");
     }
 }

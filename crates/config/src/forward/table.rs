@@ -25,14 +25,30 @@ impl TableName {
         let wrong = || format!("is not the name of a table: {HOW}");
         let (first, rest) = identifier(text.trim()).ok_or_else(wrong)?;
         let table = match rest.strip_prefix('.').and_then(identifier) {
-            None if rest.is_empty() => Self { schema: None, name: first },
-            Some((name, "")) => Self { schema: Some(first), name },
+            None if rest.is_empty() => Self {
+                schema: None,
+                name: first,
+            },
+            Some((name, "")) => Self {
+                schema: Some(first),
+                name,
+            },
             _ => return Err(wrong()),
         };
-        let is_long = table.schema.iter().chain([&table.name]).any(|part| part.len() > LONGEST);
-        refuse_if(is_long, format!("is too long: Postgres takes {LONGEST} bytes for a name"))?;
+        let is_long = table
+            .schema
+            .iter()
+            .chain([&table.name])
+            .any(|part| part.len() > LONGEST);
+        refuse_if(
+            is_long,
+            format!("is too long: Postgres takes {LONGEST} bytes for a name"),
+        )?;
         let is_ours = table.schema.as_deref() == Some("hookgate");
-        refuse_if(is_ours, "is in the schema `hookgate`, which is for the gateway's own tables: choose another")?;
+        refuse_if(
+            is_ours,
+            "is in the schema `hookgate`, which is for the gateway's own tables: choose another",
+        )?;
         Ok(table)
     }
 
@@ -45,7 +61,9 @@ impl TableName {
 /// Splits off the first part of a name.
 fn identifier(text: &str) -> Option<(String, &str)> {
     let Some(mut rest) = text.strip_prefix('"') else {
-        let end = text.find(|c: char| !c.is_alphanumeric() && !"_$".contains(c)).unwrap_or(text.len());
+        let end = text
+            .find(|c: char| !c.is_alphanumeric() && !"_$".contains(c))
+            .unwrap_or(text.len());
         return (end > 0).then(|| (text[..end].to_ascii_lowercase(), &text[end..]));
     };
     let mut part = String::new();
@@ -54,7 +72,10 @@ fn identifier(text: &str) -> Option<(String, &str)> {
         part.push_str(piece);
         match after.strip_prefix('"') {
             Some(after) => rest = after,
-            None => return (!part.is_empty() && !part.contains(char::is_control)).then_some((part, after)),
+            None => {
+                return (!part.is_empty() && !part.contains(char::is_control))
+                    .then_some((part, after));
+            }
         }
         part.push('"');
     }
@@ -62,7 +83,12 @@ fn identifier(text: &str) -> Option<(String, &str)> {
 
 impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let parts: Vec<String> = self.schema.iter().chain([&self.name]).map(|part| Self::quoted(part)).collect();
+        let parts: Vec<String> = self
+            .schema
+            .iter()
+            .chain([&self.name])
+            .map(|part| Self::quoted(part))
+            .collect();
         f.write_str(&parts.join("."))
     }
 }
@@ -71,8 +97,10 @@ impl Value for TableName {
     const KIND: &'static str = "string";
 
     fn read(entry: Entry<'_>, _: &mut Reader<'_>) -> Result<Self, Stop> {
-        let malformed =
-            |why| Stop::Malformed { message: format!("`{}` {why}", entry.key), at: entry.value.span().start };
+        let malformed = |why| Stop::Malformed {
+            message: format!("`{}` {why}", entry.key),
+            at: entry.value.span().start,
+        };
         Self::parse(&entry.deserialize::<String>()?).map_err(malformed)
     }
 }
@@ -80,27 +108,49 @@ impl Value for TableName {
 shown!(TableName, |it| {
     let quoted = it.to_string();
     let plain = quoted.replace('"', "");
-    if Self::parse(&plain).as_ref() == Ok(it) { plain } else { quoted }
+    if Self::parse(&plain).as_ref() == Ok(it) {
+        plain
+    } else {
+        quoted
+    }
 });
 
 impl ForwardSettings {
     /// The database of a forward to a table: `to`, with what `auth`, `tls` and `connect_timeout` add. The error
     /// continues a sentence that begins with `to`.
     pub fn database(&self) -> Result<ForwardDatabase, Invalid> {
-        let text = self.written_to().ok_or("must be written in the configuration")?.expose();
+        let text = self
+            .written_to()
+            .ok_or("must be written in the configuration")?
+            .expose();
         let seconds = self.connection.connect_timeout.as_secs().clamp(1, 3600);
         let mut before = vec![("connect_timeout", seconds.to_string())];
         let mut after = Vec::new();
         match self.login() {
-            Some(Login::Password { user, password }) => after.extend([("user", user), ("password", password)]),
+            Some(Login::Password { user, password }) => {
+                after.extend([("user", user), ("password", password)])
+            }
             Some(Login::Token(password)) => after.push(("password", password)),
             None => {}
         }
         if let Some(tls) = &self.connection.tls {
             // The text of a certificate is told from the name of a file by how it begins.
-            let pem = |secret: &Secret| secret.expose().find("-----BEGIN").map(|at| secret.expose()[at..].to_owned());
-            let given = [("sslrootcert", &tls.ca), ("sslcert", &tls.client_cert), ("sslkey", &tls.client_key)];
-            after.extend(given.into_iter().filter_map(|(name, secret)| Some((name, pem(secret.as_ref()?)?))));
+            let pem = |secret: &Secret| {
+                secret
+                    .expose()
+                    .find("-----BEGIN")
+                    .map(|at| secret.expose()[at..].to_owned())
+            };
+            let given = [
+                ("sslrootcert", &tls.ca),
+                ("sslcert", &tls.client_cert),
+                ("sslkey", &tls.client_key),
+            ];
+            after.extend(
+                given
+                    .into_iter()
+                    .filter_map(|(name, secret)| Some((name, pem(secret.as_ref()?)?))),
+            );
             before.push(("sslmode", "verify-full".to_owned()));
         }
         Ok(ForwardDatabase::read(text, &before, &after)?)
@@ -115,8 +165,23 @@ mod tests {
     fn a_name_is_read_as_sql_reads_it() {
         let read = |text| TableName::parse(text).map(|name| name.to_string()).ok();
         assert_eq!(read("App.Events").as_deref(), Some(r#""app"."events""#));
-        assert_eq!(read(r#""a.B"."c""; --""#).as_deref(), Some(r#""a.B"."c""; --""#));
-        for wrong in ["", "a.", ".a", "a.b.c", "a b", "a-b", "a;", "\"a", "\"\"", "\"a\"b", "Hookgate.jobs"] {
+        assert_eq!(
+            read(r#""a.B"."c""; --""#).as_deref(),
+            Some(r#""a.B"."c""; --""#)
+        );
+        for wrong in [
+            "",
+            "a.",
+            ".a",
+            "a.b.c",
+            "a b",
+            "a-b",
+            "a;",
+            "\"a",
+            "\"\"",
+            "\"a\"b",
+            "Hookgate.jobs",
+        ] {
             assert_eq!(read(wrong), None, "{wrong}");
         }
     }

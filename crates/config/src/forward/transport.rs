@@ -54,20 +54,28 @@ impl Read for Connection {
         let connect_timeout: Duration = table.get("connect_timeout", reader)?;
         let url: Option<String> = table.get("proxy", reader)?;
         let login: Option<Basic> = table.get("proxy_auth", reader)?;
-        let Reader { keyring, errors, .. } = reader;
+        let Reader {
+            keyring, errors, ..
+        } = reader;
         if connect_timeout.is_zero() {
             errors.push(format!(
                 "`{prefix}.connect_timeout` is 0, so nothing could be reached: set a duration above zero"
             ));
         }
         if login.is_some() && url.is_none() {
-            errors.push(format!("`{prefix}.proxy_auth` is set without `{prefix}.proxy`: set both or neither"));
+            errors.push(format!(
+                "`{prefix}.proxy_auth` is set without `{prefix}.proxy`: set both or neither"
+            ));
         }
         Ok(Self {
             connect_timeout,
             proxy: url.and_then(|text| errors.take(proxy(prefix, &text))),
             proxy_auth: login.and_then(|login| {
-                errors.take(login.resolve(&table.key("proxy_auth"), header::PROXY_AUTHORIZATION, keyring))
+                errors.take(login.resolve(
+                    &table.key("proxy_auth"),
+                    header::PROXY_AUTHORIZATION,
+                    keyring,
+                ))
             }),
             http2: table.get("http2", reader)?,
             tls: table.get("tls", reader)?,
@@ -105,11 +113,18 @@ pub struct ForwardTls {
 
 /// The `tls` that has only these authorities, which are PEM text.
 pub fn trusting(authorities: String) -> ForwardTls {
-    ForwardTls { client_cert: None, client_key: None, ca: Some(Secret::of_program(authorities)) }
+    ForwardTls {
+        client_cert: None,
+        client_key: None,
+        ca: Some(Secret::of_program(authorities)),
+    }
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a table of `client_cert`, `client_key` and `ca`")]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table of `client_cert`, `client_key` and `ca`"
+)]
 struct WrittenTls {
     client_cert: Option<WrittenSecret>,
     client_key: Option<WrittenSecret>,
@@ -119,15 +134,23 @@ struct WrittenTls {
 
 /// A forward's `tls.server_name`, for which [`ForwardTls`] has no field.
 pub(super) fn server_name(forward: &Table<'_>) -> Option<String> {
-    forward.entry("tls")?.deserialize::<WrittenTls>().ok()?.server_name
+    forward
+        .entry("tls")?
+        .deserialize::<WrittenTls>()
+        .ok()?
+        .server_name
 }
 
 fn check_server_name(key: &str, name: &str) -> Result<(), String> {
     if !key.starts_with("forward") || key.split('.').count() > 3 {
-        return Err(format!("`{key}.server_name` is only for a forward's own `tls`: remove it"));
+        return Err(format!(
+            "`{key}.server_name` is only for a forward's own `tls`: remove it"
+        ));
     }
     let wrong = |_| {
-        format!("`{key}.server_name` is not a host's name: write one such as broker.example.com, without a port or `*`")
+        format!(
+            "`{key}.server_name` is not a host's name: write one such as broker.example.com, without a port or `*`"
+        )
     };
     ServerName::try_from(name).map(drop).map_err(wrong)
 }
@@ -145,17 +168,35 @@ shown!(ForwardTls);
 
 impl ForwardTls {
     /// Reads the CA, the client certificate and its key. Each has the name by which errors call it, and maybe a path.
-    pub(crate) fn of_files(files: [(&str, Option<&str>); 3], keyring: &Keyring<'_>) -> Result<Self, String> {
-        let file = |path: &str| WrittenSecret { name: None, place: SecretLocation::File(path.into()) };
+    pub(crate) fn of_files(
+        files: [(&str, Option<&str>); 3],
+        keyring: &Keyring<'_>,
+    ) -> Result<Self, String> {
+        let file = |path: &str| WrittenSecret {
+            name: None,
+            place: SecretLocation::File(path.into()),
+        };
         let [ca, client_cert, client_key] = files.map(|(_, path)| path.map(file));
-        WrittenTls { client_cert, client_key, ca, server_name: None }.resolve(files.map(|(name, _)| name), keyring)
+        WrittenTls {
+            client_cert,
+            client_key,
+            ca,
+            server_name: None,
+        }
+        .resolve(files.map(|(name, _)| name), keyring)
     }
 }
 
 impl WrittenTls {
     /// Errors call the three settings by the given names.
-    fn resolve(self, [ca, cert, key]: [&str; 3], keyring: &Keyring<'_>) -> Result<ForwardTls, String> {
-        let pem = |name, setting: Option<WrittenSecret>| setting.map(|it| keyring.fetch(name, it)).transpose();
+    fn resolve(
+        self,
+        [ca, cert, key]: [&str; 3],
+        keyring: &Keyring<'_>,
+    ) -> Result<ForwardTls, String> {
+        let pem = |name, setting: Option<WrittenSecret>| {
+            setting.map(|it| keyring.fetch(name, it)).transpose()
+        };
         let tls = ForwardTls {
             client_cert: pem(cert, self.client_cert)?,
             client_key: pem(key, self.client_key)?,
@@ -168,13 +209,20 @@ impl WrittenTls {
             return Err(format!("`{key}` has no `{cert}`: set both or neither"));
         }
         for (name, pem) in [(cert, &tls.client_cert), (ca, &tls.ca)] {
-            if pem.as_ref().is_some_and(|pem| !has_certificates(pem.expose().as_bytes())) {
+            if pem
+                .as_ref()
+                .is_some_and(|pem| !has_certificates(pem.expose().as_bytes()))
+            {
                 return Err(format!(
                     "`{name}` is not a PEM certificate: it must begin with -----BEGIN CERTIFICATE-----"
                 ));
             }
         }
-        if tls.client_key.as_ref().is_some_and(|pem| PrivateKeyDer::from_pem_slice(pem.expose().as_bytes()).is_err()) {
+        if tls
+            .client_key
+            .as_ref()
+            .is_some_and(|pem| PrivateKeyDer::from_pem_slice(pem.expose().as_bytes()).is_err())
+        {
             return Err(format!(
                 "`{key}` is not an unencrypted PEM private key: it must begin with -----BEGIN PRIVATE KEY-----"
             ));
@@ -208,8 +256,9 @@ shown!(ProxyLogin, |it| it.0.shown());
 
 /// Parses the proxy's URL. Errors do not quote the URL, because it may contain credentials.
 fn proxy(prefix: &str, text: &str) -> Result<Url, String> {
-    let url =
-        Url::parse(text).map_err(|error| format!("`{prefix}.proxy` is not a URL ({error}): write http://host:port"))?;
+    let url = Url::parse(text).map_err(|error| {
+        format!("`{prefix}.proxy` is not a URL ({error}): write http://host:port")
+    })?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(format!(
             "`{prefix}.proxy` has the scheme `{}`: only http and https proxies are supported",

@@ -7,7 +7,9 @@ use hookgate_base::condition::{Filter, Pattern, When};
 use super::address::{Address, Addressed, WrittenTo};
 use super::aws::or_queue;
 use super::signing::WrittenSigning;
-use super::{Connection, Forward, NATS_EXAMPLE, Permanent, Repeats, Rules, StaticHeader, header, shown};
+use super::{
+    Connection, Forward, NATS_EXAMPLE, Permanent, Repeats, Rules, StaticHeader, header, shown,
+};
 use crate::aws::hosts::emulator_advice;
 use crate::declare::{Reader, Table, options};
 use crate::rules::refuse_if;
@@ -82,7 +84,10 @@ options! {
 }
 
 fn some_event(events: &[Pattern]) -> Result<(), String> {
-    refuse_if(events.is_empty(), "is empty, so nothing is forwarded: write [\"*\"] for everything")
+    refuse_if(
+        events.is_empty(),
+        "is empty, so nothing is forwarded: write [\"*\"] for everything",
+    )
 }
 
 impl WrittenForward {
@@ -92,7 +97,12 @@ impl WrittenForward {
         self,
         table: &Table<'_>,
         sources: &BTreeMap<Name, SourceSettings>,
-        Reader { keyring, errors, newer, .. }: &mut Reader<'_>,
+        Reader {
+            keyring,
+            errors,
+            newer,
+            ..
+        }: &mut Reader<'_>,
     ) -> Option<(Addressed, &'static Rules)> {
         let prefix = &table.path;
         let (written, implied) = match (self.to, Rules::implied(table)) {
@@ -103,32 +113,51 @@ impl WrittenForward {
                 return None;
             }
             (None, Some((rules, _))) => {
-                let place = SecretLocation::Literal(format!("{}://local", rules.schemes.first()?).into());
+                let place =
+                    SecretLocation::Literal(format!("{}://local", rules.schemes.first()?).into());
                 (vec![WrittenSecret { name: None, place }], Some(rules))
             }
             (to, None) => (to?.0, None),
         };
         let is_overridden = shown::is_overridden(&self.name, keyring.env);
-        let to_is_secret = is_overridden || written.iter().any(|it| !matches!(it.place, SecretLocation::Literal(_)));
-        let texts = written.into_iter().map(|it| keyring.fetch_any(&table.key("to"), it).map(|to| or_queue(to, table)));
+        let to_is_secret = is_overridden
+            || written
+                .iter()
+                .any(|it| !matches!(it.place, SecretLocation::Literal(_)));
+        let texts = written.into_iter().map(|it| {
+            keyring
+                .fetch_any(&table.key("to"), it)
+                .map(|to| or_queue(to, table))
+        });
         let texts = errors.take(texts.collect::<Result<Vec<_>, _>>())?;
         let rules = match (implied, texts.first()) {
             (None, Some(first)) => errors.take(Rules::of_written(prefix, first.expose()))?,
             (implied, _) => implied.unwrap_or(Rules::DEFAULT),
         };
         let mut address = errors.take(Address::read(prefix, &texts, is_overridden, rules, keyring));
-        if address.as_ref().is_some_and(|address| address.servers.len() > 1) {
+        if address
+            .as_ref()
+            .is_some_and(|address| address.servers.len() > 1)
+        {
             newer.push(table.key("to"));
         }
         let login = address.as_mut().and_then(|address| address.login.take());
         if login.is_some() && self.auth.is_some() {
-            errors.push(format!("`{prefix}.auth` and `{prefix}.to` both hold credentials: remove one of the two"));
+            errors.push(format!(
+                "`{prefix}.auth` and `{prefix}.to` both hold credentials: remove one of the two"
+            ));
         }
-        errors.take(table.set_options().try_for_each(|option| rules.permit(prefix, option)));
+        errors.take(
+            table
+                .set_options()
+                .try_for_each(|option| rules.permit(prefix, option)),
+        );
         errors.take(self.repeats.check(table));
         let signing = match rules.is_http() {
             false => self.signing.optional(prefix, errors),
-            true if table.entry("transform").is_some() && table.entry("sign").is_none() => self.signing.for_a_script(),
+            true if table.entry("transform").is_some() && table.entry("sign").is_none() => {
+                self.signing.for_a_script()
+            }
             true => self.signing,
         };
         let signing = signing.resolve(prefix, &self.from, sources, keyring, errors);
@@ -145,7 +174,11 @@ impl WrittenForward {
             .into_iter()
             .filter_map(|(name, value)| errors.take(header(prefix, &name, value, keyring)))
             .collect();
-        if self.auth.is_some() && headers.iter().any(|header| header.name == http::header::AUTHORIZATION) {
+        if self.auth.is_some()
+            && headers
+                .iter()
+                .any(|header| header.name == http::header::AUTHORIZATION)
+        {
             errors.push(format!(
                 "`{prefix}.auth` and `{prefix}.headers.authorization` both set the credentials: remove one of the two"
             ));
@@ -153,12 +186,18 @@ impl WrittenForward {
         if let (Some(_), Some(address)) = (table.entry("tls"), &address) {
             errors.take(rules.permit_tls(prefix, address.first.scheme()));
         }
-        if signing.iter().any(|signing| !signing.written_by_it(self.auth.as_slice()).is_empty()) {
+        if signing
+            .iter()
+            .any(|signing| !signing.written_by_it(self.auth.as_slice()).is_empty())
+        {
             errors.push(format!(
                 "`{prefix}.auth` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the two"
             ));
         }
-        for name in signing.iter().flat_map(|signing| signing.written_by_it(&headers)) {
+        for name in signing
+            .iter()
+            .flat_map(|signing| signing.written_by_it(&headers))
+        {
             errors.push(format!(
                 "`{prefix}.headers.{name}` is a header that `{prefix}.sign` = \"provider\" writes itself: remove one of the \
                  two"
@@ -193,7 +232,12 @@ impl WrittenForward {
         if addressed.server_name.is_some() && rules.form == super::Form::Own {
             errors.push(format!("`{prefix}.tls.server_name` is not for a table: write that name as the host in `{prefix}.to`, and the address in its `hostaddr`"));
         }
-        newer.extend(addressed.server_name.is_some().then(|| table.key("tls.server_name")));
+        newer.extend(
+            addressed
+                .server_name
+                .is_some()
+                .then(|| table.key("tls.server_name")),
+        );
         Some((addressed, rules))
     }
 }

@@ -21,23 +21,32 @@ pub const TLS_SCHEME: &str = "kafka+tls";
 pub const PORT: u16 = 9092;
 
 fn broker(prefix: &str, text: &str) -> Result<Url, String> {
-    let why = format!("is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`");
+    let why = format!(
+        "is not a list of brokers: write kafka://a:9092,b:9092, and the topic into `{prefix}.topic`"
+    );
     super::bare_server(prefix, text, RULES.example, |_| PORT, &why)
 }
 
 fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     if forward.max_request.is_some_and(|size| size.0 < 4096) {
-        return Err(format!("`{prefix}.max_request` leaves no room for a record with its headers: write at least 4kB"));
+        return Err(format!(
+            "`{prefix}.max_request` leaves no room for a record with its headers: write at least 4kB"
+        ));
     }
     topic(prefix, forward.topic.as_deref()).and_then(|()| login(prefix, forward))
 }
 
 fn topic(prefix: &str, topic: Option<&str>) -> Result<(), String> {
     const ADVICE: &str = "write one such as \"webhooks\" or \"hooks.{source}\"";
-    let topic =
-        topic.ok_or_else(|| format!("`{prefix}.topic` is missing, and `{prefix}.to` is a Kafka cluster: {ADVICE}"))?;
-    check_name(&topic.replace("{event}", "a").replace("{source}", "a"))
-        .map_err(|why| format!("`{prefix}.topic` is \"{}\", which {why}: {ADVICE}", topic.escape_debug()))
+    let topic = topic.ok_or_else(|| {
+        format!("`{prefix}.topic` is missing, and `{prefix}.to` is a Kafka cluster: {ADVICE}")
+    })?;
+    check_name(&topic.replace("{event}", "a").replace("{source}", "a")).map_err(|why| {
+        format!(
+            "`{prefix}.topic` is \"{}\", which {why}: {ADVICE}",
+            topic.escape_debug()
+        )
+    })
 }
 
 /// The rules of `Topic.java` in <https://github.com/apache/kafka>. The error continues a sentence about the name.
@@ -59,17 +68,34 @@ pub fn is_legal(c: char) -> bool {
 
 fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     for (option, is_set, sasl, name) in [
-        ("oauth2", forward.oauth2.is_some(), Sasl::OAuthBearer, "oauthbearer"),
-        ("sasl_extensions", forward.sasl_extensions.is_some(), Sasl::OAuthBearer, "oauthbearer"),
+        (
+            "oauth2",
+            forward.oauth2.is_some(),
+            Sasl::OAuthBearer,
+            "oauthbearer",
+        ),
+        (
+            "sasl_extensions",
+            forward.sasl_extensions.is_some(),
+            Sasl::OAuthBearer,
+            "oauthbearer",
+        ),
         ("aws", forward.aws.is_written(), Sasl::MskIam, "aws-msk-iam"),
     ] {
         if is_set && forward.sasl != Some(sasl) {
-            return Err(format!("`{prefix}.{option}` is for `{prefix}.sasl` = \"{name}\": set that, or remove it"));
+            return Err(format!(
+                "`{prefix}.{option}` is for `{prefix}.sasl` = \"{name}\": set that, or remove it"
+            ));
         }
     }
     // <https://www.rfc-editor.org/rfc/rfc7628#section-3.1>
-    for (name, value) in forward.sasl_extensions.iter().flat_map(|extensions| &extensions.0) {
-        let is_name = !["", "auth"].contains(&name.as_str()) && name.chars().all(|c| c.is_ascii_alphabetic());
+    for (name, value) in forward
+        .sasl_extensions
+        .iter()
+        .flat_map(|extensions| &extensions.0)
+    {
+        let is_name =
+            !["", "auth"].contains(&name.as_str()) && name.chars().all(|c| c.is_ascii_alphabetic());
         if !is_name || value.is_empty() || !value.chars().all(|c| matches!(c, ' '..='~')) {
             return Err(format!(
                 "`{prefix}.sasl_extensions` has {name:?}: use only letters in a name other than `auth`, and printable \
@@ -79,9 +105,9 @@ fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     }
     match (forward.sasl, forward.login()) {
         (None | Some(Sasl::MskIam), None) => Ok(()),
-        (Some(Sasl::MskIam), Some(_)) => {
-            Err(format!("`{prefix}` has a login, which IAM does not use: remove it, and put keys into `{prefix}.aws`"))
-        }
+        (Some(Sasl::MskIam), Some(_)) => Err(format!(
+            "`{prefix}` has a login, which IAM does not use: remove it, and put keys into `{prefix}.aws`"
+        )),
         (Some(Sasl::OAuthBearer), None) if forward.oauth2.is_some() => Ok(()),
         (Some(Sasl::OAuthBearer), Some(Login::Token(_))) if forward.oauth2.is_none() => Ok(()),
         (Some(Sasl::OAuthBearer), _) | (None, Some(Login::Token(_))) => Err(format!(
@@ -113,8 +139,12 @@ mod tests {
 
     #[test]
     fn each_broker_gets_a_port() {
-        let settings = load("to = 'kafka+tls://a,[::1]:9093'\ntopic = 'hooks.{source}-{event}'").unwrap();
-        assert_eq!(settings.forwards[0].shown_servers(), "kafka+tls://a:9092,kafka+tls://[::1]:9093");
+        let settings =
+            load("to = 'kafka+tls://a,[::1]:9093'\ntopic = 'hooks.{source}-{event}'").unwrap();
+        assert_eq!(
+            settings.forwards[0].shown_servers(),
+            "kafka+tls://a:9092,kafka+tls://[::1]:9093"
+        );
     }
 
     #[test]
@@ -123,21 +153,55 @@ mod tests {
         for (lines, why) in [
             ("to = 'kafka://a/hooks'".to_owned(), "the topic into"),
             ("to = 'kafka://a'".to_owned(), "topic` is missing"),
-            ("to = 'kafka://a'\ntopic = 'a.{type}'".to_owned(), "has characters other than"),
-            ("to = 'kafka://a'\ntopic = '..'".to_owned(), "is not a valid topic name"),
-            (format!("to = 'kafka://a'\ntopic = '{}'", "a".repeat(250)), "longer than 249"),
-            (format!("to = 'kafka://a'\ntopic = 'a'\n{basic}"), "sasl` is missing"),
-            ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'PLAIN'".to_owned(), "needs a user and a password"),
-            ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'oauthbearer'".to_owned(), "either `forward.a.oauth2`"),
-            ("to = 'kafka://a'\ntopic = 'a'\naws = {}".to_owned(), "aws-msk-iam"),
-            (format!("to = 'kafka://a'\ntopic = 'a'\nsasl = 'AWS_MSK_IAM'\n{basic}"), "IAM does not use"),
             (
-                "to = 'kafka://a'\ntopic = 'a'\nsasl = 'oauthbearer'\nsasl_extensions.a_b = 'c'".to_owned(),
+                "to = 'kafka://a'\ntopic = 'a.{type}'".to_owned(),
+                "has characters other than",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = '..'".to_owned(),
+                "is not a valid topic name",
+            ),
+            (
+                format!("to = 'kafka://a'\ntopic = '{}'", "a".repeat(250)),
+                "longer than 249",
+            ),
+            (
+                format!("to = 'kafka://a'\ntopic = 'a'\n{basic}"),
+                "sasl` is missing",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\nsasl = 'PLAIN'".to_owned(),
+                "needs a user and a password",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\nsasl = 'oauthbearer'".to_owned(),
+                "either `forward.a.oauth2`",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\naws = {}".to_owned(),
+                "aws-msk-iam",
+            ),
+            (
+                format!("to = 'kafka://a'\ntopic = 'a'\nsasl = 'AWS_MSK_IAM'\n{basic}"),
+                "IAM does not use",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\nsasl = 'oauthbearer'\nsasl_extensions.a_b = 'c'"
+                    .to_owned(),
                 "only letters",
             ),
-            ("to = 'kafka+tls://a'\ntopic = 'a'\ntls.server_name = 'a:1'".to_owned(), "is not a host's name"),
-            ("to = 'kafka://a'\ntopic = 'a'\n[outbound]\ntls.server_name = 'a'".to_owned(), "only for a forward"),
-            ("to = 'kafka://a'\ntopic = 'a'\nsasl = 'gssapi'".to_owned(), "scram-sha-512"),
+            (
+                "to = 'kafka+tls://a'\ntopic = 'a'\ntls.server_name = 'a:1'".to_owned(),
+                "is not a host's name",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\n[outbound]\ntls.server_name = 'a'".to_owned(),
+                "only for a forward",
+            ),
+            (
+                "to = 'kafka://a'\ntopic = 'a'\nsasl = 'gssapi'".to_owned(),
+                "scram-sha-512",
+            ),
         ] {
             let refused = load(&lines).map(drop).unwrap_err();
             assert!(refused.contains(why), "{refused}");

@@ -12,7 +12,9 @@ pub const RULES: Rules = Rules {
     tls_schemes: &["tls"],
     form: Form::Servers,
     address: server,
-    check: |prefix, forward| subject(prefix, forward.subject.as_deref()).and_then(|()| login(prefix, forward)),
+    check: |prefix, forward| {
+        subject(prefix, forward.subject.as_deref()).and_then(|()| login(prefix, forward))
+    },
 };
 
 /// The default NATS port, used if the forward's URL has no port.
@@ -20,7 +22,9 @@ pub const PORT: u16 = 4222;
 
 /// Parses the NATS server's URL, and adds the default port if the URL has none.
 fn server(prefix: &str, text: &str) -> Result<Url, String> {
-    let why = format!("is not a NATS server: write nats://host:4222, and the subject into `{prefix}.subject`");
+    let why = format!(
+        "is not a NATS server: write nats://host:4222, and the subject into `{prefix}.subject`"
+    );
     super::bare_server(prefix, text, RULES.example, |_| PORT, &why)
 }
 
@@ -44,19 +48,35 @@ fn subject(prefix: &str, subject: Option<&str>) -> Result<(), String> {
 /// Whether a message can be published to this subject.
 pub fn is_subject(text: &str) -> bool {
     let is_unusable = |c: char| c.is_whitespace() || c.is_control() || "*>".contains(c);
-    text.split('.').all(|token| !token.is_empty() && !token.contains(is_unusable))
+    text.split('.')
+        .all(|token| !token.is_empty() && !token.contains(is_unusable))
 }
 
 /// Checks that there is at most one way to log in, and that it has the right form.
 fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
-    let ForwardSettings { nats_credentials, nkey, .. } = forward;
-    if [forward.auth.is_some(), nats_credentials.is_some(), nkey.is_some()].iter().filter(|is_set| **is_set).count() > 1
+    let ForwardSettings {
+        nats_credentials,
+        nkey,
+        ..
+    } = forward;
+    if [
+        forward.auth.is_some(),
+        nats_credentials.is_some(),
+        nkey.is_some(),
+    ]
+    .iter()
+    .filter(|is_set| **is_set)
+    .count()
+        > 1
     {
         return Err(format!(
             "`{prefix}` has several logins: keep one of `auth`, credentials in `to`, `nats_credentials` and `nkey`"
         ));
     }
-    if let Some(file) = nats_credentials.as_ref().filter(|it| !has_jwt_and_seed(it.expose())) {
+    if let Some(file) = nats_credentials
+        .as_ref()
+        .filter(|it| !has_jwt_and_seed(it.expose()))
+    {
         return Err(format!(
             "`{prefix}.nats_credentials` ({}) does not hold a user's JWT and seed: use the whole file that \
              `nsc generate creds` writes, or put a seed alone into `{prefix}.nkey`",
@@ -76,24 +96,37 @@ fn login(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
 /// Whether a credentials file has two values between rules of dashes, of which the second is a seed.
 /// <https://docs.nats.io/using-nats/developer/connecting/creds>
 fn has_jwt_and_seed(file: &str) -> bool {
-    let is_rule = |line: &str| line.strip_suffix("---").is_some_and(|rest| rest.contains("---"));
-    let is_value = |line: &str| !line.is_empty() && line.chars().all(|c| c.is_alphanumeric() || "_-.=".contains(c));
+    let is_rule = |line: &str| {
+        line.strip_suffix("---")
+            .is_some_and(|rest| rest.contains("---"))
+    };
+    let is_value = |line: &str| {
+        !line.is_empty()
+            && line
+                .chars()
+                .all(|c| c.is_alphanumeric() || "_-.=".contains(c))
+    };
     // A secret has lost its last line break, which the client gets back.
     let file = format!("{file}\n");
     let lines: Vec<&str> = file.lines().collect();
     let is_block = |at: &usize| match lines[*at..] {
-        [above, value, below, ..] => is_rule(above) && is_value(value) && below.starts_with("---") && is_rule(below),
+        [above, value, below, ..] => {
+            is_rule(above) && is_value(value) && below.starts_with("---") && is_rule(below)
+        }
         _ => false,
     };
     let block_from = |start: usize| (start..lines.len()).find(is_block);
-    block_from(0).and_then(|jwt| block_from(jwt + 3)).is_some_and(|seed| nkeys::decode_seed(lines[seed + 1]).is_ok())
+    block_from(0)
+        .and_then(|jwt| block_from(jwt + 3))
+        .is_some_and(|seed| nkeys::decode_seed(lines[seed + 1]).is_ok())
 }
 
 /// Finds a user's seed. A file from `nk` or `nsc` may have other lines, such as the public key.
 /// <https://docs.nats.io/running-a-nats-service/configuration/securing_nats/auth_intro/nkey_auth>
 pub fn seed(text: &str) -> Option<&str> {
     let is_base32 = |byte: u8| matches!(byte, b'A'..=b'Z' | b'2'..=b'7');
-    text.split_whitespace().find(|word| word.starts_with("SU") && word.len() == 58 && word.bytes().all(is_base32))
+    text.split_whitespace()
+        .find(|word| word.starts_with("SU") && word.len() == 58 && word.bytes().all(is_base32))
 }
 
 #[cfg(test)]
@@ -103,8 +136,14 @@ mod tests {
     #[test]
     fn a_server_has_a_port_and_nothing_else() {
         let read = |text: &str| server("forward.a", text).map(|url| url.to_string());
-        assert_eq!(read("nats://127.0.0.1").as_deref(), Ok("nats://127.0.0.1:4222"));
-        assert_eq!(read("tls://nats.internal:4443").as_deref(), Ok("tls://nats.internal:4443"));
+        assert_eq!(
+            read("nats://127.0.0.1").as_deref(),
+            Ok("nats://127.0.0.1:4222")
+        );
+        assert_eq!(
+            read("tls://nats.internal:4443").as_deref(),
+            Ok("tls://nats.internal:4443")
+        );
         for wrong in ["nats://", "nats://a/hooks", "nats://a?b"] {
             assert!(read(wrong).is_err(), "{wrong}");
         }
@@ -113,9 +152,13 @@ mod tests {
     #[test]
     fn a_credentials_file_has_a_jwt_and_then_a_seed_with_its_checksum() {
         let seed = nkeys::KeyPair::new_user().seed().unwrap();
-        let block = |name, value| format!("-----BEGIN {name}-----\n{value}\n------END {name}------");
+        let block =
+            |name, value| format!("-----BEGIN {name}-----\n{value}\n------END {name}------");
         let jwt = block("NATS USER JWT", "a.b.c");
-        let file = format!("{jwt}\n\n*** IMPORTANT ***\n\n{}", block("USER NKEY SEED", &seed));
+        let file = format!(
+            "{jwt}\n\n*** IMPORTANT ***\n\n{}",
+            block("USER NKEY SEED", &seed)
+        );
         assert!(has_jwt_and_seed(&file) && has_jwt_and_seed(&file.replace('\n', "\r\n")));
         let mistyped = file.replace(&seed, &seed.replacen("SU", "SA", 1));
         for wrong in [&jwt, &seed, &file.replace(&jwt, ""), &mistyped] {
@@ -127,7 +170,11 @@ mod tests {
     fn a_subject_has_no_wildcards() {
         let is_right = |text: &str| subject("forward.a", Some(text)).is_ok();
         assert!(is_right("hooks") && is_right("hooks.{source}.{event}"));
-        assert!(!["", ".", "a..b", "a.*", "a.>", "a b"].into_iter().any(is_right));
+        assert!(
+            !["", ".", "a..b", "a.*", "a.>", "a b"]
+                .into_iter()
+                .any(is_right)
+        );
         assert!(subject("forward.a", None).is_err());
     }
 }

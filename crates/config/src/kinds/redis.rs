@@ -31,9 +31,8 @@ fn server(prefix: &str, text: &str) -> Result<Url, String> {
         ));
     }
     if !matches!(url.path(), "" | "/") && database(&url).is_none() {
-        return Err(
-            wrong("has a path that is not a database's number") + &format!(", and the stream in `{prefix}.stream`")
-        );
+        return Err(wrong("has a path that is not a database's number")
+            + &format!(", and the stream in `{prefix}.stream`"));
     }
     Ok(url)
 }
@@ -46,7 +45,9 @@ pub fn database(url: &Url) -> Option<u32> {
 fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
     let databases: Vec<u32> = forward.servers().iter().filter_map(database).collect();
     if databases.windows(2).any(|pair| pair[0] != pair[1]) {
-        return Err(format!("`{prefix}.to` names different databases: give all servers the same number"));
+        return Err(format!(
+            "`{prefix}.to` names different databases: give all servers the same number"
+        ));
     }
     if forward.stream.as_ref().is_none_or(String::is_empty) {
         return Err(format!(
@@ -66,7 +67,13 @@ mod tests {
         let read = |text: &str| server("f", text).map(|url| (url.port(), database(&url)));
         assert_eq!(read("redis://a/"), Ok((Some(6379), None)));
         assert_eq!(read("rediss://a:6380/3"), Ok((Some(6380), Some(3))));
-        for wrong in ["redis://", "redis://a/hooks", "redis://a/-1", "redis://a?db=1", "rediss://a#insecure"] {
+        for wrong in [
+            "redis://",
+            "redis://a/hooks",
+            "redis://a/-1",
+            "redis://a?db=1",
+            "rediss://a#insecure",
+        ] {
             assert!(read(wrong).is_err(), "{wrong}");
         }
     }

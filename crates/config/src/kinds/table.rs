@@ -18,14 +18,25 @@ pub const RULES: Rules = Rules {
 
 /// The first server and the database, without the login and the parameters.
 fn address(prefix: &str, text: &str) -> Result<Url, String> {
-    let target = ForwardDatabase::read(text, &[], &[]).map_err(|why| format!("`{prefix}.to` {why}"))?.target;
-    let host = target.hosts.first().ok_or_else(|| format!("`{prefix}.to` names no host"))?;
+    let target = ForwardDatabase::read(text, &[], &[])
+        .map_err(|why| format!("`{prefix}.to` {why}"))?
+        .target;
+    let host = target
+        .hosts
+        .first()
+        .ok_or_else(|| format!("`{prefix}.to` names no host"))?;
     let name = match host.name.parse::<std::net::Ipv6Addr>() {
         Ok(address) => format!("[{address}]"),
         Err(_) => escaped(&host.name),
     };
-    Url::parse(&format!("postgres://{name}:{}/{}", host.port, escaped(&target.database)))
-        .map_err(|error| format!("`{prefix}.to` is not a URL ({error}): write postgres://host/database"))
+    Url::parse(&format!(
+        "postgres://{name}:{}/{}",
+        host.port,
+        escaped(&target.database)
+    ))
+    .map_err(|error| {
+        format!("`{prefix}.to` is not a URL ({error}): write postgres://host/database")
+    })
 }
 
 fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
@@ -34,5 +45,8 @@ fn check(prefix: &str, forward: &ForwardSettings) -> Result<(), String> {
             "`{prefix}.table` is missing, and `{prefix}.to` is a Postgres: name one, such as \"public.webhook_events\""
         ));
     }
-    forward.database().map(drop).map_err(|why| format!("`{prefix}.to` {why}"))
+    forward
+        .database()
+        .map(drop)
+        .map_err(|why| format!("`{prefix}.to` {why}"))
 }

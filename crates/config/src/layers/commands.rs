@@ -26,8 +26,14 @@ impl<'t> Layers<'t> {
     /// Refuses a command that does not come from the file, and gives the others their defaults. Call it before forwards
     /// inherit.
     pub(crate) fn settle_commands(&mut self) -> Result<(), ConfigError> {
-        let forwards = self.table.get("forward").and_then(|list| list.get_ref().as_array());
-        let forwards = forwards.into_iter().flat_map(|list| list.iter()).filter_map(|it| it.get_ref().as_table());
+        let forwards = self
+            .table
+            .get("forward")
+            .and_then(|list| list.get_ref().as_array());
+        let forwards = forwards
+            .into_iter()
+            .flat_map(|list| list.iter())
+            .filter_map(|it| it.get_ref().as_table());
         forwards
             .filter(|forward| forward.contains_key("command"))
             .try_for_each(|forward| self.check_command(forward))?;
@@ -36,14 +42,21 @@ impl<'t> Layers<'t> {
                 continue;
             }
             let start = self.add_piece(LayerOrigin::Default, text);
-            let value = DeValue::parse(text).map_err(|error| self.explain(error.message(), start))?;
+            let value =
+                DeValue::parse(text).map_err(|error| self.explain(error.message(), start))?;
             let value = super::shift(value, start);
-            let Some(DeValue::Array(forwards)) = self.table.get_mut("forward").map(Spanned::get_mut) else { break };
+            let Some(DeValue::Array(forwards)) =
+                self.table.get_mut("forward").map(Spanned::get_mut)
+            else {
+                break;
+            };
             for forward in forwards.iter_mut() {
                 if let DeValue::Table(forward) = forward.get_mut()
                     && forward.contains_key("command")
                 {
-                    forward.entry(Spanned::new(value.span(), Cow::Borrowed(option))).or_insert_with(|| value.clone());
+                    forward
+                        .entry(Spanned::new(value.span(), Cow::Borrowed(option)))
+                        .or_insert_with(|| value.clone());
                 }
             }
         }
@@ -52,7 +65,10 @@ impl<'t> Layers<'t> {
 
     fn check_command(&self, forward: &DeTable<'t>) -> Result<(), ConfigError> {
         for option in OF_THE_FILE {
-            if let Some(at) = forward.get(option).and_then(|value| self.outside_of_the_file(value)) {
+            if let Some(at) = forward
+                .get(option)
+                .and_then(|value| self.outside_of_the_file(value))
+            {
                 let why = format!(
                     "only the configuration file can say what a local command runs: write `{option}` in the [[forward]] \
                      of a file"
@@ -60,7 +76,9 @@ impl<'t> Layers<'t> {
                 return Err(self.error(Some(at), why));
             }
         }
-        let Some(permanent) = forward.get("permanent") else { return Ok(()) };
+        let Some(permanent) = forward.get("permanent") else {
+            return Ok(());
+        };
         let why = "`permanent` lists HTTP statuses: for a command, write `permanent_exits`, such as [2, 65]";
         Err(self.error(Some(permanent.span().start), why.to_owned()))
     }
@@ -71,13 +89,18 @@ impl<'t> Layers<'t> {
         match (&self.piece(at)?.origin, value.get_ref()) {
             (LayerOrigin::Variable(_), _) => Some(at),
             (LayerOrigin::File(name), _) if name == DOCUMENT => Some(at),
-            (_, DeValue::Table(table)) => table.values().find_map(|inner| self.outside_of_the_file(inner)),
+            (_, DeValue::Table(table)) => table
+                .values()
+                .find_map(|inner| self.outside_of_the_file(inner)),
             _ => None,
         }
     }
 
     fn is_written(&self, section: &str, option: &str) -> bool {
-        let value = self.table.get(section).and_then(|section| section.get_ref().as_table()?.get(option));
+        let value = self
+            .table
+            .get(section)
+            .and_then(|section| section.get_ref().as_table()?.get(option));
         let piece = value.and_then(|value| self.piece(value.span().start));
         piece.is_some_and(|piece| !matches!(piece.origin, LayerOrigin::Default))
     }

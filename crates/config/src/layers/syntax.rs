@@ -7,24 +7,39 @@ use crate::secret::is_variable;
 pub(super) fn slip(text: &str, at: usize, message: &str) -> Option<String> {
     let start = text.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
     let line = text[start..].lines().next().unwrap_or_default();
-    let code = without_strings(if start == 0 { line.trim_start_matches('\u{feff}') } else { line });
+    let code = without_strings(if start == 0 {
+        line.trim_start_matches('\u{feff}')
+    } else {
+        line
+    });
     for (column, c) in (1..).zip(code.chars()) {
         if let Some(name) = hidden(c) {
-            return Some(format!("column {column} has {name}, which often comes with copied text: delete it"));
+            return Some(format!(
+                "column {column} has {name}, which often comes with copied text: delete it"
+            ));
         }
         if "“”„‘’«»".contains(c) {
-            return Some(format!("column {column} has the curly quote {c}: write a straight one, \""));
+            return Some(format!(
+                "column {column} has the curly quote {c}: write a straight one, \""
+            ));
         }
     }
     let code = code.trim();
-    let (key, value) = code.split_once('=').map_or((code, None), |(key, value)| (key.trim(), Some(value.trim())));
+    let (key, value) = code.split_once('=').map_or((code, None), |(key, value)| {
+        (key.trim(), Some(value.trim()))
+    });
     let begins = |starts: &[&str]| starts.iter().any(|start| code.starts_with(start));
-    let is_switch = |value: &str| ["true", "false", "yes", "no", "on", "off"].contains(&&*value.to_lowercase());
+    let is_switch =
+        |value: &str| ["true", "false", "yes", "no", "on", "off"].contains(&&*value.to_lowercase());
     let sentence = match value {
         _ if begins(&["//", ";", "/*"]) => "a comment begins with #",
         _ if begins(&["```"]) => "this line is from Markdown: delete it",
-        _ if begins(&["<<<<<<<", "=======", ">>>>>>>"]) => "this line marks a merge conflict: resolve it",
-        _ if text.trim_start().starts_with('{') => "this looks like JSON, but the configuration is TOML",
+        _ if begins(&["<<<<<<<", "=======", ">>>>>>>"]) => {
+            "this line marks a merge conflict: resolve it"
+        }
+        _ if text.trim_start().starts_with('{') => {
+            "this looks like JSON, but the configuration is TOML"
+        }
         _ if message == "duplicate key" && value.is_none() => {
             "this section appears twice: merge the two, or give this one another name"
         }
@@ -36,20 +51,26 @@ pub(super) fn slip(text: &str, at: usize, message: &str) -> Option<String> {
         Some(_) if is_variable(key.trim_start_matches("export ")) => {
             "this line sets an environment variable: move it to a file that you pass with --env-file"
         }
-        _ if key.contains(':') || message.starts_with("missing assignment") && code.contains(':') => {
+        _ if key.contains(':')
+            || message.starts_with("missing assignment") && code.contains(':') =>
+        {
             "TOML has = between a key and its value, not a colon"
         }
         _ if message.contains("escape") || message.contains("unicode") => {
             "a backslash begins an escape between double quotes: use single quotes"
         }
-        _ if message.starts_with("invalid basic string") || message.starts_with("invalid literal string") => {
+        _ if message.starts_with("invalid basic string")
+            || message.starts_with("invalid literal string") =>
+        {
             "the closing quote is missing"
         }
         _ if code.contains('$') => {
             "hookgate does not replace ${NAME} or $NAME: write the value, or { env = \"NAME\" } for a secret"
         }
         Some("") => "the value is missing after the =",
-        Some(value) if is_switch(value) => "write true or false in lower case, or put a word in quotes",
+        Some(value) if is_switch(value) => {
+            "write true or false in lower case, or put a word in quotes"
+        }
         Some(value) if value.ends_with([',', ';']) && message.starts_with("unexpected key") => {
             "remove the comma or semicolon at the end of the line"
         }
@@ -71,7 +92,9 @@ fn without_strings(line: &str) -> String {
         if rest.starts_with('#') {
             return code;
         }
-        let Some(length) = rest[1..].find(&rest[..1]) else { break };
+        let Some(length) = rest[1..].find(&rest[..1]) else {
+            break;
+        };
         code.extend(rest[..length + 2].chars().map(|_| '_'));
         rest = &rest[length + 2..];
     }

@@ -51,14 +51,29 @@ impl Layers<'_> {
         let mut sections = Vec::new();
         for (name, value) in &self.table {
             let mut add = |member, table: &Spanned<DeValue<'_>>| {
-                let options = table.get_ref().as_table().map(|table| self.set_options(table)).unwrap_or_default();
-                sections.push(Section { name: name.get_ref().to_string(), member, options });
+                let options = table
+                    .get_ref()
+                    .as_table()
+                    .map(|table| self.set_options(table))
+                    .unwrap_or_default();
+                sections.push(Section {
+                    name: name.get_ref().to_string(),
+                    member,
+                    options,
+                });
             };
             match value.get_ref() {
-                DeValue::Table(sources) if name.get_ref() == "source" || name.get_ref() == "proxy" => {
-                    sources.iter().for_each(|(name, table)| add(Member::Named(name.get_ref().to_string()), table));
+                DeValue::Table(sources)
+                    if name.get_ref() == "source" || name.get_ref() == "proxy" =>
+                {
+                    sources.iter().for_each(|(name, table)| {
+                        add(Member::Named(name.get_ref().to_string()), table)
+                    });
                 }
-                DeValue::Array(list) => list.iter().enumerate().for_each(|(n, table)| add(Member::Listed(n), table)),
+                DeValue::Array(list) => list
+                    .iter()
+                    .enumerate()
+                    .for_each(|(n, table)| add(Member::Listed(n), table)),
                 _ => add(Member::Only, value),
             }
         }
@@ -66,16 +81,29 @@ impl Layers<'_> {
             LayerOrigin::File(file) => Path::new(file).parent(),
             _ => None,
         });
-        Written { sections, doubts: self.doubts(env), folder: folder.map(Path::to_owned).unwrap_or_default() }
+        Written {
+            sections,
+            doubts: self.doubts(env),
+            folder: folder.map(Path::to_owned).unwrap_or_default(),
+        }
     }
 
     fn set_options(&self, table: &DeTable<'_>) -> Vec<SetOption> {
         let each = table.iter().filter_map(|(key, value)| {
             let mut variables = BTreeSet::new();
             let at = self.first_set(value, &mut variables)?;
-            let inner = value.get_ref().as_table().map(|inner| self.set_options(inner)).unwrap_or_default();
+            let inner = value
+                .get_ref()
+                .as_table()
+                .map(|inner| self.set_options(inner))
+                .unwrap_or_default();
             let inner = inner.into_iter().map(|option| option.key).collect();
-            Some(SetOption { key: key.get_ref().to_string(), at, inner, variables })
+            Some(SetOption {
+                key: key.get_ref().to_string(),
+                at,
+                inner,
+                variables,
+            })
         });
         let mut options: Vec<_> = each.collect();
         options.sort_by_key(|option| option.at);
@@ -83,10 +111,20 @@ impl Layers<'_> {
     }
 
     /// The offset of the first part of `value` that is not a default. Collects the variables that set any part.
-    fn first_set(&self, value: &Spanned<DeValue<'_>>, variables: &mut BTreeSet<String>) -> Option<usize> {
+    fn first_set(
+        &self,
+        value: &Spanned<DeValue<'_>>,
+        variables: &mut BTreeSet<String>,
+    ) -> Option<usize> {
         let inner = match value.get_ref() {
-            DeValue::Table(table) => table.values().filter_map(|it| self.first_set(it, variables)).min(),
-            DeValue::Array(list) => list.iter().filter_map(|it| self.first_set(it, variables)).min(),
+            DeValue::Table(table) => table
+                .values()
+                .filter_map(|it| self.first_set(it, variables))
+                .min(),
+            DeValue::Array(list) => list
+                .iter()
+                .filter_map(|it| self.first_set(it, variables))
+                .min(),
             _ => None,
         };
         let at = value.span().start;
@@ -104,9 +142,15 @@ impl Written {
     pub(crate) fn is_in_source(&self, source: &str, key: &str) -> bool {
         let offset = |is_meant: &dyn Fn(&Section) -> bool| {
             let section = self.sections.iter().find(|section| is_meant(section))?;
-            section.options.iter().find(|option| option.key == key).map(|option| option.at)
+            section
+                .options
+                .iter()
+                .find(|option| option.key == key)
+                .map(|option| option.at)
         };
-        let own = offset(&|it| it.name == "source" && matches!(&it.member, Member::Named(name) if name == source));
+        let own = offset(&|it| {
+            it.name == "source" && matches!(&it.member, Member::Named(name) if name == source)
+        });
         own.is_some() && own != offset(&|it| it.name == "source_defaults")
     }
 
@@ -115,30 +159,51 @@ impl Written {
     pub(crate) fn as_toml(&self, all: &toml::Table) -> String {
         let is_ancestor = |section: &Section| section.name.ends_with("_defaults");
         let ancestors = self.sections.iter().filter(|section| is_ancestor(section));
-        let inherited: BTreeSet<usize> = ancestors.flat_map(|it| &it.options).map(|option| option.at).collect();
+        let inherited: BTreeSet<usize> = ancestors
+            .flat_map(|it| &it.options)
+            .map(|option| option.at)
+            .collect();
         let mut blocks = Vec::new();
         for section in &self.sections {
-            let own = section.options.iter().filter(|option| is_ancestor(section) || !inherited.contains(&option.at));
+            let own = section
+                .options
+                .iter()
+                .filter(|option| is_ancestor(section) || !inherited.contains(&option.at));
             let own: Vec<_> = own.collect();
             if let Some(first) = own.first() {
-                let lines: String = own.iter().map(|option| self.line(section, option, all)).collect();
+                let lines: String = own
+                    .iter()
+                    .map(|option| self.line(section, option, all))
+                    .collect();
                 blocks.push((first.at, format!("{}\n{lines}\n", section.header())));
             }
         }
         blocks.sort();
-        blocks.into_iter().map(|(_, block)| block).chain(standard_variables(all)).collect()
+        blocks
+            .into_iter()
+            .map(|(_, block)| block)
+            .chain(standard_variables(all))
+            .collect()
     }
 
     fn line(&self, section: &Section, option: &SetOption, all: &toml::Table) -> String {
         let key = &option.key;
         let holder = if INHERITED.contains(&section.name.as_str()) {
-            let mut heirs = self.sections.iter().filter(|other| !matches!(other.member, Member::Only));
+            let mut heirs = self
+                .sections
+                .iter()
+                .filter(|other| !matches!(other.member, Member::Only));
             heirs.find(|heir| heir.options.iter().any(|its| its.at == option.at))
         } else {
             Some(section)
         };
-        let Some(holder) = holder else { return format!("# {key} is set, but nothing inherits it\n") };
-        let mut value = holder.table(all).and_then(|table| table.get(key).cloned()).unwrap_or_else(|| "(set)".into());
+        let Some(holder) = holder else {
+            return format!("# {key} is set, but nothing inherits it\n");
+        };
+        let mut value = holder
+            .table(all)
+            .and_then(|table| table.get(key).cloned())
+            .unwrap_or_else(|| "(set)".into());
         if let Some(table) = value.as_table_mut()
             && !option.inner.is_empty()
             && option.inner.iter().all(|key| table.contains_key(key))
@@ -146,16 +211,26 @@ impl Written {
             table.retain(|key, _| option.inner.iter().any(|set| set == key));
         }
         let variables: Vec<&str> = option.variables.iter().map(String::as_str).collect();
-        let from = if variables.is_empty() { String::new() } else { format!("  # from {}", variables.join(", ")) };
+        let from = if variables.is_empty() {
+            String::new()
+        } else {
+            format!("  # from {}", variables.join(", "))
+        };
         format!("{key} = {value}{from}\n")
     }
 }
 
 /// OpenTelemetry's variables are no options. The printed form lists those that took effect under `[traces]`.
 fn standard_variables(all: &toml::Table) -> Option<String> {
-    let used = all.get("traces")?.as_table()?.iter().filter(|(name, _)| name.starts_with("OTEL_"));
+    let used = all
+        .get("traces")?
+        .as_table()?
+        .iter()
+        .filter(|(name, _)| name.starts_with("OTEL_"));
     // `Debug` keeps a value on one line.
-    let lines: String = used.filter_map(|(name, value)| Some(format!("# {name} = {:?}\n", value.as_str()?))).collect();
+    let lines: String = used
+        .filter_map(|(name, value)| Some(format!("# {name} = {:?}\n", value.as_str()?)))
+        .collect();
     (!lines.is_empty()).then(|| format!("{lines}\n"))
 }
 

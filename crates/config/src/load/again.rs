@@ -22,7 +22,13 @@ pub struct Rereader {
 
 impl Rereader {
     pub fn new(options: LoadOptions, env_file: Option<PathBuf>) -> Self {
-        Self { options, env_file, overrides: BTreeMap::new(), had_settings: false.into(), had_variables: false.into() }
+        Self {
+            options,
+            env_file,
+            overrides: BTreeMap::new(),
+            had_settings: false.into(),
+            had_variables: false.into(),
+        }
     }
 
     /// Sets variables that take precedence over the environment and the env file, for a command-line option.
@@ -36,7 +42,12 @@ impl Rereader {
         if let Some(path) = &self.env_file {
             let name = path.display().to_string();
             let bytes = read_env_file(path)?;
-            refuse_loss(&self.had_variables, !env_file::names(&bytes).is_empty(), &name, "has no variables any more")?;
+            refuse_loss(
+                &self.had_variables,
+                !env_file::names(&bytes).is_empty(),
+                &name,
+                "has no variables any more",
+            )?;
             options = LoadOptions::of_process(options.file, options.mode);
             env_file::add(&mut options.env, &name, &bytes);
         } else if let Some(path) = env_file::found::path(&options.env) {
@@ -45,7 +56,12 @@ impl Rereader {
         options.env.extend(self.overrides.clone());
         let file = find_file(&options)?;
         match &file {
-            Some((name, text)) => refuse_loss(&self.had_settings, !is_blank(text), name, "has no settings any more")?,
+            Some((name, text)) => refuse_loss(
+                &self.had_settings,
+                !is_blank(text),
+                name,
+                "has no settings any more",
+            )?,
             None => refuse_loss(&self.had_settings, false, DEFAULT_FILE, "is missing")?,
         }
         from_found(file.as_ref(), &options, Settings::read)
@@ -53,10 +69,18 @@ impl Rereader {
 }
 
 fn is_blank(text: &str) -> bool {
-    text.trim_start_matches('\u{feff}').lines().map(str::trim).all(|line| line.is_empty() || line.starts_with('#'))
+    text.trim_start_matches('\u{feff}')
+        .lines()
+        .map(str::trim)
+        .all(|line| line.is_empty() || line.starts_with('#'))
 }
 
-fn refuse_loss(had_content: &AtomicBool, has_content: bool, file: &str, fault: &str) -> Result<(), ConfigError> {
+fn refuse_loss(
+    had_content: &AtomicBool,
+    has_content: bool,
+    file: &str,
+    fault: &str,
+) -> Result<(), ConfigError> {
     if had_content.fetch_or(has_content, Ordering::Relaxed) && !has_content {
         return Err(ConfigError::from_message(format!(
             "{file} {fault}: reload when it is complete again, or restart the gateway to run without it"

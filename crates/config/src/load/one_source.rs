@@ -40,24 +40,39 @@ pub struct Interest {
 
 impl OneSource {
     /// Reads `text` as if it were in `file`.
-    pub fn load(file: &Path, text: &str, env: &BTreeMap<String, String>, name: &str) -> Result<Self, ConfigError> {
+    pub fn load(
+        file: &Path,
+        text: &str,
+        env: &BTreeMap<String, String>,
+        name: &str,
+    ) -> Result<Self, ConfigError> {
         let file = file.display().to_string();
         let layers = merged(Some((&file, text)), env)?;
-        let keyring = Keyring { env, mode: Mode::Dev, in_env_file: env_file::beside(Some(&file)) };
+        let keyring = Keyring {
+            env,
+            mode: Mode::Dev,
+            in_env_file: env_file::beside(Some(&file)),
+        };
         read_layers(&layers, keyring, |root, reader| {
             let mut part = layers.root();
             let mut written = Vec::new();
-            retain(&mut part.value, |section| ["server", "outbound", "source", "source_defaults"].contains(&section));
+            retain(&mut part.value, |section| {
+                ["server", "outbound", "source", "source_defaults"].contains(&section)
+            });
             if let Some(server) = inside(&mut part.value, "server") {
                 retain(server, |option| option == "public_url");
             }
             if let Some(sources) = inside(&mut part.value, "source") {
                 retain(sources, |source| source == name);
-                if let Some(secrets) = inside(sources, name).and_then(|source| inside(source, "secrets"))
+                if let Some(secrets) =
+                    inside(sources, name).and_then(|source| inside(source, "secrets"))
                     && let Ok(stand_in) = DeValue::parse(STAND_IN)
                 {
-                    written =
-                        Entry { key: String::new(), value: std::mem::replace(secrets, stand_in) }.deserialize()?;
+                    written = Entry {
+                        key: String::new(),
+                        value: std::mem::replace(secrets, stand_in),
+                    }
+                    .deserialize()?;
                 }
             }
             let settings = Settings::read(&part.table(Settings::declared())?, reader)?;
@@ -70,8 +85,16 @@ impl OneSource {
             }
             let mut handlers = interests(root, "forward", reader)?;
             handlers.extend(interests(root, "pull", reader)?);
-            let mut one = Self { settings, source, secrets: Vec::new(), blanks: Vec::new(), handlers };
-            written.into_iter().for_each(|secret| one.fetch(secret, reader));
+            let mut one = Self {
+                settings,
+                source,
+                secrets: Vec::new(),
+                blanks: Vec::new(),
+                handlers,
+            };
+            written
+                .into_iter()
+                .for_each(|secret| one.fetch(secret, reader));
             Ok(one)
         })
     }
@@ -80,18 +103,23 @@ impl OneSource {
         let is_blank = |text: &str| text.trim().is_empty();
         match &written.place {
             SecretLocation::Env(name)
-                if env_file::variable(reader.keyring.env, name).is_ok_and(|value| value.is_none_or(is_blank)) =>
+                if env_file::variable(reader.keyring.env, name)
+                    .is_ok_and(|value| value.is_none_or(is_blank)) =>
             {
                 self.blanks.push(Reference::Env(name.clone()));
             }
             SecretLocation::File(path)
-                if std::fs::read_to_string(path)
-                    .map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |text| is_blank(&text)) =>
+                if std::fs::read_to_string(path).map_or_else(
+                    |error| error.kind() == io::ErrorKind::NotFound,
+                    |text| is_blank(&text),
+                ) =>
             {
                 self.blanks.push(Reference::File(path.clone()));
             }
             _ => {
-                let fetched = reader.keyring.fetch(&format!("source.{}.secrets", self.source.name), written);
+                let fetched = reader
+                    .keyring
+                    .fetch(&format!("source.{}.secrets", self.source.name), written);
                 self.secrets.extend(reader.errors.take(fetched));
             }
         }
@@ -101,11 +129,18 @@ impl OneSource {
 fn interests(root: &Table<'_>, kind: &str, reader: &mut Reader<'_>) -> Result<Vec<Interest>, Stop> {
     root.each_listed(kind, |table| {
         let handler = table.get("name", reader)?;
-        Ok(Interest { handler, from: table.get::<Taken>("from", reader)?.0, events: table.get("events", reader)? })
+        Ok(Interest {
+            handler,
+            from: table.get::<Taken>("from", reader)?.0,
+            events: table.get("events", reader)?,
+        })
     })
 }
 
-fn inside<'v, 't>(value: &'v mut Spanned<DeValue<'t>>, key: &str) -> Option<&'v mut Spanned<DeValue<'t>>> {
+fn inside<'v, 't>(
+    value: &'v mut Spanned<DeValue<'t>>,
+    key: &str,
+) -> Option<&'v mut Spanned<DeValue<'t>>> {
     match value.get_mut() {
         DeValue::Table(table) => table.get_mut(key),
         _ => None,
@@ -114,6 +149,10 @@ fn inside<'v, 't>(value: &'v mut Spanned<DeValue<'t>>, key: &str) -> Option<&'v 
 
 fn retain(value: &mut Spanned<DeValue<'_>>, keeps: impl Fn(&str) -> bool) {
     if let DeValue::Table(table) = value.get_mut() {
-        *table = table.clone().into_iter().filter(|(key, _)| keeps(key.get_ref())).collect();
+        *table = table
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| keeps(key.get_ref()))
+            .collect();
     }
 }

@@ -6,12 +6,19 @@
 
 /// Describes a credential that users mistake for the webhook secret. The fields are the provider's name, the
 /// credential's prefixes, a description of the credential, and a description of the correct secret.
-type Mistake = (&'static str, &'static [&'static str], &'static str, &'static str);
+type Mistake = (
+    &'static str,
+    &'static [&'static str],
+    &'static str,
+    &'static str,
+);
 
 const MISTAKES: [Mistake; 7] = [
     (
         "stripe",
-        &["sk_test_", "sk_live_", "rk_test_", "rk_live_", "pk_test_", "pk_live_"],
+        &[
+            "sk_test_", "sk_live_", "rk_test_", "rk_live_", "pk_test_", "pk_live_",
+        ],
         "an API key",
         "the signing secret of the webhook endpoint, which begins with whsec_",
     ),
@@ -21,24 +28,46 @@ const MISTAKES: [Mistake; 7] = [
         "the id of an endpoint or account",
         "the signing secret of the webhook endpoint, which begins with whsec_",
     ),
-    ("slack", &["xoxb-", "xoxp-", "xapp-"], "a token", "the Signing Secret under Basic Information"),
-    ("shopify", &["shpat_", "shpca_", "shppa_"], "an access token", "the app's client secret"),
-    ("linear", &["lin_api_"], "an API key", "the webhook's signing secret"),
+    (
+        "slack",
+        &["xoxb-", "xoxp-", "xapp-"],
+        "a token",
+        "the Signing Secret under Basic Information",
+    ),
+    (
+        "shopify",
+        &["shpat_", "shpca_", "shppa_"],
+        "an access token",
+        "the app's client secret",
+    ),
+    (
+        "linear",
+        &["lin_api_"],
+        "an API key",
+        "the webhook's signing secret",
+    ),
     (
         "clerk",
         &["sk_test_", "sk_live_", "pk_test_", "pk_live_"],
         "an API key",
         "the endpoint's signing secret, whsec_…",
     ),
-    ("resend", &["re_"], "an API key", "the webhook's signing secret, whsec_…"),
+    (
+        "resend",
+        &["re_"],
+        "an API key",
+        "the webhook's signing secret, whsec_…",
+    ),
 ];
 
 /// If `secret` is the wrong kind of credential, returns a message that names the kind and the secret to use instead.
 pub(super) fn mistaken(provider: &str, secret: &str) -> Option<String> {
-    let (.., what, wanted) = MISTAKES
-        .iter()
-        .find(|(name, beginnings, ..)| *name == provider && beginnings.iter().any(|start| secret.starts_with(start)))?;
-    Some(format!("this is {what}, which is not used to sign webhooks: write {wanted}"))
+    let (.., what, wanted) = MISTAKES.iter().find(|(name, beginnings, ..)| {
+        *name == provider && beginnings.iter().any(|start| secret.starts_with(start))
+    })?;
+    Some(format!(
+        "this is {what}, which is not used to sign webhooks: write {wanted}"
+    ))
 }
 
 #[cfg(test)]

@@ -71,24 +71,39 @@ pub struct Credentials<'a> {
 
 impl ApiProxySettings {
     pub fn credentials(&self) -> Credentials<'_> {
-        Credentials { proxy: self, listed: self.credentials.as_deref(), is_former: false }
+        Credentials {
+            proxy: self,
+            listed: self.credentials.as_deref(),
+            is_former: false,
+        }
     }
 }
 
 impl Credentials<'_> {
     pub fn by_default(self) -> Self {
-        Self { listed: None, ..self }
+        Self {
+            listed: None,
+            ..self
+        }
     }
 
     pub fn formerly(self) -> Self {
-        Self { is_former: true, ..self }
+        Self {
+            is_former: true,
+            ..self
+        }
     }
 
     /// Whether a header, named in lower case, holds credentials. For `cookie`, see also [`Self::has_cookie`].
     pub fn has_header(self, name: &str) -> bool {
         let Some(listed) = self.listed else {
-            let ApiProxySettings { key_header, pass_key, .. } = self.proxy;
-            let holds_key = key_header.0 == name || pass_key.as_ref().is_some_and(|header| header.0 == name);
+            let ApiProxySettings {
+                key_header,
+                pass_key,
+                ..
+            } = self.proxy;
+            let holds_key =
+                key_header.0 == name || pass_key.as_ref().is_some_and(|header| header.0 == name);
             return !holds_key && suggests_a_caller(name);
         };
         listed.iter().any(|it| match it {
@@ -100,8 +115,11 @@ impl Credentials<'_> {
     }
 
     pub fn has_cookie(self, name: &[u8]) -> bool {
-        let counts = self.is_former || !is_nobodys(&String::from_utf8_lossy(name).to_ascii_lowercase());
-        let Some(listed) = self.listed else { return counts };
+        let counts =
+            self.is_former || !is_nobodys(&String::from_utf8_lossy(name).to_ascii_lowercase());
+        let Some(listed) = self.listed else {
+            return counts;
+        };
         listed.iter().any(|it| match it {
             Credential::Header(header) => header == "cookie" && counts,
             Credential::Cookie(cookie) => cookie.as_bytes() == name,
@@ -117,7 +135,9 @@ impl Credentials<'_> {
     /// Whether a query parameter, named without escapes, holds credentials.
     pub fn has_parameter(self, name: &str) -> bool {
         match self.listed {
-            Some(listed) => listed.iter().any(|it| matches!(it, Credential::Query(parameter) if parameter == name)),
+            Some(listed) => listed
+                .iter()
+                .any(|it| matches!(it, Credential::Query(parameter) if parameter == name)),
             // A parameter that is no credential is compared with the first request's, so it needs no more protection.
             None => is_sensitive(name) && !name.to_ascii_lowercase().contains("idempoten"),
         }
@@ -127,10 +147,14 @@ impl Credentials<'_> {
 /// Rails calls its session `_APP_session`, which may begin like any of these.
 fn is_nobodys(cookie: &str) -> bool {
     let may_be_a_login = is_sensitive(&cookie.replace("cookie", "")) || cookie.ends_with("session");
-    let is_analytics = |start: &str| start != "_ga" || matches!(cookie.get(3..4), None | Some("_" | "t" | "c"));
+    let is_analytics =
+        |start: &str| start != "_ga" || matches!(cookie.get(3..4), None | Some("_" | "t" | "c"));
     cookie == "route"
         || cookie.ends_with("_mixpanel")
-        || !may_be_a_login && NOBODYS_COOKIES.iter().any(|start| cookie.starts_with(start) && is_analytics(start))
+        || !may_be_a_login
+            && NOBODYS_COOKIES
+                .iter()
+                .any(|start| cookie.starts_with(start) && is_analytics(start))
 }
 
 /// Whether a query parameter that may be a credential is one for sure, unlike `recipient_key` or `author`. A person who
@@ -144,16 +168,27 @@ pub fn is_surely_secret(parameter: &str) -> bool {
     ];
     let name = parameter.to_ascii_lowercase().replace(['_', '-', '.'], "");
     let is_key = |before: &str| before.ends_with("api") || KEYS.contains(&before);
-    let plain = name.replace("authori", "token").replace("author", "").replace("keyword", "");
+    let plain = name
+        .replace("authori", "token")
+        .replace("author", "")
+        .replace("keyword", "");
     is_sensitive(parameter)
-        && name.strip_suffix("key").map_or_else(|| is_sensitive(&plain) || name.ends_with("sig"), is_key)
-        || ["secret", "token", "passw"].iter().any(|part| name.contains(part))
+        && name
+            .strip_suffix("key")
+            .map_or_else(|| is_sensitive(&plain) || name.ends_with("sig"), is_key)
+        || ["secret", "token", "passw"]
+            .iter()
+            .any(|part| name.contains(part))
 }
 
 /// Whether a header only names an account or a person, and so is no secret.
 pub fn only_names_a_caller(header: &str) -> bool {
-    const PROOFS: [&str; 8] = ["session", "jwt", "identity", "pwd", "pass", "-pin", "otp", "code"];
-    suggests_a_caller(header) && !is_sensitive(header) && !PROOFS.iter().any(|part| header.contains(part))
+    const PROOFS: [&str; 8] = [
+        "session", "jwt", "identity", "pwd", "pass", "-pin", "otp", "code",
+    ];
+    suggests_a_caller(header)
+        && !is_sensitive(header)
+        && !PROOFS.iter().any(|part| header.contains(part))
 }
 
 /// Whether a header says for which shop or account a request is, as `Stripe-Account` and `X-Store-Id` do, or what
@@ -166,11 +201,15 @@ pub fn chooses_an_account(header: &str) -> bool {
         "subaccount", "entity", "branch", "namespace", "profile", "schema", "database", "environment", "sudo", "as",
         "impersonate", "soapaction", "channel", "market",
     ];
-    let mut words = header
-        .rsplit(['-', '_'])
-        .skip_while(|word| ["id", "uuid", "guid", "number", "code", "name", "slug", "domain"].contains(word));
+    let mut words = header.rsplit(['-', '_']).skip_while(|word| {
+        [
+            "id", "uuid", "guid", "number", "code", "name", "slug", "domain",
+        ]
+        .contains(word)
+    });
     let is_chosen = |word: &str| CHOSEN.contains(&word.strip_suffix("id").unwrap_or(word));
-    let is_other = header.starts_with("sec-") || header.ends_with("-context") && header != "stripe-context";
+    let is_other =
+        header.starts_with("sec-") || header.ends_with("-context") && header != "stripe-context";
     let others = [
         "app-id",
         "location-id",
@@ -182,7 +221,8 @@ pub fn chooses_an_account(header: &str) -> bool {
         "x-region",
         "x-amz-target",
     ];
-    words.next().is_some_and(is_chosen) && !is_other || others.iter().any(|end| header.ends_with(end))
+    words.next().is_some_and(is_chosen) && !is_other
+        || others.iter().any(|end| header.ends_with(end))
 }
 
 fn suggests_a_caller(header: &str) -> bool {

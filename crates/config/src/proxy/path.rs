@@ -32,22 +32,40 @@ impl TryFrom<String> for PathPattern {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        if !text.starts_with('/') || text.contains(['?', '#', ';', '\\']) || text.contains(char::is_whitespace) {
-            return Err("a route's path begins with a slash and has no query: write it like /orders/{id}/refunds");
+        if !text.starts_with('/')
+            || text.contains(['?', '#', ';', '\\'])
+            || text.contains(char::is_whitespace)
+        {
+            return Err(
+                "a route's path begins with a slash and has no query: write it like /orders/{id}/refunds",
+            );
         }
         let fixed = text.strip_suffix("/*");
         let mut segments = Vec::new();
-        for part in fixed.unwrap_or(&text).split('/').filter(|part| !part.is_empty()) {
+        for part in fixed
+            .unwrap_or(&text)
+            .split('/')
+            .filter(|part| !part.is_empty())
+        {
             let is_name = |name: &&str| {
-                !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+                !name.is_empty()
+                    && name
+                        .bytes()
+                        .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
             };
-            let segment = match part.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).filter(is_name) {
+            let segment = match part
+                .strip_prefix('{')
+                .and_then(|rest| rest.strip_suffix('}'))
+                .filter(is_name)
+            {
                 Some(name) => Segment::Named(name.to_owned()),
                 None if part.contains(['{', '}', '*'])
                     || part.starts_with([':', '<'])
                     || matches!(part, "." | "..") =>
                 {
-                    return Err("in a route's path, a segment is plain text, {NAME}, or * at the end");
+                    return Err(
+                        "in a route's path, a segment is plain text, {NAME}, or * at the end",
+                    );
                 }
                 None => Segment::Fixed(decoded(part).to_lowercase()),
             };
@@ -56,7 +74,11 @@ impl TryFrom<String> for PathPattern {
             }
             segments.push(segment);
         }
-        Ok(Self { is_open: fixed.is_some(), text, segments })
+        Ok(Self {
+            is_open: fixed.is_some(),
+            text,
+            segments,
+        })
     }
 }
 
@@ -91,23 +113,37 @@ impl PathPattern {
             Segment::Named(_) => "{}",
             Segment::Fixed(text) => text.as_str(),
         });
-        format!("/{}", each.chain(self.is_open.then_some("*")).collect::<Vec<_>>().join("/"))
+        format!(
+            "/{}",
+            each.chain(self.is_open.then_some("*"))
+                .collect::<Vec<_>>()
+                .join("/")
+        )
     }
 
     /// Whether every path that `other` matches is matched by this pattern too.
     pub fn covers(&self, other: &Self) -> bool {
         let (own, others) = (self.segments.len(), other.segments.len());
-        let fits = if self.is_open { own <= others } else { own == others && !other.is_open };
-        fits && self.segments.iter().zip(&other.segments).all(|(a, b)| matches!(a, Segment::Named(_)) || a == b)
+        let fits = if self.is_open {
+            own <= others
+        } else {
+            own == others && !other.is_open
+        };
+        fits && self
+            .segments
+            .iter()
+            .zip(&other.segments)
+            .all(|(a, b)| matches!(a, Segment::Named(_)) || a == b)
     }
 
     /// The values for [`Self::names`], without escapes, if `path` matches.
     pub fn matches(&self, path: &str) -> Option<Vec<String>> {
         // Express splits a path before it removes the escapes, and a WSGI server afterwards.
-        self.take(resolved(path.split('/').map(decoded))).or_else(|| {
-            let whole = path.contains(['%', '\\']).then(|| decoded(path))?;
-            self.take(resolved(whole.split(['/', '\\']).map(str::to_owned)))
-        })
+        self.take(resolved(path.split('/').map(decoded)))
+            .or_else(|| {
+                let whole = path.contains(['%', '\\']).then(|| decoded(path))?;
+                self.take(resolved(whole.split(['/', '\\']).map(str::to_owned)))
+            })
     }
 
     fn take(&self, found: Vec<String>) -> Option<Vec<String>> {
@@ -128,13 +164,19 @@ impl PathPattern {
 
 /// Whether a server might read a segment of `path` as "one level up".
 pub fn climbs(path: &str) -> bool {
-    path.contains(['.', '%']) && decoded(path).split(['/', '\\']).any(|segment| bare(segment) == "..")
+    path.contains(['.', '%'])
+        && decoded(path)
+            .split(['/', '\\'])
+            .any(|segment| bare(segment) == "..")
 }
 
 /// A path without the differences between its spellings, except for case.
 pub fn plain_path(path: &str) -> String {
     let segments = resolved(path.split('/').map(decoded));
-    segments.iter().map(|segment| format!("/{}", utf8_percent_encode(segment, NON_ALPHANUMERIC))).collect()
+    segments
+        .iter()
+        .map(|segment| format!("/{}", utf8_percent_encode(segment, NON_ALPHANUMERIC)))
+        .collect()
 }
 
 fn decoded(text: &str) -> String {
@@ -183,16 +225,36 @@ mod tests {
         ] {
             assert_eq!(refunds.matches(path), Some(vec!["7".to_owned()]), "{path}");
         }
-        assert_eq!(refunds.matches("/orders/a%2Fb/refunds"), Some(vec!["a/b".to_owned()]));
-        for path in ["/orders/refunds", "/orders/7/refunds/1", "/orders/7/refund", "/"] {
+        assert_eq!(
+            refunds.matches("/orders/a%2Fb/refunds"),
+            Some(vec!["a/b".to_owned()])
+        );
+        for path in [
+            "/orders/refunds",
+            "/orders/7/refunds/1",
+            "/orders/7/refund",
+            "/",
+        ] {
             assert_eq!(refunds.matches(path), None, "{path}");
         }
-        assert!(pattern("/admin/*").matches("/admin").is_some() && pattern("/*").matches("/a/b").is_some());
+        assert!(
+            pattern("/admin/*").matches("/admin").is_some()
+                && pattern("/*").matches("/a/b").is_some()
+        );
     }
 
     #[test]
     fn patterns_that_would_match_nothing_are_refused() {
-        for text in ["orders", "/orders/:id", "/orders/<id>", "/a/*/b", "/a/{}", "/a/x{id}", "/{a}/{a}", "/a?b=1"] {
+        for text in [
+            "orders",
+            "/orders/:id",
+            "/orders/<id>",
+            "/a/*/b",
+            "/a/{}",
+            "/a/x{id}",
+            "/{a}/{a}",
+            "/a?b=1",
+        ] {
             assert!(PathPattern::try_from(text.to_owned()).is_err(), "{text}");
         }
     }

@@ -107,17 +107,33 @@ pub struct Applied<'a> {
 
 impl ApiProxySettings {
     pub fn applied<'a>(&'a self, route: Option<&'a RouteSettings>) -> Applied<'a> {
-        let is_idempotent = route.and_then(|route| route.idempotent).unwrap_or(self.idempotent);
-        let key_ttl = route.and_then(|route| route.key_ttl).or(self.key_ttl).unwrap_or(Repeats::HTTP_KEY_TTL);
-        let pass_key = route.and_then(|route| route.pass_key.as_ref()).or(self.pass_key.as_ref());
+        let is_idempotent = route
+            .and_then(|route| route.idempotent)
+            .unwrap_or(self.idempotent);
+        let key_ttl = route
+            .and_then(|route| route.key_ttl)
+            .or(self.key_ttl)
+            .unwrap_or(Repeats::HTTP_KEY_TTL);
+        let pass_key = route
+            .and_then(|route| route.pass_key.as_ref())
+            .or(self.pass_key.as_ref());
         Applied {
             require_key: route.is_some_and(RouteSettings::needs_key)
-                || route.and_then(|route| route.require_key).unwrap_or(self.require_key),
+                || route
+                    .and_then(|route| route.require_key)
+                    .unwrap_or(self.require_key),
             pass_key: pass_key.map(|header| &header.0),
-            timeout: route.and_then(|route| route.timeout).unwrap_or(self.timeout),
+            timeout: route
+                .and_then(|route| route.timeout)
+                .unwrap_or(self.timeout),
             key_ttl: is_idempotent.then_some(key_ttl),
-            lookup_wait: route.and_then(|route| route.lookup_wait).unwrap_or(Repeats::LOOKUP_WAIT),
-            answers: route.and_then(|it| it.answers.as_ref()).or(self.answers.as_ref()).unwrap_or(AnswerRules::NONE),
+            lookup_wait: route
+                .and_then(|route| route.lookup_wait)
+                .unwrap_or(Repeats::LOOKUP_WAIT),
+            answers: route
+                .and_then(|it| it.answers.as_ref())
+                .or(self.answers.as_ref())
+                .unwrap_or(AnswerRules::NONE),
             keep_keys: route.and_then(|route| route.keep_keys).or(self.keep_keys),
         }
     }
@@ -134,7 +150,9 @@ impl TryFrom<String> for RouteMethod {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let method = text.to_ascii_uppercase().parse().ok();
         let method = method.filter(|_| text.bytes().all(|byte| byte.is_ascii_alphabetic()));
-        method.map(Self).ok_or("write one method, such as \"POST\", or leave the option out to match all")
+        method
+            .map(Self)
+            .ok_or("write one method, such as \"POST\", or leave the option out to match all")
     }
 }
 
@@ -156,7 +174,9 @@ impl TryFrom<String> for KeyField {
     fn try_from(text: String) -> Result<Self, String> {
         match text.strip_prefix("path:") {
             Some(name) => Ok(Self::Path(name.to_owned())),
-            None => hookgate_base::fields::parse(&text).map(Self::Other).map_err(|why| format!("{why}, or path:NAME")),
+            None => hookgate_base::fields::parse(&text)
+                .map(Self::Other)
+                .map_err(|why| format!("{why}, or path:NAME")),
         }
     }
 }

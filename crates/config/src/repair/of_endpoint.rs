@@ -18,8 +18,9 @@ impl SourceSettings {
     pub fn repair_of_endpoint(&self, own: &Map<String, Value>) -> Result<RepairSettings, Invalid> {
         let name = &self.name;
         let provider = self.provider.name;
-        let rules = RepairRules::of(provider)
-            .ok_or_else(|| format!("repair: hookgate can't list the events of the provider \"{provider}\""))?;
+        let rules = RepairRules::of(provider).ok_or_else(|| {
+            format!("repair: hookgate can't list the events of the provider \"{provider}\"")
+        })?;
         let mut repair = self.repair.as_deref().cloned().ok_or_else(|| {
             format!("repair: the template has none: add `[source.{name}.repair]` to the file, even if it stays empty")
         })?;
@@ -27,9 +28,14 @@ impl SourceSettings {
             if !COMMON.contains(&option.as_str()) && !rules.options.contains(&option.as_str()) {
                 let option = option.escape_debug();
                 let known = [&COMMON, rules.options].concat().join("`, `");
-                return Err(format!("repair: an endpoint of {provider} can't set `{option}`, only `{known}`").into());
+                return Err(format!(
+                    "repair: an endpoint of {provider} can't set `{option}`, only `{known}`"
+                )
+                .into());
             }
-            repair.set(option, value).map_err(|why| format!("`repair.{option}` {why}"))?;
+            repair
+                .set(option, value)
+                .map_err(|why| format!("`repair.{option}` {why}"))?;
         }
         // The template's key is for the template's site.
         if own.contains_key("site") && !own.contains_key("token") {
@@ -63,8 +69,8 @@ impl RepairSettings {
                     .map_err(|_| "must be a list of types, such as [\"invoice.*\"]")?;
             }
             "method" => {
-                self.method =
-                    serde_json::from_value(value.clone()).map_err(|_| "must be \"auto\", \"resend\" or \"fetch\"")?;
+                self.method = serde_json::from_value(value.clone())
+                    .map_err(|_| "must be \"auto\", \"resend\" or \"fetch\"")?;
             }
             _ => return Err("can only be set in the template"),
         }
@@ -73,11 +79,18 @@ impl RepairSettings {
 }
 
 fn secret(value: &Value) -> Result<Secret, &'static str> {
-    let text = value.as_str().filter(|text| !text.trim().is_empty()).ok_or("must be a string that is not blank")?;
+    let text = value
+        .as_str()
+        .filter(|text| !text.trim().is_empty())
+        .ok_or("must be a string that is not blank")?;
     fault(text, None).map_or_else(|| Ok(Secret::of_program(text.to_owned())), Err)
 }
 
 fn word(value: &Value) -> Result<String, &'static str> {
-    let text = value.as_u64().map(|number| number.to_string()).or_else(|| value.as_str().map(str::to_owned));
-    text.filter(|text| ProviderId::is_valid(text)).ok_or("must be a string without spaces, as the provider shows it")
+    let text = value
+        .as_u64()
+        .map(|number| number.to_string())
+        .or_else(|| value.as_str().map(str::to_owned));
+    text.filter(|text| ProviderId::is_valid(text))
+        .ok_or("must be a string without spaces, as the provider shows it")
 }

@@ -6,8 +6,13 @@
 
 use crate::encoding::{INVISIBLE, JOINERS};
 
-const QUOTES: [(char, char); 5] =
-    [('"', '"'), ('\'', '\''), ('`', '`'), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
+const QUOTES: [(char, char); 5] = [
+    ('"', '"'),
+    ('\'', '\''),
+    ('`', '`'),
+    ('\u{201c}', '\u{201d}'),
+    ('\u{2018}', '\u{2019}'),
+];
 
 /// Says what is wrong with the secret and what to do. The text never holds a part of the secret. `variable` is the
 /// environment variable that the secret came from.
@@ -28,16 +33,23 @@ pub fn fault(secret: &str, variable: Option<&str>) -> Option<&'static str> {
         );
     }
     let trimmed = secret.trim();
-    if QUOTES.iter().any(|(open, close)| trimmed.len() > 1 && trimmed.starts_with(*open) && trimmed.ends_with(*close)) {
+    if QUOTES.iter().any(|(open, close)| {
+        trimmed.len() > 1 && trimmed.starts_with(*open) && trimmed.ends_with(*close)
+    }) {
         return Some(
             "is in quotes, which would be part of the secret: remove them (`docker --env-file` passes quotes on)",
         );
     }
     if is_assignment(trimmed, variable) {
-        return Some("begins with the name of a variable and `=`: keep only the value after the `=`");
+        return Some(
+            "begins with the name of a variable and `=`: keep only the value after the `=`",
+        );
     }
     // https://dotenvx.com/encryption
-    if trimmed.strip_prefix("encrypted:").is_some_and(|ciphertext| ciphertext.len() >= 64) {
+    if trimmed
+        .strip_prefix("encrypted:")
+        .is_some_and(|ciphertext| ciphertext.len() >= 64)
+    {
         return Some(
             "is encrypted, and hookgate does not decrypt it: leave out `--env-file`, and start hookgate through the \
              tool that does, as in `dotenvx run -- hookgate dev`",
@@ -64,24 +76,40 @@ fn is_assignment(secret: &str, variable: Option<&str>) -> bool {
 /// 1Password's `op://…`.
 fn is_reference(secret: &str) -> bool {
     let between = |open: &str, close: &str| {
-        secret.strip_prefix(open).and_then(|rest| rest.strip_suffix(close)).filter(|inner| !inner.is_empty())
+        secret
+            .strip_prefix(open)
+            .and_then(|rest| rest.strip_suffix(close))
+            .filter(|inner| !inner.is_empty())
     };
-    let plain = |inner: &str| inner.chars().all(|c| c.is_ascii_alphanumeric() || " _-.:/'\"".contains(c));
+    let plain = |inner: &str| {
+        inner
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || " _-.:/'\"".contains(c))
+    };
     between("${", "}").is_some()
         || between("$(", ")").is_some()
         || between("{{", "}}").is_some()
         || between("<", ">").is_some_and(plain)
         || between("%", "%").is_some_and(is_variable)
-        || secret.strip_prefix('$').is_some_and(|name| name.contains('_') && is_variable(name))
+        || secret
+            .strip_prefix('$')
+            .is_some_and(|name| name.contains('_') && is_variable(name))
         || secret.starts_with("op://")
 }
 
 /// Whether a `${name}` or `$NAME` stands anywhere in the text.
 pub(crate) fn has_reference(text: &str) -> bool {
-    text.split('$').skip(1).any(|after| match after.strip_prefix('{') {
-        Some(inside) => inside.starts_with(|c: char| c.is_ascii_alphabetic()) && inside.contains('}'),
-        None => after.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().is_some_and(is_variable),
-    })
+    text.split('$')
+        .skip(1)
+        .any(|after| match after.strip_prefix('{') {
+            Some(inside) => {
+                inside.starts_with(|c: char| c.is_ascii_alphabetic()) && inside.contains('}')
+            }
+            None => after
+                .split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+                .next()
+                .is_some_and(is_variable),
+        })
 }
 
 /// Whether this is written as names of environment variables usually are.
@@ -115,11 +143,17 @@ mod tests {
             ("{{ github_secret }}", "reference"),
             ("<your secret>", "reference"),
             ("op://vault/github/secret", "reference"),
-            ("encrypted:Bhunter2hunter2hunter2hunter2hunter2hunter2hunter2hunter2hunter2hunter2=", "dotenvx run"),
+            (
+                "encrypted:Bhunter2hunter2hunter2hunter2hunter2hunter2hunter2hunter2hunter2hunter2=",
+                "dotenvx run",
+            ),
         ];
         for (secret, said) in table {
             let found = fault(secret, Some("S")).unwrap_or_default();
-            assert!(found.contains(said) && !found.contains("hunter2"), "{secret}: {found}");
+            assert!(
+                found.contains(said) && !found.contains("hunter2"),
+                "{secret}: {found}"
+            );
         }
     }
 

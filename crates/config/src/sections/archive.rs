@@ -22,5 +22,8 @@ settings! {
 }
 
 fn within_the_calendar(keep: &Option<Duration>) -> Result<(), String> {
-    refuse_if(*keep > Some(LONGEST), "is more than a thousand years: remove it to keep the archive for ever")
+    refuse_if(
+        *keep > Some(LONGEST),
+        "is more than a thousand years: remove it to keep the archive for ever",
+    )
 }

@@ -35,7 +35,10 @@ impl IntakeSettings {
 }
 
 /// Serialises the section with the word that was written for `log`.
-pub(crate) fn as_written<S: Serializer>(intake: &IntakeSettings, out: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn as_written<S: Serializer>(
+    intake: &IntakeSettings,
+    out: S,
+) -> Result<S::Ok, S::Error> {
     if !intake.is_in_bucket() {
         return intake.serialize(out);
     }
@@ -95,7 +98,11 @@ pub struct LogLocation {
 
 impl Read for LogLocation {
     fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        let is_bucket = table.entry("log").map(|log| log.deserialize()).transpose()? == Some(Word::S3);
+        let is_bucket = table
+            .entry("log")
+            .map(|log| log.deserialize())
+            .transpose()?
+            == Some(Word::S3);
         if is_bucket {
             reader.newer.push(format!("{} = \"s3\"", table.key("log")));
         }

@@ -27,10 +27,13 @@ options! {
 
 fn level_or_filters(level: &str) -> Result<(), String> {
     // `EnvFilter` would treat a misspelt level as the name of a log target, and disable logging for all other targets.
-    let is_misspelt = |part: &str| !part.contains(['=', ':', '[']) && part.trim().parse::<LevelFilter>().is_err();
+    let is_misspelt =
+        |part: &str| !part.contains(['=', ':', '[']) && part.trim().parse::<LevelFilter>().is_err();
     refuse_if(
         EnvFilter::try_new(level).is_err() || level.split(',').any(is_misspelt),
-        format!("is \"{level}\": write error, warn, info, debug or trace, or filters such as info,hookgate=debug"),
+        format!(
+            "is \"{level}\": write error, warn, info, debug or trace, or filters such as info,hookgate=debug"
+        ),
     )
 }
 

@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 
 use super::sign_in::{GroupsSettings, OidcSettings, ProxySettings};
 use crate::declare::{
-    Declared, Entry, Group, Read, Reader, Stop, Table, Value, checked, declare, settings, shown, values,
+    Declared, Entry, Group, Read, Reader, Stop, Table, Value, checked, declare, settings, shown,
+    values,
 };
 use crate::secret::{Keyring, Secret, SecretLocation, WrittenSecret};
 use crate::{Name, check_tenant};
@@ -63,7 +64,9 @@ settings! {
 fn confinable(role: &TokenRole) -> Result<(), String> {
     match role {
         TokenRole::Read | TokenRole::Operate => Ok(()),
-        TokenRole::Work | TokenRole::Admin => Err("gives access to every tenant: use \"read\" or \"operate\"".into()),
+        TokenRole::Work | TokenRole::Admin => {
+            Err("gives access to every tenant: use \"read\" or \"operate\"".into())
+        }
     }
 }
 
@@ -74,11 +77,18 @@ pub struct TokenSecret(pub Secret);
 checked!(TokenSecret => Secret::KIND, from: token_secret, secrets: |it| it.0.secrets());
 shown!(TokenSecret, |it| &it.0);
 
-fn token_secret(key: &str, secret: WrittenSecret, keyring: &Keyring<'_>) -> Result<TokenSecret, String> {
+fn token_secret(
+    key: &str,
+    secret: WrittenSecret,
+    keyring: &Keyring<'_>,
+) -> Result<TokenSecret, String> {
     // A hash is not a secret, so it may be written in the configuration.
-    let is_hash =
-        matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
-    let secret = if is_hash { keyring.fetch_any(key, secret) } else { keyring.fetch(key, secret) };
+    let is_hash = matches!(&secret.place, SecretLocation::Literal(text) if text.expose_secret().starts_with(TokenHash::PREFIX));
+    let secret = if is_hash {
+        keyring.fetch_any(key, secret)
+    } else {
+        keyring.fetch(key, secret)
+    };
     usable(key, secret?).map(TokenSecret)
 }
 
@@ -94,7 +104,10 @@ impl OperatorSettings {
             true => server.public_url.clone(),
             false => is_here.then(|| format!("http://{}", server.operator)),
         };
-        self.public_url.clone().or_else(|| Some(self.oidc.as_ref()?.url.clone())).or(implied)
+        self.public_url
+            .clone()
+            .or_else(|| Some(self.oidc.as_ref()?.url.clone()))
+            .or(implied)
     }
 
     /// Whether callers must say who they are.
@@ -116,7 +129,9 @@ declare! {
 
 impl Read for Operator {
     fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
-        Ok(Self { tokens: table.get::<Option<_>>("token", reader)?.unwrap_or_default() })
+        Ok(Self {
+            tokens: table.get::<Option<_>>("token", reader)?.unwrap_or_default(),
+        })
     }
 }
 
@@ -150,7 +165,11 @@ impl Value for Token {
         let table = entry.table(Self::declared())?.with_name();
         let name = table.get("name", reader)?;
         let role = table.get("role", reader)?;
-        Ok(Self { name, role, secret: table.get::<TokenSecret>("secret", reader)?.0 })
+        Ok(Self {
+            name,
+            role,
+            secret: table.get::<TokenSecret>("secret", reader)?.0,
+        })
     }
 
     fn options() -> Vec<Declared> {

@@ -37,13 +37,24 @@ impl OutboundSettings {
     /// The proxy for a request to `host` that has none of its own. Only what can be on the internet goes through it.
     pub fn proxy_for(&self, host: &str) -> Option<&Url> {
         let dotted = format!(".{}", host.trim_end_matches('.').to_ascii_lowercase());
-        let is_exempt = self.no_proxy.iter().any(|name| dotted.ends_with(&format!(".{}", name.to_ascii_lowercase())));
-        self.proxy.as_ref().filter(|_| is_public(host) && !is_exempt).map(|proxy| &proxy.0)
+        let is_exempt = self
+            .no_proxy
+            .iter()
+            .any(|name| dotted.ends_with(&format!(".{}", name.to_ascii_lowercase())));
+        self.proxy
+            .as_ref()
+            .filter(|_| is_public(host) && !is_exempt)
+            .map(|proxy| &proxy.0)
     }
 }
 
 fn hosts(all: &[String]) -> Result<(), String> {
-    let is_label = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    let is_label = |text: &str| {
+        !text.is_empty()
+            && text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    };
     refuse_if(
         !all.iter().all(|host| host.split('.').all(is_label)),
         "has an entry that is not a host name: write each like \"corp.example.com\", without `*`, a port or a dot in \
@@ -70,13 +81,31 @@ mod tests {
     #[test]
     fn only_what_can_be_on_the_internet_and_is_not_exempt_goes_through_the_proxy() {
         let text = "[outbound]\nproxy = 'http://proxy.internal:3128'\nno_proxy = ['Corp.example.com', '1.1.1.1']";
-        let outbound = Settings::from_toml(text, &Default::default(), Mode::Dev).unwrap().outbound;
-        for host in ["example.com", "notcorp.example.com", "8.8.8.8", "[2606:4700::1111]"] {
+        let outbound = Settings::from_toml(text, &Default::default(), Mode::Dev)
+            .unwrap()
+            .outbound;
+        for host in [
+            "example.com",
+            "notcorp.example.com",
+            "8.8.8.8",
+            "[2606:4700::1111]",
+        ] {
             assert!(outbound.proxy_for(host).is_some(), "{host}");
         }
-        let near =
-            ["localhost", "127.0.0.1", "[::1]", "10.0.0.1", "169.254.170.2", "[fd00:ec2::254]", "app", "a.b.svc"];
-        for host in near.into_iter().chain(["corp.example.com", "app.corp.example.com.", "1.1.1.1"]) {
+        let near = [
+            "localhost",
+            "127.0.0.1",
+            "[::1]",
+            "10.0.0.1",
+            "169.254.170.2",
+            "[fd00:ec2::254]",
+            "app",
+            "a.b.svc",
+        ];
+        for host in near
+            .into_iter()
+            .chain(["corp.example.com", "app.corp.example.com.", "1.1.1.1"])
+        {
             assert!(outbound.proxy_for(host).is_none(), "{host}");
         }
     }
@@ -84,14 +113,25 @@ mod tests {
     #[test]
     fn a_slip_is_named() {
         for (line, words) in [
-            ("proxy = 'http://169.254.1.1'", "`outbound.proxy` leads to 169.254.1.1"),
+            (
+                "proxy = 'http://169.254.1.1'",
+                "`outbound.proxy` leads to 169.254.1.1",
+            ),
             (
                 "proxy_auth = { user = 'a', password = { literal = 'b' } }",
                 "`outbound.proxy_auth` is set without `outbound.proxy`",
             ),
-            ("no_proxy = ['*.example.com']", "`outbound.no_proxy` has an entry that is not a host name"),
+            (
+                "no_proxy = ['*.example.com']",
+                "`outbound.no_proxy` has an entry that is not a host name",
+            ),
         ] {
-            let settings = Settings::from_toml(&format!("[outbound]\n{line}"), &Default::default(), Mode::Dev).unwrap();
+            let settings = Settings::from_toml(
+                &format!("[outbound]\n{line}"),
+                &Default::default(),
+                Mode::Dev,
+            )
+            .unwrap();
             let refused = settings.refuse_contradictions().unwrap_err().to_string();
             assert!(refused.contains(words), "{refused}");
         }

@@ -49,12 +49,17 @@ fn within_the_calendar(kept: &Duration) -> Result<(), String> {
     let shown = duration::show(*kept);
     refuse_if(
         *kept > LONGEST,
-        format!("({shown}) is more than a thousand years: write how long a provider may send an event again"),
+        format!(
+            "({shown}) is more than a thousand years: write how long a provider may send an event again"
+        ),
     )
 }
 
 fn keeps_something(kept: &Duration) -> Result<(), String> {
-    refuse_if(kept.is_zero(), "is 0, so payloads would be deleted before they are handled: keep them at least a day")
+    refuse_if(
+        kept.is_zero(),
+        "is 0, so payloads would be deleted before they are handled: keep them at least a day",
+    )
 }
 
 values!(RetentionClass => "word");

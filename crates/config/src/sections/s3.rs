@@ -78,14 +78,23 @@ impl S3Settings {
             let host = aws::host("s3", &access.region);
             // Amazon's certificates match no name with dots in front of the host.
             let is_label = !name.contains(['.', '_']);
-            return Ok(if is_label { format!("https://{name}.{host}") } else { format!("https://{host}/{name}") });
+            return Ok(if is_label {
+                format!("https://{name}.{host}")
+            } else {
+                format!("https://{host}/{name}")
+            });
         };
         let text = endpoint.as_str().trim_end_matches('/');
-        let in_host = endpoint.domain().and_then(|host| host.strip_prefix(name)?.strip_prefix('.'));
+        let in_host = endpoint
+            .domain()
+            .and_then(|host| host.strip_prefix(name)?.strip_prefix('.'));
         if endpoint.path().trim_end_matches('/').rsplit('/').next() == Some(name)
             || in_host.is_some_and(|rest| rest.starts_with("s3.") || rest.starts_with("s3-"))
         {
-            return Err(format!("`s3.endpoint` ({text}) has the bucket's name in it: remove \"{name}\" there").into());
+            return Err(format!(
+                "`s3.endpoint` ({text}) has the bucket's name in it: remove \"{name}\" there"
+            )
+            .into());
         }
         match (self.virtual_hosted, endpoint.domain()) {
             (false, _) => Ok(format!("{text}/{name}")),

@@ -59,10 +59,17 @@ impl Read for Secrets {
         let sealing_key_old: Vec<Secret> = table.get("sealing_key_old", reader)?;
         let mut parse = |option: &str, secret: &Secret| {
             let key = SealingKey::parse(secret.expose());
-            reader.errors.take(key.map_err(|why| format!("`secrets.{option}` ({}): {why}", secret.reference())))
+            reader.errors.take(
+                key.map_err(|why| format!("`secrets.{option}` ({}): {why}", secret.reference())),
+            )
         };
-        let newest = sealing_key.as_ref().and_then(|secret| parse("sealing_key", secret));
-        let older = sealing_key_old.iter().filter_map(|secret| parse("sealing_key_old", secret)).collect();
+        let newest = sealing_key
+            .as_ref()
+            .and_then(|secret| parse("sealing_key", secret));
+        let older = sealing_key_old
+            .iter()
+            .filter_map(|secret| parse("sealing_key_old", secret))
+            .collect();
         let keys = SealingKeys::new(newest, older);
         let endpoint_keys = keys.with_development_key(reader.keyring.mode == Mode::Dev);
         Ok(Self {

@@ -36,7 +36,11 @@ settings! {
 impl ServerSettings {
     /// Where the operator API is, if a process with these settings serves it.
     pub fn operator_address(&self) -> SocketAddr {
-        if self.platform { self.ingest } else { self.operator }
+        if self.platform {
+            self.ingest
+        } else {
+            self.operator
+        }
     }
 
     /// `ingest`, if this process listens there.
@@ -132,7 +136,8 @@ options! {
 
 fn header_name(name: &Option<String>) -> Result<(), String> {
     refuse_if(
-        name.as_ref().is_some_and(|name| name.parse::<http::HeaderName>().is_err()),
+        name.as_ref()
+            .is_some_and(|name| name.parse::<http::HeaderName>().is_err()),
         "is not the name of a header: write one such as \"x-real-ip\"",
     )
 }
@@ -148,7 +153,10 @@ fn some_role(roles: &BTreeSet<ProcessRole>) -> Result<(), String> {
 fn room_for_a_head(bytes: &usize) -> Result<(), String> {
     refuse_if(
         *bytes < 8 << 10,
-        format!("is {}, and normal requests need more: make it at least 8kB", size::show(*bytes)),
+        format!(
+            "is {}, and normal requests need more: make it at least 8kB",
+            size::show(*bytes)
+        ),
     )
 }
 

@@ -42,7 +42,10 @@ values!(PemFile => "PEM file");
 
 /// A reference to a PEM file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, expecting = "a reference to a file: { file = \"path\" }")]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a reference to a file: { file = \"path\" }"
+)]
 pub struct PemFile {
     /// The file's path.
     pub file: PathBuf,
@@ -53,8 +56,9 @@ pub struct PemFile {
 pub impl ServerTls {
     /// Loads the certificate and its private key. An error names the invalid file, but never quotes its content.
     fn read(&self) -> Result<CertifiedKey, Invalid> {
-        let chain: Vec<_> =
-            CertificateDer::pem_slice_iter(&pem("cert", &self.cert.file)?).filter_map(Result::ok).collect();
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(&pem("cert", &self.cert.file)?)
+            .filter_map(Result::ok)
+            .collect();
         let cert = self.cert.file.display();
         let key = self.key.file.display();
         if chain.is_empty() {
@@ -72,7 +76,9 @@ pub impl ServerTls {
         })?;
         CertifiedKey::from_der(chain, private, &ring::default_provider()).map_err(|error| {
             Invalid::caused(
-                format!("`server.tls.key` ({key}) is not the key of `server.tls.cert` ({cert}): {error}"),
+                format!(
+                    "`server.tls.key` ({key}) is not the key of `server.tls.cert` ({cert}): {error}"
+                ),
                 error,
             )
         })
@@ -81,6 +87,12 @@ pub impl ServerTls {
 
 fn pem(setting: &str, path: &Path) -> Result<Vec<u8>, Invalid> {
     std::fs::read(path).map_err(|error| {
-        Invalid::caused(format!("`server.tls.{setting}` ({}) cannot be read: {error}", path.display()), error)
+        Invalid::caused(
+            format!(
+                "`server.tls.{setting}` ({}) cannot be read: {error}",
+                path.display()
+            ),
+            error,
+        )
     })
 }

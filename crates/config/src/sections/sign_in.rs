@@ -78,7 +78,8 @@ impl OidcSettings {
 
     /// Whether nobody else can read or change what is sent to this URL.
     pub fn is_protected(url: &Url) -> bool {
-        !has_credentials(url) && (url.scheme() == "https" || url.scheme() == "http" && is_loopback(url))
+        !has_credentials(url)
+            && (url.scheme() == "https" || url.scheme() == "http" && is_loopback(url))
     }
 }
 
@@ -131,12 +132,16 @@ impl GroupsSettings {
             (&self.operate, TokenRole::Operate),
             (&self.admin, TokenRole::Admin),
         ];
-        lists.into_iter().flat_map(|(groups, role)| groups.iter().map(move |group| (group.as_str(), role)))
+        lists
+            .into_iter()
+            .flat_map(|(groups, role)| groups.iter().map(move |group| (group.as_str(), role)))
     }
 }
 
 fn protected(text: &str) -> Result<(), String> {
-    let is_right = |url: Url| OidcSettings::is_protected(&url) && url.query().is_none() && url.fragment().is_none();
+    let is_right = |url: Url| {
+        OidcSettings::is_protected(&url) && url.query().is_none() && url.fragment().is_none()
+    };
     refuse_if(
         !Url::parse(text).is_ok_and(is_right),
         "is not an https URL without credentials, query and fragment: write https://host/path (http is for loopback only)",
@@ -145,7 +150,10 @@ fn protected(text: &str) -> Result<(), String> {
 
 fn dashboard(text: &str) -> Result<(), String> {
     protected(text)?;
-    refuse_if(!text.ends_with('/'), "does not end with a slash, as the dashboard's address does: add one")
+    refuse_if(
+        !text.ends_with('/'),
+        "does not end with a slash, as the dashboard's address does: add one",
+    )
 }
 
 fn session_length(length: &Duration) -> Result<(), String> {
@@ -156,7 +164,10 @@ fn session_length(length: &Duration) -> Result<(), String> {
 }
 
 fn some_peers(peers: &[Network]) -> Result<(), String> {
-    refuse_if(peers.is_empty(), "is empty, so nobody could sign in: name the proxy's addresses")?;
+    refuse_if(
+        peers.is_empty(),
+        "is empty, so nobody could sign in: name the proxy's addresses",
+    )?;
     refuse_if(
         peers.iter().any(Network::is_everybody),
         "includes every IP address, so anyone could claim to be an admin: name the proxy's addresses",
@@ -164,10 +175,20 @@ fn some_peers(peers: &[Network]) -> Result<(), String> {
 }
 
 fn header(name: &str) -> Result<(), String> {
-    refuse_if(name.parse::<HeaderName>().is_err(), "is not the name of a header: write one such as \"remote-user\"")
+    refuse_if(
+        name.parse::<HeaderName>().is_err(),
+        "is not the name of a header: write one such as \"remote-user\"",
+    )
 }
 
 fn link(text: &Option<String>) -> Result<(), String> {
-    let is_link = |text: &String| ["/", "https://", "http://"].iter().any(|start| text.starts_with(start));
-    refuse_if(!text.iter().all(is_link), "is neither a URL nor a path: begin it with https:// or /")
+    let is_link = |text: &String| {
+        ["/", "https://", "http://"]
+            .iter()
+            .any(|start| text.starts_with(start))
+    };
+    refuse_if(
+        !text.iter().all(is_link),
+        "is neither a URL nor a path: begin it with https:// or /",
+    )
 }

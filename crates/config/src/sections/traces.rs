@@ -71,5 +71,8 @@ pub impl Traces {
 }
 
 fn from_0_to_1(share: &f64) -> Result<(), String> {
-    refuse_if(!(0.0..=1.0).contains(share), format!("is {share}: write a share from 0 to 1, such as 0.1"))
+    refuse_if(
+        !(0.0..=1.0).contains(share),
+        format!("is {share}: write a share from 0 to 1, such as 0.1"),
+    )
 }

@@ -7,15 +7,26 @@ use hookgate_providers::{CustomHmac, OneOrMore};
 
 use crate::declare::{Declared, Group, declare};
 
-pub(super) const HMAC_EXAMPLE: &str = "[source.inhouse]\nprovider = \"hmac\"\nsecrets = [{ env = \"INHOUSE_SECRET\" }]";
+pub(super) const HMAC_EXAMPLE: &str =
+    "[source.inhouse]\nprovider = \"hmac\"\nsecrets = [{ env = \"INHOUSE_SECRET\" }]";
 
 pub(super) fn hmac_options() -> Vec<Declared> {
     static DEFAULTS: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
-        let plain = toml::from_str::<CustomHmac>("header = ''").ok().and_then(|it| toml::Table::try_from(it).ok());
-        let defaults = plain.into_iter().flatten().filter(|(name, _)| name != "header");
-        defaults.map(|(name, value)| (name, value.to_string())).collect()
+        let plain = toml::from_str::<CustomHmac>("header = ''")
+            .ok()
+            .and_then(|it| toml::Table::try_from(it).ok());
+        let defaults = plain
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| name != "header");
+        defaults
+            .map(|(name, value)| (name, value.to_string()))
+            .collect()
     });
-    let with_default = |option: Declared| Declared { default: DEFAULTS.get(option.name).map(String::as_str), ..option };
+    let with_default = |option: Declared| Declared {
+        default: DEFAULTS.get(option.name).map(String::as_str),
+        ..option
+    };
     Hmac::declared().into_iter().map(with_default).collect()
 }
 

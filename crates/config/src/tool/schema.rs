@@ -12,8 +12,16 @@ use serde_json::{Map, Number, Value};
 use crate::declare::{checked, shown};
 
 /// Keywords that only describe, so there is nothing to enforce.
-const ANNOTATIONS: [&str; 8] =
-    ["$schema", "$comment", "title", "description", "default", "examples", "deprecated", "format"];
+const ANNOTATIONS: [&str; 8] = [
+    "$schema",
+    "$comment",
+    "title",
+    "description",
+    "default",
+    "examples",
+    "deprecated",
+    "format",
+];
 
 /// The schema of a tool's arguments.
 #[derive(Debug, Clone)]
@@ -26,7 +34,11 @@ pub struct InputSchema {
 
 /// What a value must be.
 #[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase", expecting = "a schema, such as { type = \"string\" }")]
+#[serde(
+    default,
+    rename_all = "camelCase",
+    expecting = "a schema, such as { type = \"string\" }"
+)]
 pub struct Schema {
     #[serde(rename = "type")]
     kinds: Option<Kinds>,
@@ -58,7 +70,10 @@ pub struct Schema {
 }
 
 #[derive(Debug, Clone, Deserialize)]
-#[serde(untagged, expecting = "write string, integer, number, boolean, object, array or null, or a list of these")]
+#[serde(
+    untagged,
+    expecting = "write string, integer, number, boolean, object, array or null, or a list of these"
+)]
 enum Kinds {
     One(Kind),
     Several(Vec<Kind>),
@@ -89,11 +104,19 @@ pub struct TextPattern {
 impl From<String> for TextPattern {
     fn from(written: String) -> Self {
         // The default size is too small for `.{1,10000}`.
-        let compile = |translated: &str| RegexBuilder::new(translated).size_limit(32 << 20).build().ok();
+        let compile = |translated: &str| {
+            RegexBuilder::new(translated)
+                .size_limit(32 << 20)
+                .build()
+                .ok()
+        };
         let as_javascript = || compile(&to_standard_regex(&written).ok()?);
         let as_rust = || compile(&written);
-        let regex =
-            if has_rust_syntax(&written) { as_rust().or_else(as_javascript) } else { as_javascript().or_else(as_rust) };
+        let regex = if has_rust_syntax(&written) {
+            as_rust().or_else(as_javascript)
+        } else {
+            as_javascript().or_else(as_rust)
+        };
         Self { written, regex }
     }
 }
@@ -127,7 +150,9 @@ fn has_rust_syntax(pattern: &str) -> bool {
 
 impl TextPattern {
     pub fn refuses(&self, text: &str) -> bool {
-        self.regex.as_ref().is_some_and(|regex| !regex.is_match(text))
+        self.regex
+            .as_ref()
+            .is_some_and(|regex| !regex.is_match(text))
     }
 }
 
@@ -151,9 +176,18 @@ impl Schema {
 
     /// The schema that a `$ref` in this root names: the root, or one of its definitions.
     pub fn referred(&self, reference: &str) -> Option<&Self> {
-        let name = ["#/$defs/", "#/definitions/"].into_iter().find_map(|start| reference.strip_prefix(start));
-        let name = name.map(|name| percent_decode_str(name).decode_utf8_lossy().replace("~1", "/").replace("~0", "~"));
-        name.map_or((reference == "#").then_some(self), |name| self.definitions.get(&name))
+        let name = ["#/$defs/", "#/definitions/"]
+            .into_iter()
+            .find_map(|start| reference.strip_prefix(start));
+        let name = name.map(|name| {
+            percent_decode_str(name)
+                .decode_utf8_lossy()
+                .replace("~1", "/")
+                .replace("~0", "~")
+        });
+        name.map_or((reference == "#").then_some(self), |name| {
+            self.definitions.get(&name)
+        })
     }
 
     /// Whether the schema rules out a member on the way of this JSON pointer.
@@ -162,7 +196,12 @@ impl Schema {
         for name in hookgate_providers::fields::steps(pointer) {
             match schema.properties.get(&*name) {
                 Some(inner) => schema = inner,
-                None => return matches!(schema.additional_properties, Some(Additional::Allowed(false))),
+                None => {
+                    return matches!(
+                        schema.additional_properties,
+                        Some(Additional::Allowed(false))
+                    );
+                }
             }
         }
         false
@@ -174,15 +213,32 @@ impl Schema {
     }
 
     fn unenforced_in(&self, root: &Self) -> BTreeSet<&str> {
-        let mut inner: Vec<&Self> = self.properties.values().chain(self.items.as_deref()).chain(&self.any_of).collect();
+        let mut inner: Vec<&Self> = self
+            .properties
+            .values()
+            .chain(self.items.as_deref())
+            .chain(&self.any_of)
+            .collect();
         inner.extend(self.all_of.iter().chain(self.definitions.values()));
         if let Some(Additional::Like(schema)) = &self.additional_properties {
             inner.push(schema);
         }
-        let own = self.other.keys().map(String::as_str).filter(|keyword| !ANNOTATIONS.contains(keyword));
-        let unread = matches!(self.pattern, Some(TextPattern { regex: None, .. })).then_some("pattern");
-        let unknown = self.reference.as_ref().filter(|it| root.referred(it).is_none()).map(|_| "$ref");
-        own.chain(unread).chain(unknown).chain(inner.into_iter().flat_map(|it| it.unenforced_in(root))).collect()
+        let own = self
+            .other
+            .keys()
+            .map(String::as_str)
+            .filter(|keyword| !ANNOTATIONS.contains(keyword));
+        let unread =
+            matches!(self.pattern, Some(TextPattern { regex: None, .. })).then_some("pattern");
+        let unknown = self
+            .reference
+            .as_ref()
+            .filter(|it| root.referred(it).is_none())
+            .map(|_| "$ref");
+        own.chain(unread)
+            .chain(unknown)
+            .chain(inner.into_iter().flat_map(|it| it.unenforced_in(root)))
+            .collect()
     }
 }
 
@@ -196,7 +252,9 @@ impl InputSchema {
         let mut json: Value = json.map_err(|error| format!("is not JSON: {error}"))?;
         if let Some(keywords) = json.as_object_mut() {
             // A model must not reach options of the API that nobody meant to offer.
-            keywords.entry("additionalProperties").or_insert(false.into());
+            keywords
+                .entry("additionalProperties")
+                .or_insert(false.into());
             // Strict clients refuse a schema without this.
             keywords.entry("properties").or_insert(Map::new().into());
         }
@@ -204,9 +262,15 @@ impl InputSchema {
             .map_err(|error| format!("is wrong at `{}`: {}", error.path(), error.inner()))?;
         match json {
             Value::Object(json) if json.get("type").is_some_and(|kind| kind == "object") => {
-                Ok(Self { written, json, rules })
+                Ok(Self {
+                    written,
+                    json,
+                    rules,
+                })
             }
-            _ => Err("must have type = \"object\", because arguments have names: add that".to_owned()),
+            _ => Err(
+                "must have type = \"object\", because arguments have names: add that".to_owned(),
+            ),
         }
     }
 }

@@ -21,9 +21,14 @@ pub(super) struct Usage {
 }
 
 /// Returns `None` while another gateway claims for the handler. Leaves out the owners that have no tenant.
-pub(super) async fn lock(tx: &mut PgConnection, handler: &str, owners: &[Owner]) -> sqlx::Result<Option<Vec<Usage>>> {
+pub(super) async fn lock(
+    tx: &mut PgConnection,
+    handler: &str,
+    owners: &[Owner],
+) -> sqlx::Result<Option<Vec<Usage>>> {
     // The count needs a snapshot from after the lock.
-    let query = "select pg_try_advisory_xact_lock(hashtextextended('hookgate.per_tenant ' || $1, 0))";
+    let query =
+        "select pg_try_advisory_xact_lock(hashtextextended('hookgate.per_tenant ' || $1, 0))";
     if !sql!(query, handler).value::<bool>(tx).await? {
         return Ok(None);
     }
@@ -44,11 +49,20 @@ pub(super) async fn lock(tx: &mut PgConnection, handler: &str, owners: &[Owner])
            from named n
            left join lateral (select * from hookgate.tenant_buckets where (handler, tenant_key) = ($1, n.tenant) offset 0) b on true
           where not n.is_claim and n.tenant is not null";
-    sql!(query, handler).bind_column(owners, |it| it.0).bind_column(owners, |it| it.1).all(tx).await.map(Some)
+    sql!(query, handler)
+        .bind_column(owners, |it| it.0)
+        .bind_column(owners, |it| it.1)
+        .all(tx)
+        .await
+        .map(Some)
 }
 
 /// Stores these buckets, and deletes as many others of the handler that are full again. The caller has the [`lock`].
-pub(super) async fn leave(tx: &mut PgConnection, handler: &str, left: &[(TenantKey, Bucket)]) -> sqlx::Result<()> {
+pub(super) async fn leave(
+    tx: &mut PgConnection,
+    handler: &str,
+    left: &[(TenantKey, Bucket)],
+) -> sqlx::Result<()> {
     let query = "\
          with refilled as (
              delete from hookgate.tenant_buckets

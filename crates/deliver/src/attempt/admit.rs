@@ -27,7 +27,12 @@ pub(super) struct Admitted {
 }
 
 /// Waits for a slot and loads the payload. If the job can't start, requeues it and returns `None`.
-pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option<PayloadRow>) -> Option<Admitted> {
+pub(super) async fn admit(
+    worker: &Worker,
+    claim: &Claim,
+    job: &Job,
+    row: Option<PayloadRow>,
+) -> Option<Admitted> {
     let _starting = claim.active.stages.enter(Stage::Starting);
     let (slots, own) = match &claim.active.preparing {
         Some(preparing) => (preparing, None),
@@ -37,7 +42,13 @@ pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option
         Some(slot) if may_start(worker, claim) => {
             match payload::open_or_load(worker, job, &claim.active.handler, row).await {
                 // Loading the payload can take any length of time, so check again that the job may still start.
-                Ok((payload, memory)) if may_start(worker, claim) => return Some(Admitted { slot, payload, memory }),
+                Ok((payload, memory)) if may_start(worker, claim) => {
+                    return Some(Admitted {
+                        slot,
+                        payload,
+                        memory,
+                    });
+                }
                 Ok(_) => Duration::ZERO,
                 Err(error) => payload::retry_delay(&error),
             }
@@ -49,15 +60,27 @@ pub(super) async fn admit(worker: &Worker, claim: &Claim, job: &Job, row: Option
 }
 
 /// The claim's next job, unless the lane's turn is over.
-pub(super) fn next_in_turn<'c>(worker: &Worker, claim: &'c Claim, turn_began: Instant) -> Option<&'c Job> {
+pub(super) fn next_in_turn<'c>(
+    worker: &Worker,
+    claim: &'c Claim,
+    turn_began: Instant,
+) -> Option<&'c Job> {
     let has_time = turn_began.elapsed() < worker.settings.lane_turn && !worker.stop.is_cancelled();
-    claim.jobs.front().filter(|_| has_time && may_start(worker, claim))
+    claim
+        .jobs
+        .front()
+        .filter(|_| has_time && may_start(worker, claim))
 }
 
 /// Whether a job of this claim may start now. Since the claim was made, a reload may have replaced the handler, the
 /// breaker may have opened, or the claim may have been revoked while heartbeats failed.
 pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {
-    let breaker = claim.active.handler.breaker.as_ref().filter(|_| !claim.is_probe);
+    let breaker = claim
+        .active
+        .handler
+        .breaker
+        .as_ref()
+        .filter(|_| !claim.is_probe);
     !claim.is_stale
         && !claim.active.is_replaced.load(Ordering::Acquire)
         && breaker.is_none_or(|name| worker.breakers.availability(name) == Availability::Closed)
@@ -70,8 +93,17 @@ pub(crate) fn may_start(worker: &Worker, claim: &Claim) -> bool {
 /// Requeues a claimed job that did not start. If the job was the circuit breaker's probe, another probe may start
 /// immediately.
 pub(super) async fn requeue(worker: &Worker, claim: &Claim, job: &Job, wait: Duration) {
-    if let Some(name) = claim.active.handler.breaker.as_ref().filter(|_| claim.is_probe) {
-        worker.breakers.report(name, claim.caller(), HealthReport::Unclear).await;
+    if let Some(name) = claim
+        .active
+        .handler
+        .breaker
+        .as_ref()
+        .filter(|_| claim.is_probe)
+    {
+        worker
+            .breakers
+            .report(name, claim.caller(), HealthReport::Unclear)
+            .await;
     }
     let reason = UnclaimReason::NotStarted(wait);
     let update = reason.update(claim.target, claim.token, Some(job.key()));

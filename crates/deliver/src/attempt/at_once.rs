@@ -22,11 +22,20 @@ impl Attempt<'_> {
         let Some(steps) = handler_tx::finishing(update, self.worker.timeout() / LOCK_SHARE) else {
             return Ok(Some(transaction));
         };
-        match self.worker.handlers_pool.commit_after(transaction, &steps).await? {
+        match self
+            .worker
+            .handlers_pool
+            .commit_after(transaction, &steps)
+            .await?
+        {
             Ended::Committed => Ok(None),
-            Ended::Refused { mut transaction, step, error } => {
-                handler_tx::undo_finishing(&mut transaction, step, error).await.map(|()| Some(transaction))
-            }
+            Ended::Refused {
+                mut transaction,
+                step,
+                error,
+            } => handler_tx::undo_finishing(&mut transaction, step, error)
+                .await
+                .map(|()| Some(transaction)),
         }
     }
 }

@@ -19,9 +19,16 @@ const LOOK: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
     /// Waits for `running`, and asks it to end early if there is a reason.
-    pub(super) async fn watch<T>(&self, running: impl Future<Output = T>, interruption: &Interruption) -> T {
+    pub(super) async fn watch<T>(
+        &self,
+        running: impl Future<Output = T>,
+        interruption: &Interruption,
+    ) -> T {
         let watching = async {
-            self.worker.abort.run_until_cancelled(self.claim_is_lost()).await;
+            self.worker
+                .abort
+                .run_until_cancelled(self.claim_is_lost())
+                .await;
             interruption.ask();
             std::future::pending::<T>().await
         };
@@ -37,7 +44,9 @@ impl Attempt<'_> {
         let Self { worker, claim, .. } = *self;
         loop {
             tokio::time::sleep(LOOK).await;
-            let asking = query(&worker.pool, async |conn| workers::holds(conn, claim.target, claim.token).await);
+            let asking = query(&worker.pool, async |conn| {
+                workers::holds(conn, claim.target, claim.token).await
+            });
             if matches!(with_timeout(worker.timeout(), asking).await, Ok(false)) {
                 return;
             }
@@ -46,9 +55,13 @@ impl Attempt<'_> {
 
     /// Requeues the job unless its claim is lost, and keeps what the program printed.
     pub(super) async fn conclude_interrupted(&self, result: AttemptResult) {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let handler = &claim.active.handler;
-        let output = result.output.map(|text| worker.data_keys.seal_whole_text(job.delivery, &text));
+        let output = result
+            .output
+            .map(|text| worker.data_keys.seal_whole_text(job.delivery, &text));
         if unclaim_stopped(worker, claim, output.clone()).await != Some(false) {
             return;
         }
@@ -57,11 +70,16 @@ impl Attempt<'_> {
             "attempt.fenced: the claim was lost meanwhile, so the program was stopped"
         );
         if let Some(output) = output {
-            let keeping = query(&worker.pool, async |conn| cancel::keep_output(conn, job, &output).await);
+            let keeping = query(&worker.pool, async |conn| {
+                cancel::keep_output(conn, job, &output).await
+            });
             outage::noted("hand_back", &with_timeout(worker.timeout(), keeping).await);
         }
         if let Some(name) = &handler.breaker {
-            worker.breakers.report(name, claim.caller(), HealthReport::Unclear).await;
+            worker
+                .breakers
+                .report(name, claim.caller(), HealthReport::Unclear)
+                .await;
         }
     }
 }

@@ -73,7 +73,12 @@ async fn perform(
     turn_began: Instant,
 ) -> Option<Applied> {
     let admitted = admit(worker, claim, job, row).await?;
-    let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
+    let attempt = Attempt {
+        worker,
+        claim,
+        job,
+        started_at: Utc::now(),
+    };
     let (result, _until_stored) = attempt.run(admitted).await;
     if result.is_interrupted {
         Box::pin(attempt.conclude_interrupted(result)).await;
@@ -83,14 +88,19 @@ async fn perform(
     attempt.tell_slots(&result);
     let transition = attempt.decide(&result);
     attempt.measure(&result, transition);
-    attempt.store_with_retries(result, transition, next_in_turn(worker, claim, turn_began)).await
+    attempt
+        .store_with_retries(result, transition, next_in_turn(worker, claim, turn_began))
+        .await
 }
 
 impl Attempt<'_> {
     fn tell_slots(&self, result: &AttemptResult) {
         if let Some(endpoint) = &self.claim.own_slots {
             let took = (Utc::now() - self.started_at).to_std().unwrap_or_default();
-            self.claim.active.slots.note_health(endpoint, took, &result.outcome);
+            self.claim
+                .active
+                .slots
+                .note_health(endpoint, took, &result.outcome);
         }
     }
 
@@ -99,7 +109,12 @@ impl Attempt<'_> {
         self.tell_breaker(&result).await;
         let transition = self.decide(&result);
         self.measure(&result, transition);
-        self.store_with_retries(result, transition, next_in_turn(self.worker, self.claim, turn_began)).await
+        self.store_with_retries(
+            result,
+            transition,
+            next_in_turn(self.worker, self.claim, turn_began),
+        )
+        .await
     }
 
     /// Ends an attempt that a pull worker ran. The result is stored first, because a report that comes late or twice
@@ -127,14 +142,23 @@ impl Attempt<'_> {
     /// failing job has blocked its lane starts again from zero when the handler's breaker closes, or when a pause after
     /// a 429 ends.
     fn decide(&self, result: &AttemptResult) -> Transition {
-        let Self { worker, claim, job, .. } = self;
+        let Self {
+            worker, claim, job, ..
+        } = self;
         let handler = &claim.active.handler;
-        let closed_for = handler.breaker.as_ref().and_then(|name| worker.breakers.closed_for(name, claim.endpoint));
-        let failing = job.failing_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+        let closed_for = handler
+            .breaker
+            .as_ref()
+            .and_then(|name| worker.breakers.closed_for(name, claim.endpoint));
+        let failing = job
+            .failing_ms
+            .map(|ms| Duration::from_millis(ms.unsigned_abs()));
         let history = History {
             failures: job.failures.unsigned_abs(),
             snoozed: Duration::from_millis(job.snoozed_ms.unsigned_abs()),
-            blocking: failing.filter(|_| job.lane.is_some()).map(|failing| failing.min(closed_for.unwrap_or(failing))),
+            blocking: failing
+                .filter(|_| job.lane.is_some())
+                .map(|failing| failing.min(closed_for.unwrap_or(failing))),
             failing,
             in_lane: job.lane.is_some(),
             latest: claim.sequence == Sequence::Newest,

@@ -14,7 +14,9 @@ use super::{Attempt, AttemptResult};
 impl Attempt<'_> {
     pub(super) async fn tell_breaker(&self, result: &AttemptResult) {
         let Self { worker, claim, .. } = self;
-        let Some(name) = &claim.active.handler.breaker else { return };
+        let Some(name) = &claim.active.handler.breaker else {
+            return;
+        };
         // An application that reports its handler's error is up.
         let report = if result.is_handler_failure {
             HealthReport::Succeeded
@@ -23,13 +25,19 @@ impl Attempt<'_> {
         };
         // A made-up body may be the cause of a failure, and real events must not wait for that.
         let counts = !result.is_test || matches!(report, HealthReport::Succeeded);
-        let report = if counts { self.weigh_by_event_type(result, report) } else { HealthReport::Unclear };
+        let report = if counts {
+            self.weigh_by_event_type(result, report)
+        } else {
+            HealthReport::Unclear
+        };
         Box::pin(worker.breakers.report(name, claim.caller(), report)).await;
     }
 
     /// Discounts a failure of an event type that is known to fail while other types succeed.
     fn weigh_by_event_type(&self, result: &AttemptResult, report: HealthReport) -> HealthReport {
-        let Some(event_type) = result.event_type else { return report };
+        let Some(event_type) = result.event_type else {
+            return report;
+        };
         let mut failing_types = locked(&self.claim.active.failing_types);
 
         let was_not_sent = result.status.is_none() && result.called == Some(false);
@@ -46,9 +54,13 @@ impl Attempt<'_> {
     /// A pull worker reports no HTTP status, and may report to another gateway than the one that granted its claim. So
     /// any report may be that of the probe while the breaker is not closed.
     pub(super) async fn tell_breaker_of_pulled(&self, result: &AttemptResult) {
-        let Some(name) = &self.claim.active.handler.breaker else { return };
+        let Some(name) = &self.claim.active.handler.breaker else {
+            return;
+        };
         let report = match result.outcome {
-            Outcome::Failed { .. } if !result.is_handler_failure => HealthReport::Failed { unavailable_for: None },
+            Outcome::Failed { .. } if !result.is_handler_failure => HealthReport::Failed {
+                unavailable_for: None,
+            },
             // No worker has seen the job.
             Outcome::Held { .. } => HealthReport::Unclear,
             _ => HealthReport::Succeeded,
@@ -56,7 +68,16 @@ impl Attempt<'_> {
         let breakers = &self.worker.breakers;
         breakers.refresh().await;
         let is_probe = breakers.availability(name) != Availability::Closed;
-        breakers.report(name, Caller { is_probe, ..self.claim.caller() }, report).await;
+        breakers
+            .report(
+                name,
+                Caller {
+                    is_probe,
+                    ..self.claim.caller()
+                },
+                report,
+            )
+            .await;
     }
 
     /// Call this once the result is stored, because a handler whose transaction does not commit has not succeeded.
@@ -65,7 +86,9 @@ impl Attempt<'_> {
         let handler = &self.claim.active.handler.name;
         match transition {
             Transition::Done if *outcome == Outcome::Ok => streaks.succeeded(handler),
-            Transition::Retry { .. } | Transition::RetryOutside { .. } if self.job.failures == 0 => {
+            Transition::Retry { .. } | Transition::RetryOutside { .. }
+                if self.job.failures == 0 =>
+            {
                 streaks.began_to_fail(handler, self.job.delivery);
             }
             _ => {}
@@ -74,7 +97,12 @@ impl Attempt<'_> {
 
     /// Writes the attempt's metrics and its debug log line.
     pub(super) fn measure(&self, result: &AttemptResult, transition: Transition) {
-        let Self { claim, job, started_at, .. } = *self;
+        let Self {
+            claim,
+            job,
+            started_at,
+            ..
+        } = *self;
         let handler = &claim.active.handler.name;
         let outcome = result.outcome.as_str();
         let since = |then: chrono::DateTime<Utc>| (Utc::now() - then).to_std().unwrap_or_default();
@@ -83,7 +111,8 @@ impl Attempt<'_> {
         if result.outcome == Outcome::Ok
             && let Some(received) = stamped_at(job.delivery)
         {
-            metrics::histogram!(telemetry::DELIVERED_SECONDS, "handler" => handler.to_string()).record(since(received));
+            metrics::histogram!(telemetry::DELIVERED_SECONDS, "handler" => handler.to_string())
+                .record(since(received));
         }
         tracing::debug!(
             %handler, delivery = %job.delivery, attempt = job.attempt, outcome, job = transition.to(), "attempt.ended"

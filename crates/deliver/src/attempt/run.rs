@@ -27,7 +27,8 @@ use super::span::AttemptSpan;
 use super::store_result::NotStored;
 use crate::failing_types::TypeKey;
 use crate::handler::{
-    Call, Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption, Journal,
+    Call, Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption,
+    Journal,
 };
 use crate::internal::*;
 use crate::payload::Payload;
@@ -111,7 +112,9 @@ type UntilStored<'a> = (Option<Slot>, InStage<'a>);
 impl<'a> Attempt<'a> {
     /// Runs the handler in the job's slot.
     pub(super) async fn run(&self, admitted: Admitted) -> (AttemptResult, UntilStored<'a>) {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let active = &claim.active;
         worker.note_progress();
         let running = active.stages.enter(Stage::Running);
@@ -119,9 +122,14 @@ impl<'a> Attempt<'a> {
         let delivery = self.delivery(admitted.payload).await;
         let result = match delivery {
             Ok(delivery) => {
-                let span = worker.tracer.as_ref().map(|tracer| AttemptSpan::begin(tracer, &delivery));
+                let span = worker
+                    .tracer
+                    .as_ref()
+                    .map(|tracer| AttemptSpan::begin(tracer, &delivery));
                 let context = span.as_ref().map(|span| span.context);
-                let mut result = self.call_handler(Call::One, Arc::clone(&delivery), context).await;
+                let mut result = self
+                    .call_handler(Call::One, Arc::clone(&delivery), context)
+                    .await;
                 if result.outcome == Outcome::Ok && result.unhandled.contains(0) {
                     result.outcome = Outcome::Unhandled;
                     result.answer = None;
@@ -150,8 +158,12 @@ impl<'a> Attempt<'a> {
         };
         let mut delivery = active.under_hold_in_force(delivery?);
         if remote::has_history(self.job, &active.handler) {
-            let unread = |error| HandlerError::unprepared(format!("not sent: its history can't be read: {error}"));
-            Box::pin(remote::add_history(self.worker, self.job, &mut delivery)).await.map_err(unread)?;
+            let unread = |error| {
+                HandlerError::unprepared(format!("not sent: its history can't be read: {error}"))
+            };
+            Box::pin(remote::add_history(self.worker, self.job, &mut delivery))
+                .await
+                .map_err(unread)?;
         }
         Ok(Arc::new(delivery))
     }
@@ -162,7 +174,9 @@ impl<'a> Attempt<'a> {
         delivery: Arc<Delivery>,
         span: Option<SpanContext>,
     ) -> AttemptResult {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let handler = &claim.active.handler;
         // The handler's log lines carry this span. Its level is `error`, so that no `log.level` filters it out.
         let log_span = tracing::error_span!(
@@ -173,7 +187,8 @@ impl<'a> Attempt<'a> {
         let is_test = delivery.facts.envelope.test;
         let event_type = Some(TypeKey::of(delivery.event_type()));
         let is_packed = Packed::of_map(&delivery.facts.headers, &delivery.facts.body).is_some();
-        let mut cx = Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
+        let mut cx =
+            Context::new(worker.context_parts(handler, job, claim.token, delivery, timeout));
         cx.span = span;
         cx.handlers_pool = Some(Arc::clone(&worker.handlers_pool));
         cx.notes.lease = Some((Arc::clone(&worker.heartbeats), std::time::Instant::now()));
@@ -192,14 +207,25 @@ impl<'a> Attempt<'a> {
                     None => handling.await,
                 }
             };
-            match tokio::time::timeout(timeout + overtime + handler.runner.time_for_script(), running).await {
+            match tokio::time::timeout(
+                timeout + overtime + handler.runner.time_for_script(),
+                running,
+            )
+            .await
+            {
                 Ok(Ok(())) => (Outcome::Ok, None),
                 Ok(Err(error)) => (error.outcome(), Some(error.describe())),
-                Err(_) => (Outcome::Timeout, Some(format!("not done within {timeout:?}"))),
+                Err(_) => (
+                    Outcome::Timeout,
+                    Some(format!("not done within {timeout:?}")),
+                ),
             }
         };
-        let ended = AssertUnwindSafe(guarded.instrument(log_span)).catch_unwind().await;
-        let (outcome, error) = ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
+        let ended = AssertUnwindSafe(guarded.instrument(log_span))
+            .catch_unwind()
+            .await;
+        let (outcome, error) =
+            ended.unwrap_or_else(|panic| (Outcome::Panic, Some(panic_text(&*panic))));
         let mut result = AttemptResult {
             event_type,
             status: cx.notes.status,
@@ -225,14 +251,19 @@ impl<'a> Attempt<'a> {
             && Box::pin(has_escaped(lent, claim.token)).await
         {
             result.outcome = Outcome::Escaped;
-            result.error = Some(format!("{}; then: {}", NotStored::Escaped, result.error.unwrap_or_default()));
+            result.error = Some(format!(
+                "{}; then: {}",
+                NotStored::Escaped,
+                result.error.unwrap_or_default()
+            ));
         }
         result
     }
 
     /// Whether the job may have durable steps to compensate if it is marked dead, from this attempt or an earlier one.
     pub(super) fn may_undo(&self, result: &AttemptResult) -> bool {
-        result.has_undoable || (self.claim.active.handler.kind == HandlerKind::Rust && self.job.attempt > 1)
+        result.has_undoable
+            || (self.claim.active.handler.kind == HandlerKind::Rust && self.job.attempt > 1)
     }
 }
 
@@ -259,7 +290,10 @@ impl Worker {
             breakers: Some(Arc::clone(&self.breakers)),
             responds: handler.responds,
             continuity: Some(Arc::clone(&self.continuity)),
-            journal: Journal::Stored { pool: self.lent.clone(), data_keys: Arc::clone(&self.data_keys) },
+            journal: Journal::Stored {
+                pool: self.lent.clone(),
+                data_keys: Arc::clone(&self.data_keys),
+            },
         }
     }
 }
@@ -271,11 +305,18 @@ impl Worker {
 /// so its writes can't commit. If the query times out, a statement of the cancelled handler is still running. In both
 /// cases the result is `false`.
 async fn has_escaped(mut lent: Transaction<'static, Postgres>, token: Token) -> bool {
-    let asked = tokio::time::timeout(Duration::from_secs(1), handler_tx::is_marked(&mut lent, token)).await;
+    let asked = tokio::time::timeout(
+        Duration::from_secs(1),
+        handler_tx::is_marked(&mut lent, token),
+    )
+    .await;
     matches!(asked, Ok(Ok(false)))
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    let text = panic
+        .downcast_ref::<&str>()
+        .copied()
+        .or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     format!("the handler panicked: {}", text.unwrap_or("(no message)"))
 }

@@ -4,7 +4,9 @@ use std::time::SystemTime;
 
 use hookgate_store::job::Outcome;
 use hookgate_store::sql::jobs::Job;
-use hookgate_telemetry::traces::{Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute, number};
+use hookgate_telemetry::traces::{
+    Span, SpanContext, SpanKind, TRACEPARENT, Tracer, attribute, number,
+};
 use http::HeaderMap;
 
 use super::AttemptResult;
@@ -22,14 +24,29 @@ pub(super) struct AttemptSpan<'w> {
 impl<'w> AttemptSpan<'w> {
     pub(super) fn begin(tracer: &'w Tracer, delivery: &Delivery) -> Self {
         let recorded = tracer.recorded(delivery.facts.id, sender(&delivery.facts.headers));
-        Self { tracer, recorded, context: recorded.child(), started: SystemTime::now() }
+        Self {
+            tracer,
+            recorded,
+            context: recorded.child(),
+            started: SystemTime::now(),
+        }
     }
 
-    pub(super) fn end(self, handler: &Handler, delivery: &Delivery, job: &Job, result: &AttemptResult) {
+    pub(super) fn end(
+        self,
+        handler: &Handler,
+        delivery: &Delivery,
+        job: &Job,
+        result: &AttemptResult,
+    ) {
         let outcome = result.outcome.as_str();
         let is_error = !matches!(
             result.outcome,
-            Outcome::Ok | Outcome::Skipped | Outcome::Unhandled | Outcome::Snoozed { .. } | Outcome::Deferred { .. }
+            Outcome::Ok
+                | Outcome::Skipped
+                | Outcome::Unhandled
+                | Outcome::Snoozed { .. }
+                | Outcome::Deferred { .. }
         );
         let mut attributes = vec![
             attribute("hookgate.source", &delivery.facts.source),
@@ -40,13 +57,21 @@ impl<'w> AttemptSpan<'w> {
             number("hookgate.attempt", job.attempt),
             attribute("hookgate.outcome", outcome),
         ];
-        attributes.extend(result.status.map(|status| number("http.response.status_code", status)));
+        attributes.extend(
+            result
+                .status
+                .map(|status| number("http.response.status_code", status)),
+        );
         self.tracer.end(Span {
             context: self.context,
             parent: Some(self.recorded),
             name: format!("attempt {}", handler.name),
             // An attempt of a forward is one outgoing request, so it gets a client span.
-            kind: if handler.kind == HandlerKind::Rust { SpanKind::Consumer } else { SpanKind::Client },
+            kind: if handler.kind == HandlerKind::Rust {
+                SpanKind::Consumer
+            } else {
+                SpanKind::Client
+            },
             started: self.started,
             attributes,
             error: is_error.then_some(outcome),

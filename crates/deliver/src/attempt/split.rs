@@ -36,17 +36,29 @@ enum Split {
 impl Attempt<'_> {
     /// Splits the job, and returns its first event.
     pub(super) async fn split(&self, payload: Payload) -> Result<Delivery, HandlerError> {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let stored = payload?;
         let handler = &claim.active.handler;
         let others = others(&stored, job, handler);
         let postponed = |why: &str| {
-            HandlerError::deferred(UNWRITTEN, format!("not sent: the batch could not be split into its events: {why}"))
+            HandlerError::deferred(
+                UNWRITTEN,
+                format!("not sent: the batch could not be split into its events: {why}"),
+            )
         };
         match with_timeout(worker.timeout(), self.write_split(&others)).await {
             Ok(Split::Done) => {
                 worker.wake.notify();
-                Ok(event::delivery(stored, &Job { elements: None, ..job.clone() }, handler))
+                Ok(event::delivery(
+                    stored,
+                    &Job {
+                        elements: None,
+                        ..job.clone()
+                    },
+                    handler,
+                ))
             }
             Ok(Split::Unsafe) => Err(HandlerError::held(format!(
                 "it may have had its effect: an earlier attempt sent this batch as a whole and got no clear answer, and \
@@ -61,25 +73,45 @@ impl Attempt<'_> {
     /// Transaction: this job gives up the other events together with the insert of their jobs. The locks are those of a
     /// replay, which so sees either the whole job or all of its parts.
     async fn write_split(&self, others: &[NewJob]) -> sqlx::Result<Split> {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let mut tx = begin(&worker.pool).await?;
         let attempt = job.attempt.unsigned_abs();
-        if attempt > 1 && attempts::earlier(&mut tx, job.key()).await?.may_have_acted(attempt) {
+        if attempt > 1
+            && attempts::earlier(&mut tx, job.key())
+                .await?
+                .may_have_acted(attempt)
+        {
             return Ok(Split::Unsafe);
         }
         registry::lock_shared(&mut tx).await?;
-        let is_there = deliveries::lock(&mut tx, &[job.delivery]).await?.iter().any(|one| one.erased_at.is_none());
-        lanes::lock(&mut tx, &[(job.delivery, job.event)], &others.iter().collect::<Vec<_>>()).await?;
+        let is_there = deliveries::lock(&mut tx, &[job.delivery])
+            .await?
+            .iter()
+            .any(|one| one.erased_at.is_none());
+        lanes::lock(
+            &mut tx,
+            &[(job.delivery, job.event)],
+            &others.iter().collect::<Vec<_>>(),
+        )
+        .await?;
         if !is_there || !jobs::narrow(&mut tx, job.key(), claim.token).await? {
             tx.rollback().await?;
             return Ok(Split::Overtaken);
         }
         // Sequence numbers are times, so each event takes the place in its own lane that the batch had.
-        let queued = others.iter().zip(1..).map(|(other, behind): (_, i64)| Queued {
-            run: job.run,
-            seq: job.seq.filter(|_| other.lane.is_some()).map(|seq| seq + behind),
-            ..Queued::first(other)
-        });
+        let queued = others
+            .iter()
+            .zip(1..)
+            .map(|(other, behind): (_, i64)| Queued {
+                run: job.run,
+                seq: job
+                    .seq
+                    .filter(|_| other.lane.is_some())
+                    .map(|seq| seq + behind),
+                ..Queued::first(other)
+            });
         replays::queue(&mut tx, &queued.collect::<Vec<_>>()).await?;
         tx.commit().await?;
         Ok(Split::Done)
@@ -88,19 +120,44 @@ impl Attempt<'_> {
 
 /// The jobs for the events after the first, as they would have been made at the batch's arrival.
 fn others(stored: &Stored, job: &Job, handler: &Handler) -> Vec<NewJob> {
-    let indexes = job.elements.iter().flatten().copied().filter(|index| *index != job.event);
-    let events: Vec<_> = indexes.map(|index| (index, request_events::nth(stored.batch.as_ref(), index))).collect();
-    let pointers: Vec<_> = events.iter().map(|(_, event)| event.and_then(|event| event.pointer.as_deref())).collect();
+    let indexes = job
+        .elements
+        .iter()
+        .flatten()
+        .copied()
+        .filter(|index| *index != job.event);
+    let events: Vec<_> = indexes
+        .map(|index| (index, request_events::nth(stored.batch.as_ref(), index)))
+        .collect();
+    let pointers: Vec<_> = events
+        .iter()
+        .map(|(_, event)| event.and_then(|event| event.pointer.as_deref()))
+        .collect();
     let request = RequestParts::of(stored);
     let provider = find(&stored.provider).unwrap_or(&Provider::DEFAULT);
-    let placements: Vec<_> = handler.placement.iter().filter(|_| !stored.is_test()).collect();
-    let mut placed = request.place(provider, &pointers, &placements).into_iter().flatten();
+    let placements: Vec<_> = handler
+        .placement
+        .iter()
+        .filter(|_| !stored.is_test())
+        .collect();
+    let mut placed = request
+        .place(provider, &pointers, &placements)
+        .into_iter()
+        .flatten();
     let options = JobOptions::per_event(job.subscription, handler.order).of_tenant(job.tenant_key);
     let jobs = events.into_iter().map(|(index, event)| {
         let own = placed.next().unwrap_or_default();
-        let key = own.ordering_key.map(|key| storable_key(&key)).or_else(|| event?.key.clone());
+        let key = own
+            .ordering_key
+            .map(|key| storable_key(&key))
+            .or_else(|| event?.key.clone());
         let version = own.version.or_else(|| event?.version);
-        options.job((job.delivery, index), true, &job.retention, (key.as_deref(), version))
+        options.job(
+            (job.delivery, index),
+            true,
+            &job.retention,
+            (key.as_deref(), version),
+        )
     });
     jobs.collect()
 }

@@ -13,11 +13,15 @@ use hookgate_base::sqlstate::ErrorClass;
 use hookgate_store::database::{begin, query, with_timeout, without_rows};
 use hookgate_store::job::{self, LaneTransition, Outcome, Transition};
 use hookgate_store::outage;
-use hookgate_store::sql::job_updates::{Applied, AttemptRow, ERROR_LIMIT, JobUpdate, NextJob, Rank};
+use hookgate_store::sql::job_updates::{
+    Applied, AttemptRow, ERROR_LIMIT, JobUpdate, NextJob, Rank,
+};
 use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::lanes::{self, Sequence};
 use hookgate_store::sql::scripts::{self, ScriptRow, Transformed};
-use hookgate_store::sql::{ClaimTarget, JobKey, compensations, dead, handler_tx, holds, outbox, storable, superseded};
+use hookgate_store::sql::{
+    ClaimTarget, JobKey, compensations, dead, handler_tx, holds, outbox, storable, superseded,
+};
 use hookgate_telemetry as telemetry;
 use sqlx::{Postgres, Transaction};
 
@@ -57,9 +61,12 @@ impl Attempt<'_> {
         mut transition: Transition,
         next: Option<&Job>,
     ) -> Option<Applied> {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let handler = &claim.active.handler;
-        let publishes = result.has_published || (self.may_undo(&result) && matches!(transition, Transition::Dead(_)));
+        let publishes = result.has_published
+            || (self.may_undo(&result) && matches!(transition, Transition::Dead(_)));
         let mut pause = FIRST_PAUSE;
         let mut refusals = 0;
         let applied = loop {
@@ -82,12 +89,16 @@ impl Attempt<'_> {
             // Count errors that a retry is unlikely to fix. Never give up if the handler committed or rolled back its
             // transaction itself: its writes may be committed, and another run would repeat them.
             let may_give_up = result.outcome != Outcome::Escaped;
-            refusals += u32::from(may_give_up && ErrorClass::of(&error).is_some_and(ErrorClass::is_final));
+            refusals +=
+                u32::from(may_give_up && ErrorClass::of(&error).is_some_and(ErrorClass::is_final));
             // The handler's transaction is gone, and it is unknown whether it committed. So try to record a failure. If
             // the transaction rolled back, a failure is the correct result. If it committed, the job is already
             // finished and recording the failure changes nothing.
             if had_transaction || (may_give_up && refusals == REFUSALS) {
-                result.outcome = job::after_failed_commit(&result.outcome, handler.approval == Approval::ButCommands);
+                result.outcome = job::after_failed_commit(
+                    &result.outcome,
+                    handler.approval == Approval::ButCommands,
+                );
                 result.error = Some(format!("the job's transaction did not commit: {error}"));
                 transition = self.decide(&result);
                 pause = FIRST_PAUSE;
@@ -111,7 +122,9 @@ impl Attempt<'_> {
 
     /// Reports a lost claim, and ends one whose lane was left unchanged. Returns `None` unless the result is stored.
     pub(super) async fn after_storing(&self, applied: Option<Applied>) -> Option<Applied> {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         worker.note_progress();
         match applied {
             Some(Applied::Fenced) => {
@@ -121,7 +134,13 @@ impl Attempt<'_> {
                 None
             }
             Some(Applied::Unchanged) => {
-                Box::pin(unclaim(worker, claim.target, claim.token, UnclaimReason::NotStarted(Duration::ZERO))).await;
+                Box::pin(unclaim(
+                    worker,
+                    claim.target,
+                    claim.token,
+                    UnclaimReason::NotStarted(Duration::ZERO),
+                ))
+                .await;
                 None
             }
             stored => stored,
@@ -137,27 +156,40 @@ impl Attempt<'_> {
         next: Option<&Job>,
         transaction: Option<Transaction<'static, Postgres>>,
     ) -> Result<Applied, NotStored> {
-        let Self { worker, claim, job, .. } = *self;
-        if let Some(Transformed { script, .. }) =
-            result.transformed.as_ref().filter(|it| it.script.is_due(self.worker.continuity.joined_at()))
+        let Self {
+            worker, claim, job, ..
+        } = *self;
+        if let Some(Transformed { script, .. }) = result
+            .transformed
+            .as_ref()
+            .filter(|it| it.script.is_due(self.worker.continuity.joined_at()))
         {
             Box::pin(self.keep_script(script)).await?;
         }
         let update = self.update(result, transition, next);
         let has_more_writes = match transition {
             Transition::Done => {
-                result.answer.is_some() || !result.messages.is_empty() || self.restores_superseded(result)
+                result.answer.is_some()
+                    || !result.messages.is_empty()
+                    || self.restores_superseded(result)
             }
             Transition::Dead(_) => self.may_undo(result),
             other => matches!(other, Transition::Hold { .. }),
         };
         let is_batched = transaction.is_none() && !has_more_writes;
-        let batched = if is_batched { worker.update_queues.store(update.clone()).await? } else { None };
+        let batched = if is_batched {
+            worker.update_queues.store(update.clone()).await?
+        } else {
+            None
+        };
         let (applied, has_answer) = match batched {
             Some(applied) => (applied, false),
             None => {
-                Box::pin(with_timeout(worker.timeout(), self.commit_alone(result, transition, &update, transaction)))
-                    .await?
+                Box::pin(with_timeout(
+                    worker.timeout(),
+                    self.commit_alone(result, transition, &update, transaction),
+                ))
+                .await?
             }
         };
         if applied.is_stored() {
@@ -182,8 +214,17 @@ impl Attempt<'_> {
 
     /// Tells the requests that wait for this job that it is done.
     pub(super) fn tell_waiting(&self, answer: Option<&Answer>) {
-        let JobKey { delivery, event, subscription, .. } = self.job.key();
-        let key = AnswerKey { delivery, event, subscription };
+        let JobKey {
+            delivery,
+            event,
+            subscription,
+            ..
+        } = self.job.key();
+        let key = AnswerKey {
+            delivery,
+            event,
+            subscription,
+        };
         if self.worker.replication.is_required() {
             self.worker.answers.have_read(key);
         } else {
@@ -193,7 +234,9 @@ impl Attempt<'_> {
 
     /// Stores the script that this attempt's record names. If Postgres refuses it, the job's result is still stored.
     async fn keep_script(&self, script: &ScriptRow) -> sqlx::Result<()> {
-        let writing = query(&self.worker.pool, async |conn| scripts::write(conn, script).await);
+        let writing = query(&self.worker.pool, async |conn| {
+            scripts::write(conn, script).await
+        });
         match with_timeout(self.worker.timeout(), writing).await {
             Err(error) if ErrorClass::of(&error).is_some_and(ErrorClass::is_final) => {
                 let handler = &self.claim.active.handler.name;
@@ -217,11 +260,15 @@ impl Attempt<'_> {
         update: &JobUpdate,
         transaction: Option<Transaction<'static, Postgres>>,
     ) -> Result<(Applied, bool), NotStored> {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         let is_lent = transaction.is_some();
         let transaction = match transaction {
             Some(tx) if result.answer.is_none() && result.messages.is_empty() => {
-                let Some(tx) = self.commit_at_once(update, tx).await? else { return Ok((Applied::Emptied, false)) };
+                let Some(tx) = self.commit_at_once(update, tx).await? else {
+                    return Ok((Applied::Emptied, false));
+                };
                 Some(tx)
             }
             other => other,
@@ -238,14 +285,22 @@ impl Attempt<'_> {
             outbox::add(&mut tx, &worker.data_keys, job.delivery, message).await?;
         }
         let applied = match claim.target {
-            ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, claim.token).await? => Applied::Fenced,
+            ClaimTarget::Lane(lane) if !lanes::lock_held(&mut tx, &lane, claim.token).await? => {
+                Applied::Fenced
+            }
             ClaimTarget::Lane(_) => {
                 if self.restores_superseded(result) {
                     superseded::restore(&mut tx, job.key()).await?;
                 }
-                savepoints::apply(&mut tx, &[update]).await?.remove(0).unwrap_or(Applied::Unchanged)
+                savepoints::apply(&mut tx, &[update])
+                    .await?
+                    .remove(0)
+                    .unwrap_or(Applied::Unchanged)
             }
-            ClaimTarget::Job(_) => savepoints::apply(&mut tx, &[update]).await?.remove(0).unwrap_or(Applied::Fenced),
+            ClaimTarget::Job(_) => savepoints::apply(&mut tx, &[update])
+                .await?
+                .remove(0)
+                .unwrap_or(Applied::Fenced),
         };
         if !applied.is_stored() {
             // Roll back explicitly. Dropping `tx` would delay the rollback, and other workers would skip the locked
@@ -256,12 +311,18 @@ impl Attempt<'_> {
         let keys = &worker.data_keys;
         let mut has_answer = false;
         match (transition, &result.answer) {
-            (Transition::Done, Some(answer)) => has_answer = savepoints::keep(&mut tx, keys, job.key(), answer).await?,
+            (Transition::Done, Some(answer)) => {
+                has_answer = savepoints::keep(&mut tx, keys, job.key(), answer).await?
+            }
             (Transition::Hold { expires_in, tried }, _) => {
                 // The error is shown to the approver only if the attempt may have had effects.
                 let why = result.error.as_ref().filter(|_| tried);
                 let why = why.map(|why| keys.seal_text(job.delivery, &storable(why, ERROR_LIMIT)));
-                let step = if let Outcome::Held { step, .. } = result.outcome { step } else { None };
+                let step = if let Outcome::Held { step, .. } = result.outcome {
+                    step
+                } else {
+                    None
+                };
                 holds::open(&mut tx, job.key(), why.as_deref(), step, expires_in).await?;
             }
             (Transition::Dead(_), _) if self.may_undo(result) => {
@@ -278,44 +339,70 @@ impl Attempt<'_> {
     }
 
     /// Builds the database update, without writing anything.
-    pub(super) fn update(&self, result: &AttemptResult, transition: Transition, next: Option<&Job>) -> JobUpdate {
-        let Self { worker, claim, job, started_at } = *self;
+    pub(super) fn update(
+        &self,
+        result: &AttemptResult,
+        transition: Transition,
+        next: Option<&Job>,
+    ) -> JobUpdate {
+        let Self {
+            worker,
+            claim,
+            job,
+            started_at,
+        } = *self;
         let sealed = |text: &str| worker.data_keys.seal_text(job.delivery, text);
         let start = |job: &Job| NextJob {
             key: job.key(),
             rank: Rank::First,
             largest_payload: Some(payload::largest(worker, 0)),
         };
-        let error = result.error.as_deref().map(sealed).map(|error| match result.exit {
-            // Postgres must be able to read this. What the program said is in its output, which is sealed.
-            Some(exit) if sealed_text(&error).is_some() => format!("the program {}", dead::how_it_ended(exit)),
-            _ => error,
-        });
+        let error = result
+            .error
+            .as_deref()
+            .map(sealed)
+            .map(|error| match result.exit {
+                // Postgres must be able to read this. What the program said is in its output, which is sealed.
+                Some(exit) if sealed_text(&error).is_some() => {
+                    format!("the program {}", dead::how_it_ended(exit))
+                }
+                _ => error,
+            });
         let is_done = transition == Transition::Done;
         let is_applied = is_done && result.outcome != Outcome::Unhandled;
         // The lane will not hear of its success outside, and must still mark older events.
-        let goes_ahead = claim.sequence == Sequence::Sorted && matches!(transition, Transition::RetryOutside { .. });
+        let goes_ahead = claim.sequence == Sequence::Sorted
+            && matches!(transition, Transition::RetryOutside { .. });
         let on_failure = claim.active.handler.policy.on_failure;
         JobUpdate {
             target: claim.target,
             token: claim.token,
             job: Some((job.key(), transition)),
             dead_error: match transition {
-                Transition::Dead(death) => death.error_text(result.error.as_deref()).map(|text| sealed(&text)),
+                Transition::Dead(death) => death
+                    .error_text(result.error.as_deref())
+                    .map(|text| sealed(&text)),
                 _ => None,
             },
-            attempt: (!matches!(result.outcome, Outcome::Held { tried: false, .. })).then(|| AttemptRow {
-                outcome: result.outcome.as_str(),
-                started_at: Some(started_at),
-                status: result.status,
-                called: result.called,
-                error,
-                script: result.transformed.as_ref().map(|it| it.script.id),
-                sent: result.transformed.as_ref().and_then(|it| it.sent),
-                output: result.output.as_deref().map(|text| worker.data_keys.seal_whole_text(job.delivery, text)),
+            attempt: (!matches!(result.outcome, Outcome::Held { tried: false, .. })).then(|| {
+                AttemptRow {
+                    outcome: result.outcome.as_str(),
+                    started_at: Some(started_at),
+                    status: result.status,
+                    called: result.called,
+                    error,
+                    script: result.transformed.as_ref().map(|it| it.script.id),
+                    sent: result.transformed.as_ref().and_then(|it| it.sent),
+                    output: result
+                        .output
+                        .as_deref()
+                        .map(|text| worker.data_keys.seal_whole_text(job.delivery, text)),
+                }
             }),
             lane: match claim.target {
-                ClaimTarget::Lane(_) => job::decide_lane(transition, claim.sequence == Sequence::Newest, on_failure),
+                ClaimTarget::Lane(_) => {
+                    job::decide_lane(transition, claim.sequence == Sequence::Newest, on_failure)
+                }
                 ClaimTarget::Job(_) => LaneTransition::KeepsPosition,
             },
             mark: claim.mark(job).filter(|_| is_applied || goes_ahead),

@@ -17,7 +17,11 @@ pub(crate) struct Row {
 /// Locks the buckets of these handlers. If the bucket of `handlers[i]` is missing, it is inserted with `full[i]`
 /// tokens. Skips buckets that another gateway has locked while it claims jobs. If that gateway hangs, it must not block
 /// this one.
-pub(crate) async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64]) -> sqlx::Result<Vec<Row>> {
+pub(crate) async fn lock(
+    conn: &mut PgConnection,
+    handlers: &[&str],
+    full: &[f64],
+) -> sqlx::Result<Vec<Row>> {
     let query = "\
          select handler, tokens, filled_at, clock_timestamp() as now
            from hookgate.buckets where handler = any($1) order by handler for no key update skip locked";
@@ -36,7 +40,10 @@ pub(crate) async fn lock(conn: &mut PgConnection, handlers: &[&str], full: &[f64
 }
 
 /// Stores the remaining number of tokens for each bucket. The caller must have locked the buckets.
-pub(crate) async fn leave(conn: &mut PgConnection, left: &[(&str, f64, DateTime<Utc>)]) -> sqlx::Result<()> {
+pub(crate) async fn leave(
+    conn: &mut PgConnection,
+    left: &[(&str, f64, DateTime<Utc>)],
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.buckets b set tokens = n.tokens, filled_at = greatest(b.filled_at, n.at)
            from unnest($1::text[], $2::float8[], $3::timestamptz[]) as n(handler, tokens, at)

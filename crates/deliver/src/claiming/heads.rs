@@ -20,7 +20,10 @@ const BEHIND_FORMER: f64 = 1.0;
 
 /// The providers for which different objects of a lane may describe one record.
 static OVERLAPPING: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
-    ALL.iter().filter(|provider| provider.has_overlapping_events()).map(|provider| provider.name).collect()
+    ALL.iter()
+        .filter(|provider| provider.has_overlapping_events())
+        .map(|provider| provider.name)
+        .collect()
 });
 
 /// The first jobs of a claimed lane.
@@ -40,29 +43,61 @@ pub(super) async fn load(
     claimed: &[ClaimedLane],
     most: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<(HashMap<LaneKey, Heads>, HashMap<LaneKey, f64>)> {
-    let unread = objects::assign(tx, data_keys, &keys(claimed, |lane| lane.has_unread_objects)).await?;
-    let changed: Vec<_> = claimed.iter().filter(|lane| lane.tenants_since.is_some()).collect();
+    let unread = objects::assign(
+        tx,
+        data_keys,
+        &keys(claimed, |lane| lane.has_unread_objects),
+    )
+    .await?;
+    let changed: Vec<_> = claimed
+        .iter()
+        .filter(|lane| lane.tenants_since.is_some())
+        .collect();
     let behind = tenants::follow_change(tx, &changed).await?;
-    let may_run = |lane: &&ClaimedLane| !behind.contains(&lane.lane) && !unread.contains(&lane.lane);
+    let may_run =
+        |lane: &&ClaimedLane| !behind.contains(&lane.lane) && !unread.contains(&lane.lane);
     let claimed = &claimed.iter().filter(may_run).cloned().collect::<Vec<_>>();
     let mut quiet_in = bursts::release(tx, &keys(claimed, |lane| lane.is_debounced), true).await?;
     let tied = keys(claimed, |lane| {
-        (lane.may_tie || lane.has_unread_objects) && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest)
+        (lane.may_tie || lane.has_unread_objects)
+            && matches!(lane.sequence, Sequence::Sorted | Sequence::Newest)
     });
     if !tied.is_empty() {
         ties::settle(tx, data_keys, &tied).await?;
     }
     let mut heads = in_order(tx, claimed, most).await?;
     // `debounce` may have been removed while jobs waited.
-    let stalled = keys(claimed, |lane| !lane.is_debounced && heads.get(&lane.lane).is_none_or(|it| !it.jobs[0].is_due));
+    let stalled = keys(claimed, |lane| {
+        !lane.is_debounced && heads.get(&lane.lane).is_none_or(|it| !it.jobs[0].is_due)
+    });
     quiet_in.extend(bursts::release(tx, &stalled, false).await?);
-    heads.extend(behind.into_iter().map(|lane| (lane, Heads { due_in: Some(BEHIND_FORMER), ..Heads::default() })));
-    heads.extend(unread.into_iter().map(|lane| (lane, Heads { due_in: Some(0.0), ..Heads::default() })));
+    heads.extend(behind.into_iter().map(|lane| {
+        (
+            lane,
+            Heads {
+                due_in: Some(BEHIND_FORMER),
+                ..Heads::default()
+            },
+        )
+    }));
+    heads.extend(unread.into_iter().map(|lane| {
+        (
+            lane,
+            Heads {
+                due_in: Some(0.0),
+                ..Heads::default()
+            },
+        )
+    }));
     Ok((heads, quiet_in))
 }
 
 fn keys(claimed: &[ClaimedLane], is_meant: impl Fn(&&ClaimedLane) -> bool) -> Vec<LaneKey> {
-    claimed.iter().filter(is_meant).map(|lane| lane.lane).collect()
+    claimed
+        .iter()
+        .filter(is_meant)
+        .map(|lane| lane.lane)
+        .collect()
 }
 
 async fn in_order(
@@ -70,27 +105,54 @@ async fn in_order(
     claimed: &[ClaimedLane],
     most: impl Fn(&ClaimedLane) -> i64,
 ) -> sqlx::Result<HashMap<LaneKey, Heads>> {
-    let [sorted, latest] = [Sequence::Sorted, Sequence::Newest].map(|of| keys(claimed, |lane| lane.sequence == of));
+    let [sorted, latest] =
+        [Sequence::Sorted, Sequence::Newest].map(|of| keys(claimed, |lane| lane.sequence == of));
     if !sorted.is_empty() {
         newest::sort(&mut *tx, &sorted).await?;
     }
     let mut heads: HashMap<LaneKey, Heads> = HashMap::new();
     if !latest.is_empty() {
-        for newest::Newest { job, due_in, is_ambiguous } in newest::take(&mut *tx, &latest, &OVERLAPPING).await? {
+        for newest::Newest {
+            job,
+            due_in,
+            is_ambiguous,
+        } in newest::take(&mut *tx, &latest, &OVERLAPPING).await?
+        {
             let lane = job.lane.unwrap_or_default();
-            let rank = Rank::Newest { ambiguous: is_ambiguous };
-            heads.insert(lane, Heads { jobs: vec![job], rank, due_in: Some(due_in) });
+            let rank = Rank::Newest {
+                ambiguous: is_ambiguous,
+            };
+            heads.insert(
+                lane,
+                Heads {
+                    jobs: vec![job],
+                    rank,
+                    due_in: Some(due_in),
+                },
+            );
         }
     }
-    let others = claimed.iter().filter(|lane| lane.sequence != Sequence::Newest);
-    let (others, limits): (Vec<LaneKey>, Vec<i64>) = others.map(|lane| (lane.lane, most(lane))).unzip();
+    let others = claimed
+        .iter()
+        .filter(|lane| lane.sequence != Sequence::Newest);
+    let (others, limits): (Vec<LaneKey>, Vec<i64>) =
+        others.map(|lane| (lane.lane, most(lane))).unzip();
     for job in jobs::heads(tx, &others, &limits).await? {
-        heads.entry(job.lane.unwrap_or_default()).or_default().jobs.push(job);
+        heads
+            .entry(job.lane.unwrap_or_default())
+            .or_default()
+            .jobs
+            .push(job);
     }
     // A job that has failed keeps its place before older ones, and the messages of a batch are made before it has ended.
     for lane in &sorted {
         let mut newest = None;
-        for job in heads.get_mut(lane).into_iter().flat_map(|it| &mut it.jobs).filter(|job| job.version.is_some()) {
+        for job in heads
+            .get_mut(lane)
+            .into_iter()
+            .flat_map(|it| &mut it.jobs)
+            .filter(|job| job.version.is_some())
+        {
             job.out_of_order |= job.version < newest;
             newest = newest.max(job.version);
         }
@@ -107,7 +169,13 @@ pub(super) async fn ready_again(
     due_in: Option<f64>,
     quiet_in: Option<f64>,
 ) -> sqlx::Result<Duration> {
-    let due_in = if due_in.is_some() { due_in } else { jobs::earliest_due(tx, key).await? };
+    let due_in = if due_in.is_some() {
+        due_in
+    } else {
+        jobs::earliest_due(tx, key).await?
+    };
     let due_in = due_in.into_iter().chain(quiet_in).reduce(f64::min);
-    Ok(due_in.map_or(Duration::ZERO, |wait| Duration::from_secs_f64(wait.clamp(0.05, 3600.0))))
+    Ok(due_in.map_or(Duration::ZERO, |wait| {
+        Duration::from_secs_f64(wait.clamp(0.05, 3600.0))
+    }))
 }

@@ -21,7 +21,11 @@ const MAX_LOADED: usize = 64;
 const MAX_SMALL_BYTES: i32 = 256 * 1024;
 
 /// Assigns objects in these lanes. Returns the lanes that have more jobs to read, which must wait for another claim.
-pub(super) async fn assign(tx: &mut PgConnection, keys: &DataKeys, lanes: &[LaneKey]) -> sqlx::Result<Vec<LaneKey>> {
+pub(super) async fn assign(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    lanes: &[LaneKey],
+) -> sqlx::Result<Vec<LaneKey>> {
     if lanes.is_empty() {
         return Ok(Vec::new());
     }
@@ -42,14 +46,23 @@ pub(super) async fn assign(tx: &mut PgConnection, keys: &DataKeys, lanes: &[Lane
     Ok(unfinished)
 }
 
-async fn read_all(tx: &mut PgConnection, keys: &DataKeys, all: &[Unread]) -> sqlx::Result<Vec<Read>> {
+async fn read_all(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    all: &[Unread],
+) -> sqlx::Result<Vec<Read>> {
     let mut read = Vec::with_capacity(all.len());
     for chunk in all.chunks(MAX_LOADED) {
         let ids: Vec<Uuid> = chunk.iter().map(|unread| unread.job.delivery).collect();
-        let small = deliveries::small_by_id(tx, &ids, &["short", "standard", "long"], MAX_SMALL_BYTES).await?;
+        let small =
+            deliveries::small_by_id(tx, &ids, &["short", "standard", "long"], MAX_SMALL_BYTES)
+                .await?;
 
         for unread in chunk {
-            let stored = match small.get(&unread.job.delivery).and_then(|row| row.open(keys)) {
+            let stored = match small
+                .get(&unread.job.delivery)
+                .and_then(|row| row.open(keys))
+            {
                 Some(stored) => Some(stored),
                 None => load(tx, keys, unread.job.delivery).await?,
             };
@@ -72,8 +85,18 @@ async fn load(tx: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<
 }
 
 fn without_request(unread: &Unread) -> Read {
-    let version = if unread.routing.version.is_empty() { comparable(unread, unread.version) } else { unread.version };
-    Read { lane: unread.lane, job: unread.job, object: None, version, bundled: Vec::new() }
+    let version = if unread.routing.version.is_empty() {
+        comparable(unread, unread.version)
+    } else {
+        unread.version
+    };
+    Read {
+        lane: unread.lane,
+        job: unread.job,
+        object: None,
+        version,
+        bundled: Vec::new(),
+    }
 }
 
 fn read_job(unread: &Unread, stored: &Stored) -> Read {
@@ -85,7 +108,9 @@ fn read_job(unread: &Unread, stored: &Stored) -> Read {
 
     // A test event must not affect the lanes of real ones.
     let is_bundle = (is_compound || states.len() > 1) && !stored.is_test();
-    let known = states.iter().filter(|state| is_bundle && state.object != UNKNOWN);
+    let known = states
+        .iter()
+        .filter(|state| is_bundle && state.object != UNKNOWN);
     let bundled = known.map(|state| (state.lane, state.version)).collect();
 
     let (object, version) = match states.first() {
@@ -93,16 +118,30 @@ fn read_job(unread: &Unread, stored: &Stored) -> Read {
         Some(first) if first.lane == unread.lane => (UNKNOWN, first.version),
         _ => (UNKNOWN, unread.version),
     };
-    Read { lane: unread.lane, job: unread.job, object: Some(object), version, bundled }
+    Read {
+        lane: unread.lane,
+        job: unread.job,
+        object: Some(object),
+        version,
+        bundled,
+    }
 }
 
 /// The job's events. A sorted lane needs only the first.
 fn events_of(unread: &Unread, stored: &Stored) -> Vec<RequestEvent> {
     let first = [unread.job.event];
-    let indexes = unread.elements.as_deref().filter(|_| unread.is_latest).unwrap_or(&first);
+    let indexes = unread
+        .elements
+        .as_deref()
+        .filter(|_| unread.is_latest)
+        .unwrap_or(&first);
     let event = |index: &i32| match request_events::nth(stored.batch.as_ref(), *index) {
         Some(event) => event.clone(),
-        None => RequestEvent { key: stored.ordering_key.clone(), version: stored.version, ..RequestEvent::default() },
+        None => RequestEvent {
+            key: stored.ordering_key.clone(),
+            version: stored.version,
+            ..RequestEvent::default()
+        },
     };
     indexes.iter().map(event).collect()
 }
@@ -115,34 +154,67 @@ struct State {
 }
 
 /// The states within compound events. Returns `None` if there is no such event, or if the lane replaces none.
-fn states_of_parts(unread: &Unread, stored: &Stored, events: &[RequestEvent]) -> Option<Vec<State>> {
+fn states_of_parts(
+    unread: &Unread,
+    stored: &Stored,
+    events: &[RequestEvent],
+) -> Option<Vec<State>> {
     let provider = find(&stored.provider).filter(|_| unread.is_latest)?;
     let first = events.first()?;
     let received = RequestParts::of(stored);
-    let body = received.read(|request| provider.split_compound_events(request, &pointers(events)))?;
-    let split = RequestParts { body: body.as_bytes(), ..received };
+    let body =
+        received.read(|request| provider.split_compound_events(request, &pointers(events)))?;
+    let split = RequestParts {
+        body: body.as_bytes(),
+        ..received
+    };
 
     // A worker does not know the source's own locations, only the values that were found there on arrival.
     let mut parts = Vec::new();
     for part in split.read(|request| provider.claimed_events(request)) {
-        let key = if unread.source_sets_key { first.key.clone() } else { part.ordering_key };
-        let version = if unread.source_sets_version { first.version } else { part.version };
-        parts.push(RequestEvent { key, version, pointer: part.pointer, ..RequestEvent::default() });
+        let key = if unread.source_sets_key {
+            first.key.clone()
+        } else {
+            part.ordering_key
+        };
+        let version = if unread.source_sets_version {
+            first.version
+        } else {
+            part.version
+        };
+        parts.push(RequestEvent {
+            key,
+            version,
+            pointer: part.pointer,
+            ..RequestEvent::default()
+        });
     }
     Some(states_of(unread, stored, split, &parts))
 }
 
-fn states_of(unread: &Unread, stored: &Stored, request: RequestParts<'_>, events: &[RequestEvent]) -> Vec<State> {
+fn states_of(
+    unread: &Unread,
+    stored: &Stored,
+    request: RequestParts<'_>,
+    events: &[RequestEvent],
+) -> Vec<State> {
     let pointers = pointers(events);
     let provider = find(&stored.provider);
     let with_objects = provider.filter(|provider| !provider.takes_commands());
-    let objects = with_objects.map(|provider| request.read(|request| provider.objects_at(request, &pointers)));
+    let objects = with_objects
+        .map(|provider| request.read(|request| provider.objects_at(request, &pointers)));
     let mut objects = objects.into_iter().flatten();
 
     let placement = unread.routing.placement().filter(|_| !stored.is_test());
     let placements: Vec<_> = placement.iter().collect();
-    let mut placed =
-        request.place(provider.unwrap_or(&Provider::DEFAULT), &pointers, &placements).into_iter().flatten();
+    let mut placed = request
+        .place(
+            provider.unwrap_or(&Provider::DEFAULT),
+            &pointers,
+            &placements,
+        )
+        .into_iter()
+        .flatten();
 
     let mut states = Vec::with_capacity(events.len());
     for event in events {
@@ -150,7 +222,9 @@ fn states_of(unread: &Unread, stored: &Stored, request: RequestParts<'_>, events
         let mut object = EventObject::of_ordering_key(key.is_some());
         if let Some(defined) = objects.next() {
             if unread.source_sets_key {
-                object.version = defined.zip(key).and_then(|(defined, key)| defined.version_under(key));
+                object.version = defined
+                    .zip(key)
+                    .and_then(|(defined, key)| defined.version_under(key));
             } else {
                 object = EventObject::of(defined.as_ref());
             }
@@ -160,22 +234,36 @@ fn states_of(unread: &Unread, stored: &Stored, request: RequestParts<'_>, events
         }
 
         let own = placed.next().unwrap_or_default();
-        let (object, version) = object.for_job(&own, comparable(unread, event.version), unread.is_latest);
-        let key = own.ordering_key.as_deref().map(storable_key).or_else(|| event.key.clone());
+        let (object, version) =
+            object.for_job(&own, comparable(unread, event.version), unread.is_latest);
+        let key = own
+            .ordering_key
+            .as_deref()
+            .map(storable_key)
+            .or_else(|| event.key.clone());
         let (lane_of_key, _) = lane(unread.job.subscription, key.as_deref());
-        states.push(State { lane: tenant::lane(lane_of_key, unread.tenant_key), object, version });
+        states.push(State {
+            lane: tenant::lane(lane_of_key, unread.tenant_key),
+            object,
+            version,
+        });
     }
     states
 }
 
 fn pointers(events: &[RequestEvent]) -> Vec<Option<&str>> {
-    events.iter().map(|event| event.pointer.as_deref()).collect()
+    events
+        .iter()
+        .map(|event| event.pointer.as_deref())
+        .collect()
 }
 
 /// Converts a version that the source has read to its provider's one unit.
 fn comparable(unread: &Unread, version: Option<i64>) -> Option<i64> {
     match find(&unread.provider) {
-        Some(provider) if !unread.source_sets_version => version.map(|version| provider.comparable_version(version)),
+        Some(provider) if !unread.source_sets_version => {
+            version.map(|version| provider.comparable_version(version))
+        }
         _ => version,
     }
 }

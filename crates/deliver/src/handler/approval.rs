@@ -16,7 +16,12 @@ impl Handler {
             Approval::ButCommands => !delivery.is_command(),
             Approval::All => true,
         };
-        is_for_all || delivery.facts.asks_approval || self.hold_when.as_ref().is_some_and(|when| meets(delivery, when))
+        is_for_all
+            || delivery.facts.asks_approval
+            || self
+                .hold_when
+                .as_ref()
+                .is_some_and(|when| meets(delivery, when))
     }
 }
 
@@ -36,7 +41,8 @@ where
 impl Delivery {
     /// Demands an approval if the event meets a condition besides its handler's own.
     pub(crate) fn held_under(mut self, when: Option<&HoldWhen>) -> Self {
-        self.facts.asks_approval = self.facts.asks_approval || when.is_some_and(|when| meets(&self, when));
+        self.facts.asks_approval =
+            self.facts.asks_approval || when.is_some_and(|when| meets(&self, when));
         self
     }
 }
@@ -45,12 +51,26 @@ impl Delivery {
 pub fn meets(delivery: &Delivery, when: &HoldWhen) -> bool {
     let fields = delivery.fields();
     let document = fields.document(delivery.facts.provider);
-    let Some((array, _)) = delivery.facts.element.as_deref().and_then(|pointer| pointer.rsplit_once('/')) else {
+    let Some((array, _)) = delivery
+        .facts
+        .element
+        .as_deref()
+        .and_then(|pointer| pointer.rsplit_once('/'))
+    else {
         return when.applies(delivery.event_type(), &fields.with_json(&document));
     };
     let elements = hookgate_providers::elements(&document, array).unwrap_or_default();
-    delivery.facts.indexes.iter().zip(&delivery.facts.types).any(|(index, event_type)| {
-        let element = usize::try_from(*index).ok().and_then(|index| elements.get(index));
-        element.is_none_or(|element| when.applies(event_type.as_deref(), &fields.with_json(element.as_bytes())))
-    })
+    delivery
+        .facts
+        .indexes
+        .iter()
+        .zip(&delivery.facts.types)
+        .any(|(index, event_type)| {
+            let element = usize::try_from(*index)
+                .ok()
+                .and_then(|index| elements.get(index));
+            element.is_none_or(|element| {
+                when.applies(event_type.as_deref(), &fields.with_json(element.as_bytes()))
+            })
+        })
 }

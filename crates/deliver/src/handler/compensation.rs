@@ -80,7 +80,13 @@ struct Event<'a> {
 
 impl Undo {
     pub(super) fn new(cx: &Context, handler: String, payload: String) -> Self {
-        Self { job: cx.job(), topic: topic(&handler), handler, payload, operation: cx.delivery().operation() }
+        Self {
+            job: cx.job(),
+            topic: topic(&handler),
+            handler,
+            payload,
+            operation: cx.delivery().operation(),
+        }
     }
 
     /// Creates a placeholder compensation, which is never published. Several jobs can share one step through
@@ -88,13 +94,20 @@ impl Undo {
     /// rejected. So a job without a compensation registers this placeholder, to keep the step from being undone while
     /// the job needs it.
     pub(super) fn left_to_others(cx: &Context) -> Self {
-        Self { topic: String::new(), ..Self::new(cx, String::new(), "null".to_owned()) }
+        Self {
+            topic: String::new(),
+            ..Self::new(cx, String::new(), "null".to_owned())
+        }
     }
 
     /// Builds the compensation message. Its id depends only on the step, and the outbox ignores a repeated id, so each
     /// step is undone once. All messages of a job share an ordering key, so a handler undoes the job's steps one at a
     /// time.
-    pub(super) fn message(&self, step: StepRequest<'_>, result: &[u8]) -> Result<Message, serde_json::Error> {
+    pub(super) fn message(
+        &self,
+        step: StepRequest<'_>,
+        result: &[u8],
+    ) -> Result<Message, serde_json::Error> {
         let event = Event {
             step: step.name,
             key: step.key,
@@ -105,7 +118,11 @@ impl Undo {
             id: message_id(step.key),
             topic: self.topic.clone(),
             ordering_key: Some(step.owner.to_string()),
-            payload: if self.topic.is_empty() { self.payload.clone() } else { serde_json::to_string(&event)? },
+            payload: if self.topic.is_empty() {
+                self.payload.clone()
+            } else {
+                serde_json::to_string(&event)?
+            },
             operation: self.operation.clone(),
             // Reset the counters that detect message loops, because a compensation starts a new chain of messages.
             hops: 0,

@@ -86,7 +86,10 @@ impl Handler {
     /// The handler's settings that are needed at ingest, to create a job for a received event.
     pub(crate) fn routing(&self) -> Routing {
         let ms = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
-        let (quiet, delay) = self.waiting.debounce.unwrap_or((Duration::ZERO, self.waiting.delay));
+        let (quiet, delay) = self
+            .waiting
+            .debounce
+            .unwrap_or((Duration::ZERO, self.waiting.delay));
         Routing {
             ordering_key: self.options.ordering_key.clone().unwrap_or_default(),
             version: self.options.version.clone().unwrap_or_default(),
@@ -96,8 +99,12 @@ impl Handler {
             halts: self.policy.on_failure == OnFailure::Halt,
             // `to_value` can't fail: it writes a number that JSON can't represent, such as NaN, as null. That null is
             // never stored, because `Handler::check` rejects a condition with such a number first.
-            when: (!self.when.is_empty()).then(|| serde_json::to_value(&self.when).unwrap_or_default()),
-            hold_when: self.hold_when.as_ref().map(|when| serde_json::to_value(when).unwrap_or_default()),
+            when: (!self.when.is_empty())
+                .then(|| serde_json::to_value(&self.when).unwrap_or_default()),
+            hold_when: self
+                .hold_when
+                .as_ref()
+                .map(|when| serde_json::to_value(when).unwrap_or_default()),
             respond: self.responds,
             per_event: self.per_event,
         }
@@ -134,7 +141,9 @@ pub impl Handler {
     /// Replaces the event patterns, also those in conditions.
     fn widen(&mut self, widened: &impl Fn(&[String]) -> Vec<String>) {
         self.patterns = widened(&self.patterns);
-        self.when.iter_mut().for_each(|condition| condition.widen(widened));
+        self.when
+            .iter_mut()
+            .for_each(|condition| condition.widen(widened));
     }
 
     fn timeout(&self) -> Duration {
@@ -164,14 +173,21 @@ pub impl Handler {
     where
         Self: Sized,
     {
-        Self { breaker, per_event, script, batching, ..self }
+        Self {
+            breaker,
+            per_event,
+            script,
+            batching,
+            ..self
+        }
     }
 
     /// Runs the handler once. If the job still needs approval, skips the handler and returns an error that makes the
     /// job wait for that approval.
     async fn run(&self, call: Call<'_>, cx: &mut Context) -> Result<(), HandlerError> {
         // The events of a batch were approved one by one, before they were prepared.
-        let needs_approval = !matches!(call, Call::Many { .. }) && self.needs_approval(cx.delivery());
+        let needs_approval =
+            !matches!(call, Call::Many { .. }) && self.needs_approval(cx.delivery());
         // Box the future of `cx.is_approved()`. Otherwise it would enlarge this function's future for every job,
         // although few jobs need approval.
         if needs_approval && !Box::pin(cx.is_approved()).await? {
@@ -179,8 +195,16 @@ pub impl Handler {
         }
         match call {
             Call::One => self.runner.run(cx).await,
-            Call::Prepare(batching, part) => batching.runner.prepare(cx).await.map(|prepared| *part = prepared),
-            Call::Many { batching, parts, is_half } => {
+            Call::Prepare(batching, part) => batching
+                .runner
+                .prepare(cx)
+                .await
+                .map(|prepared| *part = prepared),
+            Call::Many {
+                batching,
+                parts,
+                is_half,
+            } => {
                 cx.repeats_failure = is_half;
                 batching.runner.run_many(parts, cx).await
             }

@@ -173,7 +173,9 @@ impl Delivery {
                 headers: &headers::encode_map(&self.facts.headers),
                 body: &self.facts.body,
             };
-            request.object(self.facts.provider, self.facts.element.as_deref()).filter(|object| !object.kind.is_empty())
+            request
+                .object(self.facts.provider, self.facts.element.as_deref())
+                .filter(|object| !object.kind.is_empty())
         };
         self.facts.object.get_or_init(read).as_ref()
     }
@@ -194,9 +196,17 @@ impl Delivery {
     pub(crate) fn given_operation(&self) -> Option<&str> {
         // Trust the operation id header only on messages that handlers published, where hookgate sets the header
         // itself. On other requests, the sender could have forged it.
-        let stored =
-            self.facts.headers.get(OPERATION).filter(|_| self.facts.source == OUTBOX).and_then(|id| id.to_str().ok());
-        let key = self.facts.event_id.as_deref().filter(|_| self.facts.provider.takes_commands());
+        let stored = self
+            .facts
+            .headers
+            .get(OPERATION)
+            .filter(|_| self.facts.source == OUTBOX)
+            .and_then(|id| id.to_str().ok());
+        let key = self
+            .facts
+            .event_id
+            .as_deref()
+            .filter(|_| self.facts.provider.takes_commands());
         stored.or(key)
     }
 
@@ -258,9 +268,15 @@ where
 
     /// Gives an event that came by GET its query as a form body.
     fn with_query_as_body(mut self) -> Self {
-        if let Some(form) = self.facts.envelope.form(self.facts.provider, &self.facts.body) {
+        if let Some(form) = self
+            .facts
+            .envelope
+            .form(self.facts.provider, &self.facts.body)
+        {
             (self.facts.body, self.facts.content_type) = (form.into(), Some(FORM.to_owned()));
-            self.facts.headers.insert(CONTENT_TYPE, HeaderValue::from_static(FORM));
+            self.facts
+                .headers
+                .insert(CONTENT_TYPE, HeaderValue::from_static(FORM));
             self.facts.headers.remove(CONTENT_ENCODING);
         }
         self
@@ -276,7 +292,9 @@ where
         let fields = self.fields();
         let document = fields.document(self.facts.provider);
         let own = match &self.facts.element {
-            Some(pointer) => hookgate_providers::element(&document, pointer).unwrap_or_default().as_bytes(),
+            Some(pointer) => hookgate_providers::element(&document, pointer)
+                .unwrap_or_default()
+                .as_bytes(),
             None => &document,
         };
         read(&fields.with_json(own))
@@ -291,7 +309,8 @@ where
     /// message inherits the operation id of the event whose handler published the message. Any other event uses its
     /// delivery id.
     fn operation(&self) -> String {
-        self.given_operation().map_or_else(|| self.facts.id.to_string(), str::to_owned)
+        self.given_operation()
+            .map_or_else(|| self.facts.id.to_string(), str::to_owned)
     }
 }
 

@@ -72,21 +72,32 @@ impl Dependency {
         if self.name.is_empty() || self.name.len() > names::LONGEST {
             let longest = names::LONGEST;
             let len = self.name.len();
-            let why = format!("a dependency's name has 1 to {longest} bytes, and this one has {len}");
+            let why =
+                format!("a dependency's name has 1 to {longest} bytes, and this one has {len}");
             return Err(HandlerError::permanently(why));
         }
         let begun = |is_probe| DependencyCall {
             name: self.name.clone(),
-            by: Caller { token: self.by, endpoint: self.endpoint, is_probe },
+            by: Caller {
+                token: self.by,
+                endpoint: self.endpoint,
+                is_probe,
+            },
             breakers: self.breakers.clone(),
             repeats_failure: self.repeats_failure,
         };
-        let Some(breakers) = &self.breakers else { return Ok(begun(false)) };
-        match breakers.enter(&self.name, self.by, self.left.saturating_add(PROBE_MARGIN)).await {
+        let Some(breakers) = &self.breakers else {
+            return Ok(begun(false));
+        };
+        match breakers
+            .enter(&self.name, self.by, self.left.saturating_add(PROBE_MARGIN))
+            .await
+        {
             Ok(is_probe) => Ok(begun(is_probe)),
-            Err(wait) => {
-                Err(HandlerError::deferred(wait, format!("`{}` was not called: its breaker is open", self.name)))
-            }
+            Err(wait) => Err(HandlerError::deferred(
+                wait,
+                format!("`{}` was not called: its breaker is open", self.name),
+            )),
         }
     }
 }
@@ -110,7 +121,10 @@ impl DependencyCall {
 
     /// Reports a failure to the circuit breaker: the dependency did not respond, or could not process the call.
     pub async fn failed(self) {
-        self.report(HealthReport::Failed { unavailable_for: None }).await;
+        self.report(HealthReport::Failed {
+            unavailable_for: None,
+        })
+        .await;
     }
 
     async fn report(mut self, report: HealthReport) {
@@ -126,7 +140,9 @@ impl DependencyCall {
 
 fn report_for(outcome: &Outcome) -> HealthReport {
     match outcome {
-        Outcome::Failed { .. } => HealthReport::Failed { unavailable_for: None },
+        Outcome::Failed { .. } => HealthReport::Failed {
+            unavailable_for: None,
+        },
         // The call was postponed, for example because it used a second dependency whose breaker is open. That says
         // nothing about this dependency's health.
         Outcome::Deferred { .. } => HealthReport::Unclear,
@@ -144,12 +160,16 @@ impl Drop for DependencyCall {
 
 impl fmt::Debug for Dependency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Dependency").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Dependency")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 
 impl fmt::Debug for DependencyCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DependencyCall").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("DependencyCall")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }

@@ -23,7 +23,10 @@ pub struct HandlerError {
 
 impl HandlerError {
     pub(crate) fn new(outcome: Outcome, text: String) -> Self {
-        Self { outcome, cause: text.into() }
+        Self {
+            outcome,
+            cause: text.into(),
+        }
     }
 
     /// Creates an error from a message. The job is retried on its normal schedule.
@@ -41,33 +44,61 @@ impl HandlerError {
     /// Marks the error as permanent. The job is dead at once, without automatic retries.
     #[must_use]
     pub fn permanent(self) -> Self {
-        Self { outcome: Outcome::Permanent, ..self }
+        Self {
+            outcome: Outcome::Permanent,
+            ..self
+        }
     }
 
     /// Retries the job after `wait` or after the normal retry delay, whichever is longer. `wait` is limited to the
     /// handler's back-off cap.
     #[must_use]
     pub fn retry_after(self, wait: Duration) -> Self {
-        Self { outcome: Outcome::Failed { retry_after: Some(wait) }, ..self }
+        Self {
+            outcome: Outcome::Failed {
+                retry_after: Some(wait),
+            },
+            ..self
+        }
     }
 
     /// Like [`Self::held`], but for the call of the durable step with this key. The person's decision applies to that
     /// call alone.
     pub(crate) fn held_step(key: Uuid, text: String) -> Self {
-        Self::new(Outcome::Held { tried: true, unanswered: false, step: Some(key) }, text)
+        Self::new(
+            Outcome::Held {
+                tried: true,
+                unanswered: false,
+                step: Some(key),
+            },
+            text,
+        )
     }
 
     /// Creates an error that makes the job wait for manual approval before it runs.
     pub(crate) fn unapproved() -> Self {
-        Self::new(Outcome::Held { tried: false, unanswered: false, step: None }, "waits for approval".to_owned())
+        Self::new(
+            Outcome::Held {
+                tried: false,
+                unanswered: false,
+                step: None,
+            },
+            "waits for approval".to_owned(),
+        )
     }
 
     /// Formats the error and all its causes as `outer: middle: inner`. This text is stored with the attempt.
     pub fn describe(&self) -> String {
-        let causes = std::iter::successors(self.cause.source(), |&cause| cause.source()).map(ToString::to_string);
+        let causes = std::iter::successors(self.cause.source(), |&cause| cause.source())
+            .map(ToString::to_string);
         // Many error messages already end with their source's message. Don't append it twice.
-        let append =
-            |told: String, cause: String| if told.ends_with(&cause) { told } else { format!("{told}: {cause}") };
+        let append = |told: String, cause: String| {
+            if told.ends_with(&cause) {
+                told
+            } else {
+                format!("{told}: {cause}")
+            }
+        };
         causes.fold(self.cause.to_string(), append)
     }
 }
@@ -95,12 +126,26 @@ where
 
     /// Holds the job because an attempt may already have taken effect. A person must decide whether to retry.
     fn held(text: String) -> Self {
-        Self::new(Outcome::Held { tried: true, unanswered: false, step: None }, text)
+        Self::new(
+            Outcome::Held {
+                tried: true,
+                unanswered: false,
+                step: None,
+            },
+            text,
+        )
     }
 
     /// Like [`Self::held`], but for a request whose response was missing or ambiguous.
     fn held_unanswered(text: String) -> Self {
-        Self::new(Outcome::Held { tried: true, unanswered: true, step: None }, text)
+        Self::new(
+            Outcome::Held {
+                tried: true,
+                unanswered: true,
+                step: None,
+            },
+            text,
+        )
     }
 
     /// Ends the job without a failure, because a forward's script skipped the event.
@@ -125,7 +170,10 @@ where
 
 impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for HandlerError {
     fn from(error: E) -> Self {
-        Self { outcome: Outcome::Failed { retry_after: None }, cause: error.into() }
+        Self {
+            outcome: Outcome::Failed { retry_after: None },
+            cause: error.into(),
+        }
     }
 }
 
@@ -172,7 +220,10 @@ pub trait Fail<Via>: Sized {
 /// Marker types that distinguish the implementations of [`Fail`]. The implementations would otherwise overlap, because
 /// one type could be both a string type and an error type.
 #[doc(hidden)]
-#[allow(unreachable_pub, reason = "user code infers these types, and privacy is checked there too")]
+#[allow(
+    unreachable_pub,
+    reason = "user code infers these types, and privacy is checked there too"
+)]
 pub mod via {
     #[doc(hidden)]
     pub enum Error {}
@@ -200,7 +251,10 @@ macro_rules! fail_through {
         }
 
         fn snooze(self, wait: Duration) -> HandlerError {
-            HandlerError { outcome: Outcome::Snoozed { wait }, ..$convert(self) }
+            HandlerError {
+                outcome: Outcome::Snoozed { wait },
+                ..$convert(self)
+            }
         }
     };
 }
@@ -215,7 +269,9 @@ impl<E: Error + Send + Sync + 'static> Fail<via::Error> for E {
 
 /// Covers `anyhow::Error` and `Box<dyn Error + Send + Sync>`. They need a separate impl, because neither implements
 /// [`Error`].
-impl<E: AsRef<dyn Error + Send + Sync> + Into<Box<dyn Error + Send + Sync>>> Fail<via::Boxed> for E {
+impl<E: AsRef<dyn Error + Send + Sync> + Into<Box<dyn Error + Send + Sync>>> Fail<via::Boxed>
+    for E
+{
     fail_through!(HandlerError::from);
 }
 
@@ -283,7 +339,10 @@ mod tests {
         for (handler, told) in handlers.into_iter().zip(["", "invoice 7: "]) {
             let error = handler().expect_err("refused");
             assert_eq!(error.outcome(), Outcome::Failed { retry_after: None });
-            assert_eq!(error.describe(), format!("{told}the ledger said no: invalid digit found in string"));
+            assert_eq!(
+                error.describe(),
+                format!("{told}the ledger said no: invalid digit found in string")
+            );
         }
         for result in [boxed().permanent(), anyhow().permanent()] {
             assert_eq!(result.expect_err("refused").outcome(), Outcome::Permanent);
@@ -308,10 +367,21 @@ mod tests {
         ];
         for result in results {
             let error = result.expect_err("made from Err");
-            assert_eq!(error.outcome(), Outcome::Failed { retry_after: Some(MINUTE) });
+            assert_eq!(
+                error.outcome(),
+                Outcome::Failed {
+                    retry_after: Some(MINUTE)
+                }
+            );
         }
-        assert_eq!("no parent yet".snooze(MINUTE).outcome(), Outcome::Snoozed { wait: MINUTE });
-        assert_eq!(HandlerError::snooze(MINUTE).outcome(), Outcome::Snoozed { wait: MINUTE });
+        assert_eq!(
+            "no parent yet".snooze(MINUTE).outcome(),
+            Outcome::Snoozed { wait: MINUTE }
+        );
+        assert_eq!(
+            HandlerError::snooze(MINUTE).outcome(),
+            Outcome::Snoozed { wait: MINUTE }
+        );
         assert!(Ok::<_, Refused>(1).permanent().is_ok());
     }
 

@@ -34,7 +34,10 @@ pub struct Raw(pub Bytes);
 
 /// Markers that tell the implementations of [`FromDelivery`] apart.
 #[doc(hidden)]
-#[allow(unreachable_pub, reason = "user code infers these types, and privacy is checked there too")]
+#[allow(
+    unreachable_pub,
+    reason = "user code infers these types, and privacy is checked there too"
+)]
 pub mod via {
     #[derive(Debug)]
     #[doc(hidden)]
@@ -51,8 +54,12 @@ impl FromDelivery<via::Bytes> for Raw {
         let bytes = match &delivery.facts.element {
             None => decoded(&request),
             Some(pointer) => match document(delivery, &request) {
-                Cow::Borrowed(document) => element(document, pointer).map(|text| Cow::Borrowed(text.as_bytes())),
-                Cow::Owned(document) => element(&document, pointer).map(|text| Cow::Owned(text.as_bytes().to_vec())),
+                Cow::Borrowed(document) => {
+                    element(document, pointer).map(|text| Cow::Borrowed(text.as_bytes()))
+                }
+                Cow::Owned(document) => {
+                    element(&document, pointer).map(|text| Cow::Owned(text.as_bytes().to_vec()))
+                }
             }
             .map_err(HandlerError::undecodable)?,
         };
@@ -76,7 +83,9 @@ fn decode<E: DeserializeOwned>(delivery: &Delivery) -> Result<E, String> {
     let headers = headers(delivery);
     let document = document(delivery, &request(delivery, &headers));
     if document.is_empty() {
-        return Err("the request has no JSON body; a handler that takes `Raw` gets any body".to_owned());
+        return Err(
+            "the request has no JSON body; a handler that takes `Raw` gets any body".to_owned(),
+        );
     }
     match &delivery.facts.element {
         None => from_json(&document, ""),
@@ -87,37 +96,67 @@ fn decode<E: DeserializeOwned>(delivery: &Delivery) -> Result<E, String> {
 /// Returns the JSON text of one event in a batch. Ingest finds a batch's events with the same parser, so both agree on
 /// what `pointer` refers to.
 fn element<'d>(document: &'d [u8], pointer: &str) -> Result<&'d str, String> {
-    hookgate_providers::element(document, pointer).ok_or_else(|| format!("there is nothing at {pointer}"))
+    hookgate_providers::element(document, pointer)
+        .ok_or_else(|| format!("there is nothing at {pointer}"))
 }
 
 /// The request's JSON with its list of events emptied, unless it is only that list.
 pub(crate) fn around(delivery: &Delivery) -> Option<String> {
-    let (pointer, _) = delivery.facts.element.as_ref()?.rsplit_once('/').filter(|(list, _)| !list.is_empty())?;
+    let (pointer, _) = delivery
+        .facts
+        .element
+        .as_ref()?
+        .rsplit_once('/')
+        .filter(|(list, _)| !list.is_empty())?;
     let headers = headers(delivery);
     let document = document(delivery, &request(delivery, &headers));
     let list = element(&document, pointer).ok()?;
-    let (before, rest) = document.split_at_checked(list.as_ptr().addr().checked_sub(document.as_ptr().addr())?)?;
+    let (before, rest) =
+        document.split_at_checked(list.as_ptr().addr().checked_sub(document.as_ptr().addr())?)?;
     let emptied = [before, b"[]", rest.get(list.len()..)?].concat();
-    Some(String::from_utf8_lossy(&emptied).trim_start_matches('\u{feff}').to_owned())
+    Some(
+        String::from_utf8_lossy(&emptied)
+            .trim_start_matches('\u{feff}')
+            .to_owned(),
+    )
 }
 
 /// Returns the `Content-Encoding` and `Content-Type` headers, which are needed to decode the body.
 fn headers(delivery: &Delivery) -> Headers {
-    let codings = delivery.facts.headers.get_all(header::CONTENT_ENCODING).iter();
+    let codings = delivery
+        .facts
+        .headers
+        .get_all(header::CONTENT_ENCODING)
+        .iter();
     let codings = codings.map(|coding| (header::CONTENT_ENCODING.as_str(), coding.as_bytes()));
-    let content_type = delivery.facts.content_type.iter().map(|text| (header::CONTENT_TYPE.as_str(), text.as_bytes()));
+    let content_type = delivery
+        .facts
+        .content_type
+        .iter()
+        .map(|text| (header::CONTENT_TYPE.as_str(), text.as_bytes()));
     codings.chain(content_type).collect()
 }
 
 fn request<'d>(delivery: &'d Delivery, headers: &'d Headers) -> Request<'d> {
-    Request { method: "POST", url: "", headers, body: &delivery.facts.body }
+    Request {
+        method: "POST",
+        url: "",
+        headers,
+        body: &delivery.facts.body,
+    }
 }
 
 /// Extracts the event's JSON document. Some providers send the JSON in a form field. Unless the provider's definition
 /// names that field, the most common name, `payload`, is assumed.
 fn document<'d>(delivery: &Delivery, request: &Request<'d>) -> Cow<'d, [u8]> {
     let form_payload = delivery.facts.provider.form_payload.or(Some("payload"));
-    hookgate_providers::document(&Provider { form_payload, ..*delivery.facts.provider }, request)
+    hookgate_providers::document(
+        &Provider {
+            form_payload,
+            ..*delivery.facts.provider
+        },
+        request,
+    )
 }
 
 /// Decodes JSON. serde rejects duplicate keys in a struct, so after a failure this function retries with only the last
@@ -125,7 +164,11 @@ fn document<'d>(delivery: &Delivery, request: &Request<'d>) -> Cow<'d, [u8]> {
 pub(super) fn from_json<E: DeserializeOwned>(json: &[u8], root: &str) -> Result<E, String> {
     let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
     serde_json::from_slice(json).or_else(|error| {
-        let once = if error.is_data() { without_repeated_keys(json) } else { None };
+        let once = if error.is_data() {
+            without_repeated_keys(json)
+        } else {
+            None
+        };
         let json = once.as_deref().unwrap_or(json);
         serde_json::from_slice(json).map_err(|_| misfit::<E>(&error, json, root))
     })
@@ -134,7 +177,9 @@ pub(super) fn from_json<E: DeserializeOwned>(json: &[u8], root: &str) -> Result<
 /// Returns the JSON pointer to the value that made deserializing `E` fail. Tracking the path allocates memory, so this
 /// second pass runs only after a failure.
 fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
-    let Err(error) = serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_slice(json)) else {
+    let Err(error) =
+        serde_path_to_error::deserialize::<_, E>(&mut serde_json::Deserializer::from_slice(json))
+    else {
         return String::new();
     };
     let steps = error.path().iter().map(|segment| match segment {
@@ -144,7 +189,9 @@ fn pointer<E: DeserializeOwned>(json: &[u8]) -> String {
         }
         Segment::Unknown => String::new(),
     });
-    let mut pointer: String = steps.collect::<String>().replace(char::is_control, "\u{fffd}");
+    let mut pointer: String = steps
+        .collect::<String>()
+        .replace(char::is_control, "\u{fffd}");
     if pointer.len() > LONGEST_POINTER {
         pointer.truncate(pointer.floor_char_boundary(LONGEST_POINTER));
         pointer.push('…');
@@ -165,7 +212,10 @@ fn misfit<E: DeserializeOwned>(error: &serde_json::Error, json: &[u8], root: &st
                 .take(2)
                 .collect::<String>()
                 .strip_prefix("missing field `")
-                .map_or_else(|| "wrong type or value".to_owned(), |field| format!("missing field `{field}"));
+                .map_or_else(
+                    || "wrong type or value".to_owned(),
+                    |field| format!("missing field `{field}"),
+                );
             let path = format!("{root}{}", pointer::<E>(json));
             let path = if path.is_empty() { "the top" } else { &path };
             format!("{what} at {path} ({position})")
@@ -204,21 +254,38 @@ mod tests {
 
     #[test]
     fn json_comes_from_the_body_or_from_the_payload_field_of_a_form() {
-        let expected = Invoice { id: "a b".to_owned(), amount: 7 };
-        let plain = delivery("application/json; charset=utf-8", r#"{"id": "a b", "amount": 7}"#);
+        let expected = Invoice {
+            id: "a b".to_owned(),
+            amount: 7,
+        };
+        let plain = delivery(
+            "application/json; charset=utf-8",
+            r#"{"id": "a b", "amount": 7}"#,
+        );
         assert_eq!(Invoice::from_delivery(&plain).ok(), Some(expected));
         let form = delivery(
             "Application/X-WWW-Form-Urlencoded",
             "x=1&payload=no&payload=%7B%22id%22%3A%22a+b%22%2c%22amount%22%3A7%7D&c",
         );
-        assert_eq!(Invoice::from_delivery(&form).ok().map(|invoice| invoice.id), Some("a b".to_owned()));
+        assert_eq!(
+            Invoice::from_delivery(&form).ok().map(|invoice| invoice.id),
+            Some("a b".to_owned())
+        );
     }
 
     #[test]
     fn an_event_of_a_batch_is_its_own_element() {
-        let mut batch = delivery("application/json", r#"[{"id":"a","amount":1},{"id":"b","amount":2}]"#);
+        let mut batch = delivery(
+            "application/json",
+            r#"[{"id":"a","amount":1},{"id":"b","amount":2}]"#,
+        );
         batch.facts.element = Some("/1".to_owned());
-        assert_eq!(Invoice::from_delivery(&batch).ok().map(|invoice| invoice.amount), Some(2));
+        assert_eq!(
+            Invoice::from_delivery(&batch)
+                .ok()
+                .map(|invoice| invoice.amount),
+            Some(2)
+        );
         batch.facts.element = Some("/2".to_owned());
         assert!(misfit(&batch).contains("nothing at /2"));
     }
@@ -234,16 +301,36 @@ mod tests {
             )
             .into_facts()
         });
-        assert_eq!(Invoice::from_delivery(&mandrill).ok().map(|invoice| invoice.amount), Some(1));
-        assert_eq!(Raw::from_delivery(&mandrill).ok(), Some(Raw(Bytes::from_static(br#"{"id":"a","amount":1}"#))));
+        assert_eq!(
+            Invoice::from_delivery(&mandrill)
+                .ok()
+                .map(|invoice| invoice.amount),
+            Some(1)
+        );
+        assert_eq!(
+            Raw::from_delivery(&mandrill).ok(),
+            Some(Raw(Bytes::from_static(br#"{"id":"a","amount":1}"#)))
+        );
     }
 
     #[test]
     fn of_a_repeated_key_the_last_counts_in_a_struct_too() {
-        let repeated = delivery("", r#"{"id":"no","amount":"no","x":[{"id":1,"id":2}],"id":"a","\u0061mount":7}"#);
-        assert_eq!(Invoice::from_delivery(&repeated).ok(), Some(Invoice { id: "a".to_owned(), amount: 7 }));
+        let repeated = delivery(
+            "",
+            r#"{"id":"no","amount":"no","x":[{"id":1,"id":2}],"id":"a","\u0061mount":7}"#,
+        );
+        assert_eq!(
+            Invoice::from_delivery(&repeated).ok(),
+            Some(Invoice {
+                id: "a".to_owned(),
+                amount: 7
+            })
+        );
         let wrong = misfit(&delivery("", r#"{"id":"a","amount":7,"amount":"s3cret"}"#));
-        assert!(wrong.contains("wrong type or value at /amount") && !wrong.contains("s3cret"), "{wrong}");
+        assert!(
+            wrong.contains("wrong type or value at /amount") && !wrong.contains("s3cret"),
+            "{wrong}"
+        );
     }
 
     #[test]
@@ -254,17 +341,32 @@ mod tests {
 
     #[test]
     fn raw_takes_the_bytes_whatever_they_are() {
-        let odd = Delivery::of(DeliveryFacts { body: Bytes::from_static(b"\0\xff{"), ..sample().into_facts() });
-        assert_eq!(Raw::from_delivery(&odd).ok(), Some(Raw(Bytes::from_static(b"\0\xff{"))));
+        let odd = Delivery::of(DeliveryFacts {
+            body: Bytes::from_static(b"\0\xff{"),
+            ..sample().into_facts()
+        });
+        assert_eq!(
+            Raw::from_delivery(&odd).ok(),
+            Some(Raw(Bytes::from_static(b"\0\xff{")))
+        );
     }
 
     #[test]
     fn a_misfit_names_its_place_and_never_the_content() {
-        let wrong = misfit(&delivery("application/json", r#"{"id": "x", "amount": "s3cret"}"#));
-        assert!(wrong.contains("Invoice`: wrong type or value at /amount (line 1, column"), "{wrong}");
+        let wrong = misfit(&delivery(
+            "application/json",
+            r#"{"id": "x", "amount": "s3cret"}"#,
+        ));
+        assert!(
+            wrong.contains("Invoice`: wrong type or value at /amount (line 1, column"),
+            "{wrong}"
+        );
         assert!(!wrong.contains("s3cret"), "{wrong}");
         let missing = misfit(&delivery("application/json", r#"{"id": "s3cret"}"#));
-        assert!(missing.contains("missing field `amount` at the top"), "{missing}");
+        assert!(
+            missing.contains("missing field `amount` at the top"),
+            "{missing}"
+        );
         let broken = misfit(&delivery("application/json", r#"{"id": s3cret}"#));
         assert!(broken.contains("not JSON (line 1, column"), "{broken}");
         let cut = misfit(&delivery("application/json", r#"{"id": "x""#));
@@ -275,11 +377,19 @@ mod tests {
 
     #[test]
     fn a_pointer_leads_through_lists_and_maps_and_stays_one_short_line() {
-        let at = |json: &str| pointer::<std::collections::BTreeMap<String, Vec<Invoice>>>(json.as_bytes());
-        assert_eq!(at(r#"{"a/b~": [{"id": "x", "amount": 1}, {"id": 2}]}"#), "/a~1b~0/1/id");
+        let at = |json: &str| {
+            pointer::<std::collections::BTreeMap<String, Vec<Invoice>>>(json.as_bytes())
+        };
+        assert_eq!(
+            at(r#"{"a/b~": [{"id": "x", "amount": 1}, {"id": 2}]}"#),
+            "/a~1b~0/1/id"
+        );
         assert_eq!(at(r#"{"a": [{"id": "x"}]}"#), "/a/0");
         assert_eq!(at(r#"{"a\nb": 1}"#), "/a\u{fffd}b");
-        assert_eq!(at(&format!(r#"{{"{}": 1}}"#, "é".repeat(500))), format!("/{}…", "é".repeat(99)));
+        assert_eq!(
+            at(&format!(r#"{{"{}": 1}}"#, "é".repeat(500))),
+            format!("/{}…", "é".repeat(99))
+        );
     }
 
     proptest! {

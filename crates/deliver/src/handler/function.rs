@@ -44,7 +44,13 @@ impl Named {
         E: FromDelivery<Via> + Send + 'static,
         Via: 'static,
     {
-        self.complete(HandlerKind::Rust, Arc::new(Function::<F, E, Via> { call: function, takes: PhantomData }))
+        self.complete(
+            HandlerKind::Rust,
+            Arc::new(Function::<F, E, Via> {
+                call: function,
+                takes: PhantomData,
+            }),
+        )
     }
 
     /// Completes the handler with a closure that captures values and returns its future in a box.
@@ -66,7 +72,10 @@ impl Named {
     /// ```
     pub fn run_boxed<F, E, Via>(self, closure: F) -> Handler
     where
-        F: for<'a> Fn(E, &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> + Send + Sync + 'static,
+        F: for<'a> Fn(E, &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>>
+            + Send
+            + Sync
+            + 'static,
         E: FromDelivery<Via> + Send + 'static,
         Via: 'static,
     {

@@ -18,7 +18,10 @@ use super::rehearsal::Rehearsal;
 pub enum Journal {
     /// Stores steps in the database. Each record commits independently of the handler's transaction. Results are
     /// encrypted in the same way as payloads.
-    Stored { pool: PgPool, data_keys: Arc<DataKeys> },
+    Stored {
+        pool: PgPool,
+        data_keys: Arc<DataKeys>,
+    },
     /// Keeps steps in memory. Handler tests use this variant, because their database may not have hookgate's tables.
     Rehearsed(Arc<Rehearsal>),
 }
@@ -26,7 +29,11 @@ pub enum Journal {
 impl Journal {
     /// Claims the step for up to `at_most`. If the step has already finished or another job has claimed it, returns
     /// that state instead.
-    pub(super) async fn begin(&self, wanted: StepRequest<'_>, at_most: Duration) -> sqlx::Result<StepState> {
+    pub(super) async fn begin(
+        &self,
+        wanted: StepRequest<'_>,
+        at_most: Duration,
+    ) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
             Self::Rehearsed(rehearsal) => return Ok(rehearsal.begin(wanted).await),
@@ -34,7 +41,9 @@ impl Journal {
         let mut conn = single(pool).await?;
         let state = match store::begin(&mut conn, wanted, at_most).await? {
             Some(begun) => StepState::Begun(begun),
-            None => store::result(&mut conn, data_keys, wanted).await?.unwrap_or(StepState::Busy),
+            None => store::result(&mut conn, data_keys, wanted)
+                .await?
+                .unwrap_or(StepState::Busy),
         };
         conn.done().await?;
         Ok(state)
@@ -42,14 +51,21 @@ impl Journal {
 
     /// Returns the step's state without claiming it. A step without a result counts as busy.
     pub(super) async fn peek(&self, wanted: StepRequest<'_>) -> sqlx::Result<StepState> {
-        let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Busy) };
-        let ended = query(pool, async |conn| store::result(conn, data_keys, wanted).await).await?;
+        let Self::Stored { pool, data_keys } = self else {
+            return Ok(StepState::Busy);
+        };
+        let ended = query(pool, async |conn| {
+            store::result(conn, data_keys, wanted).await
+        })
+        .await?;
         Ok(ended.unwrap_or(StepState::Busy))
     }
 
     /// How far the compensation of an undone step has come.
     pub(super) async fn undoing(&self, key: Uuid) -> sqlx::Result<Undoing> {
-        let Self::Stored { pool, .. } = self else { return Ok(Undoing::default()) };
+        let Self::Stored { pool, .. } = self else {
+            return Ok(Undoing::default());
+        };
         compensations::undoing(&mut *single(pool).await?, key, message_id(key)).await
     }
 
@@ -65,14 +81,21 @@ impl Journal {
     ) -> sqlx::Result<StepState> {
         let (pool, data_keys) = match self {
             Self::Stored { pool, data_keys } => (pool, data_keys),
-            Self::Rehearsed(rehearsal) => return Ok(StepState::Ended(rehearsal.finish(wanted, result).await)),
+            Self::Rehearsed(rehearsal) => {
+                return Ok(StepState::Ended(rehearsal.finish(wanted, result).await));
+            }
         };
         let Some(undo) = undo else {
-            return query(pool, async |conn| store_result(conn, data_keys, wanted, result).await).await;
+            return query(pool, async |conn| {
+                store_result(conn, data_keys, wanted, result).await
+            })
+            .await;
         };
         let mut tx = begin(pool).await?;
         let state = match store_result(&mut tx, data_keys, wanted, result).await? {
-            StepState::Ended(result) => register_compensation(&mut tx, data_keys, wanted, result, undo).await?,
+            StepState::Ended(result) => {
+                register_compensation(&mut tx, data_keys, wanted, result, undo).await?
+            }
             other => other,
         };
         tx.commit().await?;
@@ -80,14 +103,26 @@ impl Journal {
     }
 
     /// Registers this job's compensation for a step that has already finished.
-    pub(super) async fn rely(&self, wanted: StepRequest<'_>, result: Vec<u8>, undo: &Undo) -> sqlx::Result<StepState> {
-        let Self::Stored { pool, data_keys } = self else { return Ok(StepState::Ended(result)) };
-        query(pool, async |conn| register_compensation(conn, data_keys, wanted, result, undo).await).await
+    pub(super) async fn rely(
+        &self,
+        wanted: StepRequest<'_>,
+        result: Vec<u8>,
+        undo: &Undo,
+    ) -> sqlx::Result<StepState> {
+        let Self::Stored { pool, data_keys } = self else {
+            return Ok(StepState::Ended(result));
+        };
+        query(pool, async |conn| {
+            register_compensation(conn, data_keys, wanted, result, undo).await
+        })
+        .await
     }
 
     /// Whether a handler is registered for this compensation.
     pub(super) async fn can_undo(&self, undo: &Undo) -> sqlx::Result<bool> {
-        let Self::Stored { pool, .. } = self else { return Ok(true) };
+        let Self::Stored { pool, .. } = self else {
+            return Ok(true);
+        };
         compensations::is_taken(&mut *single(pool).await?, &undo.handler, &undo.topic).await
     }
 
@@ -106,8 +141,13 @@ impl Journal {
 
     /// Releases the claim on the step, so that another job can make the call.
     pub(super) async fn release(&self, key: Uuid, begun: Begun, left: Left) -> sqlx::Result<()> {
-        let Self::Stored { pool, .. } = self else { return Ok(()) };
-        query(pool, async |conn| store::release(conn, key, begun.starts, left).await).await
+        let Self::Stored { pool, .. } = self else {
+            return Ok(());
+        };
+        query(pool, async |conn| {
+            store::release(conn, key, begun.starts, left).await
+        })
+        .await
     }
 }
 
@@ -122,7 +162,9 @@ async fn store_result(
     }
     // This run's result was not stored, usually because another run stored one first. Return the stored result. If
     // there is none, the step's row has expired and was deleted, so return this run's result after all.
-    Ok(store::result(conn, keys, wanted).await?.unwrap_or(StepState::Ended(result)))
+    Ok(store::result(conn, keys, wanted)
+        .await?
+        .unwrap_or(StepState::Ended(result)))
 }
 
 async fn register_compensation(
@@ -137,7 +179,13 @@ async fn register_compensation(
     if result.is_empty() {
         return Ok(StepState::Ended(result));
     }
-    let message = undo.message(wanted, &result).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let message = undo
+        .message(wanted, &result)
+        .map_err(|error| sqlx::Error::Encode(error.into()))?;
     let is_there = compensations::insert(conn, keys, undo.job, wanted.key, &message).await?;
-    Ok(if is_there { StepState::Ended(result) } else { StepState::Undone(result) })
+    Ok(if is_there {
+        StepState::Ended(result)
+    } else {
+        StepState::Undone(result)
+    })
 }

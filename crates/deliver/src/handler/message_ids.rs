@@ -55,7 +55,9 @@ pub(super) async fn next(cx: &mut Context, said: MessageContent<'_>) -> Result<U
     let has_positions = cx.delivery().facts.origin.is_none();
     if has_positions && !cx.published.positions.contains_key(said.topic) {
         let positions = positions(cx, said.topic).await?;
-        cx.published.positions.insert(said.topic.to_owned(), positions);
+        cx.published
+            .positions
+            .insert(said.topic.to_owned(), positions);
     }
     Ok(cx.published.next(job, said))
 }
@@ -69,8 +71,14 @@ impl MessageIds {
         let topic = said.topic.as_bytes();
         let payload = canonical(said.payload.as_bytes());
         let identity = match (said.name, said.key) {
-            (Some(name), _) => derived("hookgate named message 1", &[job.as_bytes(), topic, name.as_bytes()]),
-            (None, Some(key)) => derived("hookgate message 2", &[job.as_bytes(), topic, &payload, key.as_bytes()]),
+            (Some(name), _) => derived(
+                "hookgate named message 1",
+                &[job.as_bytes(), topic, name.as_bytes()],
+            ),
+            (None, Some(key)) => derived(
+                "hookgate message 2",
+                &[job.as_bytes(), topic, &payload, key.as_bytes()],
+            ),
             (None, None) => derived("hookgate message 2", &[job.as_bytes(), topic, &payload]),
         };
         let times = self.times.entry(identity).or_default();
@@ -79,7 +87,9 @@ impl MessageIds {
             return *id;
         }
         let mut positions = self.positions.get_mut(said.topic);
-        let earlier = positions.as_mut().and_then(|positions| positions.take_equal(said, &payload));
+        let earlier = positions
+            .as_mut()
+            .and_then(|positions| positions.take_equal(said, &payload));
         let id = match (earlier, said.name, positions) {
             (Some(position), _, _) => at(job, said.topic, position),
             (None, Some(_), _) => identity,
@@ -88,7 +98,10 @@ impl MessageIds {
                 at(job, said.topic, positions.free - 1)
             }
             // A run may publish equal messages on purpose, such as one for each of three equal items.
-            (None, None, None) => derived("hookgate nth message 1", &[identity.as_bytes(), &times.to_be_bytes()]),
+            (None, None, None) => derived(
+                "hookgate nth message 1",
+                &[identity.as_bytes(), &times.to_be_bytes()],
+            ),
         };
         if said.name.is_some() {
             self.named.insert(identity, id);
@@ -103,13 +116,21 @@ impl Positions {
         let hash = Sha256::digest(said.payload);
         let key = said.key.map(|key| storable(key, READABLE));
         let is_equal = |earlier: &EarlierMessage| match earlier {
-            EarlierMessage::Whole { ordering_key, payload } => {
+            EarlierMessage::Whole {
+                ordering_key,
+                payload,
+            } => {
                 payload == canonical_payload
-                    && (key.is_none() || key == ordering_key.as_deref().map(|key| storable(key, READABLE)))
+                    && (key.is_none()
+                        || key == ordering_key.as_deref().map(|key| storable(key, READABLE)))
             }
             EarlierMessage::Fingerprint(fingerprint) => hash.starts_with(fingerprint),
         };
-        let position = *self.earlier.iter().find(|(_, earlier)| is_equal(earlier))?.0;
+        let position = *self
+            .earlier
+            .iter()
+            .find(|(_, earlier)| is_equal(earlier))?
+            .0;
         self.earlier.remove(&position);
         Some(position)
     }
@@ -119,19 +140,25 @@ impl Positions {
 async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerError> {
     let job = cx.downstream_key;
     let mut positions = Positions::default();
-    let Journal::Stored { data_keys, .. } = cx.journal().clone() else { return Ok(positions) };
+    let Journal::Stored { data_keys, .. } = cx.journal().clone() else {
+        return Ok(positions);
+    };
     if cx.attempt() == 1 && !cx.delivery().is_replay() {
         return Ok(positions);
     }
     loop {
         let first = positions.free;
-        let ids: Vec<Uuid> = (first..first + PAGE).map(|position| at(job, topic, position)).collect();
+        let ids: Vec<Uuid> = (first..first + PAGE)
+            .map(|position| at(job, topic, position))
+            .collect();
         let mut found = earlier_messages::find(cx.tx().await?, &data_keys, &ids).await?;
         if found.is_empty() {
             return Ok(positions);
         }
         for (position, id) in (first..).zip(&ids) {
-            let Some(mut earlier) = found.remove(id) else { continue };
+            let Some(mut earlier) = found.remove(id) else {
+                continue;
+            };
             if let EarlierMessage::Whole { payload, .. } = &mut earlier {
                 *payload = canonical(payload);
             }
@@ -143,7 +170,10 @@ async fn positions(cx: &mut Context, topic: &str) -> Result<Positions, HandlerEr
 
 /// The id of the message at this position among a job's messages on a topic.
 fn at(job: Uuid, topic: &str, position: u32) -> Uuid {
-    derived("hookgate message 1", &[job.as_bytes(), topic.as_bytes(), &position.to_be_bytes()])
+    derived(
+        "hookgate message 1",
+        &[job.as_bytes(), topic.as_bytes(), &position.to_be_bytes()],
+    )
 }
 
 /// Writes JSON with sorted keys, because a `HashMap` is serialized in another order in each run.

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use hookgate_base::condition::Condition;
 use hookgate_config::internal::*;
-use hookgate_config::{self as config, HandlerPolicy, OnFailure, Order, Rate, TenantLimits, Waiting};
+use hookgate_config::{
+    self as config, HandlerPolicy, OnFailure, Order, Rate, TenantLimits, Waiting,
+};
 use hookgate_store::job::Policy;
 
 use super::Run;
@@ -33,7 +35,13 @@ use super::definition::{Approval, Handler, HandlerKind};
 /// # assert_eq!(handler.name(), "credit");
 /// ```
 pub fn on(from: impl Into<String>, events: &[impl AsRef<str>]) -> On {
-    On { from: from.into(), patterns: events.iter().map(|pattern| pattern.as_ref().to_owned()).collect() }
+    On {
+        from: from.into(),
+        patterns: events
+            .iter()
+            .map(|pattern| pattern.as_ref().to_owned())
+            .collect(),
+    }
 }
 
 /// The first stage of the handler builder. Call `name` next.
@@ -54,7 +62,10 @@ impl On {
             from: self.from,
             patterns: self.patterns,
             name: name.into(),
-            options: HandlerPolicy { give_up_after: None, ..HandlerPolicy::defaults().clone() },
+            options: HandlerPolicy {
+                give_up_after: None,
+                ..HandlerPolicy::defaults().clone()
+            },
             attempts: None,
             says_block_for: false,
             hold_for: None,
@@ -206,14 +217,24 @@ impl Named {
     ///
     /// The first location that has a value is used. If none has a value, the source's ordering key is used.
     pub fn ordering_key(mut self, places: &[impl AsRef<str>]) -> Self {
-        self.options.ordering_key = Some(places.iter().map(|place| place.as_ref().to_owned()).collect());
+        self.options.ordering_key = Some(
+            places
+                .iter()
+                .map(|place| place.as_ref().to_owned())
+                .collect(),
+        );
         self
     }
 
     /// Overrides where the object's version is read from. Locations are written as in [`Named::ordering_key`]. The
     /// version is either a date or a number that increases with each change to the object.
     pub fn version(mut self, places: &[impl AsRef<str>]) -> Self {
-        self.options.version = Some(places.iter().map(|place| place.as_ref().to_owned()).collect());
+        self.options.version = Some(
+            places
+                .iter()
+                .map(|place| place.as_ref().to_owned())
+                .collect(),
+        );
         self
     }
 
@@ -270,15 +291,32 @@ where
     fn policy(self, policy: &HandlerPolicy, waiting: Waiting, per_tenant: TenantLimits) -> Self {
         let mut options = policy.clone();
         if policy.order == Order::None {
-            let &HandlerPolicy { on_failure, reorder_window, .. } = HandlerPolicy::defaults();
-            options = HandlerPolicy { on_failure, reorder_window, ordering_key: None, version: None, ..options };
+            let &HandlerPolicy {
+                on_failure,
+                reorder_window,
+                ..
+            } = HandlerPolicy::defaults();
+            options = HandlerPolicy {
+                on_failure,
+                reorder_window,
+                ordering_key: None,
+                version: None,
+                ..options
+            };
         }
-        Self { options, waiting, per_tenant, attempts: Some(policy.attempts), ..self }
+        Self {
+            options,
+            waiting,
+            per_tenant,
+            attempts: Some(policy.attempts),
+            ..self
+        }
     }
 
     fn complete(self, kind: HandlerKind, runner: Arc<dyn Run>) -> Handler {
         let mut options = self.options;
-        (options.attempts, options.give_up_after) = config::bounds(self.attempts, options.give_up_after);
+        (options.attempts, options.give_up_after) =
+            config::bounds(self.attempts, options.give_up_after);
         options.ordering_key.take_if(|places| places.is_empty());
         options.version.take_if(|places| places.is_empty());
         let mut handler = Handler {
@@ -330,8 +368,14 @@ pub(super) mod tests {
     #[test]
     fn a_plain_definition_is_accepted_with_the_documented_defaults() {
         let handler = named("credit").run(nothing);
-        assert_eq!((handler.kind, handler.order), (HandlerKind::Rust, Order::None));
-        assert_eq!((handler.timeout, handler.concurrency), (Duration::from_secs(30), 10));
+        assert_eq!(
+            (handler.kind, handler.order),
+            (HandlerKind::Rust, Order::None)
+        );
+        assert_eq!(
+            (handler.timeout, handler.concurrency),
+            (Duration::from_secs(30), 10)
+        );
         assert_eq!(handler.policy, Policy::default());
     }
 
@@ -345,9 +389,18 @@ pub(super) mod tests {
         assert_eq!(bounds(|named| named), (u32::MAX, Some(days)));
         assert_eq!(bounds(|named| named.attempts(5)), (5, None));
         assert_eq!(bounds(|named| named.retry(&[Duration::ZERO; 2])), (3, None));
-        assert_eq!(bounds(|named| named.retry(&[Duration::ZERO]).attempts(9)), (9, None));
+        assert_eq!(
+            bounds(|named| named.retry(&[Duration::ZERO]).attempts(9)),
+            (9, None)
+        );
         assert_eq!(bounds(|named| named.retry(&[])), (u32::MAX, Some(days)));
-        assert_eq!(bounds(|named| named.give_up_after(Duration::from_secs(3600))), (u32::MAX, Some(hour)));
-        assert_eq!(bounds(|named| named.give_up_after(Duration::from_secs(3600)).attempts(5)), (5, Some(hour)));
+        assert_eq!(
+            bounds(|named| named.give_up_after(Duration::from_secs(3600))),
+            (u32::MAX, Some(hour))
+        );
+        assert_eq!(
+            bounds(|named| named.give_up_after(Duration::from_secs(3600)).attempts(5)),
+            (5, Some(hour))
+        );
     }
 }

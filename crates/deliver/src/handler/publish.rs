@@ -49,7 +49,13 @@ impl Context {
     /// Equal messages of one run are all sent. A chain of messages, each published by the handler of the one before, is
     /// limited to 16. The job that would publish the 17th fails permanently.
     pub fn publish(&mut self, topic: impl Into<String>, payload: impl Serialize) -> Publish<'_> {
-        Publish { cx: self, topic: topic.into(), payload: serde_json::to_string(&payload), key: None, name: None }
+        Publish {
+            cx: self,
+            topic: topic.into(),
+            payload: serde_json::to_string(&payload),
+            key: None,
+            name: None,
+        }
     }
 }
 
@@ -69,12 +75,21 @@ impl Publish<'_> {
     }
 
     async fn run(self) -> Result<(), HandlerError> {
-        let Self { cx, topic, payload, key, name } = self;
+        let Self {
+            cx,
+            topic,
+            payload,
+            key,
+            name,
+        } = self;
         let payload = payload.map_err(|error| {
             let kind = error.classify();
-            HandlerError::permanently(format!("the message on `{topic}` can't be written as JSON ({kind:?})"))
+            HandlerError::permanently(format!(
+                "the message on `{topic}` can't be written as JSON ({kind:?})"
+            ))
         })?;
-        let draft = Draft::new(topic, payload, key, name).map_err(|why| HandlerError::permanently(why.to_string()))?;
+        let draft = Draft::new(topic, payload, key, name)
+            .map_err(|why| HandlerError::permanently(why.to_string()))?;
         let id = message_ids::next(cx, draft.content()).await?;
         let message = draft.complete(id, cx.delivery())?;
         match cx.journal().clone() {
@@ -102,6 +117,8 @@ impl<'a> IntoFuture for Publish<'a> {
 
 impl fmt::Debug for Publish<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Publish").field("topic", &self.topic).finish_non_exhaustive()
+        f.debug_struct("Publish")
+            .field("topic", &self.topic)
+            .finish_non_exhaustive()
     }
 }

@@ -7,7 +7,10 @@ use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
 pub use super::context::result;
-use super::{Context, Delivery, FromDelivery, Handler, HandlerError, HandlerKind, Named, Raw, Run, context, on};
+use super::{
+    Context, Delivery, FromDelivery, Handler, HandlerError, HandlerKind, Named, Raw, Run, context,
+    on,
+};
 use crate::internal::*;
 use hookgate_base::condition::Pattern;
 use hookgate_config as config;
@@ -17,15 +20,22 @@ use hookgate_store::sql::derived_keys as keys;
 /// Makes the handler for a `[[pull]]` of the configuration.
 pub fn configured(pull: &config::PullSettings) -> Handler {
     let patterns: Vec<&str> = pull.events.iter().map(Pattern::as_str).collect();
-    let named = on(pull.from.as_str(), &patterns).name(pull.name.as_str()).policy(
-        &pull.policy,
-        pull.handler.waiting(pull.policy.order),
-        pull.handler.tenant_limits(),
-    );
+    let named = on(pull.from.as_str(), &patterns)
+        .name(pull.name.as_str())
+        .policy(
+            &pull.policy,
+            pull.handler.waiting(pull.policy.order),
+            pull.handler.tenant_limits(),
+        );
     let named = pull.when.iter().cloned().fold(named, Named::when);
-    let breaker = pull.breaker.then(|| names::of_pull(pull.name.as_str()).into());
-    Handler { breaker, ..named.complete(HandlerKind::Pull, Arc::new(Elsewhere)) }
-        .holding(pull.hold_when.as_ref(), pull.hold_for)
+    let breaker = pull
+        .breaker
+        .then(|| names::of_pull(pull.name.as_str()).into());
+    Handler {
+        breaker,
+        ..named.complete(HandlerKind::Pull, Arc::new(Elsewhere))
+    }
+    .holding(pull.hold_when.as_ref(), pull.hold_for)
 }
 
 /// A placeholder: a pull handler's code runs in external workers.
@@ -34,7 +44,11 @@ struct Elsewhere;
 impl Run for Elsewhere {
     fn run<'a>(&'a self, _: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
         // The gateway's own worker never claims jobs of a pull handler.
-        Box::pin(async { Err(HandlerError::because("only external workers can run the jobs of a pull handler")) })
+        Box::pin(async {
+            Err(HandlerError::because(
+                "only external workers can run the jobs of a pull handler",
+            ))
+        })
     }
 }
 
@@ -51,7 +65,11 @@ impl Pulled {
     pub fn of(delivery: Delivery, handler: &str) -> Result<Self, HandlerError> {
         let Raw(body) = Raw::from_delivery(&delivery)?;
         let idempotency_key = context::downstream_key(&delivery, handler, 0);
-        Ok(Self { delivery, idempotency_key, body })
+        Ok(Self {
+            delivery,
+            idempotency_key,
+            body,
+        })
     }
 }
 

@@ -62,12 +62,18 @@ impl Effects {
 impl Rehearsal {
     /// Simulates a crash when the handler first reaches the crash point with index `boundary`.
     pub fn crashing_at(boundary: usize) -> Self {
-        Self { crashes_at: Some(boundary), ..Self::default() }
+        Self {
+            crashes_at: Some(boundary),
+            ..Self::default()
+        }
     }
 
     /// Simulates a retry so late that external systems no longer remember the idempotency keys.
     pub fn forgetting(self) -> Self {
-        Self { age: LONG_AGO, ..self }
+        Self {
+            age: LONG_AGO,
+            ..self
+        }
     }
 
     /// Resumes the run that is suspended at its simulated crash.
@@ -94,17 +100,34 @@ impl Rehearsal {
     }
 
     pub(super) async fn begin(&self, wanted: StepRequest<'_>) -> StepState {
-        if wanted.input.is_some_and(|input| *locked(&self.records).inputs.entry(wanted.key).or_insert(input) != input) {
+        if wanted.input.is_some_and(|input| {
+            *locked(&self.records)
+                .inputs
+                .entry(wanted.key)
+                .or_insert(input)
+                != input
+        }) {
             return StepState::OtherInput;
         }
         if let Some(result) = locked(&self.records).steps.get(&wanted.key) {
             return StepState::Ended(result.clone());
         }
         let is_uncertain = locked(&self.records).made.contains_key(&wanted.key);
-        self.reach(format!("before the call of step `{}`", wanted.name)).await;
-        locked(&self.records).calls.insert((wanted.name.to_owned(), wanted.key));
-        let (starts, age) = if is_uncertain { (2, self.age) } else { (1, 0.0) };
-        StepState::Begun(Begun { starts, age, quiet: LONG_AGO })
+        self.reach(format!("before the call of step `{}`", wanted.name))
+            .await;
+        locked(&self.records)
+            .calls
+            .insert((wanted.name.to_owned(), wanted.key));
+        let (starts, age) = if is_uncertain {
+            (2, self.age)
+        } else {
+            (1, 0.0)
+        };
+        StepState::Begun(Begun {
+            starts,
+            age,
+            quiet: LONG_AGO,
+        })
     }
 
     /// Records that a step's call is being repeated after its idempotency key has expired.
@@ -114,12 +137,24 @@ impl Rehearsal {
     }
 
     pub(super) async fn finish(&self, wanted: StepRequest<'_>, result: Vec<u8>) -> Vec<u8> {
-        locked(&self.records).made.insert(wanted.key, wanted.name.to_owned());
+        locked(&self.records)
+            .made
+            .insert(wanted.key, wanted.name.to_owned());
         if wanted.is_keyed {
-            locked(&self.records).answers.insert((wanted.name.to_owned(), wanted.key), result.clone());
+            locked(&self.records)
+                .answers
+                .insert((wanted.name.to_owned(), wanted.key), result.clone());
         }
-        self.reach(format!("after the call of step `{}`, before its result was stored", wanted.name)).await;
-        let counts = locked(&self.records).steps.entry(wanted.key).or_insert(result).clone();
+        self.reach(format!(
+            "after the call of step `{}`, before its result was stored",
+            wanted.name
+        ))
+        .await;
+        let counts = locked(&self.records)
+            .steps
+            .entry(wanted.key)
+            .or_insert(result)
+            .clone();
         self.reach(format!("after step `{}`", wanted.name)).await;
         counts
     }

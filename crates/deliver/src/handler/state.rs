@@ -19,12 +19,15 @@ impl SharedState {
     }
 
     pub fn get<T: Send + Sync + 'static>(&self) -> Result<&T, HandlerError> {
-        self.0.get(&TypeId::of::<T>()).and_then(|value| value.downcast_ref()).ok_or_else(|| {
-            HandlerError::permanently(format!(
-                "this program has no state of type `{}`: add it with `Builder::state(..)`",
-                type_name::<T>(),
-            ))
-        })
+        self.0
+            .get(&TypeId::of::<T>())
+            .and_then(|value| value.downcast_ref())
+            .ok_or_else(|| {
+                HandlerError::permanently(format!(
+                    "this program has no state of type `{}`: add it with `Builder::state(..)`",
+                    type_name::<T>(),
+                ))
+            })
     }
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use hookgate_base::condition::{Filter, Pattern};
 use hookgate_config::internal::*;
-use hookgate_config::{Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, Order, shared_event, sources_of};
+use hookgate_config::{
+    Conflict, Fault, Group, HandlerPolicy, Name, OUTBOX, Order, shared_event, sources_of,
+};
 
 use super::Handler;
 
@@ -17,31 +19,78 @@ impl Handler {
         let policy = &self.options;
         if let Some(Fault { option, why }) = policy.faults().into_iter().next() {
             return Err(match option.as_str() {
-                "attempts" => E::Zero { handler, option: "attempts" },
-                "timeout" => E::Zero { handler, option: "timeout" },
-                "concurrency" => E::Zero { handler, option: "concurrency" },
-                "rate" => E::Zero { handler, option: "the rate" },
-                "burst" => E::Zero { handler, option: "the burst" },
-                "backoff_factor" => E::Zero { handler, option: "the back-off's factor" },
-                "give_up_after" => E::Zero { handler, option: "give_up_after" },
+                "attempts" => E::Zero {
+                    handler,
+                    option: "attempts",
+                },
+                "timeout" => E::Zero {
+                    handler,
+                    option: "timeout",
+                },
+                "concurrency" => E::Zero {
+                    handler,
+                    option: "concurrency",
+                },
+                "rate" => E::Zero {
+                    handler,
+                    option: "the rate",
+                },
+                "burst" => E::Zero {
+                    handler,
+                    option: "the burst",
+                },
+                "backoff_factor" => E::Zero {
+                    handler,
+                    option: "the back-off's factor",
+                },
+                "give_up_after" => E::Zero {
+                    handler,
+                    option: "give_up_after",
+                },
                 "reorder_window" => E::Window(handler),
-                "ordering_key" => E::Place { handler, option: "ordering_key", why },
-                _ => E::Place { handler, option: "version", why },
+                "ordering_key" => E::Place {
+                    handler,
+                    option: "ordering_key",
+                    why,
+                },
+                _ => E::Place {
+                    handler,
+                    option: "version",
+                    why,
+                },
             });
         }
         if self.per_tenant.allow_nothing() {
-            return Err(E::Zero { handler, option: "a limit per tenant" });
+            return Err(E::Zero {
+                handler,
+                option: "a limit per tenant",
+            });
         }
         if let Some((option, why)) = self.waiting.fault(policy, self.responds) {
-            return Err(E::Place { handler, option, why: why.to_owned() });
+            return Err(E::Place {
+                handler,
+                option,
+                why: why.to_owned(),
+            });
         }
-        let block_for = if self.says_block_for { Duration::MAX } else { policy.block_for };
-        let unset = HandlerPolicy { block_for, ..HandlerPolicy::defaults().clone() };
+        let block_for = if self.says_block_for {
+            Duration::MAX
+        } else {
+            policy.block_for
+        };
+        let unset = HandlerPolicy {
+            block_for,
+            ..HandlerPolicy::defaults().clone()
+        };
         match policy.conflicts(&unset).next() {
             None => Ok(()),
             Some(Conflict::BurstWithoutRate) => Err(E::Burst(handler)),
             Some(Conflict::BaseAboveCap) => Err(E::Backoff(handler)),
-            Some(Conflict::NoEffect(option)) => Err(E::NoOrder { handler, option, order: self.order.as_str() }),
+            Some(Conflict::NoEffect(option)) => Err(E::NoOrder {
+                handler,
+                option,
+                order: self.order.as_str(),
+            }),
         }
     }
 }
@@ -57,35 +106,61 @@ pub impl Handler {
             return Err(E::Name(name()));
         }
         // `from` may contain wildcards. Replace each `*` with a letter, so that the rest can be validated as a name.
-        let is_name = |one: &Pattern| one.as_str() == OUTBOX || one.as_str().replace('*', "x").parse::<Name>().is_ok();
+        let is_name = |one: &Pattern| {
+            one.as_str() == OUTBOX || one.as_str().replace('*', "x").parse::<Name>().is_ok()
+        };
         if !sources_of(&self.from).is_ok_and(|from| from.listed().iter().all(is_name)) {
-            return Err(E::From { handler: name(), from: self.from.clone() });
+            return Err(E::From {
+                handler: name(),
+                from: self.from.clone(),
+            });
         }
         if self.patterns.is_empty() {
             return Err(E::NoPattern(name()));
         }
         for pattern in &self.patterns {
-            pattern.parse::<Pattern>().map_err(|why| E::Pattern { handler: name(), why })?;
+            pattern.parse::<Pattern>().map_err(|why| E::Pattern {
+                handler: name(),
+                why,
+            })?;
         }
         if !self.when.is_empty() {
-            Filter::of("when", &self.when).map_err(|why| E::Condition { handler: name(), why: why.to_string() })?;
+            Filter::of("when", &self.when).map_err(|why| E::Condition {
+                handler: name(),
+                why: why.to_string(),
+            })?;
         }
         if self.responds && self.order != Order::None {
             return Err(E::RespondsInOrder(name()));
         }
         if self.policy.hold_for.is_some_and(|limit| limit.is_zero()) {
-            return Err(E::Zero { handler: name(), option: "hold_for" });
+            return Err(E::Zero {
+                handler: name(),
+                option: "hold_for",
+            });
         }
         if let Some(batching) = &self.batching {
-            batching.limits.check().map_err(|(option, why)| E::Place { handler: name(), option, why })?;
+            batching.limits.check().map_err(|(option, why)| E::Place {
+                handler: name(),
+                option,
+                why,
+            })?;
             if self.responds {
                 let why = "can't be combined with batches, because each sender waits for its own answer: use `run`";
-                return Err(E::Place { handler: name(), option: "`respond`", why: why.to_owned() });
+                return Err(E::Place {
+                    handler: name(),
+                    option: "`respond`",
+                    why: why.to_owned(),
+                });
             }
             if self.policy.attempts == 1 {
                 let why = "can't be 1 with batches, because the events of a batch that fails are handled again to find \
                            the bad one: raise it, or use `run`";
-                return Err(E::Place { handler: name(), option: "`attempts`", why: why.to_owned() });
+                return Err(E::Place {
+                    handler: name(),
+                    option: "`attempts`",
+                    why: why.to_owned(),
+                });
             }
         }
         self.check_policy()
@@ -96,13 +171,27 @@ pub impl Handler {
 /// handler first.
 pub fn refuse_two_answers(handlers: &[Handler]) -> Result<(), DefinitionError> {
     let parsed = |handler: &Handler| {
-        let events: Vec<Pattern> = handler.patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
-        Some((handler.name.to_string(), sources_of(&handler.from).ok()?, events))
+        let events: Vec<Pattern> = handler
+            .patterns
+            .iter()
+            .filter_map(|pattern| pattern.parse().ok())
+            .collect();
+        Some((
+            handler.name.to_string(),
+            sources_of(&handler.from).ok()?,
+            events,
+        ))
     };
-    let responders: Vec<_> = handlers.iter().filter(|handler| handler.responds).filter_map(parsed).collect();
+    let responders: Vec<_> = handlers
+        .iter()
+        .filter(|handler| handler.responds)
+        .filter_map(parsed)
+        .collect();
     for (index, (name, from, events)) in responders.iter().enumerate() {
         for (other_name, other_from, other_events) in &responders[index + 1..] {
-            if let Some((event, other_event)) = shared_event((from, events), (other_from, other_events)) {
+            if let Some((event, other_event)) =
+                shared_event((from, events), (other_from, other_events))
+            {
                 return Err(DefinitionError::TwoAnswers {
                     one: format!("`{name}` ({event} of {from})"),
                     other: format!("`{other_name}` ({other_event} of {other_from})"),
@@ -131,7 +220,9 @@ pub enum DefinitionError {
         from: String,
     },
     /// The handler subscribes to no event types.
-    #[error("handler `{0}` listens to no event type: name some, such as `invoice.*`; `*` takes every event")]
+    #[error(
+        "handler `{0}` listens to no event type: name some, such as `invoice.*`; `*` takes every event"
+    )]
     NoPattern(String),
     /// An event type pattern is invalid.
     #[error("handler `{handler}`: {why}")]
@@ -194,7 +285,9 @@ pub enum DefinitionError {
         order: &'static str,
     },
     /// The reorder window is longer than allowed.
-    #[error("handler `{0}`: the reorder window is longer than 5 s, and every key would wait that long: shorten it")]
+    #[error(
+        "handler `{0}`: the reorder window is longer than 5 s, and every key would wait that long: shorten it"
+    )]
     Window(String),
     /// An option is invalid: one that says where to find the ordering key or version in a request, or one for batches.
     #[error("handler `{handler}`: {option} {why}")]
@@ -245,18 +338,41 @@ mod tests {
             named("credit").backoff(second, 0, second).run(nothing),
             named("credit").backoff(2 * second, 2, second).run(nothing),
             named("credit").on_failure(OnFailure::Skip).run(nothing),
-            named("credit").order(Order::Latest).on_failure(OnFailure::Skip).run(nothing),
-            named("credit").order(Order::Latest).on_failure(OnFailure::Halt).run(nothing),
-            named("credit").order(Order::Latest).block_for(second).run(nothing),
+            named("credit")
+                .order(Order::Latest)
+                .on_failure(OnFailure::Skip)
+                .run(nothing),
+            named("credit")
+                .order(Order::Latest)
+                .on_failure(OnFailure::Halt)
+                .run(nothing),
+            named("credit")
+                .order(Order::Latest)
+                .block_for(second)
+                .run(nothing),
             named("credit").block_for(second).run(nothing),
             named("credit").reorder_window(second).run(nothing),
-            named("credit").order(Order::Lane).reorder_window(Duration::from_millis(5001)).run(nothing),
+            named("credit")
+                .order(Order::Lane)
+                .reorder_window(Duration::from_millis(5001))
+                .run(nothing),
             named("credit").ordering_key(&["json:/id"]).run(nothing),
-            named("credit").order(Order::Lane).ordering_key(&["id"]).run(nothing),
-            named("credit").order(Order::Latest).version(&["json:id"]).run(nothing),
-            named("credit").order(Order::Lane).version(&["json:/a"; 9]).run(nothing),
+            named("credit")
+                .order(Order::Lane)
+                .ordering_key(&["id"])
+                .run(nothing),
+            named("credit")
+                .order(Order::Latest)
+                .version(&["json:id"])
+                .run(nothing),
+            named("credit")
+                .order(Order::Lane)
+                .version(&["json:/a"; 9])
+                .run(nothing),
             named("credit").give_up_after(Duration::ZERO).run(nothing),
-            named("credit").when(Condition::json("amount").equals(1)).run(nothing),
+            named("credit")
+                .when(Condition::json("amount").equals(1))
+                .run(nothing),
             named("credit").when(Condition::any([])).run(nothing),
             named("credit").order(Order::Lane).respond().run(nothing),
             named("credit").respond().run_batch(Batch::new(), many),
@@ -266,17 +382,31 @@ mod tests {
             named("credit").run_batch(Batch::new().wait(61 * second), many),
         ];
         for handler in refused {
-            let error = handler.check().expect_err(&format!("{handler:?} must be refused"));
-            assert!(error.to_string().contains(&format!("`{}`", handler.name())), "{error}");
+            let error = handler
+                .check()
+                .expect_err(&format!("{handler:?} must be refused"));
+            assert!(
+                error.to_string().contains(&format!("`{}`", handler.name())),
+                "{error}"
+            );
         }
     }
 
     #[test]
     fn every_order_takes_the_options_it_has_a_use_for() {
         let fine = [
-            named("a").order(Order::Lane).on_failure(OnFailure::Halt).reorder_window(Duration::from_secs(5)),
-            named("b").order(Order::Lane).on_failure(OnFailure::Skip).block_for(Duration::from_secs(1)),
-            named("c").order(Order::Latest).ordering_key(&["json:/id", "header:x"]).version(&["json:/v + json:/w"]),
+            named("a")
+                .order(Order::Lane)
+                .on_failure(OnFailure::Halt)
+                .reorder_window(Duration::from_secs(5)),
+            named("b")
+                .order(Order::Lane)
+                .on_failure(OnFailure::Skip)
+                .block_for(Duration::from_secs(1)),
+            named("c")
+                .order(Order::Latest)
+                .ordering_key(&["json:/id", "header:x"])
+                .version(&["json:/v + json:/w"]),
         ];
         for handler in fine {
             assert_eq!(handler.run(nothing).check(), Ok(()));
@@ -285,24 +415,43 @@ mod tests {
 
     #[test]
     fn two_handlers_that_would_answer_one_event_are_refused_by_name() {
-        let responds =
-            |name: &str, from: &str, events: &str| on(from, &["other", events]).name(name).respond().run(nothing);
-        let apart = [responds("a", "slack", "x.*"), responds("b", "stripe", "x.*"), named("c").run(nothing)];
+        let responds = |name: &str, from: &str, events: &str| {
+            on(from, &["other", events])
+                .name(name)
+                .respond()
+                .run(nothing)
+        };
+        let apart = [
+            responds("a", "slack", "x.*"),
+            responds("b", "stripe", "x.*"),
+            named("c").run(nothing),
+        ];
         assert_eq!(super::refuse_two_answers(&apart), Ok(()));
-        let both = [responds("a", "slack*", "x.*"), on("*", &["*.y"]).name("b").respond().run(nothing)];
+        let both = [
+            responds("a", "slack*", "x.*"),
+            on("*", &["*.y"]).name("b").respond().run(nothing),
+        ];
         let refused = super::refuse_two_answers(&both).unwrap_err().to_string();
-        assert!(refused.contains("`a` (x.* of slack*)") && refused.contains("`b` (*.y of *)"), "{refused}");
+        assert!(
+            refused.contains("`a` (x.* of slack*)") && refused.contains("`b` (*.y of *)"),
+            "{refused}"
+        );
     }
 
     #[test]
     fn a_handler_in_rust_has_the_defaults_of_the_configuration() {
-        let defaults = hookgate_config::Config::dev_defaults().unwrap().handler_defaults;
+        let defaults = hookgate_config::Config::dev_defaults()
+            .unwrap()
+            .handler_defaults;
         assert_eq!(named("credit").run(nothing).options, defaults);
     }
 
     #[test]
     fn a_source_may_be_a_pattern() {
         assert_eq!(on("*", &["*"]).name("all").run(nothing).check(), Ok(()));
-        assert_eq!(on("stripe-*", &["*"]).name("all").run(nothing).check(), Ok(()));
+        assert_eq!(
+            on("stripe-*", &["*"]).name("all").run(nothing).check(),
+            Ok(())
+        );
     }
 }

@@ -34,7 +34,10 @@ impl Candidate {
 }
 
 /// Samples the oldest and the newest due jobs, and returns one for each subscription, tenant and event type.
-pub(super) async fn candidates(conn: &mut PgConnection, subscriptions: &[i32]) -> sqlx::Result<Vec<Candidate>> {
+pub(super) async fn candidates(
+    conn: &mut PgConnection,
+    subscriptions: &[i32],
+) -> sqlx::Result<Vec<Candidate>> {
     let [oldest, newest] = ["asc", "desc"].map(sample);
     let query = format!(
         "select distinct on (s.id, w.tenant_key, d.event_type)
@@ -50,7 +53,9 @@ pub(super) async fn candidates(conn: &mut PgConnection, subscriptions: &[i32]) -
           order by s.id, w.tenant_key, d.event_type, w.due"
     );
     let limit = SAMPLE_SIZE.div_ceil(subscriptions.len().max(1)) as i64;
-    sql!(AssertSqlSafe(query), subscriptions, limit).all(conn).await
+    sql!(AssertSqlSafe(query), subscriptions, limit)
+        .all(conn)
+        .await
 }
 
 /// Reads one end of the indexes `jobs_due` and `lanes_ready`, for the subscription `s` and the class `c`.
@@ -88,7 +93,10 @@ pub(super) async fn give_distinct_due_time(
     let statement = match candidate.lane {
         Some(lane) => sql!(update("lanes", "lane = $2"), candidate.due, lane),
         None => {
-            let query = update("jobs", "(delivery, event, subscription, run) = ($2, $3, $4, $5)");
+            let query = update(
+                "jobs",
+                "(delivery, event, subscription, run) = ($2, $3, $4, $5)",
+            );
             sql!(query, candidate.due, candidate.job)
         }
     };

@@ -10,12 +10,21 @@ struct Backlog {
 }
 
 fn queue(subscription: i32, class: i16) -> Queue {
-    Queue { subscription, tenant_key: None, class, in_lanes: false }
+    Queue {
+        subscription,
+        tenant_key: None,
+        class,
+        in_lanes: false,
+    }
 }
 
 impl Backlog {
     fn new() -> Self {
-        Self { rotation: Rotation::new(CLASSES), waiting: HashMap::new(), taken: HashMap::new() }
+        Self {
+            rotation: Rotation::new(CLASSES),
+            waiting: HashMap::new(),
+            taken: HashMap::new(),
+        }
     }
 
     fn add(&mut self, queue: Queue, weight: f64, jobs: i64) {
@@ -43,13 +52,17 @@ impl Backlog {
 
     /// The queue's part of all jobs that were taken.
     fn part(&self, queue: Queue) -> f64 {
-        self.taken.get(&queue).copied().unwrap_or(0) as f64 / self.taken.values().sum::<i64>() as f64
+        self.taken.get(&queue).copied().unwrap_or(0) as f64
+            / self.taken.values().sum::<i64>() as f64
     }
 }
 
 #[test]
 fn sources_share_by_weight_then_by_class_then_evenly() {
-    let lanes = Queue { in_lanes: true, ..queue(1, 0) };
+    let lanes = Queue {
+        in_lanes: true,
+        ..queue(1, 0)
+    };
     let shares = [
         (queue(1, 0), 3.0, 0.225),
         (lanes, 3.0, 0.225),
@@ -59,12 +72,18 @@ fn sources_share_by_weight_then_by_class_then_evenly() {
     ];
     for slots in [1, 2, 7, 100] {
         let mut backlog = Backlog::new();
-        shares.iter().for_each(|&(queue, weight, _)| backlog.add(queue, weight, 1_000_000));
+        shares
+            .iter()
+            .for_each(|&(queue, weight, _)| backlog.add(queue, weight, 1_000_000));
         for _ in 0..1000 {
             backlog.claim(slots);
         }
         for (queue, _, share) in shares {
-            assert!((backlog.part(queue) - share).abs() < 0.02, "{slots} slots: {queue:?} got {}", backlog.part(queue));
+            assert!(
+                (backlog.part(queue) - share).abs() < 0.02,
+                "{slots} slots: {queue:?} got {}",
+                backlog.part(queue)
+            );
         }
     }
 }

@@ -34,7 +34,10 @@ fn claim(shares: &mut Shares, sources: &[(i32, u16)], places: i64, work: &mut Ba
 }
 
 fn weights(sources: &[(i32, u16)]) -> HashMap<i32, f64> {
-    sources.iter().map(|(id, weight)| (*id, f64::from(*weight))).collect()
+    sources
+        .iter()
+        .map(|(id, weight)| (*id, f64::from(*weight)))
+        .collect()
 }
 
 /// Claims repeatedly, cycling through `sizes`, until a total of `until` jobs has been claimed.
@@ -47,7 +50,10 @@ fn taken(sources: &[(i32, u16)], sizes: &[i64], until: i64, work: &mut Backlog) 
             break;
         }
         let now = claim(&mut shares, sources, (*size).min(left), work);
-        assert!(!now.is_empty(), "there is work, and a place for it: {work:?}");
+        assert!(
+            !now.is_empty(),
+            "there is work, and a place for it: {work:?}"
+        );
         for (queue, n) in now {
             *taken.entry(queue).or_default() += n;
         }
@@ -58,11 +64,18 @@ fn taken(sources: &[(i32, u16)], sizes: &[i64], until: i64, work: &mut Backlog) 
 #[test]
 fn each_class_gets_its_share_while_all_have_work() {
     for sizes in [&[1][..], &[10], &[3, 1, 7]] {
-        let mut work = work(&[((1, 0, false), 9_999), ((1, 1, false), 9_999), ((1, 2, false), 9_999)]);
+        let mut work = work(&[
+            ((1, 0, false), 9_999),
+            ((1, 1, false), 9_999),
+            ((1, 2, false), 9_999),
+        ]);
         let taken = taken(&[(1, 1)], sizes, 1_000, &mut work);
         for (class, share) in [(0, 600), (1, 300), (2, 100)] {
             let got = taken[&(1, class, false)];
-            assert!((got - share).abs() <= 10, "class {class} of claims of {sizes:?}: {got} of {share}");
+            assert!(
+                (got - share).abs() <= 10,
+                "class {class} of claims of {sizes:?}: {got} of {share}"
+            );
         }
     }
 }
@@ -79,7 +92,12 @@ fn an_idle_class_costs_a_full_claim_nothing() {
     let mut shares = Shares::new(LIVE);
     let mut work = work(&[((1, 0, true), 100)]);
     for _ in 0..10 {
-        assert_eq!(claim(&mut shares, &[(1, 1)], 10, &mut work).values().sum::<i64>(), 10);
+        assert_eq!(
+            claim(&mut shares, &[(1, 1)], 10, &mut work)
+                .values()
+                .sum::<i64>(),
+            10
+        );
     }
 }
 
@@ -89,7 +107,10 @@ fn sources_are_served_by_weight_in_lanes_and_outside() {
     for sizes in [&[1][..], &[8], &[5, 2]] {
         let mut work = work(&[((1, 0, true), 9_999), ((2, 0, false), 9_999)]);
         let taken = taken(&sources, sizes, 1_000, &mut work);
-        assert!((taken[&(1, 0, true)] - 750).abs() <= 8, "{sizes:?}: {taken:?}");
+        assert!(
+            (taken[&(1, 0, true)] - 750).abs() <= 8,
+            "{sizes:?}: {taken:?}"
+        );
     }
 }
 
@@ -131,7 +152,10 @@ fn who_had_nothing_for_long_is_owed_nothing_for_it() {
     work.insert((2, 0, false), 99_999);
     let mut first = 0;
     for _ in 0..100 {
-        first += claim(&mut shares, &sources, 1, &mut work).get(&(1, 0, false)).copied().unwrap_or_default();
+        first += claim(&mut shares, &sources, 1, &mut work)
+            .get(&(1, 0, false))
+            .copied()
+            .unwrap_or_default();
     }
     assert!((first - 50).abs() <= 2, "the first got {first} of 100");
 }
@@ -139,9 +163,15 @@ fn who_had_nothing_for_long_is_owed_nothing_for_it() {
 #[test]
 fn fewer_places_than_sources_leave_nobody_out() {
     let sources: Vec<(i32, u16)> = (1..=7).map(|id| (id, 1)).collect();
-    let mut work: Backlog = sources.iter().map(|(id, _)| ((*id, 0, true), 9_999)).collect();
+    let mut work: Backlog = sources
+        .iter()
+        .map(|(id, _)| ((*id, 0, true), 9_999))
+        .collect();
     let taken = taken(&sources, &[2], 700, &mut work);
-    assert!(taken.values().all(|got| (98..=102).contains(got)), "{taken:?}");
+    assert!(
+        taken.values().all(|got| (98..=102).contains(got)),
+        "{taken:?}"
+    );
 }
 
 #[test]
@@ -152,7 +182,13 @@ fn everything_is_asked_for_so_a_claim_that_gets_nothing_has_seen_all() {
         let queues = shares.order(&weights(&sources), places);
         assert_eq!(queues.len(), 12);
         assert!(queues.iter().all(|(_, at_most)| *at_most >= 1));
-        shares.charge(&weights(&sources), &queues.iter().map(|(queue, _)| (*queue, 1, true)).collect::<Vec<_>>());
+        shares.charge(
+            &weights(&sources),
+            &queues
+                .iter()
+                .map(|(queue, _)| (*queue, 1, true))
+                .collect::<Vec<_>>(),
+        );
     }
 }
 
@@ -165,7 +201,10 @@ fn a_new_weight_counts_from_the_next_claim() {
     }
     let mut first = 0;
     for _ in 0..200 {
-        first += claim(&mut shares, &[(1, 9), (2, 1)], 2, &mut work).get(&(1, 0, true)).copied().unwrap_or_default();
+        first += claim(&mut shares, &[(1, 9), (2, 1)], 2, &mut work)
+            .get(&(1, 0, true))
+            .copied()
+            .unwrap_or_default();
     }
     assert!((first - 360).abs() <= 6, "the first got {first} of 400");
 }
@@ -186,8 +225,13 @@ fn a_large_claim_leaves_room_for_a_source_that_had_work_in_the_claim_before() {
 fn a_busy_source_gets_every_slot_that_idle_sources_leave() {
     let sources: Vec<(i32, u16)> = (1..=20).map(|id| (id, 1)).collect();
     let mut shares = Shares::new(LIVE);
-    let mut work: Backlog = sources.iter().map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 })).collect();
-    let sizes: Vec<i64> = (0..8).map(|_| claim(&mut shares, &sources, 100, &mut work).values().sum()).collect();
+    let mut work: Backlog = sources
+        .iter()
+        .map(|(id, _)| ((*id, 0, false), if *id == 7 { 9_999 } else { 1 }))
+        .collect();
+    let sizes: Vec<i64> = (0..8)
+        .map(|_| claim(&mut shares, &sources, 100, &mut work).values().sum())
+        .collect();
     assert_eq!(sizes[4..], [100; 4], "{sizes:?}");
 }
 
@@ -200,7 +244,9 @@ fn a_source_that_used_idle_slots_is_not_shut_out_afterwards() {
         claim(&mut shares, &sources, 64, &mut work);
     }
     work.insert((2, 0, false), 9_999);
-    let first = (0..20).filter(|_| claim(&mut shares, &sources, 1, &mut work).contains_key(&(1, 0, false))).count();
+    let first = (0..20)
+        .filter(|_| claim(&mut shares, &sources, 1, &mut work).contains_key(&(1, 0, false)))
+        .count();
     assert!(first.abs_diff(10) <= 1, "the first got {first} of 20");
 }
 
@@ -210,7 +256,11 @@ fn weights_hold_for_claims_of_any_size_and_any_number_of_busy_classes() {
         let mut work = work(&[0, 1, 2].map(|class| ((1, class, false), 9_999)));
         work.insert((2, 0, false), 9_999);
         let taken = taken(&[(1, 1), (2, 3)], sizes, 4_000, &mut work);
-        for (queue, share) in [((2, 0, false), 3_000), ((1, 0, false), 600), ((1, 1, false), 300)] {
+        for (queue, share) in [
+            ((2, 0, false), 3_000),
+            ((1, 0, false), 600),
+            ((1, 1, false), 300),
+        ] {
             assert!((taken[&queue] - share).abs() <= 30, "{sizes:?}: {taken:?}");
         }
     }
@@ -220,7 +270,10 @@ fn weights_hold_for_claims_of_any_size_and_any_number_of_busy_classes() {
 fn busy_classes_share_each_large_claim() {
     let mut shares = Shares::new(LIVE);
     let mut work = work(&[0, 1, 2].map(|class| ((1, class, false), 9_999)));
-    let last = (0..20).map(|_| claim(&mut shares, &[(1, 1)], 100, &mut work)).last().unwrap();
+    let last = (0..20)
+        .map(|_| claim(&mut shares, &[(1, 1)], 100, &mut work))
+        .last()
+        .unwrap();
     for (class, share) in [(0, 60), (1, 30), (2, 10)] {
         assert!((last[&(1, class, false)] - share).abs() <= 2, "{last:?}");
     }

@@ -30,7 +30,9 @@ pub(super) struct Limited {
 impl Limited {
     /// Whether one of the handler's tenants has recently waited for a limit.
     pub(super) fn was_limited_within(&self, handler: &str, period: Duration) -> bool {
-        self.tenant_limited_at.get(handler).is_some_and(|at| at.elapsed() < period)
+        self.tenant_limited_at
+            .get(handler)
+            .is_some_and(|at| at.elapsed() < period)
     }
 
     pub(super) async fn sample(&mut self, worker: &Worker, pool: &PgPool) {
@@ -43,13 +45,20 @@ impl Limited {
             }
             let has_limited_tenant = has_limited_tenant(worker, active);
             if has_limited_tenant {
-                self.tenant_limited_at.insert(Arc::clone(name), Instant::now());
+                self.tenant_limited_at
+                    .insert(Arc::clone(name), Instant::now());
             }
 
-            let is_due = self.reported_at.get(name).is_none_or(|at| at.elapsed() >= interval);
+            let is_due = self
+                .reported_at
+                .get(name)
+                .is_none_or(|at| at.elapsed() >= interval);
             if is_due && (has_limited_tenant || active.handler.limit().is_some()) {
                 // Database errors are reported elsewhere, and the next sample tries again.
-                if polled(report(pool, name, has_limited_tenant)).await.is_err() {
+                if polled(report(pool, name, has_limited_tenant))
+                    .await
+                    .is_err()
+                {
                     return;
                 }
                 self.reported_at.insert(Arc::clone(name), Instant::now());
@@ -59,7 +68,10 @@ impl Limited {
 }
 
 fn has_limited_tenant(worker: &Worker, active: &ActiveHandler) -> bool {
-    let is_at_limit = locked(&active.schedule).waits.next().is_some_and(|wait| !wait.is_zero());
+    let is_at_limit = locked(&active.schedule)
+        .waits
+        .next()
+        .is_some_and(|wait| !wait.is_zero());
     let breaker = active.handler.breaker.as_ref();
     is_at_limit || breaker.is_some_and(|name| !worker.breakers.paused_endpoints(name).is_empty())
 }
@@ -67,7 +79,11 @@ fn has_limited_tenant(worker: &Worker, active: &ActiveHandler) -> bool {
 /// The handler's own rate limit counts only if there are jobs that could otherwise start.
 async fn report(pool: &PgPool, handler: &str, has_limited_tenant: bool) -> sqlx::Result<()> {
     let mut conn = single(pool).await?;
-    if has_limited_tenant || !unserved::overdue(&mut conn, &[handler], Duration::ZERO).await?.is_empty() {
+    if has_limited_tenant
+        || !unserved::overdue(&mut conn, &[handler], Duration::ZERO)
+            .await?
+            .is_empty()
+    {
         notices::note(&mut conn, notices::LIMITED, handler, "").await?;
     }
     conn.done().await

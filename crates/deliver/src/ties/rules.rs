@@ -7,7 +7,10 @@ use serde_json::Value;
 
 /// The names of the providers whose events say anything about their order.
 pub(super) static PROVIDERS: LazyLock<Vec<&'static str>> = LazyLock::new(|| {
-    ALL.iter().filter(|provider| provider.objects() == Objects::Defined).map(|provider| provider.name).collect()
+    ALL.iter()
+        .filter(|provider| provider.objects() == Objects::Defined)
+        .map(|provider| provider.name)
+        .collect()
 });
 
 /// What one event says of its object. There is no `Debug`, because this is content.
@@ -25,16 +28,25 @@ impl Facts {
     /// Returns `None` unless the request has exactly one event, and that has an object.
     pub(super) fn of(provider: &Provider, request: &Request<'_>) -> Option<Self> {
         let events = provider.claimed_events(request);
-        let [event] = events.as_slice() else { return None };
+        let [event] = events.as_slice() else {
+            return None;
+        };
         let object: &Object = event.object.as_deref()?;
 
         let whole: Value = serde_json::from_slice(&document(provider, request)).unwrap_or_default();
         let body = whole.pointer(event.pointer.as_deref().unwrap_or_default())?;
-        let before = before(provider.name, event.event_type.as_deref().unwrap_or_default(), body);
+        let before = before(
+            provider.name,
+            event.event_type.as_deref().unwrap_or_default(),
+            body,
+        );
         Some(Self {
             object: object.key(),
             rank: object.rank,
-            state: body.pointer(object.state_pointer).cloned().unwrap_or_default(),
+            state: body
+                .pointer(object.state_pointer)
+                .cloned()
+                .unwrap_or_default(),
             before: before.filter(|it| it.as_object().is_some_and(|all| !all.is_empty())),
         })
     }
@@ -48,13 +60,20 @@ impl Facts {
         match self.rank.zip(other.rank) {
             Some((own, others)) if own != others => own > others,
             // An event that does not say what it has changed may have brought those values back.
-            _ => other.before.is_some() && self.before.as_ref().is_some_and(|before| agrees(before, &other.state)),
+            _ => {
+                other.before.is_some()
+                    && self
+                        .before
+                        .as_ref()
+                        .is_some_and(|before| agrees(before, &other.state))
+            }
         }
     }
 
     /// Whether both events report the same state. The rank counts too, because a deletion repeats the last state.
     pub(super) fn is_identical(&self, other: &Self) -> bool {
-        !self.state.is_null() && (&self.object, self.rank, &self.state) == (&other.object, other.rank, &other.state)
+        !self.state.is_null()
+            && (&self.object, self.rank, &self.state) == (&other.object, other.rank, &other.state)
     }
 }
 
@@ -63,7 +82,8 @@ fn before(provider: &str, event_type: &str, body: &Value) -> Option<Value> {
         // <https://docs.stripe.com/api/events/object#event_object-data-previous_attributes>
         ("stripe", _) => body.pointer("/data/previous_attributes").cloned(),
         ("github", "issues.edited" | "pull_request.edited" | "discussion.edited") => {
-            let former = |name: &'static str| Some((name, body["changes"][name].get("from")?.clone()));
+            let former =
+                |name: &'static str| Some((name, body["changes"][name].get("from")?.clone()));
             Some(["title", "body"].into_iter().filter_map(former).collect())
         }
         _ => None,
@@ -73,7 +93,9 @@ fn before(provider: &str, event_type: &str, body: &Value) -> Option<Value> {
 /// Whether `state` has these values. An object names only what has changed in it, and null stands for a key that was added.
 fn agrees(values: &Value, state: &Value) -> bool {
     match (values, state) {
-        (Value::Object(values), Value::Object(_)) => values.iter().all(|(name, value)| agrees(value, &state[name])),
+        (Value::Object(values), Value::Object(_)) => values
+            .iter()
+            .all(|(name, value)| agrees(value, &state[name])),
         _ => values == state,
     }
 }

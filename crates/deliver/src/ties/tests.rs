@@ -18,12 +18,29 @@ fn facts(provider: &str, event_type: &str, body: &Value) -> Option<Facts> {
         _ => body["event_type"] = json!(event_type),
     }
     let body = body.to_string();
-    Facts::of(find(provider)?, &Request { method: "POST", url: "/", headers: &headers, body: body.as_bytes() })
+    Facts::of(
+        find(provider)?,
+        &Request {
+            method: "POST",
+            url: "/",
+            headers: &headers,
+            body: body.as_bytes(),
+        },
+    )
 }
 
 fn empty_tie(is_latest: bool) -> Tie {
     let (queued, earlier) = Default::default();
-    Tie { lane: [0; 16], subscription: 1, object: -1, version: 1, is_latest, queued, earlier, mark: None }
+    Tie {
+        lane: [0; 16],
+        subscription: 1,
+        object: -1,
+        version: 1,
+        is_latest,
+        queued,
+        earlier,
+        mark: None,
+    }
 }
 
 fn order(provider: &str, events: [(&str, &Value); 2]) -> [bool; 2] {
@@ -33,45 +50,109 @@ fn order(provider: &str, events: [(&str, &Value); 2]) -> [bool; 2] {
 
 #[test]
 fn each_provider_has_its_first_and_last_types() {
-    let stripe = ["customer.subscription.created", "customer.subscription.paused", "customer.subscription.deleted"];
-    let chargebee = ["subscription_created", "subscription_changed", "subscription_deleted"];
+    let stripe = [
+        "customer.subscription.created",
+        "customer.subscription.paused",
+        "customer.subscription.deleted",
+    ];
+    let chargebee = [
+        "subscription_created",
+        "subscription_changed",
+        "subscription_deleted",
+    ];
     for (provider, body, [first, between, last]) in [
-        ("stripe", json!({"data": {"object": {"id": "sub_1"}}}), stripe),
-        ("shopify", json!({"id": 820_982_911_946_154_508_u64}), ["orders/create", "orders/paid", "orders/delete"]),
-        ("github", json!({"issue": {"id": 1}}), ["issues.opened", "issues.labeled", "issues.deleted"]),
+        (
+            "stripe",
+            json!({"data": {"object": {"id": "sub_1"}}}),
+            stripe,
+        ),
+        (
+            "shopify",
+            json!({"id": 820_982_911_946_154_508_u64}),
+            ["orders/create", "orders/paid", "orders/delete"],
+        ),
+        (
+            "github",
+            json!({"issue": {"id": 1}}),
+            ["issues.opened", "issues.labeled", "issues.deleted"],
+        ),
         (
             "paddle",
             json!({"data": {"id": "sub_1"}}),
-            ["subscription.created", "subscription.activated", "subscription.canceled"],
+            [
+                "subscription.created",
+                "subscription.activated",
+                "subscription.canceled",
+            ],
         ),
-        ("chargebee", json!({"content": {"customer": {"id": "c"}, "subscription": {"id": "s"}}}), chargebee),
+        (
+            "chargebee",
+            json!({"content": {"customer": {"id": "c"}, "subscription": {"id": "s"}}}),
+            chargebee,
+        ),
     ] {
-        assert_eq!(order(provider, [(first, &body), (between, &body)]), [true, false], "{provider}");
-        assert_eq!(order(provider, [(last, &body), (between, &body)]), [false, true], "{provider}");
-        assert_eq!(order(provider, [(between, &body), (between, &body)]), [false; 2], "{provider}");
+        assert_eq!(
+            order(provider, [(first, &body), (between, &body)]),
+            [true, false],
+            "{provider}"
+        );
+        assert_eq!(
+            order(provider, [(last, &body), (between, &body)]),
+            [false, true],
+            "{provider}"
+        );
+        assert_eq!(
+            order(provider, [(between, &body), (between, &body)]),
+            [false; 2],
+            "{provider}"
+        );
     }
 }
 
 #[test]
 fn the_events_of_two_objects_have_no_order() {
     let [one, other] = ["in_1", "in_2"].map(|id| json!({"data": {"object": {"id": id}}}));
-    assert_eq!(order("stripe", [("invoice.created", &one), ("invoice.deleted", &other)]), [false; 2]);
+    assert_eq!(
+        order(
+            "stripe",
+            [("invoice.created", &one), ("invoice.deleted", &other)]
+        ),
+        [false; 2]
+    );
 }
 
 #[test]
 fn an_edit_at_github_follows_the_title_that_it_has_replaced() {
-    let edit = |from, to| json!({"changes": {"title": {"from": from}}, "issue": {"id": 1, "title": to}});
+    let edit =
+        |from, to| json!({"changes": {"title": {"from": from}}, "issue": {"id": 1, "title": to}});
     let (first, second) = (edit("a", "b"), edit("b", "c"));
-    assert_eq!(order("github", [("issues.edited", &second), ("issues.edited", &first)]), [false, true]);
-    assert_eq!(order("github", [("issue_comment.edited", &second), ("issue_comment.edited", &first)]), [false; 2]);
+    assert_eq!(
+        order(
+            "github",
+            [("issues.edited", &second), ("issues.edited", &first)]
+        ),
+        [false, true]
+    );
+    assert_eq!(
+        order(
+            "github",
+            [
+                ("issue_comment.edited", &second),
+                ("issue_comment.edited", &first)
+            ]
+        ),
+        [false; 2]
+    );
 }
 
 #[test]
 fn an_event_without_former_values_may_have_brought_them_back() {
-    let paused =
-        json!({"data": {"object": {"id": "s", "status": "paused"}, "previous_attributes": {"status": "active"}}});
+    let paused = json!({"data": {"object": {"id": "s", "status": "paused"}, "previous_attributes": {"status": "active"}}});
     let resumed = json!({"data": {"object": {"id": "s", "status": "active"}}});
-    assert_eq!(order("stripe", [("a.updated", &paused), ("a.resumed", &resumed)]), [false; 2]);
+    assert_eq!(
+        order("stripe", [("a.updated", &paused), ("a.resumed", &resumed)]),
+        [false; 2]
+    );
 }
 
 proptest! {
@@ -110,18 +191,43 @@ proptest! {
 #[test]
 fn an_end_does_not_outrank_another_life_under_the_same_id() {
     let coupon = json!({"data": {"object": {"id": "SUMMER"}}});
-    assert_eq!(order("stripe", [("coupon.deleted", &coupon), ("coupon.created", &coupon)]), [false; 2]);
-    let [first, again] = [1, 2].map(|attempt| json!({"workflow_run": {"id": 7, "run_attempt": attempt}}));
-    assert_eq!(order("github", [("workflow_run.completed", &first), ("workflow_run.in_progress", &again)]), [false; 2]);
+    assert_eq!(
+        order(
+            "stripe",
+            [("coupon.deleted", &coupon), ("coupon.created", &coupon)]
+        ),
+        [false; 2]
+    );
+    let [first, again] =
+        [1, 2].map(|attempt| json!({"workflow_run": {"id": 7, "run_attempt": attempt}}));
+    assert_eq!(
+        order(
+            "github",
+            [
+                ("workflow_run.completed", &first),
+                ("workflow_run.in_progress", &again)
+            ]
+        ),
+        [false; 2]
+    );
 }
 
 #[test]
 fn the_invoice_events_of_one_payment_end_on_paid_in_every_order() {
-    let events = [("created", "draft"), ("finalized", "open"), ("paid", "paid"), ("payment_succeeded", "paid")];
+    let events = [
+        ("created", "draft"),
+        ("finalized", "open"),
+        ("paid", "paid"),
+        ("payment_succeeded", "paid"),
+    ];
     let facts_of = |id: Uuid| {
         let (action, status) = events[id.as_u128() as usize];
         let invoice = json!({"id": "in_1", "object": "invoice", "status": status});
-        facts("stripe", &format!("invoice.{action}"), &json!({"data": {"object": invoice}}))
+        facts(
+            "stripe",
+            &format!("invoice.{action}"),
+            &json!({"data": {"object": invoice}}),
+        )
     };
 
     for permutation in 0..24 {
@@ -131,19 +237,26 @@ fn the_invoice_events_of_one_payment_end_on_paid_in_every_order() {
             let event = Uuid::from_u128(left.remove(code % size));
             code /= size;
             tie.queued.push(event);
-            let verdict = place(&tie, facts_of)[0].verdict.expect("no event is ambiguous");
+            let verdict = place(&tie, facts_of)[0]
+                .verdict
+                .expect("no event is ambiguous");
             if verdict == Verdict::Clear {
                 tie.mark = Some(event);
             }
             tie.earlier.append(&mut tie.queued);
         }
-        assert_eq!(events[tie.mark.unwrap().as_u128() as usize].1, "paid", "permutation {permutation}");
+        assert_eq!(
+            events[tie.mark.unwrap().as_u128() as usize].1,
+            "paid",
+            "permutation {permutation}"
+        );
     }
 }
 
 #[test]
 fn a_deletion_is_not_identical_to_the_state_that_it_repeats() {
     let coupon = json!({"data": {"object": {"id": "SUMMER"}}});
-    let [updated, deleted] = ["coupon.updated", "coupon.deleted"].map(|it| facts("stripe", it, &coupon).unwrap());
+    let [updated, deleted] =
+        ["coupon.updated", "coupon.deleted"].map(|it| facts("stripe", it, &coupon).unwrap());
     assert!(updated.is_identical(&updated) && !updated.is_identical(&deleted));
 }

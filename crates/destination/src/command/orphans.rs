@@ -12,14 +12,23 @@ use super::process::{POLL, WATCHDOG_NAME};
 /// Tells a forward's watchdogs from others, in any gateway that has its configuration.
 pub(super) fn mark(forward: &str, folder: &Path) -> String {
     let folder = folder.as_os_str().as_encoded_bytes();
-    hex::encode(&Sha256::new().chain_update(forward).chain_update([0]).chain_update(folder).finalize()[..8])
+    hex::encode(
+        &Sha256::new()
+            .chain_update(forward)
+            .chain_update([0])
+            .chain_update(folder)
+            .finalize()[..8],
+    )
 }
 
 /// Returns when no watchdog with this mark has lost its gateway.
 pub(super) async fn gone(mark: &str) {
     loop {
         let mark = mark.to_owned();
-        if !tokio::task::spawn_blocking(move || any(&mark)).await.unwrap_or(false) {
+        if !tokio::task::spawn_blocking(move || any(&mark))
+            .await
+            .unwrap_or(false)
+        {
             return;
         }
         tokio::time::sleep(5 * POLL).await;
@@ -36,10 +45,18 @@ fn any(mark: &str) -> bool {
 fn is_orphan(process: &Path, mark: &str) -> Option<bool> {
     let arguments = fs::read_to_string(process.join("cmdline")).ok()?;
     let arguments: Vec<&str> = arguments.split_terminator('\0').collect();
-    let [.., name, _, its_mark, gateway] = arguments[..] else { return None };
+    let [.., name, _, its_mark, gateway] = arguments[..] else {
+        return None;
+    };
     if name != WATCHDOG_NAME || its_mark != mark {
         return None;
     }
     let status = fs::read_to_string(process.join("status")).ok()?;
-    Some(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim() != gateway)
+    Some(
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("PPid:"))?
+            .trim()
+            != gateway,
+    )
 }

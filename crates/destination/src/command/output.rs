@@ -31,14 +31,24 @@ pub(super) struct Stream<'a> {
 
 impl<'a> Stream<'a> {
     pub(super) fn new(secrets: &'a MaskedSecrets, printed: &'a Printed, keeps: usize) -> Self {
-        Self { secrets, printed, unmasked: Vec::new(), end: Vec::new(), keeps }
+        Self {
+            secrets,
+            printed,
+            unmasked: Vec::new(),
+            end: Vec::new(),
+            keeps,
+        }
     }
 
     /// Reads until every process has closed the pipe.
     pub(super) async fn read(&mut self, mut pipe: impl AsyncRead + Unpin) {
         loop {
             self.unmasked.reserve(PIECE);
-            if !pipe.read_buf(&mut self.unmasked).await.is_ok_and(|read| read > 0) {
+            if !pipe
+                .read_buf(&mut self.unmasked)
+                .await
+                .is_ok_and(|read| read > 0)
+            {
                 return;
             }
             let (masked, rest) = self.secrets.mask_so_far(&self.unmasked);
@@ -67,29 +77,50 @@ impl<'a> Stream<'a> {
 /// The last line that is not blank, without colours and other control characters.
 pub(super) fn last_line(errors: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(errors);
-    text.rsplit(['\n', '\r']).map(plain).find(|line| !line.is_empty())
+    text.rsplit(['\n', '\r'])
+        .map(plain)
+        .find(|line| !line.is_empty())
 }
 
 fn plain(line: &str) -> String {
     let mut pieces = line.split("\x1b[");
     let first = pieces.next().unwrap_or_default();
     // Such a sequence ends with its first letter.
-    let rest = pieces.map(|piece| piece.split_once(|c: char| c.is_ascii_alphabetic()).map_or("", |(_, text)| text));
+    let rest = pieces.map(|piece| {
+        piece
+            .split_once(|c: char| c.is_ascii_alphabetic())
+            .map_or("", |(_, text)| text)
+    });
     let text: String = [first].into_iter().chain(rest).collect();
-    text.replace(char::is_control, " ").trim().chars().take(QUOTED).collect()
+    text.replace(char::is_control, " ")
+        .trim()
+        .chars()
+        .take(QUOTED)
+        .collect()
 }
 
 /// Standard output as the answer to the event's sender.
 pub(super) fn answer(output: Vec<u8>) -> Option<Answer> {
     if output.len() > LARGEST {
         let why = format!("the command printed more than {} kB", LARGEST / 1024);
-        tracing::warn!(why, "answer.not_relayed: the destination's answer can't be passed on");
+        tracing::warn!(
+            why,
+            "answer.not_relayed: the destination's answer can't be passed on"
+        );
         return None;
     }
     let is_json = serde_json::from_slice::<IgnoredAny>(&output).is_ok();
-    let content_type = if is_json { "application/json" } else { "text/plain; charset=utf-8" };
+    let content_type = if is_json {
+        "application/json"
+    } else {
+        "text/plain; charset=utf-8"
+    };
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]);
-    Some(Answer { status: StatusCode::OK, headers, body: Bytes::from(output) })
+    Some(Answer {
+        status: StatusCode::OK,
+        headers,
+        body: Bytes::from(output),
+    })
 }
 
 #[cfg(test)]

@@ -5,7 +5,9 @@ use std::io::{self, PipeReader};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, waitpgid,
+};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, ChildStdin, Command};
@@ -72,20 +74,53 @@ impl Process {
     ) -> io::Result<(Self, Pipes)> {
         let ((output, stdout), (errors, stderr)) = (io::pipe()?, io::pipe()?);
         let watchdog = watchdog(output.try_clone()?, errors.try_clone()?, mark).ok();
-        let (output, errors) = (Receiver::from_owned_fd(output.into())?, Receiver::from_owned_fd(errors.into())?);
-        let mut leader = command.process_group(0).stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn()?;
+        let (output, errors) = (
+            Receiver::from_owned_fd(output.into())?,
+            Receiver::from_owned_fd(errors.into())?,
+        );
+        let mut leader = command
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(stdout)
+            .stderr(stderr)
+            .spawn()?;
         // It holds the ends that the program writes to, and would keep the pipes open.
         drop(command);
-        let id = leader.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-        let (id, input) = id.zip(leader.stdin.take()).ok_or_else(|| io::Error::other("it has no id or no input"))?;
-        let mut group = Group { id, leader, watchdog, is_terminated: false, is_settled: false, _turn: turn };
-        group.tell_watchdog(&format!("{}\n", id.as_raw_nonzero())).await;
-        Ok((Self(Some(group)), Pipes { input, output, errors }))
+        let id = leader
+            .id()
+            .and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let (id, input) = id
+            .zip(leader.stdin.take())
+            .ok_or_else(|| io::Error::other("it has no id or no input"))?;
+        let mut group = Group {
+            id,
+            leader,
+            watchdog,
+            is_terminated: false,
+            is_settled: false,
+            _turn: turn,
+        };
+        group
+            .tell_watchdog(&format!("{}\n", id.as_raw_nonzero()))
+            .await;
+        Ok((
+            Self(Some(group)),
+            Pipes {
+                input,
+                output,
+                errors,
+            },
+        ))
     }
 
     /// Waits for the program itself, and not for what it has started.
     pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.0.as_mut().ok_or(io::ErrorKind::NotFound)?.leader.wait().await
+        self.0
+            .as_mut()
+            .ok_or(io::ErrorKind::NotFound)?
+            .leader
+            .wait()
+            .await
     }
 
     /// Ends all that is left of the group.
@@ -106,7 +141,9 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let Some(mut group) = self.0.take().filter(|group| !group.is_settled) else { return };
+        let Some(mut group) = self.0.take().filter(|group| !group.is_settled) else {
+            return;
+        };
         group.terminate();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { group.finish().await });
@@ -128,7 +165,11 @@ impl Group {
             return;
         }
         self.signal(Signal::TERM);
-        if let Some(input) = self.watchdog.as_ref().and_then(|watchdog| watchdog.stdin.as_ref()) {
+        if let Some(input) = self
+            .watchdog
+            .as_ref()
+            .and_then(|watchdog| watchdog.stdin.as_ref())
+        {
             // The runtime may be ending, so this does without it. The pipe has room.
             let _ = rustix::io::write(input, b"terminated\n");
         }
@@ -164,7 +205,13 @@ impl Group {
     }
 
     async fn tell_watchdog(&mut self, line: &str) {
-        let Some(input) = self.watchdog.as_mut().and_then(|watchdog| watchdog.stdin.as_mut()) else { return };
+        let Some(input) = self
+            .watchdog
+            .as_mut()
+            .and_then(|watchdog| watchdog.stdin.as_mut())
+        else {
+            return;
+        };
         if input.write_all(line.as_bytes()).await.is_err() {
             self.watchdog = None;
         }
@@ -184,8 +231,14 @@ impl Drop for Group {
 /// open, or else the first line that a script prints while it cleans up would kill it with SIGPIPE.
 fn watchdog(output: PipeReader, errors: PipeReader, mark: &str) -> io::Result<Child> {
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", WATCHDOG, WATCHDOG_NAME]).arg(GRACE.as_secs().to_string());
+    shell
+        .args(["-c", WATCHDOG, WATCHDOG_NAME])
+        .arg(GRACE.as_secs().to_string());
     shell.arg(mark).arg(std::process::id().to_string());
     shell.env_clear().current_dir("/").process_group(0);
-    shell.stdin(Stdio::piped()).stdout(output).stderr(errors).spawn()
+    shell
+        .stdin(Stdio::piped())
+        .stdout(output)
+        .stderr(errors)
+        .spawn()
 }

@@ -35,16 +35,27 @@ struct Runner {
     has_waited: AtomicBool,
 }
 
-pub(crate) fn open(forward: &Arc<ForwardSettings>, _: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-    let program = forward.command.clone().ok_or("`command` is missing: write it in the configuration file")?;
-    let secrets = forward.command_env.entries().filter(|(.., reference)| **reference != Reference::Literal);
+pub(crate) fn open(
+    forward: &Arc<ForwardSettings>,
+    _: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
+    let program = forward
+        .command
+        .clone()
+        .ok_or("`command` is missing: write it in the configuration file")?;
+    let secrets = forward
+        .command_env
+        .entries()
+        .filter(|(.., reference)| **reference != Reference::Literal);
     // A key of several lines may be printed line by line.
     let secrets = secrets.flat_map(|(_, secret, _)| secret.lines().map(str::trim).chain([secret]));
     Ok(Box::new(Runner {
         forward: Arc::clone(forward),
         program,
         secrets: MaskedSecrets::new(secrets.map(Into::into).collect()),
-        turns: Arc::new(Semaphore::new(forward.policy.concurrency.min(Semaphore::MAX_PERMITS))),
+        turns: Arc::new(Semaphore::new(
+            forward.policy.concurrency.min(Semaphore::MAX_PERMITS),
+        )),
         has_waited: AtomicBool::default(),
     }))
 }
@@ -52,8 +63,19 @@ pub(crate) fn open(forward: &Arc<ForwardSettings>, _: &Arc<Dialer>) -> Result<Bo
 #[async_trait]
 impl Destination for Runner {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
-        let (mut process, Pipes { input, output, errors }) = self.start(&message).await?;
-        let for_answer = if message.wants_answer { output::FOR_ANSWER } else { 0 };
+        let (
+            mut process,
+            Pipes {
+                input,
+                output,
+                errors,
+            },
+        ) = self.start(&message).await?;
+        let for_answer = if message.wants_answer {
+            output::FOR_ANSWER
+        } else {
+            0
+        };
         let mut stdout = Stream::new(&self.secrets, message.printed, for_answer);
         let mut stderr = Stream::new(&self.secrets, message.printed, output::FOR_LAST_LINE);
         let mut left_processes = false;
@@ -85,21 +107,33 @@ impl Destination for Runner {
         // By this, `store/sql/dead.rs` knows that it was a program which was cut off, also if it printed nothing.
         match &ended {
             _ if message.printed.text().is_some() => {}
-            Err(CutShort::Deadline) => message.printed.push(b"[hookgate stopped it at its timeout.]\n"),
-            Ok(Ok(status)) if status.code().is_none() => message.printed.push(b"[A signal ended it.]\n"),
+            Err(CutShort::Deadline) => message
+                .printed
+                .push(b"[hookgate stopped it at its timeout.]\n"),
+            Ok(Ok(status)) if status.code().is_none() => {
+                message.printed.push(b"[A signal ended it.]\n")
+            }
             _ => {}
         }
         match ended {
             Ok(Ok(status)) if status.success() => Ok(Accepted {
-                answer: message.wants_answer.then(|| output::answer(stdout)).flatten(),
+                answer: message
+                    .wants_answer
+                    .then(|| output::answer(stdout))
+                    .flatten(),
                 ..Accepted::PLAIN
             }),
             Ok(Ok(status)) => {
                 message.printed.set_exit(status);
                 Err(self.failure(status, &stderr))
             }
-            Ok(Err(error)) => Err(Failure::Unanswered(format!("how {} ended is unknown: {error}", self.program))),
-            Err(CutShort::Interrupted) => Err(Failure::Unanswered(format!("{} was stopped", self.program))),
+            Ok(Err(error)) => Err(Failure::Unanswered(format!(
+                "how {} ended is unknown: {error}",
+                self.program
+            ))),
+            Err(CutShort::Interrupted) => {
+                Err(Failure::Unanswered(format!("{} was stopped", self.program)))
+            }
             Err(CutShort::Deadline) => Err(Failure::TimedOut(format!(
                 "{} was stopped after {}, and may have done some or all of its work: if it needs longer, raise \
                  `forward.{}.timeout`",
@@ -122,19 +156,33 @@ impl Runner {
         let variables = variables::of(message).map_err(Failure::Unsendable)?;
         let more = message.route.args.as_deref().unwrap_or_default();
         if more.iter().any(|argument| argument.contains('\0')) {
-            let why =
-                "the script's `args` hold a NUL character, which no program can be given: remove it in the script";
+            let why = "the script's `args` hold a NUL character, which no program can be given: remove it in the script";
             return Err(Failure::Unsendable(why.to_owned()));
         }
         let program = &self.program;
         let place = program.place(&self.forward);
         let mark = orphans::mark(self.forward.name.as_str(), &place.folder);
         let turn = unless_cut_short(message, self.turn(message, &mark)).await;
-        let Ok(Some(turn)) = turn else { return Err(not_started("an earlier run is still being stopped".to_owned())) };
+        let Ok(Some(turn)) = turn else {
+            return Err(not_started(
+                "an earlier run is still being stopped".to_owned(),
+            ));
+        };
         let mut command = Command::new(place.file().map_err(|why| not_started(why.into()))?);
-        command.args(program.arguments()).args(more).current_dir(&place.folder);
-        command.env_clear().envs(program.usual_variables()).envs(variables);
-        command.envs(self.forward.command_env.entries().map(|(name, value, _)| (name, value)));
+        command
+            .args(program.arguments())
+            .args(more)
+            .current_dir(&place.folder);
+        command
+            .env_clear()
+            .envs(program.usual_variables())
+            .envs(variables);
+        command.envs(
+            self.forward
+                .command_env
+                .entries()
+                .map(|(name, value, _)| (name, value)),
+        );
         Process::start(command, turn, &mark).await.map_err(|error| match error.kind() {
             io::ErrorKind::ArgumentListTooLong if !more.is_empty() => Failure::Unsendable(format!(
                 "the script's `args` are too large: they have {} bytes, and Linux takes 128 kB in one argument. Pass \
@@ -149,7 +197,10 @@ impl Runner {
     /// Waits until earlier runs have ended. Those of a killed gateway may be left after a restart, and when this gateway
     /// takes over its job.
     async fn turn(&self, message: &Message<'_>, mark: &str) -> Option<OwnedSemaphorePermit> {
-        let is_first_attempt = message.headers.get("hookgate-attempt").is_some_and(|attempt| attempt == "1");
+        let is_first_attempt = message
+            .headers
+            .get("hookgate-attempt")
+            .is_some_and(|attempt| attempt == "1");
         if !is_first_attempt || !self.has_waited.load(Ordering::Relaxed) {
             let _ = timeout(self.overtime(), orphans::gone(mark)).await;
             self.has_waited.store(true, Ordering::Relaxed);
@@ -159,9 +210,15 @@ impl Runner {
 
     /// A program that fails may have done a part of its work, so only a status in `permanent_exits` counts as a refusal.
     fn failure(&self, status: ExitStatus, stderr: &[u8]) -> Failure {
-        let said = output::last_line(stderr).map(|line| format!(": {line}")).unwrap_or_default();
+        let said = output::last_line(stderr)
+            .map(|line| format!(": {line}"))
+            .unwrap_or_default();
         let why = format!("{} {}{said}", self.program, dead::how_it_ended(status));
-        let is_permanent = self.forward.permanent_exits.iter().any(|code| Some(i32::from(*code)) == status.code());
+        let is_permanent = self
+            .forward
+            .permanent_exits
+            .iter()
+            .any(|code| Some(i32::from(*code)) == status.code());
         if is_permanent {
             Failure::Refused(Refusal {
                 status: 422,
@@ -182,7 +239,10 @@ enum CutShort {
     Interrupted,
 }
 
-async fn unless_cut_short<T>(message: &Message<'_>, work: impl Future<Output = T>) -> Result<T, CutShort> {
+async fn unless_cut_short<T>(
+    message: &Message<'_>,
+    work: impl Future<Output = T>,
+) -> Result<T, CutShort> {
     tokio::select! {
         biased;
         done = timeout_at(message.deadline, work) => done.map_err(|_| CutShort::Deadline),

@@ -35,8 +35,15 @@ const OURS: [&str; 15] = [
 
 pub(super) fn of(message: &Message<'_>) -> Result<BTreeMap<String, String>, String> {
     let delivery = message.delivery;
-    let header = |name: &str| message.headers.get(name).and_then(|value| value.to_str().ok());
-    let received_at = delivery.received_at().to_rfc3339_opts(SecondsFormat::Millis, true);
+    let header = |name: &str| {
+        message
+            .headers
+            .get(name)
+            .and_then(|value| value.to_str().ok())
+    };
+    let received_at = delivery
+        .received_at()
+        .to_rfc3339_opts(SecondsFormat::Millis, true);
     let metadata = delivery.metadata().map(ToString::to_string);
     let facts = [
         ("hookgate-source", Some(delivery.source())),
@@ -54,18 +61,37 @@ pub(super) fn of(message: &Message<'_>) -> Result<BTreeMap<String, String>, Stri
         ("hookgate-metadata", metadata.as_deref()),
     ];
     // A fact that the event lacks is empty, so that a script with `set -u` can read it.
-    let facts = facts.into_iter().chain(OURS.map(|name| (name, header(name))));
-    let facts = facts.map(|(name, value)| (variable(name), value.filter(|it| fits(it)).unwrap_or_default().to_owned()));
-    Ok(facts.chain(headers(message.attributes())).chain(added(message)?).collect())
+    let facts = facts
+        .into_iter()
+        .chain(OURS.map(|name| (name, header(name))));
+    let facts = facts.map(|(name, value)| {
+        (
+            variable(name),
+            value.filter(|it| fits(it)).unwrap_or_default().to_owned(),
+        )
+    });
+    Ok(facts
+        .chain(headers(message.attributes()))
+        .chain(added(message)?)
+        .collect())
 }
 
 /// The headers of the script and the settings. They replace the sender's, and none is left out.
 fn added(message: &Message<'_>) -> Result<Vec<(String, String)>, String> {
     let is_added = |(name, value): &(&str, &str)| {
         !name.starts_with("hookgate-")
-            && message.delivery.headers().get_all(*name).iter().all(|received| received != value)
+            && message
+                .delivery
+                .headers()
+                .get_all(*name)
+                .iter()
+                .all(|received| received != value)
     };
-    let of_script = message.route.variables.iter().map(|(name, text)| (name.as_str(), text.as_str()));
+    let of_script = message
+        .route
+        .variables
+        .iter()
+        .map(|(name, text)| (name.as_str(), text.as_str()));
     let mut size = 0;
     let each = joined(of_script.chain(message.attributes().filter(is_added))).into_iter().map(|(name, value)| {
         size += name.len() + value.len();
@@ -82,21 +108,32 @@ fn added(message: &Message<'_>) -> Result<Vec<(String, String)>, String> {
 
 /// A name with other characters than letters, digits and `-` is left out. `x_team` could pass for `x-team`.
 fn headers<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<String, String> {
-    let is_plain = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_plain = |name: &str| {
+        name.bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
     let mut variables = BTreeMap::<String, String>::new();
     let mut room = ALL_HEADERS;
-    for (name, value) in headers.filter(|(name, value)| is_plain(name) && !name.starts_with("hookgate-") && fits(value))
+    for (name, value) in headers
+        .filter(|(name, value)| is_plain(name) && !name.starts_with("hookgate-") && fits(value))
     {
         let name = format!("HOOKGATE_HEADER_{}", variable(name));
-        let Some(left) = room.checked_sub(name.len() + value.len()) else { continue };
+        let Some(left) = room.checked_sub(name.len() + value.len()) else {
+            continue;
+        };
         room = left;
-        variables.entry(name).and_modify(|all| all.extend([", ", value])).or_insert_with(|| value.to_owned());
+        variables
+            .entry(name)
+            .and_modify(|all| all.extend([", ", value]))
+            .or_insert_with(|| value.to_owned());
     }
     variables
 }
 
 fn variable(header: &str) -> String {
-    header.to_ascii_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_")
+    header
+        .to_ascii_uppercase()
+        .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
 fn fits(value: &str) -> bool {
@@ -110,9 +147,17 @@ mod tests {
     #[test]
     fn headers_are_joined_and_bounded_and_cannot_pass_for_others() {
         let (long, too_long) = ("a".repeat(LONGEST), "a".repeat(LONGEST + 1));
-        let given = [("x-team", "a"), ("x_team", "forged"), ("x-team", "b"), ("x-huge", too_long.as_str())];
+        let given = [
+            ("x-team", "a"),
+            ("x_team", "forged"),
+            ("x-team", "b"),
+            ("x-huge", too_long.as_str()),
+        ];
         let all = headers(given.into_iter().chain([("x-long", long.as_str()); 20]));
-        assert_eq!(Vec::from_iter(all.keys()), ["HOOKGATE_HEADER_X_LONG", "HOOKGATE_HEADER_X_TEAM"]);
+        assert_eq!(
+            Vec::from_iter(all.keys()),
+            ["HOOKGATE_HEADER_X_LONG", "HOOKGATE_HEADER_X_TEAM"]
+        );
         assert_eq!(all["HOOKGATE_HEADER_X_TEAM"], "a, b");
         assert!(all["HOOKGATE_HEADER_X_LONG"].len() < ALL_HEADERS);
     }

@@ -35,12 +35,20 @@ pub struct OwnSchemes(Arc<HashMap<String, Provider>>);
 
 impl OwnSchemes {
     pub fn of(config: &config::Settings) -> Self {
-        let own = config.sources.iter().filter(|(_, source)| hookgate_providers::find(source.provider.name).is_none());
-        Self(Arc::new(own.map(|(name, source)| (name.to_string(), source.provider)).collect()))
+        let own = config
+            .sources
+            .iter()
+            .filter(|(_, source)| hookgate_providers::find(source.provider.name).is_none());
+        Self(Arc::new(
+            own.map(|(name, source)| (name.to_string(), source.provider))
+                .collect(),
+        ))
     }
 
     fn provider<'a>(&'a self, delivery: &'a Delivery) -> &'a Provider {
-        self.0.get(config::declared_name(delivery.source())).unwrap_or(delivery.facts().provider)
+        self.0
+            .get(config::declared_name(delivery.source()))
+            .unwrap_or(delivery.facts().provider)
     }
 }
 
@@ -94,13 +102,23 @@ pub(super) enum Cause {
 
 impl From<String> for Unmade {
     fn from(why: String) -> Self {
-        Self { why, cause: Cause::Lasting }
+        Self {
+            why,
+            cause: Cause::Lasting,
+        }
     }
 }
 
 impl From<ScriptError> for Unmade {
     fn from(error: ScriptError) -> Self {
-        Self { why: error.to_string(), cause: if error.is_transient() { Cause::Transient } else { Cause::Lasting } }
+        Self {
+            why: error.to_string(),
+            cause: if error.is_transient() {
+                Cause::Transient
+            } else {
+                Cause::Lasting
+            },
+        }
     }
 }
 
@@ -117,12 +135,19 @@ impl Composer {
         let (signer, headers) = match settings.batch {
             // The request has the signature and the configured headers, not each of its events.
             Some(_) => (Signer::of(settings)?.without_key(), HeaderMap::new()),
-            None => (Signer::of(settings)?, headers::configured(settings, settings.is_http())),
+            None => (
+                Signer::of(settings)?,
+                headers::configured(settings, settings.is_http()),
+            ),
         };
         Ok(Self {
             settings: Arc::clone(settings),
             kind: Some(kind),
-            script: settings.transform.as_ref().map(|source| Script::compile(source, limits)).transpose()?,
+            script: settings
+                .transform
+                .as_ref()
+                .map(|source| Script::compile(source, limits))
+                .transpose()?,
             signer,
             headers,
             names_fields: names_fields(settings),
@@ -140,14 +165,24 @@ impl Composer {
         self.script.is_some()
             || self.names_fields
             || self.settings.batch.is_some()
-            || matches!(self.settings.to.scheme(), "command" | "postgres" | "postgresql")
+            || matches!(
+                self.settings.to.scheme(),
+                "command" | "postgres" | "postgresql"
+            )
     }
 
     /// The names of the headers that the forward adds to a script's, sorted. One pattern stands for hookgate's facts.
     pub(super) fn own_headers(&self) -> Vec<String> {
         let forward = &self.settings;
-        let signed = self.signer.sign(HeaderMap::new(), "key", 0, b"{}", &Route::default()).unwrap_or_default();
-        let names = self.headers.keys().chain(signed.keys()).map(http::HeaderName::as_str);
+        let signed = self
+            .signer
+            .sign(HeaderMap::new(), "key", 0, b"{}", &Route::default())
+            .unwrap_or_default();
+        let names = self
+            .headers
+            .keys()
+            .chain(signed.keys())
+            .map(http::HeaderName::as_str);
         let mut names: BTreeSet<&str> = names.chain(["idempotency-key", "hookgate-*"]).collect();
         if forward.is_http() && (forward.oauth2.is_some() || forward.signs_for_aws()) {
             names.insert("authorization");
@@ -164,7 +199,9 @@ impl Composer {
         key: &str,
         start: &Start,
     ) -> (Result<Option<Output>, Unmade>, Vec<String>) {
-        let Some(script) = &self.script else { return (Ok(Some(Output::default())), Vec::new()) };
+        let Some(script) = &self.script else {
+            return (Ok(Some(Output::default())), Vec::new());
+        };
         match hookgate_transform::of_delivery::of(
             delivery,
             key,
@@ -186,16 +223,32 @@ impl Composer {
     }
 
     /// Makes and signs the message that [`Self::choose`] asked for.
-    pub(super) fn compose(&self, delivery: &Delivery, chosen: Output, at: Occasion<'_>) -> Result<Outgoing, Unmade> {
+    pub(super) fn compose(
+        &self,
+        delivery: &Delivery,
+        chosen: Output,
+        at: Occasion<'_>,
+    ) -> Result<Outgoing, Unmade> {
         let provider = self.schemes.provider(delivery);
-        let (route, reshaped) = if self.script.is_some() || self.is_per_event() && delivery.facts().element.is_some() {
-            let route = self.route(&chosen)?;
-            let reshaped = reshape::apply(delivery, chosen, &route, &self.settings, &self.headers, provider)?;
-            (route, Some(reshaped))
-        } else {
-            (Route::default(), None)
+        let (route, reshaped) =
+            if self.script.is_some() || self.is_per_event() && delivery.facts().element.is_some() {
+                let route = self.route(&chosen)?;
+                let reshaped = reshape::apply(
+                    delivery,
+                    chosen,
+                    &route,
+                    &self.settings,
+                    &self.headers,
+                    provider,
+                )?;
+                (route, Some(reshaped))
+            } else {
+                (Route::default(), None)
+            };
+        let mut route = Route {
+            fields: self.fields(delivery)?,
+            ..route
         };
-        let mut route = Route { fields: self.fields(delivery)?, ..route };
         route.spellings.extend_from_slice(&self.settings.spellings);
         let (delivery, configured) = match &reshaped {
             Some(Reshaped { delivery, added }) => (delivery, added),
@@ -218,7 +271,11 @@ impl Composer {
         if target::expects_no_body(&route) {
             headers.remove(CONTENT_LENGTH);
         }
-        Ok(Outgoing { headers, body: delivery.body().clone(), route })
+        Ok(Outgoing {
+            headers,
+            body: delivery.body().clone(),
+            route,
+        })
     }
 
     /// The received request's fields for `to`. A request is not sent if `lookup` could not ask about it later.
@@ -226,14 +283,25 @@ impl Composer {
         if !self.names_fields {
             return Ok(Values::default());
         }
-        let unsent = |option: &str, why: FieldError| format!("not sent: the URL in `{option}` can't be made: {why}");
-        self.lookup_url(delivery, "").map_err(|why| unsent("lookup", why))?;
-        delivery.with_own_fields(|fields| url::values(&self.settings.to, fields, &[])).map_err(|why| unsent("to", why))
+        let unsent = |option: &str, why: FieldError| {
+            format!("not sent: the URL in `{option}` can't be made: {why}")
+        };
+        self.lookup_url(delivery, "")
+            .map_err(|why| unsent("lookup", why))?;
+        delivery
+            .with_own_fields(|fields| url::values(&self.settings.to, fields, &[]))
+            .map_err(|why| unsent("to", why))
     }
 
     /// The URL at which the destination says whether it has this event, if the forward has a `lookup`.
-    pub(super) fn lookup_url(&self, delivery: &Delivery, key: &str) -> Result<Option<String>, FieldError> {
-        let fill = |lookup: &reqwest::Url| delivery.with_own_fields(|it| url::fill(lookup, it, &[("key", key)]));
+    pub(super) fn lookup_url(
+        &self,
+        delivery: &Delivery,
+        key: &str,
+    ) -> Result<Option<String>, FieldError> {
+        let fill = |lookup: &reqwest::Url| {
+            delivery.with_own_fields(|it| url::fill(lookup, it, &[("key", key)]))
+        };
         self.settings.repeats.lookup.as_ref().map(fill).transpose()
     }
 

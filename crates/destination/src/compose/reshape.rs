@@ -68,22 +68,41 @@ pub(super) fn apply(
         None => (Body::Received, received.body().clone(), None),
     };
     // A script that writes its own body decides what leaves the gateway.
-    let object = received.object().filter(|_| kind != Body::New).cloned().into();
-    let mut delivery =
-        Delivery::of(DeliveryFacts { body, object, indexes: Vec::new(), ..received.clone().into_facts() });
+    let object = received
+        .object()
+        .filter(|_| kind != Body::New)
+        .cloned()
+        .into();
+    let mut delivery = Delivery::of(DeliveryFacts {
+        body,
+        object,
+        indexes: Vec::new(),
+        ..received.clone().into_facts()
+    });
     if kind == Body::New {
         delivery.facts_mut().ordering_key = None;
         // They are part of a command, which must not run without its `dry_run`.
         if !received.is_command() {
-            (delivery.facts_mut().envelope.path, delivery.facts_mut().envelope.query) = (None, None);
+            (
+                delivery.facts_mut().envelope.path,
+                delivery.facts_mut().envelope.query,
+            ) = (None, None);
         }
     }
-    delivery.facts_mut().envelope.query.take_if(|_| chosen.query.as_deref() == Some(""));
+    delivery
+        .facts_mut()
+        .envelope
+        .query
+        .take_if(|_| chosen.query.as_deref() == Some(""));
 
     let mut added = configured.clone();
     let mut listed = Vec::new();
     let mut removed = Vec::new();
-    for name in chosen.variables.iter().filter_map(|(name, _)| name.parse().ok()) {
+    for name in chosen
+        .variables
+        .iter()
+        .filter_map(|(name, _)| name.parse().ok())
+    {
         refuse_reserved(&name, configured)?;
         removed.push(name);
     }
@@ -96,7 +115,9 @@ pub(super) fn apply(
             ("hookgate-path", None) => delivery.facts_mut().envelope.path = None,
             ("hookgate-query", None) => delivery.facts_mut().envelope.query = None,
             ("hookgate-metadata", None) => delivery.facts_mut().envelope.metadata = None,
-            (_, Some(value)) if name != CONTENT_TYPE && is_as_received(received, &name, &value, provider) => {
+            (_, Some(value))
+                if name != CONTENT_TYPE && is_as_received(received, &name, &value, provider) =>
+            {
                 listed.push(name);
             }
             (_, Some(value)) => {
@@ -113,9 +134,15 @@ pub(super) fn apply(
 
     // The destination of such a forward is written for the provider's requests.
     let imitates = matches!(forward.signing, Signing::Provider { .. });
-    let lines = || received.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-    let is_asked_for =
-        |name: &str| imitates || is_kept(name, &forward.keep_headers, &forward.drop_headers) == Some(true);
+    let lines = || {
+        received
+            .headers()
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_bytes()))
+    };
+    let is_asked_for = |name: &str| {
+        imitates || is_kept(name, &forward.keep_headers, &forward.drop_headers) == Some(true)
+    };
     let stays = |name: &HeaderName| match name.as_str() {
         // None of these is passed on, but the count of hops is read from them.
         text if is_ours(text) || is_of_a_hop(text) => true,
@@ -125,12 +152,17 @@ pub(super) fn apply(
         text if imitates && provider.signature_needs(text, lines()) => true,
         // A signature would be stale, and the source's secret never goes along. Others only have a suspicious name.
         text if is_credential(text, Some(provider)) && !names_event(received, name, provider) => {
-            is_asked_for(text) && is_login(text, provider) && !is_secret(text, provider) && !text.ends_with("sig")
+            is_asked_for(text)
+                && is_login(text, provider)
+                && !is_secret(text, provider)
+                && !text.ends_with("sig")
         }
         text => kind == Body::Element || listed.contains(name) || is_asked_for(text),
     };
     let staying = received.headers().iter().filter(|(name, _)| stays(name));
-    delivery.facts_mut().headers = staying.map(|(name, value)| (name.clone(), value.clone())).collect();
+    delivery.facts_mut().headers = staying
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
     if let Some(content_type) = content_type.filter(|_| !removed.contains(&CONTENT_TYPE)) {
         added.entry(CONTENT_TYPE).or_insert(content_type);
     }
@@ -138,21 +170,33 @@ pub(super) fn apply(
 }
 
 /// Whether the script only passes on a header that it was given.
-fn is_as_received(received: &Delivery, name: &HeaderName, value: &HeaderValue, provider: &Provider) -> bool {
-    let lines: Vec<_> =
-        received.headers().get_all(name).iter().map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
+fn is_as_received(
+    received: &Delivery,
+    name: &HeaderName,
+    value: &HeaderValue,
+    provider: &Provider,
+) -> bool {
+    let lines: Vec<_> = received
+        .headers()
+        .get_all(name)
+        .iter()
+        .map(|it| String::from_utf8_lossy(it.as_bytes()))
+        .collect();
     !lines.is_empty()
         && (is_visible(name, provider) || names_event(received, name, provider))
         && lines.join(", ") == String::from_utf8_lossy(value.as_bytes())
 }
 
 fn refuse_reserved(name: &HeaderName, configured: &HeaderMap) -> Result<(), String> {
-    let whose = if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || *name == CONTENT_ENCODING {
+    let whose = if is_of_a_hop(name.as_str()) || is_ours(name.as_str()) || *name == CONTENT_ENCODING
+    {
         "hookgate or HTTP sets itself"
     } else if configured.contains_key(name) {
         "the forward's `headers` or `auth` sets"
     } else {
         return Ok(());
     };
-    Err(format!("the script returned the header `{name}`, which {whose}: leave it out"))
+    Err(format!(
+        "the script returned the header `{name}`, which {whose}: leave it out"
+    ))
 }

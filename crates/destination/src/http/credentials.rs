@@ -47,17 +47,23 @@ impl Credentials {
         body: &Bytes,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let lacking = |what, why| Failure::Unreachable(format!("not sent, for lack of {what}: {why}"));
+        let lacking =
+            |what, why| Failure::Unreachable(format!("not sent, for lack of {what}: {why}"));
         match &self.0 {
             Source::Fixed => {}
             Source::OAuth2(tokens) => {
-                let header = tokens.header(left(deadline) / 2).await.map_err(|why| lacking("an OAuth2 token", why))?;
+                let header = tokens
+                    .header(left(deadline) / 2)
+                    .await
+                    .map_err(|why| lacking("an OAuth2 token", why))?;
                 headers.insert(AUTHORIZATION, header);
             }
             Source::Aws(signer) => {
                 let mut signed = Url::parse(url).map_err(|_| invalid_url())?;
                 let signing = signer.sign(method, &mut signed, headers, body, left(deadline) / 2);
-                signing.await.map_err(|why| lacking("AWS credentials", why.to_string()))?;
+                signing
+                    .await
+                    .map_err(|why| lacking("AWS credentials", why.to_string()))?;
                 *url = signed.into();
             }
         }
@@ -69,10 +75,20 @@ impl Credentials {
         Ok(match &self.0 {
             Source::Fixed => None,
             Source::OAuth2(tokens) => {
-                let header = tokens.header(limit).await.map_err(|why| format!("there is no OAuth2 token: {why}"))?;
-                String::from_utf8_lossy(header.as_bytes()).split_once(' ').map(|(_, token)| token.to_owned())
+                let header = tokens
+                    .header(limit)
+                    .await
+                    .map_err(|why| format!("there is no OAuth2 token: {why}"))?;
+                String::from_utf8_lossy(header.as_bytes())
+                    .split_once(' ')
+                    .map(|(_, token)| token.to_owned())
             }
-            Source::Aws(signer) => Some(signer.msk_token(limit).await.map_err(|why| why.to_string())?),
+            Source::Aws(signer) => Some(
+                signer
+                    .msk_token(limit)
+                    .await
+                    .map_err(|why| why.to_string())?,
+            ),
         })
     }
 
@@ -81,10 +97,16 @@ impl Credentials {
         match &self.0 {
             Source::Fixed => "check `auth` and `sasl_extensions`".to_owned(),
             Source::OAuth2(tokens) => {
-                format!("Bearer {token}").parse().iter().for_each(|header| tokens.refused(header));
+                format!("Bearer {token}")
+                    .parse()
+                    .iter()
+                    .for_each(|header| tokens.refused(header));
                 "the retry has a new one; check the scopes and audience in `oauth2`, and `sasl_extensions`".to_owned()
             }
-            Source::Aws(signer) => format!("allow `kafka-cluster:Connect`, {}", signer.rejected(Rejection::Keys)),
+            Source::Aws(signer) => format!(
+                "allow `kafka-cluster:Connect`, {}",
+                signer.rejected(Rejection::Keys)
+            ),
         }
     }
 
@@ -96,13 +118,20 @@ impl Credentials {
 
     /// Looks at a refusal of a request with the headers `sent`. If it is about the credentials and not about the event,
     /// says what happens next or what to do. Such a refusal is retried whatever `permanent` holds.
-    pub(crate) fn refused(&self, status: StatusCode, said: &str, sent: &HeaderMap) -> Option<String> {
+    pub(crate) fn refused(
+        &self,
+        status: StatusCode,
+        said: &str,
+        sent: &HeaderMap,
+    ) -> Option<String> {
         match &self.0 {
             Source::OAuth2(tokens) if status == StatusCode::UNAUTHORIZED => {
                 tokens.refused(sent.get(AUTHORIZATION)?);
                 Some("the retry has a new token".to_owned())
             }
-            Source::Aws(signer) => Rejection::of(status.as_u16(), said).map(|rejection| signer.rejected(rejection)),
+            Source::Aws(signer) => {
+                Rejection::of(status.as_u16(), said).map(|rejection| signer.rejected(rejection))
+            }
             Source::Fixed | Source::OAuth2(_) => None,
         }
     }

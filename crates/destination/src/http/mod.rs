@@ -40,10 +40,18 @@ struct Http {
     credentials: Credentials,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(super) fn open(
+    forward: &Arc<ForwardSettings>,
+    dialer: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Http {
         forward: Arc::clone(forward),
-        endpoint: Endpoint::new(forward.to.clone(), forward.connection.clone(), &Wording::DESTINATION, dialer)?,
+        endpoint: Endpoint::new(
+            forward.to.clone(),
+            forward.connection.clone(),
+            &Wording::DESTINATION,
+            dialer,
+        )?,
         credentials: Credentials::of(forward, dialer)?,
     }))
 }
@@ -51,18 +59,39 @@ pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Resu
 #[async_trait]
 impl Destination for Http {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
-        let Message { delivery, key, mut headers, body, route, wants_answer, printed, deadline, .. } = message;
+        let Message {
+            delivery,
+            key,
+            mut headers,
+            body,
+            route,
+            wants_answer,
+            printed,
+            deadline,
+            ..
+        } = message;
         let method = target::method(&self.forward, &route);
         let url = target::url(&self.forward.to, key, &route);
-        let called = delivery.is_command().then(|| Url::parse(&url).ok()).flatten();
-        let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.to_str().is_ok_and(|it| it.contains("json")));
-        let asked = called.as_ref().map_or(Asked::Event, |url| Asked::Call { path: url.path(), is_json });
-        let response = self.request(method, url, &mut headers, body, deadline).await?;
+        let called = delivery
+            .is_command()
+            .then(|| Url::parse(&url).ok())
+            .flatten();
+        let is_json = headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.to_str().is_ok_and(|it| it.contains("json")));
+        let asked = called.as_ref().map_or(Asked::Event, |url| Asked::Call {
+            path: url.path(),
+            is_json,
+        });
+        let response = self
+            .request(method, url, &mut headers, body, deadline)
+            .await?;
         let read = Read::of(response, wants_answer, self.rules(), deadline).await;
         let verdict = self.judge(asked, &read);
         if verdict.meaning != Meaning::Done {
             let mut refusal = self.refusal(asked, &read, verdict, &headers);
-            refusal.is_handler_failure = FailedPart::of(&read.head.headers) == Some(FailedPart::Handler);
+            refusal.is_handler_failure =
+                FailedPart::of(&read.head.headers) == Some(FailedPart::Handler);
             if let Some(report) = self.failure_report(&read, &headers) {
                 refusal.why = report.summary;
                 printed.push(report.details.unwrap_or_default().as_bytes());
@@ -71,10 +100,16 @@ impl Destination for Http {
         }
         self.credentials.accepted();
         if !read.is_empty() {
-            let start = read.excerpt(&self.endpoint.secrets(&self.forward, &headers)).text();
-            printed.push(format!("Answer: {}\n", self.forward.transform_env.hide(&start)).as_bytes());
+            let start = read
+                .excerpt(&self.endpoint.secrets(&self.forward, &headers))
+                .text();
+            printed
+                .push(format!("Answer: {}\n", self.forward.transform_env.hide(&start)).as_bytes());
         }
-        Ok(Accepted { is_doubted: verdict.is_doubted_success(), ..read.accepted(wants_answer) })
+        Ok(Accepted {
+            is_doubted: verdict.is_doubted_success(),
+            ..read.accepted(wants_answer)
+        })
     }
 
     async fn look_up(&self, key: &str, url: String, deadline: Instant) -> Result<Looked, Failure> {
@@ -83,8 +118,13 @@ impl Destination for Http {
             headers.insert("idempotency-key", value);
         }
         // A cache in between must not answer with an earlier 404.
-        headers.insert(http::header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        let response = self.request(Method::GET, url, &mut headers, Bytes::new(), deadline).await?;
+        headers.insert(
+            http::header::CACHE_CONTROL,
+            HeaderValue::from_static("no-cache"),
+        );
+        let response = self
+            .request(Method::GET, url, &mut headers, Bytes::new(), deadline)
+            .await?;
         let read = Read::of(response, true, self.rules(), deadline).await;
         let status = read.head.status;
         let verdict = self.judge(Asked::Lookup, &read);
@@ -95,7 +135,10 @@ impl Destination for Http {
         if verdict.meaning == Meaning::Refused {
             return Ok(Looked::Missing(status.as_u16()));
         }
-        let mut refusal = Refusal { proves_no_effect: true, ..self.refusal(Asked::Lookup, &read, verdict, &headers) };
+        let mut refusal = Refusal {
+            proves_no_effect: true,
+            ..self.refusal(Asked::Lookup, &read, verdict, &headers)
+        };
         if !status.is_success() && status != StatusCode::NOT_FOUND {
             return Err(Failure::Refused(refusal));
         }
@@ -119,9 +162,13 @@ impl Http {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Response<Incoming>, Failure> {
-        self.credentials.add(&method, &mut url, headers, &body, deadline).await?;
+        self.credentials
+            .add(&method, &mut url, headers, &body, deadline)
+            .await?;
         self.endpoint
-            .request(method, &url, headers.clone(), body, || self.endpoint.secrets(&self.forward, headers))
+            .request(method, &url, headers.clone(), body, || {
+                self.endpoint.secrets(&self.forward, headers)
+            })
             .await
     }
 
@@ -131,7 +178,12 @@ impl Http {
 
         let (body, _) = unpack::start(&read.head.headers, &read.body);
         let masked = self.endpoint.secrets(&self.forward, sent).mask(&body);
-        FailureReport::parse(&self.forward.transform_env.hide(&String::from_utf8_lossy(&masked)))
+        FailureReport::parse(
+            &self
+                .forward
+                .transform_env
+                .hide(&String::from_utf8_lossy(&masked)),
+        )
     }
 
     fn rules(&self) -> &AnswerRules {
@@ -141,12 +193,28 @@ impl Http {
     fn judge(&self, asked: Asked<'_>, Read { head, body, extent }: &Read) -> Verdict {
         let may_be_a_proxys = self.endpoint.may_be_a_proxys(head.status);
         let status = head.status.as_u16();
-        judge(asked, &Heard { status, headers: &head.headers, body, extent: *extent, may_be_a_proxys }, self.rules())
+        judge(
+            asked,
+            &Heard {
+                status,
+                headers: &head.headers,
+                body,
+                extent: *extent,
+                may_be_a_proxys,
+            },
+            self.rules(),
+        )
     }
 
     /// Quotes an answer that is no success, without the secrets among the headers that were `sent`. By default even a
     /// refusal for good is retried, because a faulty deploy refuses valid events.
-    fn refusal(&self, asked: Asked<'_>, read: &Read, verdict: Verdict, sent: &HeaderMap) -> Refusal {
+    fn refusal(
+        &self,
+        asked: Asked<'_>,
+        read: &Read,
+        verdict: Verdict,
+        sent: &HeaderMap,
+    ) -> Refusal {
         let (status, headers) = (read.head.status, &read.head.headers);
         let excerpt = read.excerpt(&self.endpoint.secrets(&self.forward, sent));
         let advice = self.credentials.refused(status, &excerpt.text(), sent);
@@ -163,11 +231,24 @@ impl Http {
             || is_unclear_lookup
             || verdict.is_by_rule
             || self.endpoint.may_be_a_proxys(status);
-        let permanent = if may_pass { &Permanent::default() } else { &self.forward.permanent };
-        let mut refusal = refusal(status, headers, &self.forward.to, &excerpt, permanent, Utc::now());
+        let permanent = if may_pass {
+            &Permanent::default()
+        } else {
+            &self.forward.permanent
+        };
+        let mut refusal = refusal(
+            status,
+            headers,
+            &self.forward.to,
+            &excerpt,
+            permanent,
+            Utc::now(),
+        );
         match stated {
             Some(stated) => refusal.retry = Retry::AsStated(stated),
-            None => refusal.why.extend(verdict.why.map(|why| format!(" ({why})"))),
+            None => refusal
+                .why
+                .extend(verdict.why.map(|why| format!(" ({why})"))),
         }
         if verdict.is_by_rule && verdict.meaning == Meaning::Refused && advice.is_none() {
             refusal.retry = Retry::Never;
@@ -177,8 +258,14 @@ impl Http {
             refusal.retry = Retry::AsStated(Stated::Uncertain(None));
             refusal.why.push_str(STILL_PROCESSING_ADVICE);
         }
-        refusal.why.extend(advice.map(|advice| format!("; {advice}")));
-        Refusal { proves_no_effect: verdict.meaning != Meaning::Unknown, is_by_rule: verdict.is_by_rule, ..refusal }
+        refusal
+            .why
+            .extend(advice.map(|advice| format!("; {advice}")));
+        Refusal {
+            proves_no_effect: verdict.meaning != Meaning::Unknown,
+            is_by_rule: verdict.is_by_rule,
+            ..refusal
+        }
     }
 }
 

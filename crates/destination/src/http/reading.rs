@@ -19,7 +19,12 @@ use crate::Accepted;
 
 /// The response headers that are relayed to the sender. They all describe the body. Other headers, such as `Set-Cookie`
 /// and `Location`, are meant for hookgate and not for the sender.
-const PASSED_ON: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_ENCODING, CONTENT_LANGUAGE, CACHE_CONTROL];
+const PASSED_ON: [HeaderName; 4] = [
+    CONTENT_TYPE,
+    CONTENT_ENCODING,
+    CONTENT_LANGUAGE,
+    CACHE_CONTROL,
+];
 /// The wait for the body of a success that nobody asked for. Some receivers send their status first, and then work.
 const GLANCE: Duration = Duration::from_millis(100);
 /// The same for JSON and web pages, which may tell of a failure.
@@ -39,13 +44,23 @@ pub(super) struct Read {
 
 impl Read {
     /// Takes at most half of the time that is left, so that the attempt does not time out after its status has come.
-    pub(super) async fn of(response: Response<Incoming>, is_wanted: bool, rules: &AnswerRules, end: Instant) -> Self {
+    pub(super) async fn of(
+        response: Response<Incoming>,
+        is_wanted: bool,
+        rules: &AnswerRules,
+        end: Instant,
+    ) -> Self {
         let (head, mut rest) = response.into_parts();
-        let kind = head.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+        let kind = head
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|kind| kind.to_str().ok());
         let is_page = kind.is_some_and(|kind| kind.contains("html"));
         let is_telling = is_page || kind.is_some_and(|kind| kind.contains("json"));
         let (longest, wait) = match head.status {
-            status if rules.reads_body() || status == StatusCode::MULTI_STATUS => (LONGEST_JUDGED, Duration::MAX),
+            status if rules.reads_body() || status == StatusCode::MULTI_STATUS => {
+                (LONGEST_JUDGED, Duration::MAX)
+            }
             status if !status.is_success() && is_page => (LONGEST_PAGE, EXPLAIN),
             status if !status.is_success() => (LONGEST_READ, EXPLAIN),
             _ if is_wanted => (LARGEST, Duration::MAX),
@@ -53,11 +68,29 @@ impl Read {
             _ => (LONGEST_READ, GLANCE),
         };
         let mut body = Vec::new();
-        let extent = gather(&mut rest, &mut body, longest, Instant::now() + wait.min(left(end) / 2)).await;
+        let extent = gather(
+            &mut rest,
+            &mut body,
+            longest,
+            Instant::now() + wait.min(left(end) / 2),
+        )
+        .await;
         if extent.is_none() && wait == GLANCE {
-            tokio::spawn(async move { gather(&mut rest, &mut Vec::new(), LONGEST_READ, Instant::now() + DRAIN).await });
+            tokio::spawn(async move {
+                gather(
+                    &mut rest,
+                    &mut Vec::new(),
+                    LONGEST_READ,
+                    Instant::now() + DRAIN,
+                )
+                .await
+            });
         }
-        Self { head, body, extent: extent.unwrap_or(Extent::Cut) }
+        Self {
+            head,
+            body,
+            extent: extent.unwrap_or(Extent::Cut),
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -75,19 +108,37 @@ impl Read {
 
     /// A body that is too large or incomplete is no answer. The sender then gets the source's usual response.
     pub(super) fn accepted(self, is_wanted: bool) -> Accepted {
-        let Self { head: Parts { status, headers, .. }, body, extent } = self;
+        let Self {
+            head: Parts {
+                status, headers, ..
+            },
+            body,
+            extent,
+        } = self;
         let is_whole = extent == Extent::Whole && body.len() <= LARGEST;
         if is_wanted && !is_whole {
             let why = match extent {
                 Extent::Cut => "the response body broke off, or reading it timed out".to_owned(),
                 _ => format!("the response body has more than {} kB", LARGEST / 1024),
             };
-            tracing::warn!(why, "answer.not_relayed: the destination's answer can't be passed on");
+            tracing::warn!(
+                why,
+                "answer.not_relayed: the destination's answer can't be passed on"
+            );
         }
         let answer = (is_wanted && is_whole).then(|| {
             let passed_on = |name: HeaderName| Some((name.clone(), headers.get(&name)?.clone()));
-            Answer { status, headers: PASSED_ON.into_iter().filter_map(passed_on).collect(), body: body.into() }
+            Answer {
+                status,
+                headers: PASSED_ON.into_iter().filter_map(passed_on).collect(),
+                body: body.into(),
+            }
         });
-        Accepted { status: status.as_u16(), answer, is_doubted: false, unhandled: UnhandledJobs::of(&headers) }
+        Accepted {
+            status: status.as_u16(),
+            answer,
+            is_doubted: false,
+            unhandled: UnhandledJobs::of(&headers),
+        }
     }
 }

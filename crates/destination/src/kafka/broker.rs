@@ -56,14 +56,28 @@ type Waiting = Awaited<Parcel, Result<Verdict, Lost>>;
 
 /// The largest batch that fits into a request.
 pub(super) fn room(forward: &ForwardSettings) -> usize {
-    forward.max_request.map_or(USUAL_REQUEST, |size| size.0).saturating_sub(FRAMING)
+    forward
+        .max_request
+        .map_or(USUAL_REQUEST, |size| size.0)
+        .saturating_sub(FRAMING)
 }
 
 /// Waits until somebody has stopped waiting for one of these replies.
 pub(super) async fn any_given_up<T>(replies: &mut [oneshot::Sender<T>]) {
-    let mut each = |cx: &mut Context<'_>| replies.iter_mut().any(|reply| reply.poll_closed(cx).is_ready());
+    let mut each = |cx: &mut Context<'_>| {
+        replies
+            .iter_mut()
+            .any(|reply| reply.poll_closed(cx).is_ready())
+    };
     // However many there are, looking at them must leave the task its turn.
-    unconstrained(poll_fn(|cx| if each(cx) { Poll::Ready(()) } else { Poll::Pending })).await;
+    unconstrained(poll_fn(|cx| {
+        if each(cx) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    }))
+    .await;
 }
 
 pub(super) struct Broker {
@@ -93,7 +107,11 @@ impl Broker {
         });
         let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_BATCHES);
         let sender = tokio::spawn(send_all(Arc::clone(&link), batches));
-        Self { link, queue, _sender: AbortOnDropHandle::new(sender) }
+        Self {
+            link,
+            queue,
+            _sender: AbortOnDropHandle::new(sender),
+        }
     }
 
     /// Tells its latest connection from every other.
@@ -102,18 +120,30 @@ impl Broker {
     }
 
     /// Asks something that has no effect. `None` if the broker does not know such requests.
-    pub(super) async fn ask_if_known<R: Request>(&self, request: &R) -> Result<Option<R::Response>, Lost> {
+    pub(super) async fn ask_if_known<R: Request>(
+        &self,
+        request: &R,
+    ) -> Result<Option<R::Response>, Lost> {
         let mut kept = self.link.kept.lock().await;
         let mut open = self.link.usable(kept.take()).await?;
-        let response = if open.connection.takes::<R>() { Some(open.connection.ask(request).await?) } else { None };
+        let response = if open.connection.takes::<R>() {
+            Some(open.connection.ask(request).await?)
+        } else {
+            None
+        };
         *kept = Some(open);
         Ok(response)
     }
 
     /// If this future is dropped before the batch's turn, it is not sent. If later, its connection is reset.
     pub(super) async fn produce(&self, parcel: Parcel) -> Result<Verdict, Lost> {
-        let receipt = self.queue.submit(parcel).map_err(|_| Lost::Unsent("its connection has ended".to_owned()))?;
-        receipt.await.unwrap_or_else(|_| Err(Lost::Unanswered("its connection has ended".to_owned())))
+        let receipt = self
+            .queue
+            .submit(parcel)
+            .map_err(|_| Lost::Unsent("its connection has ended".to_owned()))?;
+        receipt
+            .await
+            .unwrap_or_else(|_| Err(Lost::Unanswered("its connection has ended".to_owned())))
     }
 }
 
@@ -143,23 +173,44 @@ impl Link {
             return Ok(open);
         }
         let limit = self.forward.connection.connect_timeout;
-        let late = |_| Err(format!("it did not answer within {} (`connect_timeout`)", show_duration(limit)));
-        timeout(limit, self.connect()).await.unwrap_or_else(late).map_err(Lost::Unsent)
+        let late = |_| {
+            Err(format!(
+                "it did not answer within {} (`connect_timeout`)",
+                show_duration(limit)
+            ))
+        };
+        timeout(limit, self.connect())
+            .await
+            .unwrap_or_else(late)
+            .map_err(Lost::Unsent)
     }
 
     async fn connect(&self) -> Result<Open, String> {
         let (Address { host, port }, forward) = (&self.address, &self.forward);
         let is_tls = forward.to.scheme() == TLS_SCHEME;
-        let dialed = self.dialer.connect(host, *port, is_tls, &forward.connection).await;
+        let dialed = self
+            .dialer
+            .connect(host, *port, is_tls, &forward.connection)
+            .await;
         let stream = dialed.map_err(|error| with_causes(&*error))?;
         let mut connection = Connection::over(stream).await.map_err(|lost| {
-            let hint = if is_tls { "whether it needs `tls.client_cert`" } else { "whether it needs kafka+tls://" };
+            let hint = if is_tls {
+                "whether it needs `tls.client_cert`"
+            } else {
+                "whether it needs kafka+tls://"
+            };
             format!("{}: check the port, and {hint}", lost.why())
         })?;
         log_in(&mut connection, forward, &self.credentials).await?;
         self.session.store(rand::random(), Ordering::Relaxed);
-        let watch = tokio::spawn(until_moved(self.dialer.resolver.clone(), vec![host.clone()]));
-        Ok(Open { connection, watch: AbortOnDropHandle::new(watch) })
+        let watch = tokio::spawn(until_moved(
+            self.dialer.resolver.clone(),
+            vec![host.clone()],
+        ));
+        Ok(Open {
+            connection,
+            watch: AbortOnDropHandle::new(watch),
+        })
     }
 
     /// Sends one request with as many of the waiting batches as fit. Returns the pause that the broker asks for.
@@ -173,7 +224,9 @@ impl Link {
             }
         };
         let session = self.session.load(Ordering::Relaxed);
-        for (_, reply) in waiting.extract_if(.., |(parcel, _)| parcel.session.is_some_and(|own| own != session)) {
+        for (_, reply) in waiting.extract_if(.., |(parcel, _)| {
+            parcel.session.is_some_and(|own| own != session)
+        }) {
             reply
                 .send(Ok(Verdict {
                     message: "said by hookgate, because the connection is a new one".to_owned(),
@@ -181,41 +234,77 @@ impl Link {
                 }))
                 .ok();
         }
-        let (parcels, mut replies): (Vec<_>, Vec<_>) = choose(waiting, room(&self.forward)).into_iter().unzip();
+        let (parcels, mut replies): (Vec<_>, Vec<_>) =
+            choose(waiting, room(&self.forward)).into_iter().unzip();
         let Some(mut patience) = parcels.iter().map(|parcel| left(parcel.deadline)).min() else {
             *kept = Some(open);
             return None;
         };
         // The broker gives up first, so that it tells which partitions have their batches.
-        let mut request = Produce { batches: BTreeMap::new(), timeout: patience.mul_f64(0.8) };
+        let mut request = Produce {
+            batches: BTreeMap::new(),
+            timeout: patience.mul_f64(0.8),
+        };
         let half = self.forward.policy.timeout / 2;
         if parcels.iter().all(|parcel| parcel.for_replicas.is_some()) {
             // The rest of the attempt is for another connection, but a retry may need all of it for this one.
-            patience = if parcels.iter().any(|parcel| parcel.is_retry) { patience } else { patience.min(half) };
-            request.timeout =
-                parcels.iter().filter_map(|parcel| parcel.for_replicas).max().unwrap_or(half).min(patience / 2);
+            patience = if parcels.iter().any(|parcel| parcel.is_retry) {
+                patience
+            } else {
+                patience.min(half)
+            };
+            request.timeout = parcels
+                .iter()
+                .filter_map(|parcel| parcel.for_replicas)
+                .max()
+                .unwrap_or(half)
+                .min(patience / 2);
         }
-        for Parcel { topic, partition, batch, .. } in &parcels {
-            request.batches.entry(topic).or_default().push((*partition, batch.clone()));
+        for Parcel {
+            topic,
+            partition,
+            batch,
+            ..
+        } in &parcels
+        {
+            request
+                .batches
+                .entry(topic)
+                .or_default()
+                .push((*partition, batch.clone()));
         }
         let answered = tokio::select! {
             biased;
             () = any_given_up(&mut replies) => None,
             answered = timeout(patience, open.connection.ask(&request)) => answered.ok(),
         };
-        let mut produced =
-            match answered.unwrap_or_else(|| Err(Lost::Unanswered("it did not answer in time".to_owned()))) {
-                Ok(produced) => produced,
-                Err(lost) => {
-                    drop(open);
-                    fail(replies, &lost);
-                    return None;
-                }
-            };
+        let mut produced = match answered
+            .unwrap_or_else(|| Err(Lost::Unanswered("it did not answer in time".to_owned())))
+        {
+            Ok(produced) => produced,
+            Err(lost) => {
+                drop(open);
+                fail(replies, &lost);
+                return None;
+            }
+        };
         *kept = Some(open);
-        for (Parcel { topic, partition, .. }, reply) in parcels.into_iter().zip(replies) {
+        for (
+            Parcel {
+                topic, partition, ..
+            },
+            reply,
+        ) in parcels.into_iter().zip(replies)
+        {
             let omitted = || Lost::Unanswered("its answer omits the partition".to_owned());
-            reply.send(produced.verdicts.remove(&(topic, partition)).ok_or_else(omitted)).ok();
+            reply
+                .send(
+                    produced
+                        .verdicts
+                        .remove(&(topic, partition))
+                        .ok_or_else(omitted),
+                )
+                .ok();
         }
         produced.throttle
     }

@@ -43,9 +43,17 @@ struct Known {
 }
 
 impl Cluster {
-    pub(super) fn new(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>, credentials: Credentials) -> Self {
+    pub(super) fn new(
+        forward: &Arc<ForwardSettings>,
+        dialer: &Arc<Dialer>,
+        credentials: Credentials,
+    ) -> Self {
         let configured = forward.servers().iter().map(|url| Address {
-            host: url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
+            host: url
+                .host_str()
+                .unwrap_or_default()
+                .trim_matches(['[', ']'])
+                .to_owned(),
             port: url.port().unwrap_or(PORT),
         });
         Self {
@@ -65,7 +73,14 @@ impl Cluster {
 
     pub(super) fn broker(&self, address: &Address) -> Arc<Broker> {
         let mut known = locked(&self.known);
-        let new = || Arc::new(Broker::new(address.clone(), &self.forward, &self.dialer, &self.credentials));
+        let new = || {
+            Arc::new(Broker::new(
+                address.clone(),
+                &self.forward,
+                &self.dialer,
+                &self.credentials,
+            ))
+        };
         Arc::clone(known.brokers.entry(address.clone()).or_insert_with(new))
     }
 
@@ -90,7 +105,8 @@ impl Cluster {
 
     /// Describes a topic as it is now.
     pub(super) async fn topic_anew(&self, name: &str) -> Result<Arc<Topic>, String> {
-        self.remembered(name, Instant::now()).inspect(|outdated| self.forget(name, outdated));
+        self.remembered(name, Instant::now())
+            .inspect(|outdated| self.forget(name, outdated));
         self.topic(name).await
     }
 
@@ -109,7 +125,11 @@ impl Cluster {
     /// be cut off from the others, so any broker is asked next.
     pub(super) fn forget(&self, name: &str, outdated: &Arc<Topic>) {
         let mut known = locked(&self.known);
-        if known.topics.get(name).is_some_and(|(_, topic)| Arc::ptr_eq(topic, outdated)) {
+        if known
+            .topics
+            .get(name)
+            .is_some_and(|(_, topic)| Arc::ptr_eq(topic, outdated))
+        {
             known.topics.remove(name);
             known.advertised.shuffle(&mut rand::rng());
         }
@@ -120,13 +140,18 @@ impl Cluster {
     fn remembered(&self, name: &str, began: Instant) -> Option<Arc<Topic>> {
         let known = locked(&self.known);
         let (at, topic) = known.topics.get(name)?;
-        let is_good = *at > began || (topic.error.is_none() && at.elapsed() < self.dialer.resolver.recheck());
+        let is_good =
+            *at > began || (topic.error.is_none() && at.elapsed() < self.dialer.resolver.recheck());
         is_good.then(|| Arc::clone(topic))
     }
 
     fn remember(&self, name: &str, answered: Address, topic: Topic) -> Arc<Topic> {
         let topic = Arc::new(topic);
-        let Known { topics, advertised, brokers } = &mut *locked(&self.known);
+        let Known {
+            topics,
+            advertised,
+            brokers,
+        } = &mut *locked(&self.known);
         topics.retain(|_, (at, _)| at.elapsed() < self.dialer.resolver.recheck());
         topics.insert(name.to_owned(), (Instant::now(), Arc::clone(&topic)));
         *advertised = [&[answered][..], &topic.brokers[..]].concat();
@@ -144,7 +169,9 @@ impl Cluster {
             match timeout(PATIENCE, asked.next()).await {
                 Ok(Some(Ok(answer))) => return Ok(answer),
                 Ok(Some(Err(why))) => failures.push(why),
-                Ok(None) => return Err(failures.into_iter().take(3).collect::<Vec<_>>().join("; ")),
+                Ok(None) => {
+                    return Err(failures.into_iter().take(3).collect::<Vec<_>>().join("; "));
+                }
                 Err(_) => {}
             }
         }
@@ -154,7 +181,13 @@ impl Cluster {
     fn candidates(&self) -> Vec<Address> {
         let known = locked(&self.known);
         let mut candidates = Vec::new();
-        for address in known.advertised.iter().take(1).chain(&self.configured).chain(&known.advertised) {
+        for address in known
+            .advertised
+            .iter()
+            .take(1)
+            .chain(&self.configured)
+            .chain(&known.advertised)
+        {
             if !candidates.contains(address) {
                 candidates.push(address.clone());
             }
@@ -165,7 +198,8 @@ impl Cluster {
     async fn ask(&self, address: Address, name: &str) -> Result<(Address, Topic), String> {
         let why = match self.broker(&address).ask_if_known(&Metadata(name)).await {
             Ok(Some(topic)) => return Ok((address, topic)),
-            Ok(None) => "it does not describe topics: use a broker's port, and not a controller's".to_owned(),
+            Ok(None) => "it does not describe topics: use a broker's port, and not a controller's"
+                .to_owned(),
             // This is how a broker treats a client that has not logged in.
             Err(Lost::Unanswered(why)) if self.forward.sasl.is_none() => {
                 format!("{why}: if it needs a login, set `sasl` and `auth`")

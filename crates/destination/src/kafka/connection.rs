@@ -55,8 +55,15 @@ impl Connection {
     /// Learns which requests the broker at the other end takes.
     pub(super) async fn over(Dialed { stream, reset, .. }: Dialed) -> Result<Self, Lost> {
         let versions = Versions::default();
-        let mut connection =
-            Self { stream, reset, awaits_answer: false, versions, number: 0, last_used: Instant::now(), expires: None };
+        let mut connection = Self {
+            stream,
+            reset,
+            awaits_answer: false,
+            versions,
+            number: 0,
+            last_used: Instant::now(),
+            expires: None,
+        };
         connection.versions = connection.exchange(&ApiVersions, 0).await?;
         Ok(connection)
     }
@@ -85,21 +92,31 @@ impl Connection {
         self.exchange(request, version).await
     }
 
-    async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Lost> {
+    async fn exchange<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, Lost> {
         self.number = self.number.wrapping_add(1);
         let frame = protocol::frame(request, version, self.number)
             .ok_or_else(|| Lost::Unsent("the request is too long".to_owned()))?;
         self.awaits_answer = true;
         let response = self.transfer(&frame).await.map_err(|error| {
             Lost::Unanswered(match error.kind() {
-                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => "it closed the connection".to_owned(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+                    "it closed the connection".to_owned()
+                }
                 _ => with_causes(&error),
             })
         })?;
         self.awaits_answer = false;
         self.last_used = Instant::now();
-        protocol::response::<R>(response.into(), version, self.number)
-            .ok_or_else(|| Lost::Unanswered(format!("its answer to the request {:?} is malformed", R::KEY)))
+        protocol::response::<R>(response.into(), version, self.number).ok_or_else(|| {
+            Lost::Unanswered(format!(
+                "its answer to the request {:?} is malformed",
+                R::KEY
+            ))
+        })
     }
 
     async fn transfer(&mut self, frame: &[u8]) -> io::Result<Vec<u8>> {

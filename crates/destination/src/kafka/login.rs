@@ -28,18 +28,33 @@ pub(super) async fn log_in(
     };
     choose(connection, mechanism).await?;
     let token = match forward.login() {
-        Some(Login::Password { user, password }) => return prove(connection, mechanism, hash, &user, password).await,
-        Some(Login::Token(token)) => token,
-        None => {
-            credentials.token(forward.connection.connect_timeout.mul_f64(PART)).await?.ok_or("`auth` is missing")?
+        Some(Login::Password { user, password }) => {
+            return prove(connection, mechanism, hash, &user, password).await;
         }
+        Some(Login::Token(token)) => token,
+        None => credentials
+            .token(forward.connection.connect_timeout.mul_f64(PART))
+            .await?
+            .ok_or("`auth` is missing")?,
     };
     // <https://www.rfc-editor.org/rfc/rfc7628#section-3.1>. A reply that is not empty is a refusal.
-    let extensions =
-        forward.sasl_extensions.iter().flat_map(|all| &all.0).flat_map(|(name, value)| [name, "=", value, "\x01"]);
-    let message = format!("n,,\x01auth=Bearer {token}\x01{}\x01", extensions.collect::<String>());
-    if say(connection, &message).await?.is_none_or(|reply| !reply.is_empty()) {
-        return Err(format!("it refused the token: {}", credentials.token_refused(&token)));
+    let extensions = forward
+        .sasl_extensions
+        .iter()
+        .flat_map(|all| &all.0)
+        .flat_map(|(name, value)| [name, "=", value, "\x01"]);
+    let message = format!(
+        "n,,\x01auth=Bearer {token}\x01{}\x01",
+        extensions.collect::<String>()
+    );
+    if say(connection, &message)
+        .await?
+        .is_none_or(|reply| !reply.is_empty())
+    {
+        return Err(format!(
+            "it refused the token: {}",
+            credentials.token_refused(&token)
+        ));
     }
     credentials.accepted();
     Ok(())
@@ -54,37 +69,56 @@ async fn prove(
     password: String,
 ) -> Result<(), String> {
     let wrong = || {
-        format!("authentication failed, as the user or the password is wrong for {mechanism}: check `auth` and `sasl`")
+        format!(
+            "authentication failed, as the user or the password is wrong for {mechanism}: check `auth` and `sasl`"
+        )
     };
     let Some(hash) = hash else {
         // <https://www.rfc-editor.org/rfc/rfc4616#section-2>
-        return say(connection, &format!("\0{user}\0{password}")).await?.map(drop).ok_or_else(wrong);
+        return say(connection, &format!("\0{user}\0{password}"))
+            .await?
+            .map(drop)
+            .ok_or_else(wrong);
     };
     let scram = Scram::new(hash, Binding::Unable, user, rand::random());
     let challenge = say(connection, &scram.first()).await?.ok_or_else(wrong)?;
     // Kafka does not normalise passwords: see `ScramFormatter` in its source.
     // Thousands of hashes would hold up other tasks.
     let hashed = tokio::task::spawn_blocking(move || scram.answer(&password, &challenge)).await;
-    let (answer, expected) = hashed.ok().flatten().ok_or("its SCRAM challenge is malformed")?;
+    let (answer, expected) = hashed
+        .ok()
+        .flatten()
+        .ok_or("its SCRAM challenge is malformed")?;
     if expected.is_met_by(&say(connection, &answer).await?.ok_or_else(wrong)?) {
         Ok(())
     } else {
-        Err("it does not know the password, so it is not the right broker: check the host".to_owned())
+        Err(
+            "it does not know the password, so it is not the right broker: check the host"
+                .to_owned(),
+        )
     }
 }
 
 async fn choose(connection: &mut Connection, mechanism: &'static str) -> Result<(), String> {
-    const NO_LOGIN: &str = "it takes no login on this port: use its SASL port, or remove `sasl` and `auth`";
+    const NO_LOGIN: &str =
+        "it takes no login on this port: use its SASL port, or remove `sasl` and `auth`";
     if !connection.takes::<SaslHandshake>() {
         return Err(NO_LOGIN.to_owned());
     }
-    match connection.ask(&SaslHandshake(mechanism)).await.map_err(Lost::why)? {
+    match connection
+        .ask(&SaslHandshake(mechanism))
+        .await
+        .map_err(Lost::why)?
+    {
         (None, _) => Ok(()),
-        (Some(Code::UnsupportedSaslMechanism), offered) => {
-            Err(format!("it does not offer {mechanism}, but {}: change `sasl`", offered.join(", ").escape_debug()))
-        }
+        (Some(Code::UnsupportedSaslMechanism), offered) => Err(format!(
+            "it does not offer {mechanism}, but {}: change `sasl`",
+            offered.join(", ").escape_debug()
+        )),
         (Some(Code::IllegalSaslState), _) => Err(NO_LOGIN.to_owned()),
-        (Some(error), _) => Err(format!("it refused {mechanism} with Kafka's error {error}: see its log")),
+        (Some(error), _) => Err(format!(
+            "it refused {mechanism} with Kafka's error {error}: see its log"
+        )),
     }
 }
 
@@ -92,8 +126,13 @@ async fn choose(connection: &mut Connection, mechanism: &'static str) -> Result<
 async fn say(connection: &mut Connection, message: &str) -> Result<Option<Bytes>, String> {
     let began = Instant::now();
     let asked = connection.ask(&SaslAuthenticate(message)).await;
-    let answer = asked.map_err(|lost| format!("the login failed, because {}: check `auth`", lost.why()))?;
-    let Some(answer) = answer else { return Ok(None) };
-    connection.expires = answer.lifetime.and_then(|lifetime| began.checked_add(lifetime.mul_f64(PART)));
+    let answer =
+        asked.map_err(|lost| format!("the login failed, because {}: check `auth`", lost.why()))?;
+    let Some(answer) = answer else {
+        return Ok(None);
+    };
+    connection.expires = answer
+        .lifetime
+        .and_then(|lifetime| began.checked_add(lifetime.mul_f64(PART)));
     Ok(Some(answer.reply))
 }

@@ -50,12 +50,23 @@ struct Producer {
     partitions: Mutex<HashMap<(String, usize), Arc<Partition>>>,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(super) fn open(
+    forward: &Arc<ForwardSettings>,
+    dialer: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
     if forward.to.scheme() == settings::TLS_SCHEME {
         dialer.tls(forward.connection.tls.as_ref())?;
     }
-    let cluster = Arc::new(Cluster::new(forward, dialer, Credentials::of(forward, dialer)?));
-    Ok(Box::new(Producer { forward: Arc::clone(forward), cluster, partitions: Mutex::default() }))
+    let cluster = Arc::new(Cluster::new(
+        forward,
+        dialer,
+        Credentials::of(forward, dialer)?,
+    ));
+    Ok(Box::new(Producer {
+        forward: Arc::clone(forward),
+        cluster,
+        partitions: Mutex::default(),
+    }))
 }
 
 /// An event during one attempt.
@@ -82,7 +93,14 @@ impl Destination for Producer {
         let key = message.ordering_key();
         let record = Arc::new(Record::of(&message));
         let deadline = shortly_before(message.deadline);
-        self.deliver(Sending { topic, key, record, deadline, unreachable: Vec::new() }).await?;
+        self.deliver(Sending {
+            topic,
+            key,
+            record,
+            deadline,
+            unreachable: Vec::new(),
+        })
+        .await?;
         Ok(Accepted::PLAIN)
     }
 }
@@ -94,18 +112,25 @@ impl Producer {
             // Event types such as `orders/create` are no names of topics.
             topic = topic.replace(|c| !settings::is_legal(c), "_");
         }
-        let Err(why) = settings::check_name(&topic) else { return Ok(topic) };
+        let Err(why) = settings::check_name(&topic) else {
+            return Ok(topic);
+        };
         let shown: String = topic.chars().take(80).collect();
-        Err(Failure::Unsendable(format!("the topic {shown:?} {why}: change `topic`, or the script's `subject`")))
+        Err(Failure::Unsendable(format!(
+            "the topic {shown:?} {why}: change `topic`, or the script's `subject`"
+        )))
     }
 
     async fn deliver(&self, mut sending: Sending<'_>) -> Result<(), Failure> {
         let mut pauses = PAUSES.into_iter().map(Duration::from_millis);
         loop {
             let described = timeout_at(sending.deadline, self.cluster.topic(&sending.topic)).await;
-            let described = described.unwrap_or_else(|_| Err("no broker answered in time".to_owned()));
+            let described =
+                described.unwrap_or_else(|_| Err("no broker answered in time".to_owned()));
             let topic = described.map_err(|why| self.unreachable(&why))?;
-            let Err(setback) = self.try_once(&mut sending, &topic).await else { return Ok(()) };
+            let Err(setback) = self.try_once(&mut sending, &topic).await else {
+                return Ok(());
+            };
             self.cluster.forget(&sending.topic, &topic);
             match (setback, pauses.next()) {
                 (Setback::Passing(_), Some(pause)) if pause * 2 < left(sending.deadline) => {
@@ -126,9 +151,14 @@ impl Producer {
             is_alone,
             deadline: sending.deadline,
         };
-        let Receipt { mut fate, was_shared } = writer.append(entry(false)).await;
+        let Receipt {
+            mut fate,
+            was_shared,
+        } = writer.append(entry(false)).await;
         let is_of_a_record = match &fate {
-            Fate::Answered(verdict) => !verdict.is_appended && verdict.error.is_some_and(refusal::is_of_a_record),
+            Fate::Answered(verdict) => {
+                !verdict.is_appended && verdict.error.is_some_and(refusal::is_of_a_record)
+            }
             other => matches!(other, Fate::TooLarge(..)),
         };
         if was_shared && is_of_a_record {
@@ -138,47 +168,75 @@ impl Producer {
         Err(match fate {
             Fate::Answered(Verdict { error: None, .. }) => return Ok(()),
             Fate::Answered(verdict) => self.refused(sending, &verdict),
-            Fate::TooLarge(size, Some((limit, whose))) => Setback::Final(Failure::too_large(size, limit, &whose)),
+            Fate::TooLarge(size, Some((limit, whose))) => {
+                Setback::Final(Failure::too_large(size, limit, &whose))
+            }
             Fate::TooLarge(size, None) => Setback::Final(Failure::above(&format!(
                 "it has {size} bytes, which is above `max.message.bytes` or `segment.bytes` of the topic `{}`",
                 sending.topic
             ))),
             Fate::Lost(Lost::Unsent(why)) => {
-                let origin = if self.cluster.is_configured(leader) { "" } else { " (its `advertised.listeners`)" };
-                let why = format!("the leader of partition {partition} is at {leader}{origin}: {why}");
+                let origin = if self.cluster.is_configured(leader) {
+                    ""
+                } else {
+                    " (its `advertised.listeners`)"
+                };
+                let why =
+                    format!("the leader of partition {partition} is at {leader}{origin}: {why}");
                 let failure = self.unreachable(&why);
                 sending.unreachable.push((leader.clone(), why));
                 Setback::Passing(failure)
             }
-            Fate::Lost(Lost::Unanswered(why)) => {
-                Setback::Final(Failure::Unanswered(format!("broker {leader} did not confirm the event: {why}")))
-            }
+            Fate::Lost(Lost::Unanswered(why)) => Setback::Final(Failure::Unanswered(format!(
+                "broker {leader} did not confirm the event: {why}"
+            ))),
         })
     }
 
     fn partition(&self, topic: &str, index: usize) -> Arc<Partition> {
         let new = || Arc::new(Partition::new(topic, index, &self.cluster));
-        Arc::clone(locked(&self.partitions).entry((topic.to_owned(), index)).or_insert_with(new))
+        Arc::clone(
+            locked(&self.partitions)
+                .entry((topic.to_owned(), index))
+                .or_insert_with(new),
+        )
     }
 
     /// The record's partition and its leader. Without a key, that is any partition whose leader may be up.
-    fn leader<'t>(&self, sending: &Sending<'_>, topic: &'t Topic) -> Result<(usize, &'t Address), Setback> {
+    fn leader<'t>(
+        &self,
+        sending: &Sending<'_>,
+        topic: &'t Topic,
+    ) -> Result<(usize, &'t Address), Setback> {
         let refused = |error: Code| self.refused(sending, &error.into());
         if let Some(error) = topic.error {
             return Err(refused(error));
         }
-        let own = sending.key.and_then(|key| partition_of(key, topic.leaders.len()));
-        let led = topic.leaders.iter().enumerate().filter(|(partition, _)| own.is_none_or(|own| own == *partition));
-        let failed = |leader: &Address| sending.unreachable.iter().find(|(address, _)| address == leader);
+        let own = sending
+            .key
+            .and_then(|key| partition_of(key, topic.leaders.len()));
+        let led = topic
+            .leaders
+            .iter()
+            .enumerate()
+            .filter(|(partition, _)| own.is_none_or(|own| own == *partition));
+        let failed = |leader: &Address| {
+            sending
+                .unreachable
+                .iter()
+                .find(|(address, _)| address == leader)
+        };
         let (up, down): (Vec<_>, Vec<_>) = led
             .filter_map(|(partition, leader)| Some((partition, leader.as_ref()?)))
             .partition(|(_, leader)| failed(leader).is_none());
         // A retry goes where its record would be recognised.
         let chosen = partition_of(&sending.record.id, up.len()).and_then(|index| up.get(index));
-        chosen.copied().ok_or_else(|| match down.first().and_then(|(_, leader)| failed(leader)) {
-            Some((_, why)) => Setback::Final(self.unreachable(why)),
-            None => refused(Code::LeaderNotAvailable),
-        })
+        chosen.copied().ok_or_else(
+            || match down.first().and_then(|(_, leader)| failed(leader)) {
+                Some((_, why)) => Setback::Final(self.unreachable(why)),
+                None => refused(Code::LeaderNotAvailable),
+            },
+        )
     }
 
     fn refused(&self, sending: &Sending<'_>, verdict: &Verdict) -> Setback {
@@ -191,6 +249,9 @@ impl Producer {
     }
 
     fn unreachable(&self, why: &str) -> Failure {
-        Failure::Unreachable(format!("no connection to {}: {why}", self.forward.shown_servers()))
+        Failure::Unreachable(format!(
+            "no connection to {}: {why}",
+            self.forward.shown_servers()
+        ))
     }
 }

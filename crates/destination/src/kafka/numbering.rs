@@ -24,7 +24,10 @@ pub(super) struct Numbering {
 
 impl From<Number> for Numbering {
     fn from(next: Number) -> Self {
-        Self { next, unconfirmed: Default::default() }
+        Self {
+            next,
+            unconfirmed: Default::default(),
+        }
     }
 }
 
@@ -43,7 +46,11 @@ impl Numbering {
         let count = ids.len();
         let batch = (ids.into_iter().collect(), count);
         if self.unconfirmed.1 > 0 && self.unconfirmed != batch {
-            self.next = Number { epoch: self.next.epoch + 1, sequence: 0, ..self.next };
+            self.next = Number {
+                epoch: self.next.epoch + 1,
+                sequence: 0,
+                ..self.next
+            };
         }
         self.unconfirmed = batch;
         self.next

@@ -88,15 +88,27 @@ pub(super) struct Partition {
 impl Partition {
     pub(super) fn new(topic: &str, index: usize, cluster: &Arc<Cluster>) -> Self {
         let (queue, batches) = batcher::queue(batcher::UNLIMITED, MOST_RECORDS);
-        let writer = Writer { topic: topic.to_owned(), index, cluster: Arc::clone(cluster), producer: None };
-        Self { queue, _writer: AbortOnDropHandle::new(tokio::spawn(writer.run(batches))) }
+        let writer = Writer {
+            topic: topic.to_owned(),
+            index,
+            cluster: Arc::clone(cluster),
+            producer: None,
+        };
+        Self {
+            queue,
+            _writer: AbortOnDropHandle::new(tokio::spawn(writer.run(batches))),
+        }
     }
 
     /// Ends at about the entry's deadline. If this future is dropped, the record is not sent any more.
     pub(super) async fn append(&self, entry: Entry) -> Receipt {
-        let ended =
-            || Receipt { fate: Fate::Lost(Lost::Unanswered("its writer has ended".to_owned())), was_shared: false };
-        let Ok(receipt) = self.queue.submit(entry) else { return ended() };
+        let ended = || Receipt {
+            fate: Fate::Lost(Lost::Unanswered("its writer has ended".to_owned())),
+            was_shared: false,
+        };
+        let Ok(receipt) = self.queue.submit(entry) else {
+            return ended();
+        };
         receipt.await.unwrap_or_else(|_| ended())
     }
 }
@@ -123,8 +135,11 @@ impl Writer {
         while let Some(mut waiting) = batches.next().await {
             while !waiting.is_empty() {
                 batches.top_up(&mut waiting).await;
-                let (entries, mut replies): (Vec<_>, Vec<_>) = self.choose(&mut waiting).into_iter().unzip();
-                let Some(deadline) = entries.iter().map(|entry| entry.deadline).min() else { continue };
+                let (entries, mut replies): (Vec<_>, Vec<_>) =
+                    self.choose(&mut waiting).into_iter().unzip();
+                let Some(deadline) = entries.iter().map(|entry| entry.deadline).min() else {
+                    continue;
+                };
                 let mut fate = Fate::Lost(Lost::Unsent("it was not ready in time".to_owned()));
                 tokio::select! {
                     biased;
@@ -132,7 +147,12 @@ impl Writer {
                     _ = timeout_at(deadline, self.write(&entries, deadline, &mut fate)) => {}
                 }
                 for reply in replies {
-                    reply.send(Receipt { fate: fate.clone(), was_shared: entries.len() > 1 }).ok();
+                    reply
+                        .send(Receipt {
+                            fate: fate.clone(),
+                            was_shared: entries.len() > 1,
+                        })
+                        .ok();
                 }
             }
         }
@@ -142,14 +162,28 @@ impl Writer {
     fn choose(&self, waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
         let forward = &self.cluster.forward;
         // One that is about to be given up would leave the fate of its whole batch unknown.
-        let is_late =
-            |(entry, reply): &mut Waiting| reply.is_closed() || left(entry.deadline) < forward.policy.timeout / 10;
+        let is_late = |(entry, reply): &mut Waiting| {
+            reply.is_closed() || left(entry.deadline) < forward.policy.timeout / 10
+        };
         for (_, reply) in waiting.extract_if(.., is_late) {
-            let fate = Fate::Lost(Lost::Unsent("it did not confirm the records before this one in time".to_owned()));
-            reply.send(Receipt { fate, was_shared: false }).ok();
+            let fate = Fate::Lost(Lost::Unsent(
+                "it did not confirm the records before this one in time".to_owned(),
+            ));
+            reply
+                .send(Receipt {
+                    fate,
+                    was_shared: false,
+                })
+                .ok();
         }
-        let numbering = self.producer.as_ref().and_then(|producer| producer.numbering.as_ref());
-        if let Some(open) = numbering.map(Numbering::unconfirmed).filter(|open| !open.is_empty()) {
+        let numbering = self
+            .producer
+            .as_ref()
+            .and_then(|producer| producer.numbering.as_ref());
+        if let Some(open) = numbering
+            .map(Numbering::unconfirmed)
+            .filter(|open| !open.is_empty())
+        {
             let is_open = |(entry, _): &Waiting| !entry.is_alone && open.contains(&entry.record.id);
             if waiting.iter().filter(|one| is_open(one)).count() == open.len() {
                 return waiting.extract_if(.., |one| is_open(one)).collect();
@@ -172,7 +206,14 @@ impl Writer {
             return;
         }
         let before = self.numbering().cloned();
-        let number = self.numbering().map(|it| it.begin(entries.iter().map(|entry| entry.record.id.clone()).collect()));
+        let number = self.numbering().map(|it| {
+            it.begin(
+                entries
+                    .iter()
+                    .map(|entry| entry.record.id.clone())
+                    .collect(),
+            )
+        });
         *fate = match self.encode(entries, number, &newest.leader, deadline).await {
             Ok(batch) => {
                 let parcel = Parcel {
@@ -181,11 +222,11 @@ impl Writer {
                     batch,
                     is_retry: entries.iter().any(|entry| entry.record.is_retry),
                     for_replicas: number.map(|_| FOR_REPLICAS.0),
-                    session: self
-                        .producer
-                        .as_ref()
-                        .map(|it| it.session)
-                        .filter(|_| before.as_ref().is_some_and(|it| it.unconfirmed().is_empty())),
+                    session: self.producer.as_ref().map(|it| it.session).filter(|_| {
+                        before
+                            .as_ref()
+                            .is_some_and(|it| it.unconfirmed().is_empty())
+                    }),
                     deadline,
                 };
                 self.send(parcel, &newest.leader, fate).await
@@ -196,13 +237,23 @@ impl Writer {
             (_, Some((numbering, _))) if fate.is_stored() => numbering.confirm(),
             (_, None) if fate.is_stored() => {}
             (Fate::Lost(Lost::Unsent(_)), Some((numbering, before))) => *numbering = before,
-            (Fate::Answered(Verdict { error: Some(error), .. }), Some(_)) if refusal::forbids_numbers(*error) => {
+            (
+                Fate::Answered(Verdict {
+                    error: Some(error), ..
+                }),
+                Some(_),
+            ) if refusal::forbids_numbers(*error) => {
                 self.cluster.warn_of_repeats(&error.to_string());
-                self.producer.iter_mut().for_each(|producer| producer.numbering = None);
+                self.producer
+                    .iter_mut()
+                    .for_each(|producer| producer.numbering = None);
             }
-            (Fate::Answered(Verdict { error: Some(error), .. }), _) if refusal::is_of_the_producer(*error) => {
-                self.producer = None
-            }
+            (
+                Fate::Answered(Verdict {
+                    error: Some(error), ..
+                }),
+                _,
+            ) if refusal::is_of_the_producer(*error) => self.producer = None,
             // What mends this failure may also permit an id.
             (_, None) => self.producer = None,
             _ => {}
@@ -214,12 +265,22 @@ impl Writer {
     }
 
     /// Asks for a producer id, unless there is a usable one.
-    async fn identify(&mut self, Entry { leader, topic_id, .. }: &Entry) -> Result<(), Fate> {
-        self.producer
-            .take_if(|it| it.topic_id != *topic_id || it.numbering.as_ref().is_some_and(Numbering::is_used_up));
+    async fn identify(
+        &mut self,
+        Entry {
+            leader, topic_id, ..
+        }: &Entry,
+    ) -> Result<(), Fate> {
+        self.producer.take_if(|it| {
+            it.topic_id != *topic_id || it.numbering.as_ref().is_some_and(Numbering::is_used_up)
+        });
         let broker = self.cluster.broker(leader);
         self.producer.take_if(|it| {
-            it.session != broker.session() && it.numbering.as_ref().is_none_or(|it| it.unconfirmed().is_empty())
+            it.session != broker.session()
+                && it
+                    .numbering
+                    .as_ref()
+                    .is_none_or(|it| it.unconfirmed().is_empty())
         });
         if self.producer.is_some() {
             return Ok(());
@@ -228,13 +289,19 @@ impl Writer {
         let given = given.map_err(|lost| Fate::Lost(Lost::Unsent(lost.why())))?;
         let numbering = match given.unwrap_or(Err(Code::UnsupportedVersion)) {
             Ok(first) => Some(Numbering::from(first)),
-            Err(error) if error.is_retriable() => return Err(Fate::Answered(Code::CoordinatorLoadInProgress.into())),
+            Err(error) if error.is_retriable() => {
+                return Err(Fate::Answered(Code::CoordinatorLoadInProgress.into()));
+            }
             Err(error) => {
                 self.cluster.warn_of_repeats(&error.to_string());
                 None
             }
         };
-        self.producer = Some(Producer { topic_id: Arc::clone(topic_id), session: broker.session(), numbering });
+        self.producer = Some(Producer {
+            topic_id: Arc::clone(topic_id),
+            session: broker.session(),
+            numbering,
+        });
         Ok(())
     }
 
@@ -246,36 +313,63 @@ impl Writer {
         deadline: Instant,
     ) -> Result<Bytes, Fate> {
         let forward = &self.cluster.forward;
-        let records: Vec<_> = entries.iter().map(|entry| Arc::clone(&entry.record)).collect();
+        let records: Vec<_> = entries
+            .iter()
+            .map(|entry| Arc::clone(&entry.record))
+            .collect();
         let size: usize = records.iter().map(|record| record.size()).sum();
-        let needed = if size > room(forward) { Compression::Gzip } else { Compression::None };
+        let needed = if size > room(forward) {
+            Compression::Gzip
+        } else {
+            Compression::None
+        };
         let compression = forward.compression.unwrap_or(needed);
         let encode = move || record::batch(&records, number, compression);
-        let batch =
-            if size > QUICKLY_ENCODED { tokio::task::spawn_blocking(encode).await.ok().flatten() } else { encode() };
+        let batch = if size > QUICKLY_ENCODED {
+            tokio::task::spawn_blocking(encode).await.ok().flatten()
+        } else {
+            encode()
+        };
         let batch = batch.ok_or(Fate::TooLarge(size, None))?;
         // A broker hangs up on a request that is far too large.
         let limit = match batch.len() {
-            size if size > room(forward) && forward.max_request.is_some() => {
-                Some((room(forward), "the room for a record within `max_request`".to_owned()))
-            }
+            size if size > room(forward) && forward.max_request.is_some() => Some((
+                room(forward),
+                "the room for a record within `max_request`".to_owned(),
+            )),
             size if size > room(forward) => self.limit_below(size, leader, deadline).await,
             _ => None,
         };
-        if limit.is_some() { Err(Fate::TooLarge(batch.len(), limit)) } else { Ok(batch) }
+        if limit.is_some() {
+            Err(Fate::TooLarge(batch.len(), limit))
+        } else {
+            Ok(batch)
+        }
     }
 
     /// `so_far` is the result if this is dropped.
     async fn send(&self, parcel: Parcel, leader: &Address, so_far: &mut Fate) -> Fate {
         *so_far = Fate::Lost(Lost::Unanswered("it did not answer in time".to_owned()));
-        *so_far = self.cluster.broker(leader).produce(parcel.clone()).await.map_or_else(Fate::Lost, Fate::Answered);
+        *so_far = self
+            .cluster
+            .broker(leader)
+            .produce(parcel.clone())
+            .await
+            .map_or_else(Fate::Lost, Fate::Answered);
         let size = parcel.batch.len();
         match so_far {
-            Fate::Answered(Verdict { error: Some(error), .. }) if refusal::is_too_large(*error) => {
+            Fate::Answered(Verdict {
+                error: Some(error), ..
+            }) if refusal::is_too_large(*error) => {
                 Fate::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
             }
             _ if so_far.is_unknown() && parcel.for_replicas.is_some() => Fate::Answered(
-                self.insist(&Parcel { for_replicas: Some(FOR_REPLICAS.1), session: None, ..parcel }).await,
+                self.insist(&Parcel {
+                    for_replicas: Some(FOR_REPLICAS.1),
+                    session: None,
+                    ..parcel
+                })
+                .await,
             ),
             _ => so_far.clone(),
         }
@@ -287,26 +381,54 @@ impl Writer {
         loop {
             tokio::time::sleep(pause).await;
             pause = PAUSES.1.min(2 * pause);
-            let Ok(topic) = self.cluster.topic_anew(&self.topic).await else { continue };
-            let Some(Some(leader)) = topic.leaders.get(self.index) else { continue };
-            if self.producer.as_ref().is_none_or(|producer| producer.topic_id != topic.id) {
+            let Ok(topic) = self.cluster.topic_anew(&self.topic).await else {
+                continue;
+            };
+            let Some(Some(leader)) = topic.leaders.get(self.index) else {
+                continue;
+            };
+            if self
+                .producer
+                .as_ref()
+                .is_none_or(|producer| producer.topic_id != topic.id)
+            {
                 let message = "said by hookgate, because the topic was made anew".to_owned();
-                return Verdict { is_appended: true, message, ..Code::UnknownProducerId.into() };
+                return Verdict {
+                    is_appended: true,
+                    message,
+                    ..Code::UnknownProducerId.into()
+                };
             }
             if let Ok(verdict) = self.cluster.broker(leader).produce(parcel.clone()).await
                 && verdict.error.is_none_or(|error| !error.is_retriable())
             {
-                return Verdict { is_appended: true, ..verdict };
+                return Verdict {
+                    is_appended: true,
+                    ..verdict
+                };
             }
         }
     }
 
     /// The topic's limit, if this login may read it. A broker that has no settings to ask for has the usual one.
-    async fn limit_below(&self, size: usize, leader: &Address, deadline: Instant) -> Option<(usize, String)> {
+    async fn limit_below(
+        &self,
+        size: usize,
+        leader: &Address,
+        deadline: Instant,
+    ) -> Option<(usize, String)> {
         let halfway = Instant::now() + left(deadline) / 2;
         let broker = self.cluster.broker(leader);
-        let told = timeout_at(halfway, broker.ask_if_known(&DescribeLimit(&self.topic))).await.ok()?.ok()?;
-        let limit = told.unwrap_or(Some(USUAL_LIMIT)).filter(|limit| size > *limit)?;
-        Some((limit, format!("`max.message.bytes` of the topic `{}`", self.topic)))
+        let told = timeout_at(halfway, broker.ask_if_known(&DescribeLimit(&self.topic)))
+            .await
+            .ok()?
+            .ok()?;
+        let limit = told
+            .unwrap_or(Some(USUAL_LIMIT))
+            .filter(|limit| size > *limit)?;
+        Some((
+            limit,
+            format!("`max.message.bytes` of the topic `{}`", self.topic),
+        ))
     }
 }

@@ -38,7 +38,9 @@ pub(super) fn frame<R: Request>(request: &R, version: i16, number: i32) -> Optio
         .with_correlation_id(number)
         .with_client_id(Some("hookgate".into()));
     let mut out = vec![0; 4];
-    header.encode(&mut out, R::KEY.request_header_version(version)).ok()?;
+    header
+        .encode(&mut out, R::KEY.request_header_version(version))
+        .ok()?;
     request.message().encode(&mut out, version).ok()?;
     let length = i32::try_from(out.len() - 4).ok()?;
     out[..4].copy_from_slice(&length.to_be_bytes());
@@ -46,7 +48,11 @@ pub(super) fn frame<R: Request>(request: &R, version: i16, number: i32) -> Optio
 }
 
 /// Reads the response to the request with this number.
-pub(super) fn response<R: Request>(mut bytes: Bytes, version: i16, number: i32) -> Option<R::Response> {
+pub(super) fn response<R: Request>(
+    mut bytes: Bytes,
+    version: i16,
+    number: i32,
+) -> Option<R::Response> {
     ResponseHeader::decode(&mut bytes, R::Heard::header_version(version))
         .ok()
         .filter(|it| it.correlation_id == number)?;
@@ -79,7 +85,10 @@ impl Request for ApiVersions {
     }
 
     fn read(heard: Self::Heard) -> Option<Versions> {
-        let each = heard.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
+        let each = heard
+            .api_keys
+            .iter()
+            .map(|api| (api.api_key, api.min_version..=api.max_version));
         (heard.error_code == 0).then(|| Versions(each.collect()))
     }
 }
@@ -98,7 +107,10 @@ impl Request for SaslHandshake {
     }
 
     fn read(heard: Self::Heard) -> Option<Self::Response> {
-        Some((Code::try_from_code(heard.error_code), heard.mechanisms.iter().map(ToString::to_string).collect()))
+        Some((
+            Code::try_from_code(heard.error_code),
+            heard.mechanisms.iter().map(ToString::to_string).collect(),
+        ))
     }
 }
 
@@ -123,7 +135,10 @@ impl Request for SaslAuthenticate<'_> {
 
     fn read(heard: Self::Heard) -> Option<Self::Response> {
         let lifetime = milliseconds(heard.session_lifetime_ms);
-        Some((heard.error_code == 0).then_some(Authenticated { reply: heard.auth_bytes, lifetime }))
+        Some((heard.error_code == 0).then_some(Authenticated {
+            reply: heard.auth_bytes,
+            lifetime,
+        }))
     }
 }
 
@@ -137,12 +152,19 @@ impl Request for InitProducer {
     type Response = Result<Number, Code>;
 
     fn message(&self) -> impl Encodable {
-        wire::InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX)
+        wire::InitProducerIdRequest::default()
+            .with_transactional_id(None)
+            .with_transaction_timeout_ms(i32::MAX)
     }
 
     fn read(heard: Self::Heard) -> Option<Self::Response> {
-        let first = Number { producer: heard.producer_id.0, epoch: heard.producer_epoch, sequence: 0 };
-        let error = Code::try_from_code(heard.error_code).or((first.producer < 0).then_some(Code::UnsupportedVersion));
+        let first = Number {
+            producer: heard.producer_id.0,
+            epoch: heard.producer_epoch,
+            sequence: 0,
+        };
+        let error = Code::try_from_code(heard.error_code)
+            .or((first.producer < 0).then_some(Code::UnsupportedVersion));
         Some(error.map_or(Ok(first), Err))
     }
 }
@@ -160,7 +182,11 @@ pub(super) struct Address {
 impl std::fmt::Display for Address {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { host, port } = self;
-        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{}:{port}", host.escape_debug()) }
+        if host.contains(':') {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{}:{port}", host.escape_debug())
+        }
     }
 }
 
@@ -181,22 +207,42 @@ impl Request for Metadata<'_> {
     type Response = Topic;
 
     fn message(&self) -> impl Encodable {
-        let topic = MetadataRequestTopic::default().with_name(Some(TopicName(self.0.to_owned().into())));
-        wire::MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true)
+        let topic =
+            MetadataRequestTopic::default().with_name(Some(TopicName(self.0.to_owned().into())));
+        wire::MetadataRequest::default()
+            .with_topics(Some(vec![topic]))
+            .with_allow_auto_topic_creation(true)
     }
 
     fn read(heard: Self::Heard) -> Option<Topic> {
         let brokers = heard.brokers.iter().map(|broker| {
             let host = broker.host.trim_matches(['[', ']']).to_owned();
-            Some((broker.node_id.0, Address { host, port: broker.port.try_into().ok()? }))
+            Some((
+                broker.node_id.0,
+                Address {
+                    host,
+                    port: broker.port.try_into().ok()?,
+                },
+            ))
         });
         let brokers: BTreeMap<i32, Address> = brokers.collect::<Option<_>>()?;
         let [mut topic] = <[_; 1]>::try_from(heard.topics).ok()?;
-        topic.partitions.sort_by_key(|partition| partition.partition_index);
+        topic
+            .partitions
+            .sort_by_key(|partition| partition.partition_index);
         Some(Topic {
             error: Code::try_from_code(topic.error_code),
-            id: format!("{} {}", heard.cluster_id.unwrap_or_default(), topic.topic_id).into(),
-            leaders: topic.partitions.iter().map(|partition| brokers.get(&partition.leader_id.0).cloned()).collect(),
+            id: format!(
+                "{} {}",
+                heard.cluster_id.unwrap_or_default(),
+                topic.topic_id
+            )
+            .into(),
+            leaders: topic
+                .partitions
+                .iter()
+                .map(|partition| brokers.get(&partition.leader_id.0).cloned())
+                .collect(),
             brokers: brokers.into_values().collect(),
         })
     }
@@ -215,14 +261,21 @@ impl Request for DescribeLimit<'_> {
 
     fn message(&self) -> impl Encodable {
         const TOPIC: i8 = 2;
-        let topic =
-            DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(self.0.to_owned().into());
-        wire::DescribeConfigsRequest::default()
-            .with_resources(vec![topic.with_configuration_keys(Some(vec![LIMIT.into()]))])
+        let topic = DescribeConfigsResource::default()
+            .with_resource_type(TOPIC)
+            .with_resource_name(self.0.to_owned().into());
+        wire::DescribeConfigsRequest::default().with_resources(vec![
+            topic.with_configuration_keys(Some(vec![LIMIT.into()])),
+        ])
     }
 
     fn read(heard: Self::Heard) -> Option<Option<usize>> {
-        let setting = heard.results.first()?.configs.iter().find(|setting| setting.name == *LIMIT);
+        let setting = heard
+            .results
+            .first()?
+            .configs
+            .iter()
+            .find(|setting| setting.name == *LIMIT);
         Some(setting.and_then(|setting| setting.value.as_ref()?.parse().ok()))
     }
 }
@@ -254,7 +307,11 @@ pub(super) struct Verdict {
 
 impl From<Code> for Verdict {
     fn from(error: Code) -> Self {
-        Self { error: Some(error), is_appended: false, message: String::new() }
+        Self {
+            error: Some(error),
+            is_appended: false,
+            message: String::new(),
+        }
     }
 }
 
@@ -267,7 +324,9 @@ impl Request for Produce<'_> {
     fn message(&self) -> impl Encodable {
         const ALL_IN_SYNC: i16 = -1;
         let partition = |(index, batch): &(usize, Bytes)| {
-            PartitionProduceData::default().with_index(*index as i32).with_records(Some(batch.clone()))
+            PartitionProduceData::default()
+                .with_index(*index as i32)
+                .with_records(Some(batch.clone()))
         };
         let topics = self.batches.iter().map(|(&name, batches)| {
             let topic = TopicProduceData::default().with_name(TopicName(name.to_owned().into()));
@@ -284,24 +343,39 @@ impl Request for Produce<'_> {
         let mut verdicts = BTreeMap::new();
         for topic in heard.responses {
             for partition in topic.partition_responses {
-                let of_records = partition.record_errors.into_iter().filter_map(|it| it.batch_index_error_message);
-                let message = of_records.chain(partition.error_message).find(|text| !text.is_empty());
+                let of_records = partition
+                    .record_errors
+                    .into_iter()
+                    .filter_map(|it| it.batch_index_error_message);
+                let message = of_records
+                    .chain(partition.error_message)
+                    .find(|text| !text.is_empty());
                 let verdict = Verdict {
                     // As `Sender.completeBatch` of the Java client reads it: the broker has the batch already.
-                    error: Code::try_from_code(partition.error_code).filter(|it| *it != Code::DuplicateSequenceNumber),
+                    error: Code::try_from_code(partition.error_code)
+                        .filter(|it| *it != Code::DuplicateSequenceNumber),
                     is_appended: partition.base_offset >= 0,
                     message: message.unwrap_or_default().to_string(),
                 };
-                verdicts.insert((topic.name.to_string(), partition.index.try_into().ok()?), verdict);
+                verdicts.insert(
+                    (topic.name.to_string(), partition.index.try_into().ok()?),
+                    verdict,
+                );
             }
         }
-        Some(Produced { verdicts, throttle: milliseconds(heard.throttle_time_ms.into()) })
+        Some(Produced {
+            verdicts,
+            throttle: milliseconds(heard.throttle_time_ms.into()),
+        })
     }
 }
 
 /// A duration that is set if it is above zero.
 fn milliseconds(count: i64) -> Option<Duration> {
-    u64::try_from(count).ok().filter(|count| *count > 0).map(Duration::from_millis)
+    u64::try_from(count)
+        .ok()
+        .filter(|count| *count > 0)
+        .map(Duration::from_millis)
 }
 
 #[cfg(test)]
@@ -334,16 +408,32 @@ mod tests {
     #[test]
     fn each_version_of_a_confirmation_is_read_and_no_part_of_one() {
         for (version, middle) in [(3, &[0; 8][..]), (5, &[0; 16]), (8, &[0; 22])] {
-            let start = [0, 0, 0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 2, 0, 6, 0, 0, 0, 0, 0, 0, 0, 0];
+            let start = [
+                0, 0, 0, 9, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1, 0, 0, 0, 2, 0, 6, 0, 0, 0, 0, 0, 0,
+                0, 0,
+            ];
             let whole = Bytes::from([&start[..], middle, &[0, 0, 0, 50]].concat());
-            let Produced { verdicts, throttle } = response::<Produce<'_>>(whole.clone(), version, 9).unwrap();
-            let Verdict { error, is_appended, .. } = verdicts[&("t".to_owned(), 2)];
+            let Produced { verdicts, throttle } =
+                response::<Produce<'_>>(whole.clone(), version, 9).unwrap();
+            let Verdict {
+                error, is_appended, ..
+            } = verdicts[&("t".to_owned(), 2)];
             assert_eq!(
                 (error, is_appended, throttle),
-                (Some(Code::NotLeaderOrFollower), true, Some(Duration::from_millis(50)))
+                (
+                    Some(Code::NotLeaderOrFollower),
+                    true,
+                    Some(Duration::from_millis(50))
+                )
             );
-            assert!(response::<Produce<'_>>(whole.clone(), version, 10).is_none(), "the answer to another request");
-            assert!((0..whole.len()).all(|end| response::<Produce<'_>>(whole.slice(..end), version, 9).is_none()));
+            assert!(
+                response::<Produce<'_>>(whole.clone(), version, 10).is_none(),
+                "the answer to another request"
+            );
+            assert!(
+                (0..whole.len())
+                    .all(|end| response::<Produce<'_>>(whole.slice(..end), version, 9).is_none())
+            );
         }
     }
 }

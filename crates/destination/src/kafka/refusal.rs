@@ -9,7 +9,8 @@ use super::protocol::{Code, Verdict};
 /// is unknown for a moment, too.
 pub(super) fn is_passing(error: Code) -> bool {
     use Code::{
-        CoordinatorLoadInProgress, KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower, UnknownTopicOrPartition,
+        CoordinatorLoadInProgress, KafkaStorageError, LeaderNotAvailable, NotLeaderOrFollower,
+        UnknownTopicOrPartition,
     };
     matches!(
         error,
@@ -25,17 +26,25 @@ pub(super) fn is_passing(error: Code) -> bool {
 /// Whether the broker has lost track of the producer id, so that only a new one helps.
 pub(super) fn is_of_the_producer(error: Code) -> bool {
     use Code::{
-        InvalidProducerEpoch, InvalidProducerIdMapping, OutOfOrderSequenceNumber, ProducerFenced, UnknownProducerId,
+        InvalidProducerEpoch, InvalidProducerIdMapping, OutOfOrderSequenceNumber, ProducerFenced,
+        UnknownProducerId,
     };
     matches!(
         error,
-        OutOfOrderSequenceNumber | UnknownProducerId | InvalidProducerEpoch | InvalidProducerIdMapping | ProducerFenced
+        OutOfOrderSequenceNumber
+            | UnknownProducerId
+            | InvalidProducerEpoch
+            | InvalidProducerIdMapping
+            | ProducerFenced
     )
 }
 
 /// Whether the login or the topic's format may allow the same records without a producer id.
 pub(super) fn forbids_numbers(error: Code) -> bool {
-    matches!(error, Code::ClusterAuthorizationFailed | Code::UnsupportedForMessageFormat)
+    matches!(
+        error,
+        Code::ClusterAuthorizationFailed | Code::UnsupportedForMessageFormat
+    )
 }
 
 pub(super) fn is_too_large(error: Code) -> bool {
@@ -50,7 +59,9 @@ pub(super) fn is_of_a_record(error: Code) -> bool {
 /// Whether the partition may have the batch in spite of an error.
 pub(super) fn may_be_stored(verdict: &Verdict) -> bool {
     verdict.error.is_some_and(|error| {
-        verdict.is_appended || error == Code::NotEnoughReplicasAfterAppend || matches!(meaning(error).0, 500 | 504)
+        verdict.is_appended
+            || error == Code::NotEnoughReplicasAfterAppend
+            || matches!(meaning(error).0, 500 | 504)
     })
 }
 
@@ -58,29 +69,47 @@ pub(super) fn may_be_stored(verdict: &Verdict) -> bool {
 fn meaning(error: Code) -> (u16, &'static str) {
     match error {
         Code::UnknownTopicOrPartition => (404, "it does not exist: create it, or change `topic`"),
-        Code::TopicAuthorizationFailed => (403, "this login may not write to it: allow the operation Write on it"),
-        Code::InvalidTopicException => (400, "it is internal, or its name is too like another's: change `topic`"),
-        Code::InvalidRecord | Code::CorruptMessage => {
-            (422, "the record is not valid for it: a compacted topic needs a key, and a schema must be met")
-        }
-        Code::InvalidTimestamp => (503, "the record's time is too far from the broker's: check both clocks"),
-        Code::LeaderNotAvailable | Code::NotLeaderOrFollower => {
-            (503, "the partition has no leader, or is changing it: check that its brokers are up")
-        }
-        Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => {
-            (503, "fewer replicas are in sync than its `min.insync.replicas`: check that its brokers are up")
-        }
-        Code::RequestTimedOut => (504, "its replicas did not confirm in time: check that its brokers are up"),
+        Code::TopicAuthorizationFailed => (
+            403,
+            "this login may not write to it: allow the operation Write on it",
+        ),
+        Code::InvalidTopicException => (
+            400,
+            "it is internal, or its name is too like another's: change `topic`",
+        ),
+        Code::InvalidRecord | Code::CorruptMessage => (
+            422,
+            "the record is not valid for it: a compacted topic needs a key, and a schema must be met",
+        ),
+        Code::InvalidTimestamp => (
+            503,
+            "the record's time is too far from the broker's: check both clocks",
+        ),
+        Code::LeaderNotAvailable | Code::NotLeaderOrFollower => (
+            503,
+            "the partition has no leader, or is changing it: check that its brokers are up",
+        ),
+        Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => (
+            503,
+            "fewer replicas are in sync than its `min.insync.replicas`: check that its brokers are up",
+        ),
+        Code::RequestTimedOut => (
+            504,
+            "its replicas did not confirm in time: check that its brokers are up",
+        ),
         Code::KafkaStorageError => (503, "the broker's disk has failed: see its log"),
-        Code::UnsupportedCompressionType | Code::UnsupportedForMessageFormat => {
-            (503, "the broker does not take this format: change `compression`")
-        }
-        Code::CoordinatorLoadInProgress => {
-            (503, "the broker gives no producer id yet: check that the controllers are up")
-        }
-        _ if is_passing(error) => {
-            (503, "each new producer id was outdated at once: check whether connections to the broker keep breaking")
-        }
+        Code::UnsupportedCompressionType | Code::UnsupportedForMessageFormat => (
+            503,
+            "the broker does not take this format: change `compression`",
+        ),
+        Code::CoordinatorLoadInProgress => (
+            503,
+            "the broker gives no producer id yet: check that the controllers are up",
+        ),
+        _ if is_passing(error) => (
+            503,
+            "each new producer id was outdated at once: check whether connections to the broker keep breaking",
+        ),
         _ => (500, "see the broker's log"),
     }
 }
@@ -88,9 +117,21 @@ fn meaning(error: Code) -> (u16, &'static str) {
 pub(super) fn failure(topic: &str, verdict: &Verdict, permanent: &Permanent) -> Failure {
     let error = verdict.error.unwrap_or(Code::UnknownServerError);
     let (status, why) = meaning(error);
-    let words: String = verdict.message.chars().filter(|c| !c.is_control()).take(300).collect();
-    let words = if words.is_empty() { words } else { format!(": {words}") };
-    let why = format!("the topic `{topic}` did not confirm the event: {why} (Kafka's error {}{words})", error.code());
+    let words: String = verdict
+        .message
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(300)
+        .collect();
+    let words = if words.is_empty() {
+        words
+    } else {
+        format!(": {words}")
+    };
+    let why = format!(
+        "the topic `{topic}` did not confirm the event: {why} (Kafka's error {}{words})",
+        error.code()
+    );
     let mut failure = Failure::refused(status, why, permanent);
     if let Failure::Refused(refusal) = &mut failure {
         refusal.proves_no_effect = !may_be_stored(verdict);
@@ -108,12 +149,18 @@ mod tests {
         let of = |error, is_appended| {
             is_unclear(&failure(
                 "t",
-                &Verdict { error: Some(error), is_appended, message: String::new() },
+                &Verdict {
+                    error: Some(error),
+                    is_appended,
+                    message: String::new(),
+                },
                 &Permanent::default(),
             ))
         };
         assert!(!of(Code::NotEnoughReplicas, false) && !of(Code::NotLeaderOrFollower, false));
-        assert!(of(Code::NotEnoughReplicasAfterAppend, false) && of(Code::NotLeaderOrFollower, true));
+        assert!(
+            of(Code::NotEnoughReplicasAfterAppend, false) && of(Code::NotLeaderOrFollower, true)
+        );
         assert!(of(Code::RequestTimedOut, false) && of(Code::UnknownServerError, false));
     }
 }

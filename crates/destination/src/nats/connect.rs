@@ -45,13 +45,26 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    pub(super) fn new(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Self, BoxError> {
-        let tls = (forward.to.scheme() == "tls").then(|| dialer.tls(forward.connection.tls.as_ref())).transpose()?;
-        Ok(Self { forward: Arc::clone(forward), dialer: Arc::clone(dialer), tls, rotation: Rotation::default() })
+    pub(super) fn new(
+        forward: &Arc<ForwardSettings>,
+        dialer: &Arc<Dialer>,
+    ) -> Result<Self, BoxError> {
+        let tls = (forward.to.scheme() == "tls")
+            .then(|| dialer.tls(forward.connection.tls.as_ref()))
+            .transpose()?;
+        Ok(Self {
+            forward: Arc::clone(forward),
+            dialer: Arc::clone(dialer),
+            tls,
+            rotation: Rotation::default(),
+        })
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, BoxError> {
-        let connection = self.rotation.connect(&self.forward, |server| self.connect_to(server)).await?;
+        let connection = self
+            .rotation
+            .connect(&self.forward, |server| self.connect_to(server))
+            .await?;
         // If this connection fails, its server may still accept clients although it has lost its cluster.
         self.rotation.move_on();
         Ok(connection)
@@ -61,7 +74,10 @@ impl Servers {
     async fn connect_to(&self, server: &Url) -> Result<Connection, BoxError> {
         let addresses = self
             .dialer
-            .addresses(server.host_str().unwrap_or_default(), server.port().unwrap_or(settings::PORT))
+            .addresses(
+                server.host_str().unwrap_or_default(),
+                server.port().unwrap_or(settings::PORT),
+            )
             .await?;
         let share = self.forward.connection.connect_timeout / addresses.len().max(1) as u32;
         let mut why = BoxError::from("it did not answer within `connect_timeout`");
@@ -77,8 +93,15 @@ impl Servers {
 
     async fn connect_at(&self, server: &Url, peer: SocketAddr) -> Result<Connection, BoxError> {
         let host = server.host_str().unwrap_or_default();
-        let Dialed { stream, reset } =
-            self.dialer.connect(&peer.ip().to_string(), peer.port(), false, &self.forward.connection).await?;
+        let Dialed { stream, reset } = self
+            .dialer
+            .connect(
+                &peer.ip().to_string(),
+                peer.port(),
+                false,
+                &self.forward.connection,
+            )
+            .await?;
         let relay = relay::to(stream).await?;
         let options = self
             .logged_in()?
@@ -88,9 +111,17 @@ impl Servers {
             // The relay refuses the client's own reconnects. Zero would mean no limit.
             .max_reconnects(1)
             .ignore_discovered_servers();
-        let name = self.dialer.server_name.as_deref().unwrap_or(host).trim_matches(['[', ']']);
+        let name = self
+            .dialer
+            .server_name
+            .as_deref()
+            .unwrap_or(host)
+            .trim_matches(['[', ']']);
         let options = match &self.tls {
-            Some(tls) => options.require_tls(true).tls_client_config(tls.clone()).tls_server_name(name),
+            Some(tls) => options
+                .require_tls(true)
+                .tls_client_config(tls.clone())
+                .tls_server_name(name),
             None => options.tls_optional().tls_server_name(peer.ip()),
         };
         let violations = broadcast::Sender::new(64);
@@ -104,20 +135,38 @@ impl Servers {
             }
             std::future::ready(())
         });
-        let failed = |error| certificate::explained(&error).replace(&relay.to_string(), server.authority());
-        Ok(Connection { client: options.connect(format!("nats://{relay}")).await.map_err(failed)?, violations, reset })
+        let failed =
+            |error| certificate::explained(&error).replace(&relay.to_string(), server.authority());
+        Ok(Connection {
+            client: options
+                .connect(format!("nats://{relay}"))
+                .await
+                .map_err(failed)?,
+            violations,
+            reset,
+        })
     }
 
     fn logged_in(&self) -> Result<ConnectOptions, BoxError> {
         if let Some(credentials) = &self.forward.nats_credentials {
             // The client needs the last line break, which a secret has lost.
-            return Ok(ConnectOptions::with_credentials(&format!("{}\n", credentials.expose()))?);
+            return Ok(ConnectOptions::with_credentials(&format!(
+                "{}\n",
+                credentials.expose()
+            ))?);
         }
-        if let Some(seed) = self.forward.nkey.as_ref().and_then(|nkey| settings::seed(nkey.expose())) {
+        if let Some(seed) = self
+            .forward
+            .nkey
+            .as_ref()
+            .and_then(|nkey| settings::seed(nkey.expose()))
+        {
             return Ok(ConnectOptions::with_nkey(seed.to_owned()));
         }
         Ok(match self.forward.login() {
-            Some(Login::Password { user, password }) => ConnectOptions::with_user_and_password(user, password),
+            Some(Login::Password { user, password }) => {
+                ConnectOptions::with_user_and_password(user, password)
+            }
             Some(Login::Token(token)) => ConnectOptions::with_token(token),
             None => ConnectOptions::new(),
         })

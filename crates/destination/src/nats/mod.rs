@@ -52,9 +52,16 @@ struct Nats {
     connection: Kept<Connection>,
 }
 
-pub(super) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(super) fn open(
+    forward: &Arc<ForwardSettings>,
+    dialer: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
     let connection = Kept::new(forward, dialer);
-    Ok(Box::new(Nats { forward: Arc::clone(forward), servers: Servers::new(forward, dialer)?, connection }))
+    Ok(Box::new(Nats {
+        forward: Arc::clone(forward),
+        servers: Servers::new(forward, dialer)?,
+        connection,
+    }))
 }
 
 #[async_trait]
@@ -65,7 +72,9 @@ impl Destination for Nats {
         check_subject(&subject, template).map_err(Failure::Unsendable)?;
         let deadline = message.deadline;
         let publish = |connection| self.publish(connection, subject, message);
-        self.connection.using(deadline, self.servers.connect(), publish).await?;
+        self.connection
+            .using(deadline, self.servers.connect(), publish)
+            .await?;
         Ok(Accepted::PLAIN)
     }
 }
@@ -73,12 +82,22 @@ impl Destination for Nats {
 impl Nats {
     /// Publishes a message, and waits until a stream has stored it. In JetStream, publishing is a NATS request, and the
     /// reply is the stream's acknowledgement (<https://docs.nats.io/reference/reference-protocols/nats_api_reference>).
-    async fn publish(&self, connection: Arc<Connection>, subject: String, message: Message<'_>) -> Result<(), Failure> {
-        let Connection { client, violations, .. } = &*connection;
+    async fn publish(
+        &self,
+        connection: Arc<Connection>,
+        subject: String,
+        message: Message<'_>,
+    ) -> Result<(), Failure> {
+        let Connection {
+            client, violations, ..
+        } = &*connection;
         let permanent = &self.forward.permanent;
         let (headers, size) = self.headers(&message);
         // The caller enforces the timeout.
-        let request = Request::new().headers(headers).payload(message.body).timeout(None);
+        let request = Request::new()
+            .headers(headers)
+            .payload(message.body)
+            .timeout(None);
         let violations = violations.subscribe();
         let reply = tokio::select! {
             reply = client.send_request(subject.clone(), request) => reply,
@@ -106,15 +125,23 @@ impl Nats {
             Reply::Stored => Ok(()),
             Reply::TooLarge { stream } => {
                 let whose = format!("the `max_msg_size` of the stream {stream}");
-                Err(match max_msg_size(client, &stream, ASK.min(left(message.deadline) / 2)).await {
-                    Some(limit) => Failure::too_large(size, limit, &whose),
-                    None => Failure::above(&format!("it has {size} bytes, which is more than {whose}")),
-                })
+                Err(
+                    match max_msg_size(client, &stream, ASK.min(left(message.deadline) / 2)).await {
+                        Some(limit) => Failure::too_large(size, limit, &whose),
+                        None => Failure::above(&format!(
+                            "it has {size} bytes, which is more than {whose}"
+                        )),
+                    },
+                )
             }
-            Reply::HeadersTooLarge => Err(Failure::above("a stream stores at most 64 kB of headers")),
-            Reply::Refused { status, why } => {
-                Err(Failure::refused(status, format!("the stream refused the event: {why}"), permanent))
+            Reply::HeadersTooLarge => {
+                Err(Failure::above("a stream stores at most 64 kB of headers"))
             }
+            Reply::Refused { status, why } => Err(Failure::refused(
+                status,
+                format!("the stream refused the event: {why}"),
+                permanent,
+            )),
             Reply::Foreign => Err(Failure::Unanswered(format!(
                 "the reply on `{subject}` did not come from a JetStream stream: choose another subject"
             ))),
@@ -123,7 +150,8 @@ impl Nats {
 
     /// One subject of many must not open the breaker for the others.
     fn no_stream(&self, subject: &str) -> (u16, String) {
-        let is_only = self.forward.subject.as_deref() == Some(subject) && self.forward.transform.is_none();
+        let is_only =
+            self.forward.subject.as_deref() == Some(subject) && self.forward.transform.is_none();
         (
             if is_only { 503 } else { 404 },
             format!("no stream takes `{subject}`: create one on the server, with this subject"),
@@ -134,7 +162,9 @@ impl Nats {
     fn headers(&self, message: &Message<'_>) -> (async_nats::HeaderMap, usize) {
         let mut headers = async_nats::HeaderMap::new();
         let mut size = message.body.len() + "NATS/1.0\r\n\r\n".len();
-        let published = message.spelled_attributes().filter(|(name, _)| is_published(name, &self.forward.headers));
+        let published = message
+            .spelled_attributes()
+            .filter(|(name, _)| is_published(name, &self.forward.headers));
         for (name, value) in published.chain([(MESSAGE_ID, message.id.as_str())]) {
             headers.append(&*spelled(name), value);
             size += name.len() + value.len() + ": \r\n".len();
@@ -149,7 +179,8 @@ async fn denied(mut violations: Receiver<String>, subject: &str, permanent: &Per
     loop {
         match violations.recv().await {
             Ok(error) if error.contains(&format!("Publish to \"{subject}\"")) => {
-                let why = format!("this user may not publish to `{subject}`: allow that on the server");
+                let why =
+                    format!("this user may not publish to `{subject}`: allow that on the server");
                 return Failure::refused(403, why, permanent);
             }
             Ok(error) if error.contains("Subscription to") => {
@@ -165,9 +196,13 @@ async fn denied(mut violations: Receiver<String>, subject: &str, permanent: &Per
 /// If anybody subscribes to a subject, the server does not say by itself that no stream does. So this asks, `after` a while.
 async fn lacks_stream(client: &Client, subject: &str, after: Duration) -> Option<bool> {
     tokio::time::sleep(after).await;
-    let request =
-        Request::new().payload(serde_json::json!({ "subject": subject }).to_string().into()).timeout(Some(ASK));
-    let reply = client.send_request("$JS.API.STREAM.NAMES", request).await.ok()?;
+    let request = Request::new()
+        .payload(serde_json::json!({ "subject": subject }).to_string().into())
+        .timeout(Some(ASK));
+    let reply = client
+        .send_request("$JS.API.STREAM.NAMES", request)
+        .await
+        .ok()?;
     let reply: Value = serde_json::from_slice(&reply.payload).ok()?;
     Some(reply["error"].is_null() && reply["total"] == 0)
 }
@@ -175,8 +210,14 @@ async fn lacks_stream(client: &Client, subject: &str, after: Duration) -> Option
 /// Asks for a stream's limit.
 async fn max_msg_size(client: &Client, stream: &str, within: Duration) -> Option<usize> {
     let request = Request::new().payload(Bytes::new()).timeout(Some(within));
-    let reply = client.send_request(format!("$JS.API.STREAM.INFO.{stream}"), request).await.ok()?;
-    serde_json::from_slice::<Value>(&reply.payload).ok()?["config"]["max_msg_size"].as_u64()?.try_into().ok()
+    let reply = client
+        .send_request(format!("$JS.API.STREAM.INFO.{stream}"), request)
+        .await
+        .ok()?;
+    serde_json::from_slice::<Value>(&reply.payload).ok()?["config"]["max_msg_size"]
+        .as_u64()?
+        .try_into()
+        .ok()
 }
 
 /// Whether to include a header in the NATS message. Headers with the prefix `Nats-`, such as `Nats-Rollup`, control the
@@ -184,11 +225,13 @@ async fn max_msg_size(client: &Client, stream: &str, within: Duration) -> Option
 /// setting lists it. In that case the configured value has already replaced any received value.
 fn is_published(name: &str, configured: &[StaticHeader]) -> bool {
     !is_the_servers(name)
-        || !name.eq_ignore_ascii_case(MESSAGE_ID) && configured.iter().any(|header| header.name == name)
+        || !name.eq_ignore_ascii_case(MESSAGE_ID)
+            && configured.iter().any(|header| header.name == name)
 }
 
 fn is_the_servers(name: &str) -> bool {
-    name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
+    name.get(..5)
+        .is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
 }
 
 /// A header's name as the server knows it. It ignores its own headers in any other case:
@@ -198,10 +241,17 @@ fn spelled(name: &str) -> Cow<'_, str> {
         return name.into();
     }
     let word = |word: &str| {
-        let (capitals, rest) = word.split_at_checked(if word == "ttl" { 3 } else { 1 }).unwrap_or_default();
+        let (capitals, rest) = word
+            .split_at_checked(if word == "ttl" { 3 } else { 1 })
+            .unwrap_or_default();
         capitals.to_ascii_uppercase() + rest
     };
-    name.to_ascii_lowercase().split('-').map(word).collect::<Vec<_>>().join("-").into()
+    name.to_ascii_lowercase()
+        .split('-')
+        .map(word)
+        .collect::<Vec<_>>()
+        .join("-")
+        .into()
 }
 
 /// Checks a subject that an event or a script has a part in. Subjects that begin with `$` give orders to the server,
@@ -209,11 +259,18 @@ fn spelled(name: &str) -> Cow<'_, str> {
 fn check_subject(subject: &str, template: &str) -> Result<(), String> {
     let shown = subject.escape_debug();
     if subject.len() > LONGEST_SUBJECT {
-        Err(format!("the subject has {} bytes, and at most {LONGEST_SUBJECT} can be sent", subject.len()))
+        Err(format!(
+            "the subject has {} bytes, and at most {LONGEST_SUBJECT} can be sent",
+            subject.len()
+        ))
     } else if !kinds::nats::is_subject(subject) {
-        Err(format!("`{shown}` is not a valid subject: it needs parts between dots, without spaces, * and >"))
+        Err(format!(
+            "`{shown}` is not a valid subject: it needs parts between dots, without spaces, * and >"
+        ))
     } else if subject.starts_with('$') && subject.split('.').next() != template.split('.').next() {
-        Err(format!("`{shown}` is a subject of the server itself: begin subjects with a word such as `hooks`"))
+        Err(format!(
+            "`{shown}` is a subject of the server itself: begin subjects with a word such as `hooks`"
+        ))
     } else {
         Ok(())
     }
@@ -251,15 +308,32 @@ impl Reply {
             description: String,
         }
         match serde_json::from_slice(reply) {
-            Ok(Acknowledgement { error: Some(error), stream, .. }) => match error.err_code {
-                MESSAGE_TOO_LARGE => Self::TooLarge { stream: stream.unwrap_or_default() },
+            Ok(Acknowledgement {
+                error: Some(error),
+                stream,
+                ..
+            }) => match error.err_code {
+                MESSAGE_TOO_LARGE => Self::TooLarge {
+                    stream: stream.unwrap_or_default(),
+                },
                 HEADERS_TOO_LARGE => Self::HeadersTooLarge,
                 _ => {
-                    let status = if (400..600).contains(&error.code) { error.code } else { 500 };
-                    Self::Refused { status, why: error.description }
+                    let status = if (400..600).contains(&error.code) {
+                        error.code
+                    } else {
+                        500
+                    };
+                    Self::Refused {
+                        status,
+                        why: error.description,
+                    }
                 }
             },
-            Ok(Acknowledgement { stream: Some(_), seq: Some(_), .. }) => Self::Stored,
+            Ok(Acknowledgement {
+                stream: Some(_),
+                seq: Some(_),
+                ..
+            }) => Self::Stored,
             _ => Self::Foreign,
         }
     }
@@ -274,8 +348,19 @@ mod tests {
 
     #[test]
     fn an_event_or_a_script_chooses_no_subject_that_is_invalid_or_the_servers_own() {
-        assert!(check_subject("hooks.a", "{event}").is_ok() && check_subject("$KV.a.b", "$KV.a.{event}").is_ok());
-        for subject in ["", "a..b", "hooks.", "a b", "a.>", "$JS.API.STREAM.PURGE.EVENTS", &"a".repeat(4000)] {
+        assert!(
+            check_subject("hooks.a", "{event}").is_ok()
+                && check_subject("$KV.a.b", "$KV.a.{event}").is_ok()
+        );
+        for subject in [
+            "",
+            "a..b",
+            "hooks.",
+            "a b",
+            "a.>",
+            "$JS.API.STREAM.PURGE.EVENTS",
+            &"a".repeat(4000),
+        ] {
             assert!(check_subject(subject, "{event}").is_err(), "{subject}");
         }
     }
@@ -284,10 +369,26 @@ mod tests {
     fn only_a_streams_confirmation_counts() {
         let read = |reply: &str| Reply::read(reply.as_bytes());
         assert_eq!(read(r#"{"stream":"S","seq":7}"#), Reply::Stored);
-        assert_eq!(read(r#"{"stream":"S","seq":7,"duplicate":true}"#), Reply::Stored);
-        let full = r#"{"stream":"S","seq":0,"error":{"code":503,"err_code":10077,"description":"full"}}"#;
-        assert_eq!(read(full), Reply::Refused { status: 503, why: "full".into() });
-        assert_eq!(read(r#"{"error":{"code":1}}"#), Reply::Refused { status: 500, why: String::new() });
+        assert_eq!(
+            read(r#"{"stream":"S","seq":7,"duplicate":true}"#),
+            Reply::Stored
+        );
+        let full =
+            r#"{"stream":"S","seq":0,"error":{"code":503,"err_code":10077,"description":"full"}}"#;
+        assert_eq!(
+            read(full),
+            Reply::Refused {
+                status: 503,
+                why: "full".into()
+            }
+        );
+        assert_eq!(
+            read(r#"{"error":{"code":1}}"#),
+            Reply::Refused {
+                status: 500,
+                why: String::new()
+            }
+        );
         for other in ["", "ok", "{}", r#"{"stream":"S"}"#] {
             assert_eq!(read(other), Reply::Foreign, "{other}");
         }
@@ -296,11 +397,23 @@ mod tests {
     #[test]
     fn a_senders_nats_headers_are_not_published() {
         let name = HeaderName::from_static("nats-ttl");
-        let configured = [StaticHeader { name, value: "1h".parse().unwrap(), reference: Reference::Literal }];
-        for name in ["nats-rollup", "Nats-Rollup", "nats-msg-id", "nats-expected-stream"] {
+        let configured = [StaticHeader {
+            name,
+            value: "1h".parse().unwrap(),
+            reference: Reference::Literal,
+        }];
+        for name in [
+            "nats-rollup",
+            "Nats-Rollup",
+            "nats-msg-id",
+            "nats-expected-stream",
+        ] {
             assert!(!is_published(name, &configured), "{name}");
         }
         assert!(is_published("nats-ttl", &configured) && is_published("content-type", &configured));
-        assert_eq!(["nats-ttl", "nats-rollup", "x-id"].map(spelled), ["Nats-TTL", "Nats-Rollup", "x-id"]);
+        assert_eq!(
+            ["nats-ttl", "nats-rollup", "x-id"].map(spelled),
+            ["Nats-TTL", "Nats-Rollup", "x-id"]
+        );
     }
 }

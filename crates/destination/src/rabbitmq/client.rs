@@ -29,7 +29,10 @@ struct RabbitMq {
     connection: Kept<Connection>,
 }
 
-pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(
+    forward: &Arc<ForwardSettings>,
+    dialer: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(RabbitMq {
         connection: Kept::new(forward, dialer),
         forward: Arc::clone(forward),
@@ -43,12 +46,16 @@ impl Destination for RabbitMq {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
         let (message, key) = (&message, &self.routing_key(&message)?);
         let publication = self.publication(message, key)?;
-        let connect = self.brokers.connect(&self.forward, |broker| self.connect(broker));
+        let connect = self
+            .brokers
+            .connect(&self.forward, |broker| self.connect(broker));
         let publish = |connection: Arc<Connection>| async move {
             let outcome = publish(&connection, publication, message.deadline).await?;
             self.judge(outcome, key, message.body.len())
         };
-        self.connection.using(message.deadline, connect, publish).await?;
+        self.connection
+            .using(message.deadline, connect, publish)
+            .await?;
         Ok(Accepted::PLAIN)
     }
 }
@@ -56,13 +63,23 @@ impl Destination for RabbitMq {
 impl RabbitMq {
     async fn connect(&self, broker: &Url) -> Result<Connection, BoxError> {
         let forward = &self.forward;
-        let (host, port) = (broker.host_str().unwrap_or_default(), broker.port().unwrap_or_default());
-        let dialed = self.dialer.connect(host, port, broker.scheme() == "amqps", &forward.connection).await?;
+        let (host, port) = (
+            broker.host_str().unwrap_or_default(),
+            broker.port().unwrap_or_default(),
+        );
+        let dialed = self
+            .dialer
+            .connect(host, port, broker.scheme() == "amqps", &forward.connection)
+            .await?;
         let vhost = forward.servers().iter().find_map(settings::vhost);
         let wishes = Wishes {
             name: format!("hookgate {}", forward.name.as_str()),
             login: forward.login(),
-            has_certificate: forward.connection.tls.as_ref().is_some_and(|tls| tls.client_cert.is_some()),
+            has_certificate: forward
+                .connection
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.client_cert.is_some()),
             vhost: vhost.as_deref().unwrap_or("/"),
             heartbeat: settings::heartbeat(broker).unwrap_or_default(),
         };
@@ -73,7 +90,12 @@ impl RabbitMq {
 
     /// The script's `subject` or `key`, else the option `routing_key`, else the event's type.
     fn routing_key(&self, message: &Message<'_>) -> Result<String, Failure> {
-        if let Some(chosen) = message.route.subject.as_ref().or(message.route.key.as_ref()) {
+        if let Some(chosen) = message
+            .route
+            .subject
+            .as_ref()
+            .or(message.route.key.as_ref())
+        {
             return Ok(chosen.clone());
         }
         match &self.forward.routing_key {
@@ -90,12 +112,19 @@ impl RabbitMq {
         let short = |what: &str, name| {
             Short::new(name).ok_or_else(|| {
                 let size = str::len(name);
-                Failure::Unsendable(format!("the {what} has {size} bytes, and AMQP allows {LONGEST_NAME}: shorten it"))
+                Failure::Unsendable(format!(
+                    "the {what} has {size} bytes, and AMQP allows {LONGEST_NAME}: shorten it"
+                ))
             })
         };
         let exchange = short("exchange", settings::exchange(&self.forward))?;
         let key = short("routing key", key)?;
-        Ok(Publication::new(exchange, key, properties::of(message, &self.forward.headers), message.body.clone()))
+        Ok(Publication::new(
+            exchange,
+            key,
+            properties::of(message, &self.forward.headers),
+            message.body.clone(),
+        ))
     }
 
     fn judge(&self, outcome: Confirmation, key: &str, size: usize) -> Result<(), Failure> {
@@ -132,7 +161,9 @@ impl RabbitMq {
                 }
                 (NOT_FOUND, _) => refused(
                     503,
-                    format!("the exchange `{exchange}` does not exist ({text}): declare it, or correct `exchange`"),
+                    format!(
+                        "the exchange `{exchange}` does not exist ({text}): declare it, or correct `exchange`"
+                    ),
                 ),
                 (ACCESS_REFUSED, _) => refused(
                     403,
@@ -143,12 +174,14 @@ impl RabbitMq {
                 ),
                 _ => refused(400, format!("the broker refused the message ({text})")),
             },
-            Confirmation::Lost { why, was_sent: true } => {
-                Failure::Unanswered(format!("the broker did not confirm the message: {why}"))
-            }
-            Confirmation::Lost { why, was_sent: false } => {
-                Failure::Unreachable(format!("the message was not sent: {why}"))
-            }
+            Confirmation::Lost {
+                why,
+                was_sent: true,
+            } => Failure::Unanswered(format!("the broker did not confirm the message: {why}")),
+            Confirmation::Lost {
+                why,
+                was_sent: false,
+            } => Failure::Unreachable(format!("the message was not sent: {why}")),
         })
     }
 }
@@ -156,11 +189,17 @@ impl RabbitMq {
 /// During an alarm, the broker does not read from publishers. New messages then fail at once. One that is on its way
 /// gets half of its time, and fails without a timeout, so that the connection stays: each new one would be blocked too,
 /// with copies that arrive when the alarm ends.
-async fn publish(connection: &Connection, message: Publication, deadline: Instant) -> Result<Confirmation, Failure> {
+async fn publish(
+    connection: &Connection,
+    message: Publication,
+    deadline: Instant,
+) -> Result<Confirmation, Failure> {
     let size = message.header.frame_size();
     if size > connection.frame_max {
         let limit = connection.frame_max;
-        return Err(Failure::above(&format!("its headers have {size} bytes, and `frame_max` is {limit} bytes")));
+        return Err(Failure::above(&format!(
+            "its headers have {size} bytes, and `frame_max` is {limit} bytes"
+        )));
     }
     let mut blocked = connection.blocked.clone();
     let alarm = blocked.borrow().as_deref().map(blocked_by);
@@ -176,7 +215,12 @@ async fn publish(connection: &Connection, message: Publication, deadline: Instan
     }
     let alarm = async {
         tokio::time::sleep(left(deadline) / 2).await;
-        blocked.wait_for(Option::is_some).await.ok()?.as_deref().map(blocked_by)
+        blocked
+            .wait_for(Option::is_some)
+            .await
+            .ok()?
+            .as_deref()
+            .map(blocked_by)
     };
     tokio::select! {
         outcome = connection.publish(message) => Ok(outcome),
@@ -185,7 +229,9 @@ async fn publish(connection: &Connection, message: Publication, deadline: Instan
 }
 
 fn blocked_by(alarm: &str) -> String {
-    format!("the broker blocks all publishers ({alarm}): free its memory or disk, so that the alarm ends")
+    format!(
+        "the broker blocks all publishers ({alarm}): free its memory or disk, so that the alarm ends"
+    )
 }
 
 /// Reads "message size 9 is larger than configured max size 8", from `check_msg_size` in

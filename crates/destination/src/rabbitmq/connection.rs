@@ -73,11 +73,19 @@ impl Connection {
         let (requests, inbox) = mpsc::unbounded_channel();
         let (tell_blocked, blocked) = watch::channel(None);
         tokio::spawn(run(socket, tuning, inbox, tell_blocked, reset.clone()));
-        Self { requests, blocked, frame_max: tuning.frame, reset }
+        Self {
+            requests,
+            blocked,
+            frame_max: tuning.frame,
+            reset,
+        }
     }
 
     pub(super) async fn publish(&self, message: Publication) -> Confirmation {
-        let lost = |was_sent| Confirmation::Lost { why: "the connection has ended".to_owned(), was_sent };
+        let lost = |was_sent| Confirmation::Lost {
+            why: "the connection has ended".to_owned(),
+            was_sent,
+        };
         let (reply, outcome) = oneshot::channel();
         if self.requests.send(Request { message, reply }).is_err() {
             return lost(false);
@@ -88,7 +96,11 @@ impl Connection {
 
 /// Serves the connection until it breaks or nobody needs it.
 async fn run(
-    Socket { stream, mut input, output }: Socket,
+    Socket {
+        stream,
+        mut input,
+        output,
+    }: Socket,
     tuning: Tuning,
     mut inbox: mpsc::UnboundedReceiver<Request>,
     blocked: watch::Sender<Option<String>>,
@@ -143,7 +155,9 @@ async fn run(
     if !channels.sent.is_empty() {
         reset.now();
     }
-    channels.waiting.extend(std::iter::from_fn(|| inbox.try_recv().ok()));
+    channels
+        .waiting
+        .extend(std::iter::from_fn(|| inbox.try_recv().ok()));
     let mut output = channels.end(&why);
     let farewell = async {
         writer.write_all_buf(&mut output.0).await?;
@@ -155,7 +169,10 @@ async fn run(
 }
 
 /// Makes some progress, and loses nothing if it is cancelled. Returns whether all has been sent.
-async fn write_some(writer: &mut (impl AsyncWrite + Unpin), output: &mut BytesMut) -> io::Result<bool> {
+async fn write_some(
+    writer: &mut (impl AsyncWrite + Unpin),
+    output: &mut BytesMut,
+) -> io::Result<bool> {
     if output.is_empty() {
         // A large message must not leave a large buffer behind.
         *output = BytesMut::new();
@@ -190,7 +207,17 @@ struct Sent {
 impl Channels {
     fn new(tuning: Tuning, output: Outgoing, blocked: watch::Sender<Option<String>>) -> Self {
         let (waiting, sent, idle, closed) = Default::default();
-        Self { tuning, output, blocked, waiting, sent, idle, opening: 0, closed, highest: 0 }
+        Self {
+            tuning,
+            output,
+            blocked,
+            waiting,
+            sent,
+            idle,
+            opening: 0,
+            closed,
+            highest: 0,
+        }
     }
 
     /// Publishes on the idle channels, and opens more for the messages that are left.
@@ -201,7 +228,13 @@ impl Channels {
         {
             self.idle.pop();
             self.output.publish(channel, &message, self.tuning.frame);
-            self.sent.insert(channel, Sent { reply, is_returned: false });
+            self.sent.insert(
+                channel,
+                Sent {
+                    reply,
+                    is_returned: false,
+                },
+            );
         }
         while self.opening < self.waiting.len()
             && let Some(channel) = self.unused()
@@ -236,10 +269,14 @@ impl Channels {
             }
             // The broker returns a message before it acknowledges it: <https://www.rabbitmq.com/docs/confirms>.
             Incoming::Returned => {
-                self.sent.entry(channel).and_modify(|sent| sent.is_returned = true);
+                self.sent
+                    .entry(channel)
+                    .and_modify(|sent| sent.is_returned = true);
             }
             Incoming::Ack | Incoming::Nack => {
-                let Some(Sent { reply, is_returned }) = self.sent.remove(&channel) else { return Ok(()) };
+                let Some(Sent { reply, is_returned }) = self.sent.remove(&channel) else {
+                    return Ok(());
+                };
                 self.idle.push(channel);
                 let _ = reply.send(match frame {
                     Incoming::Ack if is_returned => Confirmation::Returned,
@@ -250,15 +287,21 @@ impl Channels {
             Incoming::ChannelClose(reason) => {
                 self.output.method(channel, &wire::close_channel_ok());
                 let Some(Sent { reply, .. }) = self.sent.remove(&channel) else {
-                    return Err(format!("the broker closed a channel without a message ({})", reason.text));
+                    return Err(format!(
+                        "the broker closed a channel without a message ({})",
+                        reason.text
+                    ));
                 };
                 self.closed.push(channel);
                 let _ = reply.send(Confirmation::Rejected(reason));
             }
             Incoming::Close(Reason { text, .. }) => {
                 self.output.method(0, &wire::close_ok());
-                let remedy =
-                    if text.contains("number of channels") { ": lower the forward's `concurrency`" } else { "" };
+                let remedy = if text.contains("number of channels") {
+                    ": lower the forward's `concurrency`"
+                } else {
+                    ""
+                };
                 return Err(format!("the broker closed the connection ({text}){remedy}"));
             }
             Incoming::Blocked(why) => drop(self.blocked.send_replace(Some(why))),
@@ -271,8 +314,15 @@ impl Channels {
     /// Tells all who wait that the connection has ended. Returns what is left to send.
     fn end(self, why: &str) -> Outgoing {
         let sent = self.sent.into_values().map(|sent| (sent.reply, true));
-        for (reply, was_sent) in sent.chain(self.waiting.into_iter().map(|request| (request.reply, false))) {
-            let _ = reply.send(Confirmation::Lost { why: why.to_owned(), was_sent });
+        for (reply, was_sent) in sent.chain(
+            self.waiting
+                .into_iter()
+                .map(|request| (request.reply, false)),
+        ) {
+            let _ = reply.send(Confirmation::Lost {
+                why: why.to_owned(),
+                was_sent,
+            });
         }
         self.output
     }

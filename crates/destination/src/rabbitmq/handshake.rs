@@ -30,13 +30,26 @@ pub(super) struct Socket {
 
 impl Socket {
     pub(super) fn new(stream: Box<dyn Stream>) -> Self {
-        Self { stream, input: BytesMut::new(), output: Outgoing(wire::GREETING.into()) }
+        Self {
+            stream,
+            input: BytesMut::new(),
+            output: Outgoing(wire::GREETING.into()),
+        }
     }
 
     pub(super) async fn shake_hands(&mut self, wishes: &Wishes<'_>) -> Result<Tuning, BoxError> {
-        let Incoming::Start(offered) = self.answer().await? else { return Err(NotAmqp.into()) };
+        let Incoming::Start(offered) = self.answer().await? else {
+            return Err(NotAmqp.into());
+        };
         let (mechanism, response) = credentials(wishes, &offered)?;
-        self.output.method(0, &wire::start_ok(&wishes.name, Short::new(mechanism).unwrap_or_default(), &response));
+        self.output.method(
+            0,
+            &wire::start_ok(
+                &wishes.name,
+                Short::new(mechanism).unwrap_or_default(),
+                &response,
+            ),
+        );
         let tuning = match self.answer().await? {
             Incoming::Tune(proposed) => agreed(proposed, wishes.heartbeat),
             // The broker's text is left out, because it may quote a token.
@@ -44,7 +57,10 @@ impl Socket {
             _ => return Err(NotAmqp.into()),
         };
         self.output.method(0, &wire::tune_ok(tuning));
-        self.output.method(0, &wire::open(Short::new(wishes.vhost).ok_or("the virtual host's name is too long")?));
+        self.output.method(
+            0,
+            &wire::open(Short::new(wishes.vhost).ok_or("the virtual host's name is too long")?),
+        );
         match self.answer().await? {
             Incoming::Opened => Ok(tuning),
             Incoming::Close(reason) => Err(refused_vhost(wishes.vhost, &reason).into()),
@@ -82,16 +98,20 @@ impl Socket {
 fn credentials(wishes: &Wishes<'_>, offered: &str) -> Result<(&'static str, String), String> {
     let is_offered = |mechanism| offered.split(' ').any(|offered| offered == mechanism);
     let response = match &wishes.login {
-        None if wishes.has_certificate && is_offered("EXTERNAL") => return Ok(("EXTERNAL", String::new())),
+        None if wishes.has_certificate && is_offered("EXTERNAL") => {
+            return Ok(("EXTERNAL", String::new()));
+        }
         None => "\0guest\0guest".to_owned(),
         Some(Login::Password { user, password }) => format!("\0{user}\0{password}"),
         // With OAuth 2, the token is the password, and the user's name is ignored.
         Some(Login::Token(token)) => format!("\0\0{token}"),
     };
     if !is_offered("PLAIN") {
-        return Err("the broker takes no passwords: add PLAIN to its `auth_mechanisms`, or log in with \
+        return Err(
+            "the broker takes no passwords: add PLAIN to its `auth_mechanisms`, or log in with \
                     `tls.client_cert` and without `auth`"
-            .to_owned());
+                .to_owned(),
+        );
     }
     Ok(("PLAIN", response))
 }
@@ -105,7 +125,9 @@ fn refused_login(wishes: &Wishes<'_>, mechanism: &str) -> &'static str {
         None if mechanism == "EXTERNAL" => {
             "the broker refused the login with `tls.client_cert`: create a user with the certificate's name"
         }
-        None => "the broker refused the login as `guest`, which works only on its own machine: set `auth`",
+        None => {
+            "the broker refused the login as `guest`, which works only on its own machine: set `auth`"
+        }
     }
 }
 
@@ -117,13 +139,26 @@ fn refused_vhost(vhost: &str, Reason { text, .. }: &Reason) -> String {
     } else {
         ""
     };
-    format!("the broker does not open the virtual host `{}` ({text}){remedy}", vhost.escape_debug())
+    format!(
+        "the broker does not open the virtual host `{}` ({text}){remedy}",
+        vhost.escape_debug()
+    )
 }
 
 /// Takes the lower of each two limits.
 fn agreed(proposed: Tuning, heartbeat: u16) -> Tuning {
-    let lower = |one: u16, other: u16| if one == 0 || other == 0 { one.max(other) } else { one.min(other) };
-    let frame = if proposed.frame == 0 { wire::LARGEST_FRAME } else { proposed.frame };
+    let lower = |one: u16, other: u16| {
+        if one == 0 || other == 0 {
+            one.max(other)
+        } else {
+            one.min(other)
+        }
+    };
+    let frame = if proposed.frame == 0 {
+        wire::LARGEST_FRAME
+    } else {
+        proposed.frame
+    };
     Tuning {
         channels: lower(proposed.channels, u16::MAX),
         frame: frame.clamp(SMALLEST_FRAME, wire::LARGEST_FRAME),

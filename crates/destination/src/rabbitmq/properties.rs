@@ -37,19 +37,28 @@ const OF_THE_BROKER: &[&str] = &[
 pub(super) fn of<'a>(message: &'a Message<'_>, configured: &[StaticHeader]) -> Properties<'a> {
     let is_senders = |name: &str| {
         let received = message.delivery.headers().get_all(name);
-        message.headers.get_all(name).iter().any(|value| received.iter().any(|received| received == value))
+        message
+            .headers
+            .get_all(name)
+            .iter()
+            .any(|value| received.iter().any(|received| received == value))
             && !configured.iter().any(|header| header.name == name)
     };
     // The broker and its plugins know their own headers only in lower case.
     let both = message.attributes().zip(message.spelled_attributes());
-    let mut headers = joined(both.map(|(plain, spelled)| if steers(plain.0) { plain } else { spelled }));
+    let mut headers =
+        joined(both.map(|(plain, spelled)| if steers(plain.0) { plain } else { spelled }));
     headers.retain(|name, _| !(steers(name) && is_senders(name)));
-    let entries = headers.iter().filter_map(|(name, value)| Some((Short::new(name)?, value)));
+    let entries = headers
+        .iter()
+        .filter_map(|(name, value)| Some((Short::new(name)?, value)));
     let header = |name: &str| Short::new(message.headers.get(name)?.to_str().ok()?);
     Properties {
         content_type: header("content-type"),
         content_encoding: header("content-encoding"),
-        headers: entries.fold(Fields::default(), |table, (name, value)| table.entry(name, value)),
+        headers: entries.fold(Fields::default(), |table, (name, value)| {
+            table.entry(name, value)
+        }),
         message_id: Short::new(&message.id),
         timestamp: message.delivery.received_at().timestamp(),
         kind: message.delivery.event_type().and_then(Short::new),
@@ -59,5 +68,6 @@ pub(super) fn of<'a>(message: &'a Message<'_>, configured: &[StaticHeader]) -> P
 /// Whether a webhook's sender must not set this header. `CC` and `BCC` add routing keys:
 /// <https://www.rabbitmq.com/docs/sender-selected>.
 fn steers(name: &str) -> bool {
-    matches!(name, "cc" | "bcc" | "timestamp_in_ms") || OF_THE_BROKER.iter().any(|start| name.starts_with(start))
+    matches!(name, "cc" | "bcc" | "timestamp_in_ms")
+        || OF_THE_BROKER.iter().any(|start| name.starts_with(start))
 }

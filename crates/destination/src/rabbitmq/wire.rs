@@ -40,7 +40,9 @@ pub(super) struct Fields(Vec<u8>);
 
 impl Fields {
     fn method(class: u16, method: u16) -> Self {
-        Self::default().raw(class.to_be_bytes()).raw(method.to_be_bytes())
+        Self::default()
+            .raw(class.to_be_bytes())
+            .raw(method.to_be_bytes())
     }
 
     fn raw(mut self, bytes: impl AsRef<[u8]>) -> Self {
@@ -82,8 +84,15 @@ pub(super) struct Tuning {
 /// Logs in. RabbitMQ reports alarms, and says that a login is wrong, only to clients that ask for it here:
 /// <https://www.rabbitmq.com/docs/connection-blocked>, <https://www.rabbitmq.com/docs/auth-notification>.
 pub(super) fn start_ok(name: &str, mechanism: Short<'_>, response: &str) -> Fields {
-    let wishes = ["connection.blocked", "authentication_failure_close", "publisher_confirms", "basic.nack"];
-    let capabilities = wishes.iter().fold(Fields::default(), |table, wish| table.short(Short(wish)).raw(b"t\x01"));
+    let wishes = [
+        "connection.blocked",
+        "authentication_failure_close",
+        "publisher_confirms",
+        "basic.nack",
+    ];
+    let capabilities = wishes.iter().fold(Fields::default(), |table, wish| {
+        table.short(Short(wish)).raw(b"t\x01")
+    });
     let client = Fields::default()
         .entry(Short("product"), "hookgate")
         .entry(Short("version"), env!("CARGO_PKG_VERSION"))
@@ -91,12 +100,25 @@ pub(super) fn start_ok(name: &str, mechanism: Short<'_>, response: &str) -> Fiel
         .short(Short("capabilities"))
         .raw(b"F")
         .long(&capabilities.0);
-    Fields::method(CONNECTION, 11).long(&client.0).short(mechanism).long(response.as_bytes()).short(Short("en_US"))
+    Fields::method(CONNECTION, 11)
+        .long(&client.0)
+        .short(mechanism)
+        .long(response.as_bytes())
+        .short(Short("en_US"))
 }
 
-pub(super) fn tune_ok(Tuning { channels, frame, heartbeat }: Tuning) -> Fields {
+pub(super) fn tune_ok(
+    Tuning {
+        channels,
+        frame,
+        heartbeat,
+    }: Tuning,
+) -> Fields {
     let method = Fields::method(CONNECTION, 31);
-    method.raw(channels.to_be_bytes()).raw((frame as u32).to_be_bytes()).raw(heartbeat.to_be_bytes())
+    method
+        .raw(channels.to_be_bytes())
+        .raw((frame as u32).to_be_bytes())
+        .raw(heartbeat.to_be_bytes())
 }
 
 pub(super) fn open(vhost: Short<'_>) -> Fields {
@@ -104,7 +126,10 @@ pub(super) fn open(vhost: Short<'_>) -> Fields {
 }
 
 pub(super) fn close() -> Fields {
-    Fields::method(CONNECTION, 50).raw(200_u16.to_be_bytes()).short(Short("OK")).raw([0; 4])
+    Fields::method(CONNECTION, 50)
+        .raw(200_u16.to_be_bytes())
+        .short(Short("OK"))
+        .raw([0; 4])
 }
 
 pub(super) fn close_ok() -> Fields {
@@ -144,12 +169,32 @@ pub(super) struct Publication {
 
 impl Publication {
     /// The message is `mandatory`: the broker returns it if no queue takes it.
-    pub(super) fn new(exchange: Short<'_>, routing_key: Short<'_>, properties: Properties<'_>, body: Bytes) -> Self {
+    pub(super) fn new(
+        exchange: Short<'_>,
+        routing_key: Short<'_>,
+        properties: Properties<'_>,
+        body: Bytes,
+    ) -> Self {
         const PERSISTENT: u8 = 2;
-        let Properties { content_type, content_encoding, headers, message_id, timestamp, kind } = properties;
+        let Properties {
+            content_type,
+            content_encoding,
+            headers,
+            message_id,
+            timestamp,
+            kind,
+        } = properties;
         // One bit for each property that is present. Always there: headers, delivery mode, timestamp and app id.
-        let optional = [(15, content_type), (14, content_encoding), (7, message_id), (5, kind)];
-        let present = optional.iter().filter_map(|(bit, value)| value.and(Some(*bit))).chain([13, 12, 6, 3]);
+        let optional = [
+            (15, content_type),
+            (14, content_encoding),
+            (7, message_id),
+            (5, kind),
+        ];
+        let present = optional
+            .iter()
+            .filter_map(|(bit, value)| value.and(Some(*bit)))
+            .chain([13, 12, 6, 3]);
         let flags: u16 = present.map(|bit| 1_u16 << bit).sum();
         let header = Fields::default()
             .raw(BASIC.to_be_bytes())
@@ -164,8 +209,16 @@ impl Publication {
             .raw(timestamp.to_be_bytes())
             .optional(kind)
             .short(Short("hookgate"));
-        let method = Fields::method(BASIC, 40).raw([0, 0]).short(exchange).short(routing_key).raw([1]);
-        Self { method, header, body }
+        let method = Fields::method(BASIC, 40)
+            .raw([0, 0])
+            .short(exchange)
+            .short(routing_key)
+            .raw([1]);
+        Self {
+            method,
+            header,
+            body,
+        }
     }
 }
 
@@ -228,7 +281,9 @@ pub(super) enum Incoming {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the answer is not AMQP 0-9-1: check the port, which is usually 5672 for amqp:// and 5671 for amqps://")]
+#[error(
+    "the answer is not AMQP 0-9-1: check the port, which is usually 5672 for amqp:// and 5671 for amqps://"
+)]
 pub(super) struct NotAmqp;
 
 impl From<TryGetError> for NotAmqp {
@@ -239,7 +294,9 @@ impl From<TryGetError> for NotAmqp {
 
 /// Takes the next frame and its channel from `input`, if all of it has arrived.
 pub(super) fn take(input: &mut BytesMut) -> Result<Option<(u16, Incoming)>, NotAmqp> {
-    let Some(mut rest) = input.get(..).filter(|rest| rest.len() >= FRAMING - 1) else { return Ok(None) };
+    let Some(mut rest) = input.get(..).filter(|rest| rest.len() >= FRAMING - 1) else {
+        return Ok(None);
+    };
     let kind = rest.get_u8();
     let channel = rest.get_u16();
     let length = rest.get_u32() as usize;
@@ -270,11 +327,17 @@ fn method(mut payload: &[u8]) -> Result<Incoming, NotAmqp> {
             heartbeat: rest.try_get_u16()?,
         }),
         (CONNECTION, 41) => Incoming::Opened,
-        (CONNECTION, 50) => Incoming::Close(Reason { code: rest.try_get_u16()?, text: short(rest)? }),
+        (CONNECTION, 50) => Incoming::Close(Reason {
+            code: rest.try_get_u16()?,
+            text: short(rest)?,
+        }),
         (CONNECTION, 60) => Incoming::Blocked(short(rest)?),
         (CONNECTION, 61) => Incoming::Unblocked,
         (CHANNEL, 11) => Incoming::ChannelOpened,
-        (CHANNEL, 40) => Incoming::ChannelClose(Reason { code: rest.try_get_u16()?, text: short(rest)? }),
+        (CHANNEL, 40) => Incoming::ChannelClose(Reason {
+            code: rest.try_get_u16()?,
+            text: short(rest)?,
+        }),
         (CONFIRM, 11) => Incoming::ConfirmsSelected,
         (BASIC, 50) => Incoming::Returned,
         (BASIC, 80) => Incoming::Ack,
@@ -307,20 +370,32 @@ mod tests {
 
     #[test]
     fn a_frame_is_taken_when_its_last_byte_has_arrived() {
-        let frame = b"\x01\x00\x07\x00\x00\x00\x0d\x00\x14\x00\x28\x01\x94\x02no\x00\x3c\x00\x28\xce";
+        let frame =
+            b"\x01\x00\x07\x00\x00\x00\x0d\x00\x14\x00\x28\x01\x94\x02no\x00\x3c\x00\x28\xce";
         let mut input = BytesMut::new();
         for byte in frame {
             assert_eq!(take(&mut input), Ok(None));
             input.put_u8(*byte);
         }
-        let reason = Reason { code: 404, text: "no".to_owned() };
-        assert_eq!(take(&mut input), Ok(Some((7, Incoming::ChannelClose(reason)))));
+        let reason = Reason {
+            code: 404,
+            text: "no".to_owned(),
+        };
+        assert_eq!(
+            take(&mut input),
+            Ok(Some((7, Incoming::ChannelClose(reason))))
+        );
         assert!(input.is_empty());
     }
 
     #[test]
     fn other_protocols_and_endless_frames_are_refused() {
-        for answer in [&b"HTTP/1.1 400"[..], b"AMQP\0\x01\0\0", b"\x15\x03\x03\0\x02\x02\x0a", b"\x01\0\0\xff\0\0\0"] {
+        for answer in [
+            &b"HTTP/1.1 400"[..],
+            b"AMQP\0\x01\0\0",
+            b"\x15\x03\x03\0\x02\x02\x0a",
+            b"\x01\0\0\xff\0\0\0",
+        ] {
             assert_eq!(take(&mut BytesMut::from(answer)), Err(NotAmqp));
         }
     }

@@ -39,7 +39,10 @@ struct Redis {
     has_warned: AtomicBool,
 }
 
-pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
+pub(crate) fn open(
+    forward: &Arc<ForwardSettings>,
+    dialer: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
     Ok(Box::new(Redis {
         link: Kept::new(forward, dialer),
         homes: Homes::default(),
@@ -56,7 +59,9 @@ impl Destination for Redis {
         let forward = &*self.forward;
         let stream = message.place(forward.stream.as_deref().unwrap_or_default())?;
         if stream.is_empty() {
-            return Err(Failure::Unsendable("the stream's name is empty: correct `stream` or `transform`".to_owned()));
+            return Err(Failure::Unsendable(
+                "the stream's name is empty: correct `stream` or `transform`".to_owned(),
+            ));
         }
         let entry = &StreamEntry::new(&message, stream, forward.stream_max_length);
         let deadline = message.deadline;
@@ -67,24 +72,35 @@ impl Destination for Redis {
         let mut unreachable = None;
         loop {
             let added = match &node {
-                Some(node) => node.link.using(deadline, node.connect(forward, &self.dialer), add).await,
+                Some(node) => {
+                    node.link
+                        .using(deadline, node.connect(forward, &self.dialer), add)
+                        .await
+                }
                 None => {
-                    let connect = self.servers.connect(forward, |server| Link::to(server, forward, &self.dialer));
+                    let connect = self
+                        .servers
+                        .connect(forward, |server| Link::to(server, forward, &self.dialer));
                     self.link.using(deadline, connect, add).await
                 }
             };
             let may_go_on = other_tries > 0 && left(deadline) > forward.policy.timeout / 4;
             other_tries = other_tries.saturating_sub(1);
             let is_doubted = match &added {
-                Ok(added) => added.as_ref().is_err_and(|it| is_wrong_server(it) && it.moved_to.is_none()),
+                Ok(added) => added
+                    .as_ref()
+                    .is_err_and(|it| is_wrong_server(it) && it.moved_to.is_none()),
                 Err(_) => true,
             };
-            node.iter().filter(|_| is_doubted).for_each(|node| self.homes.forget(node));
+            node.iter()
+                .filter(|_| is_doubted)
+                .for_each(|node| self.homes.forget(node));
             node = match added {
                 Ok(Ok(())) => return Ok(Accepted::PLAIN),
-                Ok(Err(Complaint { moved_to: Some(server), .. })) if may_go_on => {
-                    Some(self.homes.learn(&entry.stream, server, &self.dialer))
-                }
+                Ok(Err(Complaint {
+                    moved_to: Some(server),
+                    ..
+                })) if may_go_on => Some(self.homes.learn(&entry.stream, server, &self.dialer)),
                 Ok(Err(complaint)) if is_wrong_server(&complaint) && may_go_on => None,
                 Ok(Err(complaint)) => {
                     let unreachable = unreachable.filter(|_| is_wrong_server(&complaint));
@@ -107,7 +123,10 @@ impl Destination for Redis {
 
 /// Whether the server says that another one takes this entry.
 fn is_wrong_server(complaint: &Complaint) -> bool {
-    matches!(complaint.code.as_str(), "READONLY" | "MASTERDOWN" | "MOVED" | "REDIRECT" | "CLUSTERDOWN" | "LOADING")
+    matches!(
+        complaint.code.as_str(),
+        "READONLY" | "MASTERDOWN" | "MOVED" | "REDIRECT" | "CLUSTERDOWN" | "LOADING"
+    )
 }
 
 impl Redis {
@@ -116,7 +135,10 @@ impl Redis {
             true => self.add_large(link, entry, deadline).await?,
             false => self.add_replicated(link, entry, deadline).await?,
         };
-        if added.as_ref().is_err_and(|complaint| is_wrong_server(complaint) && complaint.moved_to.is_none()) {
+        if added
+            .as_ref()
+            .is_err_and(|complaint| is_wrong_server(complaint) && complaint.moved_to.is_none())
+        {
             self.leave(link);
         }
         Ok(added)
@@ -132,10 +154,20 @@ impl Redis {
         self.forward.min_replicas.filter(|replicas| *replicas > 0)
     }
 
-    async fn add_replicated(&self, link: &Link, entry: &StreamEntry<'_>, deadline: Instant) -> Added {
+    async fn add_replicated(
+        &self,
+        link: &Link,
+        entry: &StreamEntry<'_>,
+        deadline: Instant,
+    ) -> Added {
         let added = self.add(link, entry).await?;
-        let Some(replicas) = self.min_replicas().filter(|_| added.is_ok()) else { return Ok(added) };
-        match link.is_replicated(replicas, Instant::now() + left(deadline) / 2).await {
+        let Some(replicas) = self.min_replicas().filter(|_| added.is_ok()) else {
+            return Ok(added);
+        };
+        match link
+            .is_replicated(replicas, Instant::now() + left(deadline) / 2)
+            .await
+        {
             Ok(Ok(true)) => Ok(added),
             Ok(Ok(false)) => {
                 // Its replicas may have chosen another primary.
@@ -144,10 +176,12 @@ impl Redis {
                     "fewer than {replicas} confirmed it in time: bring them back, or lower that"
                 )))
             }
-            Ok(Err(Complaint { text, .. })) => {
-                Err(unreplicated(&format!("the user must be able to run WAIT ({text})")))
-            }
-            Err(error) => Err(Failure::Unanswered(format!("the replicas did not confirm the entry: {error}"))),
+            Ok(Err(Complaint { text, .. })) => Err(unreplicated(&format!(
+                "the user must be able to run WAIT ({text})"
+            ))),
+            Err(error) => Err(Failure::Unanswered(format!(
+                "the replicas did not confirm the entry: {error}"
+            ))),
         }
     }
 
@@ -155,21 +189,34 @@ impl Redis {
     async fn add_large(&self, shared: &Link, entry: &StreamEntry<'_>, deadline: Instant) -> Added {
         for (name, size) in [(BULK_LIMIT, entry.body.len()), (QUERY_LIMIT, entry.size())] {
             if let Some(limit) = shared.limit(name).await.filter(|limit| size > *limit) {
-                return Err(Failure::too_large(size, limit, &format!("the server's `{name}`")));
+                return Err(Failure::too_large(
+                    size,
+                    limit,
+                    &format!("the server's `{name}`"),
+                ));
             }
         }
-        let link = Link::to(&shared.server, &self.forward, &shared.dialer).await.map_err(|error| {
-            Failure::Unreachable(format!("no second connection for a large event: {}", with_causes(&*error)))
-        })?;
+        let link = Link::to(&shared.server, &self.forward, &shared.dialer)
+            .await
+            .map_err(|error| {
+                Failure::Unreachable(format!(
+                    "no second connection for a large event: {}",
+                    with_causes(&*error)
+                ))
+            })?;
         let added = self.add_replicated(&link, entry, deadline).await;
         let size = entry.body.len();
         let is_too_large = match &added {
-            Ok(added) => added.as_ref().is_err_and(|complaint| complaint.text.contains(TOO_LONG)),
+            Ok(added) => added
+                .as_ref()
+                .is_err_and(|complaint| complaint.text.contains(TOO_LONG)),
             Err(Failure::Refused(_)) => false,
             Err(_) => refuses_size(size, &link.server, &self.forward, &link.dialer).await,
         };
         if is_too_large {
-            return Err(Failure::above(&format!("it has {size} bytes, and the server's `{BULK_LIMIT}` is lower")));
+            return Err(Failure::above(&format!(
+                "it has {size} bytes, and the server's `{BULK_LIMIT}` is lower"
+            )));
         }
         added
     }
@@ -181,7 +228,12 @@ impl Redis {
             return Ok(ask(link, &entry.add()).await?.map(drop));
         }
         let repeats = &self.forward.repeats;
-        match ask(link, &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl))).await? {
+        match ask(
+            link,
+            &entry.add_once(repeats.key_ttl.unwrap_or(REDIS.key_ttl)),
+        )
+        .await?
+        {
             Ok(Value::Int(0)) => self.warn_of_repeats("the user may not run SET"),
             Ok(Value::Int(2)) if self.min_replicas().is_some() => {
                 self.leave(link);
@@ -195,7 +247,8 @@ impl Redis {
                     return Ok(Err(complaint));
                 }
                 // The slots differ only for a stream with stray braces in its name.
-                link.lacks_script.fetch_or(complaint.code != "CROSSSLOT", Ordering::Relaxed);
+                link.lacks_script
+                    .fetch_or(complaint.code != "CROSSSLOT", Ordering::Relaxed);
                 self.warn_of_repeats(&complaint.text);
             }
             Err(complaint) => return Ok(Err(complaint)),
@@ -217,39 +270,62 @@ impl Redis {
     fn judge(&self, complaint: Complaint, entry: &StreamEntry<'_>) -> Failure {
         let Complaint { code, text, .. } = &complaint;
         let (status, remedy) = match code.as_str() {
-            "WRONGTYPE" => (409, "the key holds something else than a stream: delete it, or choose another `stream`"),
+            "WRONGTYPE" => (
+                409,
+                "the key holds something else than a stream: delete it, or choose another `stream`",
+            ),
             "NOAUTH" => (401, "set `auth`"),
-            _ if is_against_script(&complaint) && self.forward.repeats.idempotent => {
-                (403, "with `idempotent`, the user needs EVAL, GET, SET and XADD, on the stream and on hookgate:*")
-            }
+            _ if is_against_script(&complaint) && self.forward.repeats.idempotent => (
+                403,
+                "with `idempotent`, the user needs EVAL, GET, SET and XADD, on the stream and on hookgate:*",
+            ),
             "NOPERM" => (403, "let the user run XADD on this key, with ACL SETUSER"),
-            "OOM" => (503, "raise the server's `maxmemory`, or limit the stream with `stream_max_length`"),
-            "READONLY" | "MASTERDOWN" | "REDIRECT" => {
-                (503, "this is a replica: name the primary in `to`, or list both")
-            }
-            "MOVED" => (503, "the cluster's nodes disagree on who has this stream: see CLUSTER NODES"),
+            "OOM" => (
+                503,
+                "raise the server's `maxmemory`, or limit the stream with `stream_max_length`",
+            ),
+            "READONLY" | "MASTERDOWN" | "REDIRECT" => (
+                503,
+                "this is a replica: name the primary in `to`, or list both",
+            ),
+            "MOVED" => (
+                503,
+                "the cluster's nodes disagree on who has this stream: see CLUSTER NODES",
+            ),
             "LOADING" | "BUSY" | "ASK" | "TRYAGAIN" => (503, "this passes by itself"),
             _ => (503, "see the server's log"),
         };
-        let why = format!("the server did not add to the stream `{}` ({text}): {remedy}", entry.stream.escape_debug());
+        let why = format!(
+            "the server did not add to the stream `{}` ({text}): {remedy}",
+            entry.stream.escape_debug()
+        );
         Failure::refused(status, why, &self.forward.permanent)
     }
 }
 
 /// The server itself takes entries, and consumers can read them, so this opens no breaker.
 fn unreplicated(why: &str) -> Failure {
-    Failure::perhaps_taken(424, format!("the server has the entry, but `min_replicas` is not met: {why}"))
+    Failure::perhaps_taken(
+        424,
+        format!("the server has the entry, but `min_replicas` is not met: {why}"),
+    )
 }
 
 /// Whether the server may take the same entry without the script: scripts are forbidden or unknown, or the marker is.
 /// Inside a script, a missing right is an `ERR`.
 fn is_against_script(Complaint { code, text, .. }: &Complaint) -> bool {
-    matches!(code.as_str(), "NOPERM" | "CROSSSLOT") || code == "ERR" && !text.contains("Protocol error")
+    matches!(code.as_str(), "NOPERM" | "CROSSSLOT")
+        || code == "ERR" && !text.contains("Protocol error")
 }
 
 async fn ask(link: &Link, command: &Cmd) -> Result<Result<Value, Complaint>, Failure> {
-    let unanswered = |why: String| Failure::Unanswered(format!("the server did not confirm the entry: {why}"));
-    match link.ask(command).await.map_err(|error| unanswered(error.to_string()))? {
+    let unanswered =
+        |why: String| Failure::Unanswered(format!("the server did not confirm the entry: {why}"));
+    match link
+        .ask(command)
+        .await
+        .map_err(|error| unanswered(error.to_string()))?
+    {
         answer @ (Ok(Value::Int(0..=2) | Value::BulkString(_)) | Err(_)) => Ok(answer),
         Ok(_) => Err(unanswered("its answer is not that of XADD".to_owned())),
     }

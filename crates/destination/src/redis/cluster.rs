@@ -24,14 +24,22 @@ pub(super) struct Node {
 
 impl Node {
     /// A hosted cluster may name its nodes by address, while their certificate has only the name in `to`.
-    pub(super) async fn connect(&self, forward: &ForwardSettings, dialer: &Dialer) -> Result<Link, BoxError> {
+    pub(super) async fn connect(
+        &self,
+        forward: &ForwardSettings,
+        dialer: &Dialer,
+    ) -> Result<Link, BoxError> {
         let may_be_misnamed = self.server.scheme() == "rediss"
             && dialer.server_name.is_none()
             && self.server.host_str().is_some_and(is_address);
         match Link::to(&self.server, forward, dialer).await {
-            Err(error) if may_be_misnamed => {
-                Link::to(&self.server, forward, &dialer.expecting(forward.to.host_str())).await.map_err(|_| error)
-            }
+            Err(error) if may_be_misnamed => Link::to(
+                &self.server,
+                forward,
+                &dialer.expecting(forward.to.host_str()),
+            )
+            .await
+            .map_err(|_| error),
             linked => linked,
         }
     }
@@ -64,10 +72,17 @@ impl Homes {
             seen.pop_front();
         }
         let mut homes = locked(&self.streams);
-        let node = homes.values().find(|node| node.server == server).cloned().unwrap_or_else(|| {
-            let shown = format!("{server}, the cluster's node for this stream");
-            Arc::new(Node { link: Kept::to(std::slice::from_ref(&server), shown, dialer), server })
-        });
+        let node = homes
+            .values()
+            .find(|node| node.server == server)
+            .cloned()
+            .unwrap_or_else(|| {
+                let shown = format!("{server}, the cluster's node for this stream");
+                Arc::new(Node {
+                    link: Kept::to(std::slice::from_ref(&server), shown, dialer),
+                    server,
+                })
+            });
         if homes.len() >= MOST_STREAMS {
             homes.clear();
         }
@@ -82,7 +97,11 @@ impl Homes {
 
 /// The server in "MOVED 3999 10.0.0.2:6381". An empty host is that of the server which answered.
 pub(super) fn moved_to(complaint: &str, from: &Url) -> Option<Url> {
-    let (host, port) = complaint.strip_prefix("MOVED ")?.split_once(' ')?.1.rsplit_once(':')?;
+    let (host, port) = complaint
+        .strip_prefix("MOVED ")?
+        .split_once(' ')?
+        .1
+        .rsplit_once(':')?;
     let mut server = from.clone();
     match host.parse() {
         Ok(address) => server.set_ip_host(address).ok()?,
@@ -99,10 +118,27 @@ mod tests {
 
     #[test]
     fn a_redirection_names_a_host_an_address_or_only_a_port() {
-        let read = |text| moved_to(text, &"rediss://seed:1".parse().unwrap()).map(String::from).unwrap_or_default();
+        let read = |text| {
+            moved_to(text, &"rediss://seed:1".parse().unwrap())
+                .map(String::from)
+                .unwrap_or_default()
+        };
         assert_eq!(
-            ["MOVED 1 a.b:2", "MOVED 1 ::1:2", "MOVED 1 :2", "MOVED 1 ?:2", "ASK 1 a:2"].map(read),
-            ["rediss://a.b:2", "rediss://[::1]:2", "rediss://seed:2", "", ""]
+            [
+                "MOVED 1 a.b:2",
+                "MOVED 1 ::1:2",
+                "MOVED 1 :2",
+                "MOVED 1 ?:2",
+                "ASK 1 a:2"
+            ]
+            .map(read),
+            [
+                "rediss://a.b:2",
+                "rediss://[::1]:2",
+                "rediss://seed:2",
+                "",
+                ""
+            ]
         );
     }
 }

@@ -41,12 +41,23 @@ impl<'a> StreamEntry<'a> {
         // Clients read an entry into a map, where the last of two fields with one name would win.
         let mut headers = joined(message.spelled_attributes());
         headers.remove(BODY);
-        Self { stream, body: &message.body, id: &message.id, headers, max_length }
+        Self {
+            stream,
+            body: &message.body,
+            id: &message.id,
+            headers,
+            max_length,
+        }
     }
 
     /// The bytes of all fields.
     pub(super) fn size(&self) -> usize {
-        self.body.len() + self.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
+        self.body.len()
+            + self
+                .headers
+                .iter()
+                .map(|(name, value)| name.len() + value.len())
+                .sum::<usize>()
     }
 
     pub(super) fn add(&self) -> Cmd {
@@ -57,9 +68,16 @@ impl<'a> StreamEntry<'a> {
 
     /// Adds the entry unless that was done within `key_ttl`.
     pub(super) fn add_once(&self, key_ttl: Duration) -> Cmd {
-        let millis = u64::try_from(key_ttl.as_millis()).unwrap_or(u64::MAX).max(1);
+        let millis = u64::try_from(key_ttl.as_millis())
+            .unwrap_or(u64::MAX)
+            .max(1);
         let mut command = cmd("EVAL");
-        command.arg(ADD_ONCE).arg(2).arg(&self.stream).arg(marker(&self.stream, self.id)).arg(millis);
+        command
+            .arg(ADD_ONCE)
+            .arg(2)
+            .arg(&self.stream)
+            .arg(marker(&self.stream, self.id))
+            .arg(millis);
         self.with_fields(command)
     }
 
@@ -79,5 +97,9 @@ impl<'a> StreamEntry<'a> {
 /// follows from the part of a key in braces, or else from all of it:
 /// <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags>.
 fn marker(stream: &str, id: &str) -> String {
-    if stream.contains('}') { format!("hookgate:{stream}:{id}") } else { format!("hookgate:{{{stream}}}:{id}") }
+    if stream.contains('}') {
+        format!("hookgate:{stream}:{id}")
+    } else {
+        format!("hookgate:{{{stream}}}:{id}")
+    }
 }

@@ -57,12 +57,17 @@ impl Shared for Link {
 }
 
 impl Link {
-    pub(super) async fn to(server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub(super) async fn to(
+        server: &Url,
+        forward: &ForwardSettings,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
         let Dialed { stream, reset, .. } = dial(server, forward, dialer).await?;
         // The client sends nothing by itself with these, and leaves the time limits to the attempt.
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        let (commands, driver) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
+        let (commands, driver) =
+            MultiplexedConnection::new_with_config(&info, stream, config).await?;
         let driver = AbortOnDropHandle::new(tokio::spawn(driver));
         let link = Self {
             server: server.clone(),
@@ -75,7 +80,12 @@ impl Link {
             replicated: Instant::now().into(),
         };
         link.log_in(forward.login()).await?;
-        if let Some(number) = forward.servers().iter().find_map(settings::database).filter(|number| *number != 0) {
+        if let Some(number) = forward
+            .servers()
+            .iter()
+            .find_map(settings::database)
+            .filter(|number| *number != 0)
+        {
             link.ask(cmd("SELECT").arg(number)).await?.map_err(|Complaint { text, .. }| {
                 format!("the server does not select database {number} ({text}): correct the path of `to`")
             })?;
@@ -89,7 +99,9 @@ impl Link {
             let what = if error.is_io_error() { error.to_string() } else { "it is not Redis' protocol".to_owned() };
             format!("no usable answer ({what}): check the port, and whether it needs redis:// or rediss://")
         })?;
-        let Err(Complaint { code, text, .. }) = answer else { return Ok(()) };
+        let Err(Complaint { code, text, .. }) = answer else {
+            return Ok(());
+        };
         Err(match code.as_str() {
             // A user needs no right to `PING`.
             "NOPERM" if login.is_none() => return Ok(()),
@@ -111,16 +123,34 @@ impl Link {
             value => return Ok(Ok(value)),
         };
         // Of an unknown command, the server quotes the arguments, which may be a password or a payload.
-        let details = error.details().unwrap_or_default().split(", with args").next().unwrap_or_default();
-        let text: String =
-            format!("{} {details}", error.code()).chars().filter(|c| !c.is_control()).take(300).collect();
-        Ok(Err(Complaint { code: error.code().to_owned(), moved_to: moved_to(&text, &self.server), text }))
+        let details = error
+            .details()
+            .unwrap_or_default()
+            .split(", with args")
+            .next()
+            .unwrap_or_default();
+        let text: String = format!("{} {details}", error.code())
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(300)
+            .collect();
+        Ok(Err(Complaint {
+            code: error.code().to_owned(),
+            moved_to: moved_to(&text, &self.server),
+            text,
+        }))
     }
 
     /// A number from the server's configuration. `None` if it is withheld, as hosted servers do.
     pub(super) async fn limit(&self, name: &str) -> Option<usize> {
-        let answer = self.ask(cmd("CONFIG").arg("GET").arg(name)).await.ok()?.ok()?;
-        redis::from_redis_value::<(String, usize)>(answer).ok().map(|(_, limit)| limit)
+        let answer = self
+            .ask(cmd("CONFIG").arg("GET").arg(name))
+            .await
+            .ok()?
+            .ok()?;
+        redis::from_redis_value::<(String, usize)>(answer)
+            .ok()
+            .map(|(_, limit)| limit)
     }
 
     /// Whether `replicas` have, by `until`, all that the server has confirmed on this connection. Those who wait at the
@@ -166,7 +196,12 @@ fn greeting(login: Option<&Login>) -> Cmd {
 
 /// Whether the server refuses arguments of this size. It says so and hangs up as soon as it reads the size, and that
 /// answer is often lost while the argument is still being sent. So this announces an argument and never sends it.
-pub(super) async fn refuses_size(size: usize, server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> bool {
+pub(super) async fn refuses_size(
+    size: usize,
+    server: &Url,
+    forward: &ForwardSettings,
+    dialer: &Dialer,
+) -> bool {
     let mut request = greeting(forward.login().as_ref()).get_packed_command();
     request.extend_from_slice(format!("*2\r\n$4\r\nECHO\r\n${size}\r\n").as_bytes());
     let mut answer = Vec::new();
@@ -181,7 +216,16 @@ pub(super) async fn refuses_size(size: usize, server: &Url, forward: &ForwardSet
     String::from_utf8_lossy(&answer).contains(TOO_LONG)
 }
 
-async fn dial(server: &Url, forward: &ForwardSettings, dialer: &Dialer) -> Result<Dialed, BoxError> {
-    let (host, port) = (server.host_str().unwrap_or_default(), server.port().unwrap_or_default());
-    dialer.connect(host, port, server.scheme() == "rediss", &forward.connection).await
+async fn dial(
+    server: &Url,
+    forward: &ForwardSettings,
+    dialer: &Dialer,
+) -> Result<Dialed, BoxError> {
+    let (host, port) = (
+        server.host_str().unwrap_or_default(),
+        server.port().unwrap_or_default(),
+    );
+    dialer
+        .connect(host, port, server.scheme() == "rediss", &forward.connection)
+        .await
 }

@@ -58,8 +58,12 @@ impl<'a> SendMessage<'a> {
             message.route.key.as_deref()
         };
         let (body, encoding) = text(&message.body);
-        let first = [(ID, message.key)].into_iter().chain(encoding.map(|encoding| (ENCODING, encoding)));
-        let headers = message.spelled_attributes().filter(|(name, _)| ![ID, ENCODING, REST].contains(name));
+        let first = [(ID, message.key)]
+            .into_iter()
+            .chain(encoding.map(|encoding| (ENCODING, encoding)));
+        let headers = message
+            .spelled_attributes()
+            .filter(|(name, _)| ![ID, ENCODING, REST].contains(name));
         let request = Self {
             queue_url,
             message_body: body,
@@ -68,16 +72,21 @@ impl<'a> SendMessage<'a> {
             message_deduplication_id: is_fifo.then(|| id(&message.id)),
         };
         match request.size() {
-            size if size > LARGEST => {
-                Err(Failure::too_large(size, LARGEST, "SQS's limit for a message with its attributes"))
-            }
+            size if size > LARGEST => Err(Failure::too_large(
+                size,
+                LARGEST,
+                "SQS's limit for a message with its attributes",
+            )),
             _ => Ok(request),
         }
     }
 
     /// The bytes that count towards the limit.
     pub(super) fn size(&self) -> usize {
-        let each = self.message_attributes.iter().map(|(name, it)| name.len() + TYPE.len() + it.string_value.len());
+        let each = self
+            .message_attributes
+            .iter()
+            .map(|(name, it)| name.len() + TYPE.len() + it.string_value.len());
         self.message_body.len() + each.sum::<usize>()
     }
 }
@@ -85,7 +94,9 @@ impl<'a> SendMessage<'a> {
 /// Whether SQS takes this as a body or as an attribute's value: it must have characters, and only those of XML.
 fn is_taken(text: &str) -> bool {
     // Bytes are faster to search than characters.
-    let has_control = text.bytes().any(|byte| byte < b' ' && !matches!(byte, b'\t' | b'\n' | b'\r'));
+    let has_control = text
+        .bytes()
+        .any(|byte| byte < b' ' && !matches!(byte, b'\t' | b'\n' | b'\r'));
     !(text.is_empty() || has_control || text.contains('\u{fffe}') || text.contains('\u{ffff}'))
 }
 
@@ -101,14 +112,23 @@ fn text(body: &[u8]) -> (Cow<'_, str>, Option<&'static str>) {
 
 /// A group's or a message's id. Text that SQS would refuse is replaced by its hash.
 fn id(text: &str) -> Cow<'_, str> {
-    let is_valid = (1..=LONGEST_ID).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
-    if is_valid { text.into() } else { hex::encode(Sha256::digest(text)).into() }
+    let is_valid =
+        (1..=LONGEST_ID).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_valid {
+        text.into()
+    } else {
+        hex::encode(Sha256::digest(text)).into()
+    }
 }
 
 fn is_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let is_part =
-        |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+    let is_part = |part: &str| {
+        !part.is_empty()
+            && part
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    };
     name.len() <= LONGEST_NAME
         && name.split('.').all(is_part)
         && !name.starts_with("aws.")
@@ -116,7 +136,9 @@ fn is_name(name: &str) -> bool {
 }
 
 /// Makes attributes of the first headers that can be one. The last attribute holds all the others.
-fn attributes<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap<&'a str, Attribute<'a>> {
+fn attributes<'a>(
+    headers: impl Iterator<Item = (&'a str, &'a str)>,
+) -> BTreeMap<&'a str, Attribute<'a>> {
     let mut own: BTreeMap<&str, Cow<'_, str>> = BTreeMap::new();
     let mut rest: BTreeMap<&str, Cow<'_, str>> = BTreeMap::new();
     for (name, value) in headers {
@@ -134,7 +156,22 @@ fn attributes<'a>(headers: impl Iterator<Item = (&'a str, &'a str)>) -> BTreeMap
     if !rest.is_empty() {
         // JSON escapes the other characters that SQS refuses.
         let json = serde_json::to_string(&rest).unwrap_or_default();
-        own.insert(REST, json.replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff").into());
+        own.insert(
+            REST,
+            json.replace('\u{fffe}', "\\ufffe")
+                .replace('\u{ffff}', "\\uffff")
+                .into(),
+        );
     }
-    own.into_iter().map(|(name, string_value)| (name, Attribute { data_type: TYPE, string_value })).collect()
+    own.into_iter()
+        .map(|(name, string_value)| {
+            (
+                name,
+                Attribute {
+                    data_type: TYPE,
+                    string_value,
+                },
+            )
+        })
+        .collect()
 }

@@ -45,24 +45,55 @@ struct Waiting {
     reply: oneshot::Sender<Result<(), Failure>>,
 }
 
-pub(crate) fn open(forward: &Arc<ForwardSettings>, dialer: &Arc<Dialer>) -> Result<Box<dyn Destination>, BoxError> {
-    let table = forward.table.clone().ok_or("`table` is missing: write it in the configuration")?;
-    let target = forward.database().map_err(|why| format!("`to` {why}"))?.target;
+pub(crate) fn open(
+    forward: &Arc<ForwardSettings>,
+    dialer: &Arc<Dialer>,
+) -> Result<Box<dyn Destination>, BoxError> {
+    let table = forward
+        .table
+        .clone()
+        .ok_or("`table` is missing: write it in the configuration")?;
+    let target = forward
+        .database()
+        .map_err(|why| format!("`to` {why}"))?
+        .target;
     Route::check_files_of(&target).map_err(|why| format!("`to` can't be used: {why}"))?;
-    let place = Arc::new(TargetTable { forward: Arc::clone(forward), table, target });
-    Ok(Box::new(Table { place, dialer: Arc::clone(dialer), queue: OnceCell::new() }))
+    let place = Arc::new(TargetTable {
+        forward: Arc::clone(forward),
+        table,
+        target,
+    });
+    Ok(Box::new(Table {
+        place,
+        dialer: Arc::clone(dialer),
+        queue: OnceCell::new(),
+    }))
 }
 
 #[async_trait]
 impl Destination for Table {
     async fn send(&self, message: Message<'_>) -> Result<Accepted, Failure> {
-        let queue = self.queue.get_or_try_init(|| async { self.start() }).await?;
+        let queue = self
+            .queue
+            .get_or_try_init(|| async { self.start() })
+            .await?;
         let (reply, result) = oneshot::channel();
         let deadline = shortly_before(message.deadline);
         // If there are no writers, `reply` is dropped.
-        let _ = queue.push(|| Waiting { row: Row::of(&message), deadline, reply });
-        let stopped = |_| Err(Failure::Unanswered("the table's writer has stopped".to_owned()));
-        result.await.unwrap_or_else(stopped).map(|()| Accepted::PLAIN)
+        let _ = queue.push(|| Waiting {
+            row: Row::of(&message),
+            deadline,
+            reply,
+        });
+        let stopped = |_| {
+            Err(Failure::Unanswered(
+                "the table's writer has stopped".to_owned(),
+            ))
+        };
+        result
+            .await
+            .unwrap_or_else(stopped)
+            .map(|()| Accepted::PLAIN)
     }
 }
 
@@ -71,10 +102,18 @@ impl Table {
         let dialer = Arc::clone(&self.dialer);
         let allowed: Addresses = Box::new(move |host, port| {
             let dialer = Arc::clone(&dialer);
-            Box::pin(async move { dialer.addresses(&host, port).await.map_err(|error| with_causes(&*error)) })
+            Box::pin(async move {
+                dialer
+                    .addresses(&host, port)
+                    .await
+                    .map_err(|error| with_causes(&*error))
+            })
         });
         let route = Route::to_destination(&self.place.target, allowed).map_err(|error| {
-            Failure::Unreachable(format!("no connection to {}: {error}", self.place.forward.shown_servers()))
+            Failure::Unreachable(format!(
+                "no connection to {}: {error}",
+                self.place.forward.shown_servers()
+            ))
         })?;
         let (queue, batches) = batcher::queue(UNLIMITED, ROWS);
         let shared = Arc::new((Mutex::new(batches), route));
@@ -96,7 +135,11 @@ async fn work(mut writer: Writer, batches: &Mutex<Batches<Waiting>>) {
             let mut turn = batches.lock().await;
             turn.next().await.map(|batch| (turn, batch))
         };
-        let next = if writer.is_connected() { timeout(IDLE, next).await } else { Ok(next.await) };
+        let next = if writer.is_connected() {
+            timeout(IDLE, next).await
+        } else {
+            Ok(next.await)
+        };
         match next {
             Ok(Some((mut turn, mut batch))) => {
                 turn.top_up(&mut batch).await;
@@ -117,17 +160,32 @@ async fn write(writer: &mut Writer, batch: Vec<Waiting>) {
     let wanted = batch.into_iter().filter(|one| !one.reply.is_closed());
     let (mut shared, mut alone): (Vec<_>, Vec<_>) =
         wanted.partition(|one| !one.row.replaces && one.row.content().len() <= SMALL);
-    if let Some(deadline) = shared.iter().map(|one| one.deadline).min().filter(|_| shared.len() > 1) {
+    if let Some(deadline) = shared
+        .iter()
+        .map(|one| one.deadline)
+        .min()
+        .filter(|_| shared.len() > 1)
+    {
         let rows: Vec<&Row> = shared.iter().map(|one| &one.row).collect();
         let written = writer.write(&rows, deadline).await;
         if !written.as_ref().is_err_and(Fault::may_be_of_a_row) {
             for one in shared.drain(..) {
-                let _ = one.reply.send(written.as_ref().copied().map_err(|fault| writer.explain(fault)));
+                let _ = one.reply.send(
+                    written
+                        .as_ref()
+                        .copied()
+                        .map_err(|fault| writer.explain(fault)),
+                );
             }
         }
     }
     shared.append(&mut alone);
-    for Waiting { mut row, deadline, reply } in shared {
+    for Waiting {
+        mut row,
+        deadline,
+        reply,
+    } in shared
+    {
         if !reply.is_closed() {
             let written = writer.write_alone(&mut row, deadline).await;
             let _ = reply.send(written.map_err(|fault| writer.explain(&fault)));

@@ -32,7 +32,9 @@ impl From<sqlx::Error> for Fault {
 impl Fault {
     /// Whether one of the rows may be the cause, so that the others would be taken without it.
     pub(super) fn may_be_of_a_row(&self) -> bool {
-        let (Self::Writing(error) | Self::Committing(error)) = self else { return matches!(self, Self::NotJson) };
+        let (Self::Writing(error) | Self::Committing(error)) = self else {
+            return matches!(self, Self::NotJson);
+        };
         // A policy for rows refuses one with the code of a missing privilege.
         let is_doubtful = |class| matches!(class, ErrorClass::Conflict | ErrorClass::NoRight);
         ErrorClass::of(error).is_some_and(|class| is_of_a_row(class) || is_doubtful(class))
@@ -44,10 +46,17 @@ impl Fault {
     }
 
     /// `table` has its schema if that is known, and `role` is who logs in.
-    pub(super) fn explained(&self, forward: &ForwardSettings, table: &TableName, role: &str) -> Failure {
+    pub(super) fn explained(
+        &self,
+        forward: &ForwardSettings,
+        table: &TableName,
+        role: &str,
+    ) -> Failure {
         let server = forward.shown_servers();
         match self {
-            Self::Connecting(error) => Failure::Unreachable(format!("no connection to {server}: {}", text(error))),
+            Self::Connecting(error) => {
+                Failure::Unreachable(format!("no connection to {server}: {}", text(error)))
+            }
             Self::Late => Failure::TimedOut(format!("{server} did not confirm the row in time")),
             Self::NotJson => {
                 let why = format!(
@@ -64,14 +73,27 @@ impl Fault {
             Self::Unfit(why) => Failure::refused(503, why.clone(), &forward.permanent),
             Self::Writing(error) | Self::Committing(error) => match (ErrorClass::of(error), self) {
                 // A server or pooler that ends the session may do so after the commit.
-                (None | Some(ErrorClass::Unavailable | ErrorClass::Restarting), Self::Committing(_)) => {
-                    Failure::Unanswered(format!("{server} did not confirm the commit: {}", text(error)))
+                (
+                    None | Some(ErrorClass::Unavailable | ErrorClass::Restarting),
+                    Self::Committing(_),
+                ) => Failure::Unanswered(format!(
+                    "{server} did not confirm the commit: {}",
+                    text(error)
+                )),
+                (None, _) => Failure::Unreachable(format!(
+                    "the connection to {server} broke: {}",
+                    text(error)
+                )),
+                (Some(ErrorClass::TooLarge), _) => {
+                    Failure::above(&format!("{table} refuses it: {}", text(error)))
                 }
-                (None, _) => Failure::Unreachable(format!("the connection to {server} broke: {}", text(error))),
-                (Some(ErrorClass::TooLarge), _) => Failure::above(&format!("{table} refuses it: {}", text(error))),
                 (Some(class), _) => {
                     let status = if is_of_a_row(class) { 422 } else { 503 };
-                    Failure::refused(status, refusal(error, class, table, role), &forward.permanent)
+                    Failure::refused(
+                        status,
+                        refusal(error, class, table, role),
+                        &forward.permanent,
+                    )
                 }
             },
         }
@@ -80,19 +102,31 @@ impl Fault {
 
 /// A trigger may raise any code.
 fn is_of_a_row(class: ErrorClass) -> bool {
-    class.is_of_the_value() || matches!(class, ErrorClass::Raised | ErrorClass::NoPartition | ErrorClass::Other)
+    class.is_of_the_value()
+        || matches!(
+            class,
+            ErrorClass::Raised | ErrorClass::NoPartition | ErrorClass::Other
+        )
 }
 
 fn refusal(error: &sqlx::Error, class: ErrorClass, table: &TableName, role: &str) -> String {
     let said = text(error);
     match class {
         ErrorClass::ReadOnly => {
-            format!("the database is read-only, as a standby is: let `to` name the primary ({said})")
+            format!(
+                "the database is read-only, as a standby is: let `to` name the primary ({said})"
+            )
         }
         ErrorClass::NoRight => match said.strip_prefix("permission denied for sequence ") {
-            Some(sequence) => format!("{said}. The forward needs: {}", sql::grant_sequence(table, sequence, role)),
+            Some(sequence) => format!(
+                "{said}. The forward needs: {}",
+                sql::grant_sequence(table, sequence, role)
+            ),
             None if said.contains("row-level security") => {
-                format!("{said}: give the role {} a policy for select, insert and update", TableName::quoted(role))
+                format!(
+                    "{said}: give the role {} a policy for select, insert and update",
+                    TableName::quoted(role)
+                )
             }
             None => format!("{said}. The forward needs: {}", sql::grant(table, role)),
         },
@@ -102,7 +136,9 @@ fn refusal(error: &sqlx::Error, class: ErrorClass, table: &TableName, role: &str
             sql::unique_key(table)
         ),
         ErrorClass::Canceled | ErrorClass::Locked => {
-            format!("{table} did not take the row in time, perhaps because another session locks it: {said}")
+            format!(
+                "{table} did not take the row in time, perhaps because another session locks it: {said}"
+            )
         }
         _ => format!("{table} did not take the row: {said}"),
     }
@@ -113,8 +149,12 @@ pub(super) fn text(error: &sqlx::Error) -> String {
     match (failure_of_relay(error), error.as_database_error()) {
         (Some(why), _) => why.to_owned(),
         // For a constraint, the values are only in the detail.
-        (None, Some(refusal)) if refusal.code().is_some_and(|code| code.starts_with("23")) => refusal.message().into(),
-        (None, Some(refusal)) if !ErrorClass::of(error).is_some_and(is_of_a_row) => refusal.message().into(),
+        (None, Some(refusal)) if refusal.code().is_some_and(|code| code.starts_with("23")) => {
+            refusal.message().into()
+        }
+        (None, Some(refusal)) if !ErrorClass::of(error).is_some_and(is_of_a_row) => {
+            refusal.message().into()
+        }
         (None, _) => without_rows(error),
     }
 }

@@ -37,7 +37,8 @@ pub(super) struct Row {
 impl Row {
     pub(super) fn of(message: &Message<'_>) -> Self {
         let delivery = message.delivery;
-        let text = |text: Option<&str>| text.map(|text| hookgate_store::sql::storable(text, usize::MAX));
+        let text =
+            |text: Option<&str>| text.map(|text| hookgate_store::sql::storable(text, usize::MAX));
         let plain = decompressed(message);
         let json = std::str::from_utf8(without_mark(plain.as_deref().unwrap_or(&message.body[..])));
         let is_json = json.is_ok_and(|json| serde_json::from_str::<IgnoredAny>(json).is_ok());
@@ -65,14 +66,27 @@ impl Row {
 
     /// Where the JSON begins in the content, counted from 1. Postgres parses it, so that numbers keep their digits.
     pub(super) fn json_from(&self) -> Option<i32> {
-        self.is_json.then(|| if self.content().starts_with(MARK) { 4 } else { 1 })
+        self.is_json.then(|| {
+            if self.content().starts_with(MARK) {
+                4
+            } else {
+                1
+            }
+        })
     }
 }
 
 fn decompressed(message: &Message<'_>) -> Option<Vec<u8>> {
     let codings = message.headers.get_all(CONTENT_ENCODING).iter();
-    let headers: Headers = codings.map(|coding| ("content-encoding", coding.as_bytes())).collect();
-    match decoded(&Request { method: "POST", url: "", headers: &headers, body: &message.body }) {
+    let headers: Headers = codings
+        .map(|coding| ("content-encoding", coding.as_bytes()))
+        .collect();
+    match decoded(&Request {
+        method: "POST",
+        url: "",
+        headers: &headers,
+        body: &message.body,
+    }) {
         Cow::Owned(plain) => Some(plain),
         Cow::Borrowed(_) => None,
     }

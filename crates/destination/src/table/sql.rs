@@ -27,20 +27,85 @@ const TIME: &[&str] = &["timestamp with time zone"];
 const PAYLOAD: &str = "convert_from(substring(coalesce(r.plain, r.body) from r.json_from), 'UTF8')";
 
 const COLUMNS: [Column; 13] = [
-    Column { name: KEY, types: ID, definition: "text primary key", value: "r.webhook_id" },
-    Column { name: "source", types: TEXT, definition: "text not null", value: "r.source" },
-    Column { name: "event_type", types: TEXT, definition: "text", value: "r.event_type" },
-    Column { name: "event_id", types: TEXT, definition: "text", value: "r.event_id" },
-    Column { name: "ordering_key", types: TEXT, definition: "text", value: "r.ordering_key" },
-    Column { name: "tenant", types: TEXT, definition: "text", value: "r.tenant" },
-    Column { name: "delivery_id", types: ID, definition: "uuid not null", value: "r.delivery_id" },
-    Column { name: "received_at", types: TIME, definition: "timestamptz not null", value: "r.received_at" },
-    Column { name: "headers", types: JSON, definition: "jsonb not null", value: "r.headers" },
-    Column { name: "body", types: &["bytea"], definition: "bytea not null", value: "r.body" },
-    Column { name: "payload", types: JSON, definition: "jsonb", value: PAYLOAD },
-    Column { name: "written_at", types: TIME, definition: "timestamptz not null", value: "now()" },
+    Column {
+        name: KEY,
+        types: ID,
+        definition: "text primary key",
+        value: "r.webhook_id",
+    },
+    Column {
+        name: "source",
+        types: TEXT,
+        definition: "text not null",
+        value: "r.source",
+    },
+    Column {
+        name: "event_type",
+        types: TEXT,
+        definition: "text",
+        value: "r.event_type",
+    },
+    Column {
+        name: "event_id",
+        types: TEXT,
+        definition: "text",
+        value: "r.event_id",
+    },
+    Column {
+        name: "ordering_key",
+        types: TEXT,
+        definition: "text",
+        value: "r.ordering_key",
+    },
+    Column {
+        name: "tenant",
+        types: TEXT,
+        definition: "text",
+        value: "r.tenant",
+    },
+    Column {
+        name: "delivery_id",
+        types: ID,
+        definition: "uuid not null",
+        value: "r.delivery_id",
+    },
+    Column {
+        name: "received_at",
+        types: TIME,
+        definition: "timestamptz not null",
+        value: "r.received_at",
+    },
+    Column {
+        name: "headers",
+        types: JSON,
+        definition: "jsonb not null",
+        value: "r.headers",
+    },
+    Column {
+        name: "body",
+        types: &["bytea"],
+        definition: "bytea not null",
+        value: "r.body",
+    },
+    Column {
+        name: "payload",
+        types: JSON,
+        definition: "jsonb",
+        value: PAYLOAD,
+    },
+    Column {
+        name: "written_at",
+        types: TIME,
+        definition: "timestamptz not null",
+        value: "now()",
+    },
     // Sequences and times are taken before the commit, so a reader that follows one of them misses rows.
-    Column { name: "written_in", types: &["xid8"], definition: "xid8 not null", value: "pg_current_xact_id()" },
+    Column {
+        name: "written_in",
+        types: &["xid8"],
+        definition: "xid8 not null",
+        value: "pg_current_xact_id()",
+    },
 ];
 
 const ROWS: &str = "unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::uuid[], \
@@ -58,7 +123,12 @@ pub(super) struct Layout {
 impl Layout {
     /// `found` has the name and type of each column. The error continues a sentence that begins with the table.
     pub(super) fn of(table: &TableName, found: &[(String, String)]) -> Result<Self, String> {
-        let type_of = |name: &str| found.iter().find(|(its, _)| its == name).map(|(_, kind)| kind.as_str());
+        let type_of = |name: &str| {
+            found
+                .iter()
+                .find(|(its, _)| its == name)
+                .map(|(_, kind)| kind.as_str())
+        };
         if type_of(KEY).is_none() {
             return Err(format!(
                 "has no column `{KEY}`: name a new table, or run `alter table {table} add {KEY} text unique`"
@@ -70,18 +140,29 @@ impl Layout {
             ));
         }
         let (mut names, mut values) = (Vec::new(), Vec::new());
-        for Column { name, types, value, .. } in &COLUMNS {
+        for Column {
+            name, types, value, ..
+        } in &COLUMNS
+        {
             let Some(kind) = type_of(name) else { continue };
             if !types.contains(&kind) {
                 let types = types.join(" or ");
-                return Err(format!("has a column `{name}` of the type {kind}: make it {types}, or rename it"));
+                return Err(format!(
+                    "has a column `{name}` of the type {kind}: make it {types}, or rename it"
+                ));
             }
             names.push(*name);
             values.push(format!("{value}::{kind}"));
         }
-        let changes: Vec<_> = names.iter().skip(1).map(|name| format!("{name} = excluded.{name}")).collect();
+        let changes: Vec<_> = names
+            .iter()
+            .skip(1)
+            .map(|name| format!("{name} = excluded.{name}"))
+            .collect();
         let (names, values, changes) = (names.join(", "), values.join(", "), changes.join(", "));
-        let insert = format!("insert into {table} ({names}) select {values} from {ROWS} on conflict ({KEY}) do");
+        let insert = format!(
+            "insert into {table} ({names}) select {values} from {ROWS} on conflict ({KEY}) do"
+        );
         Ok(Self {
             insert: format!("{insert} nothing").into(),
             replace: format!("{insert} update set {changes}").into(),
@@ -95,7 +176,12 @@ impl Layout {
     }
 
     /// Inserts the rows that the table lacks. With `replace`, also rewrites the others.
-    pub(super) async fn write(&self, conn: &mut PgConnection, rows: &[&Row], replace: bool) -> sqlx::Result<()> {
+    pub(super) async fn write(
+        &self,
+        conn: &mut PgConnection,
+        rows: &[&Row],
+        replace: bool,
+    ) -> sqlx::Result<()> {
         let text = if replace { &self.replace } else { &self.insert };
         let statement = Statement::new(AssertSqlSafe(Arc::clone(text)))
             .bind_column(rows, |row| row.webhook_id.as_str())
@@ -120,7 +206,10 @@ pub(super) async fn try_as_json(conn: &mut PgConnection, row: &Row) -> sqlx::Res
         "select {PAYLOAD}::jsonb is null \
            from (values ($1::bytea, $2::int, null::bytea)) as r(body, json_from, plain)"
     );
-    sql!(AssertSqlSafe(query), row.content(), row.json_from()).unnamed().run(conn).await
+    sql!(AssertSqlSafe(query), row.content(), row.json_from())
+        .unnamed()
+        .run(conn)
+        .await
 }
 
 /// The table's name with its schema, which the search path gives if it is not written. That passes over the gateway's
@@ -133,59 +222,103 @@ pub(super) async fn locate(conn: &mut PgConnection, table: &TableName) -> sqlx::
               order by not exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
                                     where n.nspname = s.name and c.relname::text = $2), s.place
               limit 1), 'public')";
-    let schema = sql!(query, table.schema.as_deref(), table.name.as_str()).unnamed().value(conn).await?;
-    Ok(TableName { schema: Some(schema), name: table.name.clone() })
+    let schema = sql!(query, table.schema.as_deref(), table.name.as_str())
+        .unnamed()
+        .value(conn)
+        .await?;
+    Ok(TableName {
+        schema: Some(schema),
+        name: table.name.clone(),
+    })
 }
 
 /// Waits for other gateways that may be creating the table, until the transaction ends.
 pub(super) async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select pg_advisory_xact_lock(hashtextextended('hookgate: creates a table', 0))").unnamed().run(conn).await
+    sql!("select pg_advisory_xact_lock(hashtextextended('hookgate: creates a table', 0))")
+        .unnamed()
+        .run(conn)
+        .await
 }
 
 /// The name and type of each column. None if there is no such table.
-pub(super) async fn columns(conn: &mut PgConnection, table: &TableName) -> sqlx::Result<Vec<(String, String)>> {
+pub(super) async fn columns(
+    conn: &mut PgConnection,
+    table: &TableName,
+) -> sqlx::Result<Vec<(String, String)>> {
     let query = "\
          select a.attname::text, format_type(a.atttypid, null)
            from pg_attribute a join pg_class c on c.oid = a.attrelid join pg_namespace n on n.oid = c.relnamespace
           where n.nspname = $1::name and c.relname = $2::name and a.attnum > 0 and not a.attisdropped
             and a.attgenerated = ''
           order by a.attnum";
-    sql!(query, table.schema.as_deref(), table.name.as_str()).unnamed().all(conn).await
+    sql!(query, table.schema.as_deref(), table.name.as_str())
+        .unnamed()
+        .all(conn)
+        .await
 }
 
 /// A table in the same schema whose name differs only by its capitals, as those that Prisma makes do.
-pub(super) async fn namesake(conn: &mut PgConnection, table: &TableName) -> sqlx::Result<Option<String>> {
+pub(super) async fn namesake(
+    conn: &mut PgConnection,
+    table: &TableName,
+) -> sqlx::Result<Option<String>> {
     let query = "\
          select c.relname::text from pg_class c join pg_namespace n on n.oid = c.relnamespace
           where n.nspname = $1::name and lower(c.relname::text) = $2 and c.relkind in ('r', 'p', 'v') limit 1";
-    sql!(query, table.schema.as_deref(), table.name.as_str()).unnamed().optional_value(conn).await
+    sql!(query, table.schema.as_deref(), table.name.as_str())
+        .unnamed()
+        .optional_value(conn)
+        .await
 }
 
 pub(super) async fn has_schema(conn: &mut PgConnection, table: &TableName) -> sqlx::Result<bool> {
     let query = "select exists (select from pg_namespace where nspname = $1::name)";
-    sql!(query, table.schema.as_deref()).unnamed().value(conn).await
+    sql!(query, table.schema.as_deref())
+        .unnamed()
+        .value(conn)
+        .await
 }
 
 /// The statements that create the table. Even `create schema if not exists` needs a privilege, so it is left out if
 /// it can be.
 pub(super) fn definition(table: &TableName, has_schema: bool) -> String {
     let schema = table.schema.iter().filter(|_| !has_schema);
-    let schema: String = schema.map(|schema| format!("create schema {}; ", TableName::quoted(schema))).collect();
-    let columns = COLUMNS.map(|column| format!("{} {}", column.name, column.definition)).join(", ");
-    format!("{schema}create table {table} ({columns}); create index on {table} (written_in, {KEY});")
+    let schema: String = schema
+        .map(|schema| format!("create schema {}; ", TableName::quoted(schema)))
+        .collect();
+    let columns = COLUMNS
+        .map(|column| format!("{} {}", column.name, column.definition))
+        .join(", ");
+    format!(
+        "{schema}create table {table} ({columns}); create index on {table} (written_in, {KEY});"
+    )
 }
 
 /// The statements that give a role all that a forward needs. `on conflict` reads the key.
 pub(super) fn grant(table: &TableName, role: &str) -> String {
     let role = TableName::quoted(role);
-    let schema = table.schema.iter().map(|it| format!("grant usage on schema {} to {role}; ", TableName::quoted(it)));
-    format!("{}grant select, insert, update on {table} to {role};", schema.collect::<String>())
+    let schema = table.schema.iter().map(|it| {
+        format!(
+            "grant usage on schema {} to {role}; ",
+            TableName::quoted(it)
+        )
+    });
+    format!(
+        "{}grant select, insert, update on {table} to {role};",
+        schema.collect::<String>()
+    )
 }
 
 /// A `serial` column needs this too. Its sequence is in the table's schema.
 pub(super) fn grant_sequence(table: &TableName, sequence: &str, role: &str) -> String {
-    let sequence = TableName { schema: table.schema.clone(), name: sequence.to_owned() };
-    format!("grant usage on sequence {sequence} to {};", TableName::quoted(role))
+    let sequence = TableName {
+        schema: table.schema.clone(),
+        name: sequence.to_owned(),
+    };
+    format!(
+        "grant usage on sequence {sequence} to {};",
+        TableName::quoted(role)
+    )
 }
 
 pub(super) fn unique_key(table: &TableName) -> String {

@@ -51,9 +51,18 @@ struct Session {
 impl Writer {
     pub(super) fn new(place: Arc<TargetTable>, options: &PgConnectOptions) -> Self {
         // Poolers refuse `extra_float_digits`.
-        let options = options.clone().application_name("hookgate table").extra_float_digits(None);
+        let options = options
+            .clone()
+            .application_name("hookgate table")
+            .extra_float_digits(None);
         let options = options.disable_statement_logging();
-        Self { table: place.table.clone(), columns: Vec::new(), place, options, session: None }
+        Self {
+            table: place.table.clone(),
+            columns: Vec::new(),
+            place,
+            options,
+            session: None,
+        }
     }
 
     pub(super) fn explain(&self, fault: &Fault) -> Failure {
@@ -77,7 +86,9 @@ impl Writer {
             let written = self.write_once(rows, deadline).await;
             let is_altered = match &written {
                 Err(Fault::Altered) => true,
-                Err(Fault::NotJson | Fault::Writing(sqlx::Error::Database(_))) => self.is_altered(deadline).await,
+                Err(Fault::NotJson | Fault::Writing(sqlx::Error::Database(_))) => {
+                    self.is_altered(deadline).await
+                }
                 _ => false,
             };
             if !is_altered {
@@ -89,8 +100,12 @@ impl Writer {
 
     /// Whether the columns are known to have changed since they were read.
     async fn is_altered(&mut self, deadline: Instant) -> bool {
-        let Ok(mut session) = self.begin(deadline).await else { return false };
-        let Ok(Ok(found)) = timeout_at(deadline, sql::columns(&mut session.conn, &self.table)).await else {
+        let Ok(mut session) = self.begin(deadline).await else {
+            return false;
+        };
+        let Ok(Ok(found)) =
+            timeout_at(deadline, sql::columns(&mut session.conn, &self.table)).await
+        else {
             return false;
         };
         self.roll_back(session, deadline).await;
@@ -108,15 +123,21 @@ impl Writer {
             if !rows.iter().all(|row| layout.holds(row)) {
                 return Err(Fault::NotJson);
             }
-            layout.write(&mut session.conn, rows, rows.iter().any(|row| row.replaces)).await?;
+            layout
+                .write(&mut session.conn, rows, rows.iter().any(|row| row.replaces))
+                .await?;
             // Only now, because the insert's lock keeps `alter table` out until the commit:
             // <https://www.postgresql.org/docs/current/explicit-locking.html#LOCKING-TABLES>
             if sql::columns(&mut session.conn, &self.table).await? != self.columns {
                 return Err(Fault::Altered);
             }
-            run(&mut session.conn, "commit".to_owned()).await.map_err(Fault::Committing)
+            run(&mut session.conn, "commit".to_owned())
+                .await
+                .map_err(Fault::Committing)
         };
-        let written = timeout_at(deadline, written).await.unwrap_or(Err(Fault::Late));
+        let written = timeout_at(deadline, written)
+            .await
+            .unwrap_or(Err(Fault::Late));
         match &written {
             Ok(()) => self.session = Some(session),
             Err(fault) if fault.may_be_of_a_row() || matches!(fault, Fault::Altered) => {
@@ -128,16 +149,25 @@ impl Writer {
     }
 
     /// Writes one row. If Postgres can't hold its body as `jsonb`, the row gets no `payload`.
-    pub(super) async fn write_alone(&mut self, row: &mut Row, deadline: Instant) -> Result<(), Fault> {
+    pub(super) async fn write_alone(
+        &mut self,
+        row: &mut Row,
+        deadline: Instant,
+    ) -> Result<(), Fault> {
         let written = self.write(&[&*row], deadline).await;
         if !row.is_json || !written.as_ref().is_err_and(Fault::may_be_of_json) {
             return written;
         }
         // The cause may as well be a constraint or a trigger of the table.
         let mut session = self.begin(deadline).await?;
-        let tried = timeout_at(deadline, sql::try_as_json(&mut session.conn, row)).await.map_err(|_| Fault::Late)?;
+        let tried = timeout_at(deadline, sql::try_as_json(&mut session.conn, row))
+            .await
+            .map_err(|_| Fault::Late)?;
         self.roll_back(session, deadline).await;
-        if !tried.map_err(Fault::Writing).is_err_and(|fault| fault.may_be_of_json()) {
+        if !tried
+            .map_err(Fault::Writing)
+            .is_err_and(|fault| fault.may_be_of_json())
+        {
             return written;
         }
         row.is_json = false;
@@ -146,34 +176,53 @@ impl Writer {
 
     async fn roll_back(&mut self, mut session: Session, deadline: Instant) {
         session.layout = None;
-        if let Ok(Ok(())) = timeout_at(deadline, run(&mut session.conn, "rollback".to_owned())).await {
+        if let Ok(Ok(())) =
+            timeout_at(deadline, run(&mut session.conn, "rollback".to_owned())).await
+        {
             self.session = Some(session);
         }
     }
 
     /// Begins a transaction, on a new connection if the kept one has broken meanwhile.
     async fn begin(&mut self, deadline: Instant) -> Result<Session, Fault> {
-        if self.session.as_ref().is_some_and(|session| session.opened.elapsed() > LIFETIME) {
+        if self
+            .session
+            .as_ref()
+            .is_some_and(|session| session.opened.elapsed() > LIFETIME)
+        {
             self.close().await;
         }
         if let Some(mut session) = self.session.take() {
             let patience = self.place.target.connect_timeout.min(left(deadline) / 2);
-            if with_timeout(patience, run(&mut session.conn, beginning(deadline))).await.is_ok() {
+            if with_timeout(patience, run(&mut session.conn, beginning(deadline)))
+                .await
+                .is_ok()
+            {
                 return Ok(session);
             }
         }
         let opening = async {
             let mut conn = self.options.connect().await?;
             run(&mut conn, beginning(deadline)).await?;
-            Ok::<_, sqlx::Error>(Session { conn, opened: Instant::now(), layout: None })
+            Ok::<_, sqlx::Error>(Session {
+                conn,
+                opened: Instant::now(),
+                layout: None,
+            })
         };
-        with_timeout(left(deadline), Box::pin(opening)).await.map_err(Fault::Connecting)
+        with_timeout(left(deadline), Box::pin(opening))
+            .await
+            .map_err(Fault::Connecting)
     }
 
     /// Reads the table's columns, in a transaction that is open before and after.
     ///
     /// Transaction: a missing table is created and committed by itself, so that it stays if the first row is refused.
-    async fn examine(&mut self, conn: &mut PgConnection, deadline: Instant) -> Result<Layout, Fault> {
+    async fn examine(
+        &mut self,
+        conn: &mut PgConnection,
+        deadline: Instant,
+    ) -> Result<Layout, Fault> {
         self.table = sql::locate(conn, &self.place.table).await?;
         let mut columns = sql::columns(conn, &self.table).await?;
         if columns.is_empty() {
@@ -185,24 +234,30 @@ impl Writer {
             columns = sql::columns(conn, &self.table).await?;
         }
         self.columns = columns;
-        Layout::of(&self.table, &self.columns).map_err(|why| Fault::Unfit(format!("{} {why}", self.table)))
+        Layout::of(&self.table, &self.columns)
+            .map_err(|why| Fault::Unfit(format!("{} {why}", self.table)))
     }
 
     async fn create(&self, conn: &mut PgConnection) -> Result<(), Fault> {
         let table = &self.table;
         if let Some(name) = sql::namesake(conn, table).await? {
-            let other = TableName { schema: table.schema.clone(), name };
+            let other = TableName {
+                schema: table.schema.clone(),
+                name,
+            };
             return Err(Fault::Unfit(format!(
                 "{table} does not exist, but {other} does: write table = '{other}', or choose another name"
             )));
         }
         let definition = sql::definition(table, sql::has_schema(conn, table).await?);
         match run(conn, definition.clone()).await {
-            Err(error) if ErrorClass::of(&error).is_some_and(|class| !class.is_outage()) => Err(Fault::Unfit(format!(
-                "{table} does not exist, and can't be created ({}). As the database's owner, run: {definition} {}",
-                text(&error),
-                sql::grant(table, &self.place.target.user)
-            ))),
+            Err(error) if ErrorClass::of(&error).is_some_and(|class| !class.is_outage()) => {
+                Err(Fault::Unfit(format!(
+                    "{table} does not exist, and can't be created ({}). As the database's owner, run: {definition} {}",
+                    text(&error),
+                    sql::grant(table, &self.place.target.user)
+                )))
+            }
             created => Ok(created?),
         }
     }
@@ -211,7 +266,10 @@ impl Writer {
 /// The limits end with the transaction, so they hold behind a pooler. The second frees the keys of a gateway that has
 /// vanished before its commit. A stricter isolation level would fail on a row that another gateway has just written.
 fn beginning(deadline: Instant) -> String {
-    let limit = left(deadline).mul_f64(PART).as_millis().clamp(1, i32::MAX.unsigned_abs().into());
+    let limit = left(deadline)
+        .mul_f64(PART)
+        .as_millis()
+        .clamp(1, i32::MAX.unsigned_abs().into());
     format!(
         "begin isolation level read committed; set local statement_timeout = {limit}; \
          set local idle_in_transaction_session_timeout = {limit}"
@@ -220,5 +278,7 @@ fn beginning(deadline: Instant) -> String {
 
 /// Runs statements that hold nothing of an event.
 async fn run(conn: &mut PgConnection, statements: String) -> sqlx::Result<()> {
-    conn.execute(sqlx::raw_sql(AssertSqlSafe(statements))).await.map(drop)
+    conn.execute(sqlx::raw_sql(AssertSqlSafe(statements)))
+        .await
+        .map(drop)
 }

@@ -30,7 +30,10 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(total: Option<u64>) -> Self {
-        Self { total: total.filter(|total| *total > 0), last_report: None }
+        Self {
+            total: total.filter(|total| *total > 0),
+            last_report: None,
+        }
     }
 
     pub(super) fn update(&mut self, received: u64) {
@@ -47,7 +50,11 @@ impl Progress {
         self.last_report = Some(now);
 
         Some(match self.total {
-            Some(total) => format!("Downloading Postgres: {}% of {}", received * 100 / total, megabytes(total)),
+            Some(total) => format!(
+                "Downloading Postgres: {}% of {}",
+                received * 100 / total,
+                megabytes(total)
+            ),
             None => format!("Downloading Postgres: {}", megabytes(received)),
         })
     }
@@ -67,14 +74,28 @@ mod tests {
         let later = start + INTERVAL;
         let mut progress = Progress::new(Some(12_000_000));
 
-        assert_eq!(progress.next_line(1, start).unwrap(), "Downloading Postgres: 0% of 12.0 MB");
+        assert_eq!(
+            progress.next_line(1, start).unwrap(),
+            "Downloading Postgres: 0% of 12.0 MB"
+        );
         assert_eq!(progress.next_line(3_000_000, start), None);
-        assert_eq!(progress.next_line(6_000_000, later).unwrap(), "Downloading Postgres: 50% of 12.0 MB");
-        assert_eq!(progress.next_line(12_000_000, later).unwrap(), "Downloading Postgres: 100% of 12.0 MB");
+        assert_eq!(
+            progress.next_line(6_000_000, later).unwrap(),
+            "Downloading Postgres: 50% of 12.0 MB"
+        );
+        assert_eq!(
+            progress.next_line(12_000_000, later).unwrap(),
+            "Downloading Postgres: 100% of 12.0 MB"
+        );
     }
 
     #[test]
     fn without_a_length_the_received_size_is_shown() {
-        assert_eq!(Progress::new(None).next_line(1_500_000, Instant::now()).unwrap(), "Downloading Postgres: 1.5 MB");
+        assert_eq!(
+            Progress::new(None)
+                .next_line(1_500_000, Instant::now())
+                .unwrap(),
+            "Downloading Postgres: 1.5 MB"
+        );
     }
 }

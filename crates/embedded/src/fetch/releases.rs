@@ -100,21 +100,33 @@ impl<'a> Client<'a> {
             .read_timeout(source.idle_timeout);
         let mut token = None;
         if source.use_environment {
-            token = std::env::var("GITHUB_TOKEN").ok().filter(|token| !token.is_empty());
+            token = std::env::var("GITHUB_TOKEN")
+                .ok()
+                .filter(|token| !token.is_empty());
         } else {
             builder = builder.no_proxy();
         }
 
-        let http = builder
-            .build()
-            .map_err(|error| format!("{}; HTTPS needs the package `ca-certificates`", with_causes(&error)))?;
-        Ok(Self { source, http, token })
+        let http = builder.build().map_err(|error| {
+            format!(
+                "{}; HTTPS needs the package `ca-certificates`",
+                with_causes(&error)
+            )
+        })?;
+        Ok(Self {
+            source,
+            http,
+            token,
+        })
     }
 
     pub(super) async fn newest_release(&self, major: u32) -> Result<Release, String> {
         for version in self.versions(major).await?.into_iter().take(MAX_TAGS) {
             let name = format!("postgresql-{version}-{TARGET}");
-            let url = format!("{}/releases/download/{version}/{name}.tar.gz", self.source.repository);
+            let url = format!(
+                "{}/releases/download/{version}/{name}.tar.gz",
+                self.source.repository
+            );
 
             let checksum_url = format!("{url}.sha256");
             let checksum_file = match self.get(&checksum_url, Resource::Checksum).await {
@@ -122,20 +134,38 @@ impl<'a> Client<'a> {
                 Err(RequestError::Status(StatusCode::NOT_FOUND)) => continue,
                 Err(error) => return Err(format!("{checksum_url}: {error}")),
             };
-            let sha256 = parse_checksum(&checksum_file).ok_or_else(|| format!("{checksum_url} is not a checksum"))?;
-            return Ok(Release { version, name, url, sha256 });
+            let sha256 = parse_checksum(&checksum_file)
+                .ok_or_else(|| format!("{checksum_url} is not a checksum"))?;
+            return Ok(Release {
+                version,
+                name,
+                url,
+                sha256,
+            });
         }
-        Err(format!("{} has no Postgres {major} for {TARGET}", self.source.repository))
+        Err(format!(
+            "{} has no Postgres {major} for {TARGET}",
+            self.source.repository
+        ))
     }
 
     /// Downloads a release's archive and verifies its checksum.
     pub(super) async fn archive(&self, release: &Release) -> Result<Vec<u8>, String> {
-        let Release { url, sha256: expected, .. } = release;
-        let archive = self.get(url, Resource::Archive).await.map_err(|error| format!("{url}: {error}"))?;
+        let Release {
+            url,
+            sha256: expected,
+            ..
+        } = release;
+        let archive = self
+            .get(url, Resource::Archive)
+            .await
+            .map_err(|error| format!("{url}: {error}"))?;
 
         let actual = hex::encode(Sha256::digest(&archive));
         if actual != *expected {
-            return Err(format!("{url} has the SHA-256 checksum {actual}, but {expected} was published"));
+            return Err(format!(
+                "{url} has the SHA-256 checksum {actual}, but {expected} was published"
+            ));
         }
         Ok(archive)
     }
@@ -150,18 +180,27 @@ impl<'a> Client<'a> {
             }
             _ => format!("{url}: {error}"),
         })?;
-        let tags: Vec<serde_json::Value> =
-            serde_json::from_slice(&body).map_err(|error| format!("{url} is not a list of tags: {error}"))?;
+        let tags: Vec<serde_json::Value> = serde_json::from_slice(&body)
+            .map_err(|error| format!("{url} is not a list of tags: {error}"))?;
 
-        let mut versions: Vec<_> = tags.iter().filter_map(|tag| parse_tag(tag["ref"].as_str()?, major)).collect();
+        let mut versions: Vec<_> = tags
+            .iter()
+            .filter_map(|tag| parse_tag(tag["ref"].as_str()?, major))
+            .collect();
         versions.sort_unstable();
-        Ok(versions.iter().rev().map(|(minor, build)| format!("{major}.{minor}.{build}")).collect())
+        Ok(versions
+            .iter()
+            .rev()
+            .map(|(minor, build)| format!("{major}.{minor}.{build}"))
+            .collect())
     }
 
     async fn get(&self, url: &str, resource: Resource) -> Result<Vec<u8>, RequestError> {
         for attempt in 1..MAX_ATTEMPTS {
             match self.get_once(url, resource).await {
-                Err(error) if error.is_transient() => report(&format!("Retrying the download of Postgres: {error}")),
+                Err(error) if error.is_transient() => {
+                    report(&format!("Retrying the download of Postgres: {error}"))
+                }
                 result => return result,
             }
             tokio::time::sleep(self.source.retry_delay * attempt).await;
@@ -196,7 +235,9 @@ impl<'a> Client<'a> {
 
 /// Reads the minor version and the build number from `refs/tags/18.3.0`.
 fn parse_tag(reference: &str, major: u32) -> Option<(u32, u32)> {
-    let (minor, build) = reference.strip_prefix(&format!("refs/tags/{major}."))?.split_once('.')?;
+    let (minor, build) = reference
+        .strip_prefix(&format!("refs/tags/{major}."))?
+        .split_once('.')?;
     Some((minor.parse().ok()?, build.parse().ok()?))
 }
 

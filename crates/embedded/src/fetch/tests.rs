@@ -15,7 +15,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{LOCK_FILE, STAGING, Source};
 use crate::tests::{
-    TestFolder, UNLOADABLE, assert_explains_missing_library, assert_mentions, prints_version, set_mode, write_programs,
+    TestFolder, UNLOADABLE, assert_explains_missing_library, assert_mentions, prints_version,
+    set_mode, write_programs,
 };
 use crate::{EmbeddedError, Options, find, folder};
 
@@ -58,7 +59,11 @@ impl ServerState {
 async fn serve(mut stream: TcpStream, state: Arc<Mutex<ServerState>>) -> std::io::Result<()> {
     let mut lines = BufReader::new(&mut stream).lines();
     let request_line = lines.next_line().await?.unwrap_or_default();
-    while lines.next_line().await?.is_some_and(|header| !header.is_empty()) {}
+    while lines
+        .next_line()
+        .await?
+        .is_some_and(|header| !header.is_empty())
+    {}
 
     let path = request_line.split(' ').nth(1).unwrap_or_default();
     let response = state.lock().unwrap().next_response(path);
@@ -68,7 +73,11 @@ async fn serve(mut stream: TcpStream, state: Arc<Mutex<ServerState>>) -> std::io
         Response::Redirect(location) => (302, format!("location: {location}"), b""),
         Response::Truncated | Response::Stalled => (200, "content-length: 8".to_owned(), b"half"),
     };
-    stream.write_all(format!("HTTP/1.1 {status} \r\nconnection: close\r\n{header}\r\n\r\n").as_bytes()).await?;
+    stream
+        .write_all(
+            format!("HTTP/1.1 {status} \r\nconnection: close\r\n{header}\r\n\r\n").as_bytes(),
+        )
+        .await?;
     stream.write_all(body).await?;
 
     if matches!(response, Response::Stalled) {
@@ -96,7 +105,11 @@ impl Fixture {
     async fn new() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let fixture = Self { folder: TestFolder::new().await, url, state: Arc::default() };
+        let fixture = Self {
+            folder: TestFolder::new().await,
+            url,
+            state: Arc::default(),
+        };
 
         let state = Arc::clone(&fixture.state);
         tokio::spawn(async move {
@@ -121,27 +134,51 @@ impl Fixture {
 
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         archive.follow_symlinks(false);
-        archive.append_dir_all(format!("postgresql-99.10.0-{TARGET}"), &build).unwrap();
+        archive
+            .append_dir_all(format!("postgresql-99.10.0-{TARGET}"), &build)
+            .unwrap();
         self.publish(archive.into_inner().unwrap().finish().unwrap());
         fs::remove_dir_all(build).unwrap();
     }
 
     fn publish(&self, archive: Vec<u8>) {
-        let checksum = format!("{}  postgresql.tar.gz\n", hex::encode(Sha256::digest(&archive)));
-        self.respond(&checksum_path("99.10.0"), Response::Body(checksum.into_bytes()));
+        let checksum = format!(
+            "{}  postgresql.tar.gz\n",
+            hex::encode(Sha256::digest(&archive))
+        );
+        self.respond(
+            &checksum_path("99.10.0"),
+            Response::Body(checksum.into_bytes()),
+        );
         self.respond(ARCHIVE, Response::Body(archive));
     }
 
     fn respond(&self, path: &str, response: Response) {
-        self.state.lock().unwrap().responses.insert(path.to_owned(), [response].into());
+        self.state
+            .lock()
+            .unwrap()
+            .responses
+            .insert(path.to_owned(), [response].into());
     }
 
     fn respond_once(&self, path: &str, response: Response) {
-        self.state.lock().unwrap().responses.get_mut(path).unwrap().push_front(response);
+        self.state
+            .lock()
+            .unwrap()
+            .responses
+            .get_mut(path)
+            .unwrap()
+            .push_front(response);
     }
 
     fn requests(&self, path: &str) -> usize {
-        self.state.lock().unwrap().requests.iter().filter(|requested| *requested == path).count()
+        self.state
+            .lock()
+            .unwrap()
+            .requests
+            .iter()
+            .filter(|requested| *requested == path)
+            .count()
     }
 
     fn options(&self, data: &str) -> Options {
@@ -152,7 +189,11 @@ impl Fixture {
             idle_timeout: Duration::from_secs(30),
             retry_delay: Duration::ZERO,
         };
-        Options { fetch: true, source, ..self.folder.options(data) }
+        Options {
+            fetch: true,
+            source,
+            ..self.folder.options(data)
+        }
     }
 
     async fn obtain(&self, data: &str) -> Result<PathBuf, EmbeddedError> {
@@ -161,7 +202,9 @@ impl Fixture {
 
     fn cache_entries(&self) -> Vec<String> {
         let entries = fs::read_dir(self.folder.join("cache/postgres")).unwrap();
-        let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        let mut names: Vec<_> = entries
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect();
         names.sort();
         names
     }
@@ -170,7 +213,9 @@ impl Fixture {
 /// Returns the path of a server that has run successfully as the server's user.
 async fn obtain(options: &Options) -> Result<PathBuf, EmbeddedError> {
     let (folder, account) = folder::prepare(options).await?;
-    Ok(find::obtain(options, &folder, account, Some(MAJOR)).await?.program("postgres"))
+    Ok(find::obtain(options, &folder, account, Some(MAJOR))
+        .await?
+        .program("postgres"))
 }
 
 #[tokio::test]
@@ -182,7 +227,12 @@ async fn the_newest_release_is_downloaded_once_for_all_data_folders() {
     assert!(server.with_file_name("postmaster").is_symlink());
 
     assert_eq!(fixture.obtain("second").await.unwrap(), server);
-    assert_eq!(obtain(&fixture.folder.options("without-downloads")).await.unwrap(), server);
+    assert_eq!(
+        obtain(&fixture.folder.options("without-downloads"))
+            .await
+            .unwrap(),
+        server
+    );
     assert_eq!((fixture.requests(TAGS), fixture.requests(ARCHIVE)), (1, 1));
 }
 
@@ -191,13 +241,22 @@ async fn the_newest_release_is_downloaded_once_for_all_data_folders() {
 async fn progress_is_visible_through_the_test_harness() {
     let _folder = TestFolder::new().await;
     let mut test = tokio::process::Command::new("sh");
-    test.args(["-c", r#"umask 077; exec "$0" the_newest_release_is_downloaded_once"#]);
-    test.arg(std::env::current_exe().unwrap()).env("HOOKGATE_TEST_PROGRESS", "1").env_remove("RUST_TEST_NOCAPTURE");
+    test.args([
+        "-c",
+        r#"umask 077; exec "$0" the_newest_release_is_downloaded_once"#,
+    ]);
+    test.arg(std::env::current_exe().unwrap())
+        .env("HOOKGATE_TEST_PROGRESS", "1")
+        .env_remove("RUST_TEST_NOCAPTURE");
 
     let output = test.output().await.unwrap();
     assert!(output.status.success(), "{output:?}");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    for expected in ["Downloading Postgres 99 from http://127.0.0.1", "100% of", "installed Postgres 99.10.0"] {
+    for expected in [
+        "Downloading Postgres 99 from http://127.0.0.1",
+        "100% of",
+        "installed Postgres 99.10.0",
+    ] {
         assert_mentions(&stderr, expected);
     }
 }
@@ -206,7 +265,11 @@ async fn progress_is_visible_through_the_test_harness() {
 async fn concurrent_starts_share_one_download() {
     let fixture = Fixture::new().await;
 
-    let (first, second, third) = tokio::join!(fixture.obtain("a"), fixture.obtain("b"), fixture.obtain("c"));
+    let (first, second, third) = tokio::join!(
+        fixture.obtain("a"),
+        fixture.obtain("b"),
+        fixture.obtain("c")
+    );
 
     for server in [first, second, third] {
         assert_eq!(server.unwrap(), fixture.folder.join(CACHED_SERVER));
@@ -220,7 +283,10 @@ async fn transient_failures_are_retried() {
     fixture.respond_once(TAGS, Response::Status(502));
     fixture.respond_once(ARCHIVE, Response::Truncated);
 
-    assert_eq!(fixture.obtain("data").await.unwrap(), fixture.folder.join(CACHED_SERVER));
+    assert_eq!(
+        fixture.obtain("data").await.unwrap(),
+        fixture.folder.join(CACHED_SERVER)
+    );
     assert_eq!((fixture.requests(TAGS), fixture.requests(ARCHIVE)), (2, 2));
 }
 
@@ -248,7 +314,9 @@ async fn an_interrupted_download_does_not_affect_the_next() {
         () = transfer_started => {}
     }
     // This is what a process leaves if it is killed while unpacking.
-    let leftover = fixture.folder.join(&format!("cache/postgres/{STAGING}/postgresql-99.10.0-{TARGET}/bin"));
+    let leftover = fixture.folder.join(&format!(
+        "cache/postgres/{STAGING}/postgresql-99.10.0-{TARGET}/bin"
+    ));
     write_programs(&leftover, &prints_version(MAJOR));
     fs::write(leftover.join("partial"), "").unwrap();
 
@@ -265,9 +333,17 @@ async fn bad_responses_are_explained_and_install_nothing() {
     let cases = [
         (TAGS, Response::Status(403), "rate limit"),
         (TAGS, web_page.clone(), "is not a list of tags"),
-        (TAGS, Response::Body(b"[]".to_vec()), "has no Postgres 99 for"),
+        (
+            TAGS,
+            Response::Body(b"[]".to_vec()),
+            "has no Postgres 99 for",
+        ),
         (&checksum, web_page, "is not a checksum"),
-        (&checksum, Response::Body(vec![b'0'; 64]), "has the SHA-256 checksum"),
+        (
+            &checksum,
+            Response::Body(vec![b'0'; 64]),
+            "has the SHA-256 checksum",
+        ),
         (ARCHIVE, Response::Status(503), "HTTP status 503"),
     ];
     for (path, response, expected) in cases {
@@ -282,9 +358,14 @@ async fn bad_responses_are_explained_and_install_nothing() {
 #[tokio::test]
 async fn an_unusable_archive_installs_nothing() {
     let fixture = Fixture::new().await;
-    let empty = GzEncoder::new(Vec::new(), Compression::fast()).finish().unwrap();
+    let empty = GzEncoder::new(Vec::new(), Compression::fast())
+        .finish()
+        .unwrap();
 
-    for (archive, expected) in [(b"not gzip".to_vec(), "could not unpack"), (empty, "contains no Postgres server")] {
+    for (archive, expected) in [
+        (b"not gzip".to_vec(), "could not unpack"),
+        (empty, "contains no Postgres server"),
+    ] {
         fixture.publish(archive);
 
         assert_mentions(&fixture.obtain("data").await.unwrap_err(), expected);
@@ -300,7 +381,14 @@ async fn a_server_that_lacks_a_library_is_explained_and_not_downloaded_again() {
     for _ in 0..2 {
         let error = fixture.obtain("data").await.unwrap_err();
         assert_explains_missing_library(&error);
-        assert_eq!(error.to_string().matches("`apt-get install libxml2`").count(), 1, "{error}");
+        assert_eq!(
+            error
+                .to_string()
+                .matches("`apt-get install libxml2`")
+                .count(),
+            1,
+            "{error}"
+        );
     }
     assert_eq!(fixture.requests(ARCHIVE), 1);
 }
@@ -308,7 +396,11 @@ async fn a_server_that_lacks_a_library_is_explained_and_not_downloaded_again() {
 #[tokio::test]
 async fn a_deleted_program_is_downloaded_again() {
     let fixture = Fixture::new().await;
-    let initdb = fixture.obtain("data").await.unwrap().with_file_name("initdb");
+    let initdb = fixture
+        .obtain("data")
+        .await
+        .unwrap()
+        .with_file_name("initdb");
     fs::remove_file(&initdb).unwrap();
 
     fixture.obtain("data").await.unwrap();
@@ -318,11 +410,17 @@ async fn a_deleted_program_is_downloaded_again() {
 #[tokio::test]
 async fn a_server_in_the_data_folder_is_preferred() {
     let fixture = Fixture::new().await;
-    write_programs(&fixture.folder.join("cache/postgres/99.10.0/bin"), &prints_version(MAJOR));
+    write_programs(
+        &fixture.folder.join("cache/postgres/99.10.0/bin"),
+        &prints_version(MAJOR),
+    );
     let programs = fixture.folder.join("data/server/99.1.0/bin");
     write_programs(&programs, &prints_version(MAJOR));
 
-    assert_eq!(fixture.obtain("data").await.unwrap(), programs.join("postgres"));
+    assert_eq!(
+        fixture.obtain("data").await.unwrap(),
+        programs.join("postgres")
+    );
     assert_eq!(fixture.requests(TAGS), 0);
 }
 
@@ -333,14 +431,27 @@ async fn without_a_usable_cache_the_data_folder_is_used() {
     fs::create_dir(fixture.folder.join("cache")).unwrap();
     set_mode(&fixture.folder.join("cache"), 0o500);
 
-    assert_eq!(fixture.obtain("data").await.unwrap(), fixture.folder.join("data/server/99.10.0/bin/postgres"));
+    assert_eq!(
+        fixture.obtain("data").await.unwrap(),
+        fixture.folder.join("data/server/99.10.0/bin/postgres")
+    );
 }
 
 #[tokio::test]
 async fn nothing_is_downloaded_if_disabled_or_if_pg_bin_is_set() {
     let fixture = Fixture::new().await;
 
-    obtain(&Options { fetch: false, ..fixture.options("data") }).await.unwrap_err();
-    obtain(&Options { pg_bin: Some(fixture.folder.join("none")), ..fixture.options("data") }).await.unwrap_err();
+    obtain(&Options {
+        fetch: false,
+        ..fixture.options("data")
+    })
+    .await
+    .unwrap_err();
+    obtain(&Options {
+        pg_bin: Some(fixture.folder.join("none")),
+        ..fixture.options("data")
+    })
+    .await
+    .unwrap_err();
     assert_eq!(fixture.requests(TAGS), 0);
 }

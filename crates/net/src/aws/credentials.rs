@@ -55,8 +55,16 @@ pub(super) struct Renewing {
 impl Renewing {
     /// Asks nobody until the first request is signed.
     pub(super) fn new(access: &Access, dialer: &Dialer) -> Arc<Self> {
-        let asker = Asker { access: access.clone(), dialer: dialer.for_aws(), sso: Default::default() };
-        Arc::new(Self { asker, held: Mutex::default(), latest: Mutex::default() })
+        let asker = Asker {
+            access: access.clone(),
+            dialer: dialer.for_aws(),
+            sso: Default::default(),
+        };
+        Arc::new(Self {
+            asker,
+            held: Mutex::default(),
+            latest: Mutex::default(),
+        })
     }
 
     pub(super) fn from(&self) -> &Credentials {
@@ -66,7 +74,10 @@ impl Renewing {
     /// While credentials are valid, new ones are fetched in the background, so that no request waits for their source.
     pub(super) async fn current(self: &Arc<Self>) -> Result<Arc<AwsCredential>, NoCredentials> {
         let now = Utc::now();
-        if let Some(held) = locked(&self.held).as_mut().filter(|held| now < held.expires) {
+        if let Some(held) = locked(&self.held)
+            .as_mut()
+            .filter(|held| now < held.expires)
+        {
             if held.renew_at <= now {
                 held.renew_at = now + RENEW_AFTER;
                 // A failure is reported once the credentials have expired.
@@ -91,8 +102,16 @@ impl Renewing {
         let renewing = Arc::clone(self);
         let task = tokio::spawn(async move { renewing.renew().await });
         let handle = task.abort_handle();
-        let broken = |error: tokio::task::JoinError| Err(NoCredentials { text: error.to_string(), is_passing: true });
-        let renewal = task.map(move |ended| ended.unwrap_or_else(broken)).boxed().shared();
+        let broken = |error: tokio::task::JoinError| {
+            Err(NoCredentials {
+                text: error.to_string(),
+                is_passing: true,
+            })
+        };
+        let renewal = task
+            .map(move |ended| ended.unwrap_or_else(broken))
+            .boxed()
+            .shared();
         *latest = Some((renewal.clone(), handle));
         renewal
     }
@@ -105,7 +124,11 @@ impl Renewing {
             _ => (expires - now - MARGIN).clamp(RENEW_AFTER, RENEW_WITHIN),
         };
         let credential = Arc::new(credential);
-        *locked(&self.held) = Some(Held { credential: Arc::clone(&credential), renew_at: now + pause, expires });
+        *locked(&self.held) = Some(Held {
+            credential: Arc::clone(&credential),
+            renew_at: now + pause,
+            expires,
+        });
         Ok(credential)
     }
 }
@@ -116,11 +139,16 @@ struct Provider(Arc<Renewing>);
 impl CredentialProvider for Provider {
     type Credential = AwsCredential;
 
-    fn get_credential<'own, 'call>(&'own self) -> BoxFuture<'call, object_store::Result<Arc<AwsCredential>>>
+    fn get_credential<'own, 'call>(
+        &'own self,
+    ) -> BoxFuture<'call, object_store::Result<Arc<AwsCredential>>>
     where
         'own: 'call,
     {
-        let wrapped = |error: NoCredentials| object_store::Error::Generic { store: "AWS", source: error.into() };
+        let wrapped = |error: NoCredentials| object_store::Error::Generic {
+            store: "AWS",
+            source: error.into(),
+        };
         Box::pin(async move { self.0.current().await.map_err(wrapped) })
     }
 }

@@ -30,11 +30,20 @@ pub(super) struct Http {
 
 impl Http {
     pub(super) fn new(dialer: Dialer, tls: Option<ForwardTls>, timeout: Duration) -> Self {
-        Self { dialer, tls, timeout, refresh_at: None, failure: Arc::default() }
+        Self {
+            dialer,
+            tls,
+            timeout,
+            refresh_at: None,
+            failure: Arc::default(),
+        }
     }
 
     pub(super) fn context(&self) -> Context {
-        Context::new().with_http_send(self.clone()).with_file_read(Files(None)).with_crypto(Ring)
+        Context::new()
+            .with_http_send(self.clone())
+            .with_file_read(Files(None))
+            .with_crypto(Ring)
     }
 
     /// Why a request has failed, if one has.
@@ -45,15 +54,23 @@ impl Http {
 
 impl HttpSend for Http {
     async fn http_send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
-        if let Some(url) = self.refresh_at.as_ref().filter(|_| request.uri().path() == "/token") {
+        if let Some(url) = self
+            .refresh_at
+            .as_ref()
+            .filter(|_| request.uri().path() == "/token")
+        {
             *request.uri_mut() = url.parse().map_err(http::Error::from)?;
         }
         let url = Url::parse(&request.uri().to_string()).map_err(unexpected)?;
-        let transport = Transport::new(&url, self.tls.as_ref(), self.timeout, &self.dialer).map_err(unexpected)?;
-        transport.send(&request.map(Into::into)).await.map_err(|failure| {
-            *locked(&self.failure) = Some(failure.clone());
-            unexpected(failure)
-        })
+        let transport = Transport::new(&url, self.tls.as_ref(), self.timeout, &self.dialer)
+            .map_err(unexpected)?;
+        transport
+            .send(&request.map(Into::into))
+            .await
+            .map_err(|failure| {
+                *locked(&self.failure) = Some(failure.clone());
+                unexpected(failure)
+            })
     }
 }
 
@@ -73,7 +90,8 @@ impl FileRead for Files {
         if let Some(text) = self.0.as_ref().filter(|_| path == SSO_CONFIG) {
             return Ok(text.clone().into());
         }
-        let unreadable = |error| Error::unexpected(format!("{path} cannot be read")).with_source(error);
+        let unreadable =
+            |error| Error::unexpected(format!("{path} cannot be read")).with_source(error);
         tokio::fs::read(path).await.map_err(unreadable)
     }
 }
@@ -91,7 +109,10 @@ impl CryptoProvider for Ring {
     }
 
     fn hmac_sha1(&self, key: &[u8], input: &[u8]) -> Result<[u8; 20]> {
-        sized(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, key), input))
+        sized(hmac::sign(
+            &hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, key),
+            input,
+        ))
     }
 
     fn hmac_sha256(&self, key: &[u8], input: &[u8]) -> Result<[u8; 32]> {

@@ -15,7 +15,10 @@ use super::signer::RESERVED;
 pub(super) fn token(credential: &AwsCredential, region: &str, now: DateTime<Utc>) -> String {
     let host = format!("kafka.{region}.amazonaws.com");
     let time = now.format("%Y%m%dT%H%M%SZ").to_string();
-    let scope = format!("{}/{region}/kafka-cluster/aws4_request", now.format("%Y%m%d"));
+    let scope = format!(
+        "{}/{region}/kafka-cluster/aws4_request",
+        now.format("%Y%m%d")
+    );
     let signer = format!("{}/{scope}", credential.key_id);
     let sorted = [
         ("Action", Some("kafka-cluster:Connect")),
@@ -26,15 +29,23 @@ pub(super) fn token(credential: &AwsCredential, region: &str, now: DateTime<Utc>
         ("X-Amz-Security-Token", credential.token.as_deref()),
         ("X-Amz-SignedHeaders", Some("host")),
     ];
-    let pairs = sorted.map(|(name, value)| Some(format!("{name}={}", utf8_percent_encode(value?, RESERVED))));
+    let pairs = sorted
+        .map(|(name, value)| Some(format!("{name}={}", utf8_percent_encode(value?, RESERVED))));
     let query = pairs.into_iter().flatten().collect::<Vec<_>>().join("&");
     let hash = |text: &str| hex::encode(digest::digest(&digest::SHA256, text.as_bytes()));
     let request = format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", hash(""));
     let signed = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hash(&request));
     let secret = format!("AWS4{}", credential.secret_key).into_bytes();
-    let signature = scope.split('/').chain([signed.as_str()]).fold(secret, |key, part| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
-    });
+    let signature = scope
+        .split('/')
+        .chain([signed.as_str()])
+        .fold(secret, |key, part| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
+                .as_ref()
+                .to_vec()
+        });
     let signature = hex::encode(signature);
-    BASE64_URL_SAFE_NO_PAD.encode(format!("https://{host}/?{query}&X-Amz-Signature={signature}&User-Agent=hookgate"))
+    BASE64_URL_SAFE_NO_PAD.encode(format!(
+        "https://{host}/?{query}&X-Amz-Signature={signature}&User-Agent=hookgate"
+    ))
 }

@@ -17,7 +17,11 @@ use super::credentials::Renewing;
 use crate::{BoxError, Dialer};
 
 /// All but the unreserved characters of RFC 3986.
-pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// Why a request could not be signed.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +44,11 @@ pub struct Signer {
 impl Signer {
     /// Asks nobody until the first request is signed.
     pub fn new(service: &str, access: &Access, dialer: &Dialer) -> Self {
-        Self { service: service.to_owned(), region: access.region.clone(), credentials: Renewing::new(access, dialer) }
+        Self {
+            service: service.to_owned(),
+            region: access.region.clone(),
+            credentials: Renewing::new(access, dialer),
+        }
     }
 
     /// Adds the signature to `headers`, and rewrites `url` to the form that it covers. Waits at most `limit` for
@@ -53,12 +61,17 @@ impl Signer {
         body: &Bytes,
         limit: Duration,
     ) -> Result<(), Unsigned> {
-        self.sign_with(&*self.credential(limit).await?, method, url, headers, body).map_err(Unsigned::Failed)
+        self.sign_with(&*self.credential(limit).await?, method, url, headers, body)
+            .map_err(Unsigned::Failed)
     }
 
     /// A token for a login to MSK's brokers.
     pub async fn msk_token(&self, limit: Duration) -> Result<String, Unsigned> {
-        Ok(super::msk::token(&*self.credential(limit).await?, &self.region, chrono::Utc::now()))
+        Ok(super::msk::token(
+            &*self.credential(limit).await?,
+            &self.region,
+            chrono::Utc::now(),
+        ))
     }
 
     async fn credential(&self, limit: Duration) -> Result<Arc<AwsCredential>, Unsigned> {
@@ -78,14 +91,30 @@ impl Signer {
     ) -> Result<(), BoxError> {
         // Services disagree on what `+` and other reserved characters in a query mean, but not on their encoded form.
         let query = url.query().map(|query| {
-            let pair = |pair: &str| pair.splitn(2, '=').map(encoded).collect::<Vec<_>>().join("=");
-            query.replace('+', "%20").split('&').filter(|it| !it.is_empty()).map(pair).collect::<Vec<_>>().join("&")
+            let pair = |pair: &str| {
+                pair.splitn(2, '=')
+                    .map(encoded)
+                    .collect::<Vec<_>>()
+                    .join("=")
+            };
+            query
+                .replace('+', "%20")
+                .split('&')
+                .filter(|it| !it.is_empty())
+                .map(pair)
+                .collect::<Vec<_>>()
+                .join("&")
         });
         url.set_query(query.as_deref());
         // `AwsAuthorizer` takes the path as it is. S3 expects it strictly encoded, and the others without empty segments.
         let is_s3 = self.service == "s3";
         if is_s3 {
-            let path = url.path().split('/').map(encoded).collect::<Vec<_>>().join("/");
+            let path = url
+                .path()
+                .split('/')
+                .map(encoded)
+                .collect::<Vec<_>>()
+                .join("/");
             url.set_path(&path);
         }
         let mut signed = url.clone();
@@ -93,15 +122,20 @@ impl Signer {
             let path = signed.path().replace("//", "/");
             signed.set_path(&path);
         }
-        let mut request =
-            Request::builder().method(method).uri(signed.as_str()).body(HttpRequestBody::from(body.clone()))?;
+        let mut request = Request::builder()
+            .method(method)
+            .uri(signed.as_str())
+            .body(HttpRequestBody::from(body.clone()))?;
         // Other headers need no signature, and a proxy may change them.
         let is_covered = |name: &str| name.starts_with("x-amz-") || name == CONTENT_TYPE.as_str();
-        for (name, value) in headers.iter().filter(|(name, value)| is_covered(name.as_str()) && value.to_str().is_ok())
+        for (name, value) in headers
+            .iter()
+            .filter(|(name, value)| is_covered(name.as_str()) && value.to_str().is_ok())
         {
             request.headers_mut().append(name, value.clone());
         }
-        AwsAuthorizer::new(credential, &self.service, &self.region).try_authorize(&mut request, None)?;
+        AwsAuthorizer::new(credential, &self.service, &self.region)
+            .try_authorize(&mut request, None)?;
         for name in [AUTHORIZATION.as_str(), "x-amz-security-token"] {
             if let Some(value) = request.headers_mut().get_mut(name) {
                 value.set_sensitive(true);
@@ -113,20 +147,35 @@ impl Signer {
 
     /// Says what to do about a rejection. Expired credentials are dropped, so that the next request asks for new ones.
     pub fn rejected(&self, rejection: Rejection) -> String {
-        let Self { service, region, credentials } = self;
+        let Self {
+            service,
+            region,
+            credentials,
+        } = self;
         let from = credentials.from();
         match rejection {
-            Rejection::Expired if matches!(from, Credentials::Options { .. } | Credentials::Variables(_)) => {
-                format!("the credentials from {from} have expired: replace them and reload, or use a role")
+            Rejection::Expired
+                if matches!(
+                    from,
+                    Credentials::Options { .. } | Credentials::Variables(_)
+                ) =>
+            {
+                format!(
+                    "the credentials from {from} have expired: replace them and reload, or use a role"
+                )
             }
             Rejection::Expired => {
                 credentials.forget();
                 format!("the credentials from {from} have expired, so the retry asks for new ones")
             }
-            Rejection::Clock => "this machine's clock differs too much from AWS's: synchronise it".to_owned(),
+            Rejection::Clock => {
+                "this machine's clock differs too much from AWS's: synchronise it".to_owned()
+            }
             Rejection::Keys => {
                 credentials.forget();
-                format!("check the credentials from {from}, and that the service is {service} and the region {region}")
+                format!(
+                    "check the credentials from {from}, and that the service is {service} and the region {region}"
+                )
             }
         }
     }
@@ -152,9 +201,20 @@ impl Rejection {
         const SIGNS: [(Rejection, &[&str]); 3] = [
             (
                 Rejection::Clock,
-                &["Signature expired", "Signature not yet current", "RequestTimeTooSkewed", "RequestExpired"],
+                &[
+                    "Signature expired",
+                    "Signature not yet current",
+                    "RequestTimeTooSkewed",
+                    "RequestExpired",
+                ],
             ),
-            (Rejection::Expired, &["ExpiredToken", "security token included in the request is expired"]),
+            (
+                Rejection::Expired,
+                &[
+                    "ExpiredToken",
+                    "security token included in the request is expired",
+                ],
+            ),
             (
                 Rejection::Keys,
                 &[
@@ -169,7 +229,11 @@ impl Rejection {
                 ],
             ),
         ];
-        let found = SIGNS.iter().find(|(_, signs)| signs.iter().any(|sign| said.contains(sign)));
-        found.filter(|_| matches!(status, 400 | 401 | 403)).map(|(rejection, _)| *rejection)
+        let found = SIGNS
+            .iter()
+            .find(|(_, signs)| signs.iter().any(|sign| said.contains(sign)));
+        found
+            .filter(|_| matches!(status, 400 | 401 | 403))
+            .map(|(rejection, _)| *rejection)
     }
 }

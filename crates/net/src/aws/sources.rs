@@ -12,8 +12,8 @@ use http::{Method, header};
 use object_store::aws::AwsCredential;
 use object_store::client::HttpRequestBody;
 use reqsign_aws_v4::{
-    AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider, Credential, IMDSv2CredentialProvider,
-    RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
+    AssumeRoleCredentialProvider, AssumeRoleWithWebIdentityCredentialProvider, Credential,
+    IMDSv2CredentialProvider, RequestSigner, SSOCredentialProvider, StaticCredentialProvider,
 };
 use reqsign_core::{ProvideCredential, Signer, StaticEnv};
 use reqwest::Url;
@@ -48,22 +48,34 @@ pub(super) struct Asker {
 
 impl Asker {
     pub(super) async fn ask(&self, from: &Credentials) -> Result<Expiring, NoCredentials> {
-        self.fetch(from).await.map_err(|error| match error.downcast::<NoCredentials>() {
-            Ok(of_source) => *of_source,
-            Err(error) => explain(from, &*error),
-        })
+        self.fetch(from)
+            .await
+            .map_err(|error| match error.downcast::<NoCredentials>() {
+                Ok(of_source) => *of_source,
+                Err(error) => explain(from, &*error),
+            })
     }
 
     async fn fetch(&self, from: &Credentials) -> Result<Expiring, BoxError> {
-        let Access { region, authorities, .. } = &self.access;
+        let Access {
+            region,
+            authorities,
+            ..
+        } = &self.access;
         let mut http = Http::new(self.dialer.clone(), authorities.clone(), TIMEOUT);
         let provided = match from {
-            Credentials::Options { keys, .. } | Credentials::Variables(keys) => return Ok(lasting(keys, None)),
+            Credentials::Options { keys, .. } | Credentials::Variables(keys) => {
+                return Ok(lasting(keys, None));
+            }
             Credentials::Profile(profile) => {
-                return Ok(lasting(&profile.current_keys()?, Some(Utc::now() + RENEW_AFTER * 2)));
+                return Ok(lasting(
+                    &profile.current_keys()?,
+                    Some(Utc::now() + RENEW_AFTER * 2),
+                ));
             }
             Credentials::Container { url, authorization } => {
-                let transport = Transport::new(url, authorities.as_ref(), TIMEOUT, &Dialer::direct())?;
+                let transport =
+                    Transport::new(url, authorities.as_ref(), TIMEOUT, &Dialer::direct())?;
                 return ask_agent(&transport, url, authorization.as_ref()).await;
             }
             Credentials::Instance(url) => {
@@ -72,13 +84,20 @@ impl Asker {
                 provider.provide_credential(&http.context()).await
             }
             Credentials::WebIdentity { role, token_file } => {
-                let provider =
-                    AssumeRoleWithWebIdentityCredentialProvider::with_config(role.arn.clone(), token_file.into())
-                        .with_role_session_name(role.session.clone())
-                        .with_sts_endpoint(role.sts.as_str());
+                let provider = AssumeRoleWithWebIdentityCredentialProvider::with_config(
+                    role.arn.clone(),
+                    token_file.into(),
+                )
+                .with_role_session_name(role.session.clone())
+                .with_sts_endpoint(role.sts.as_str());
                 provider.provide_credential(&http.context()).await
             }
-            Credentials::Assumed { role, source, external_id, seconds } => {
+            Credentials::Assumed {
+                role,
+                source,
+                external_id,
+                seconds,
+            } => {
                 let (source, _) = Box::pin(self.ask(source)).await?;
                 let mut keys = StaticCredentialProvider::new(&source.key_id, &source.secret_key);
                 if let Some(token) = &source.token {
@@ -95,28 +114,52 @@ impl Asker {
                 }
                 provider.provide_credential(&http.context()).await
             }
-            Credentials::Sso { settings, home, portal, oidc, .. } => {
+            Credentials::Sso {
+                settings,
+                home,
+                portal,
+                oidc,
+                ..
+            } => {
                 http.refresh_at = oidc.as_ref().map(|oidc| below(oidc, "/token"));
                 let mut provider = locked(&self.sso).clone();
                 if let Some(portal) = portal {
                     provider = provider.with_endpoint(below(portal, "/federation/credentials"));
                 }
                 let envs = [("AWS_CONFIG_FILE".to_owned(), SSO_CONFIG.to_owned())].into();
-                let context = http.context().with_env(StaticEnv { home_dir: Some(home.clone()), envs });
-                let provided =
-                    provider.provide_credential(&context.with_file_read(Files(Some(settings.clone())))).await;
+                let context = http.context().with_env(StaticEnv {
+                    home_dir: Some(home.clone()),
+                    envs,
+                });
+                let provided = provider
+                    .provide_credential(&context.with_file_read(Files(Some(settings.clone()))))
+                    .await;
                 // It would keep a withdrawn login until that expires, and so miss a new one.
                 provided.inspect_err(|_| *locked(&self.sso) = SSOCredentialProvider::new())
             }
-            Credentials::Process { command, variables, .. } => {
+            Credentials::Process {
+                command, variables, ..
+            } => {
                 return ask_program(command.expose_secret(), variables).await;
             }
         };
-        let provided =
-            provided.map_err(|error| http.failure().map_or_else(|| BoxError::from(error), BoxError::from))?;
-        let Credential { access_key_id, secret_access_key, session_token, expires_in } = provided.ok_or(NONE)?;
+        let provided = provided.map_err(|error| {
+            http.failure()
+                .map_or_else(|| BoxError::from(error), BoxError::from)
+        })?;
+        let Credential {
+            access_key_id,
+            secret_access_key,
+            session_token,
+            expires_in,
+        } = provided.ok_or(NONE)?;
         let expires = expires_in.map(|time| time.as_system_time().into());
-        handed_out(&access_key_id, &secret_access_key, session_token.as_deref(), expires)
+        handed_out(
+            &access_key_id,
+            &secret_access_key,
+            session_token.as_deref(),
+            expires,
+        )
     }
 }
 
@@ -134,14 +177,20 @@ fn explain(from: &Credentials, error: &(dyn std::error::Error + 'static)) -> NoC
                 "no keys are set, and no EC2 instance's role was found ({why}): set `access_key_id` and \
                  `secret_access_key`, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
             );
-            return NoCredentials { text, is_passing: false };
+            return NoCredentials {
+                text,
+                is_passing: false,
+            };
         }
         (Credentials::Sso { .. }, Some(Failure::Refused { .. })) if !is_passing => {
             why.push_str(": run `aws sso login`, and check `sso_account_id` and `sso_role_name`");
         }
         _ => {}
     }
-    NoCredentials { text: format!("{from} gave no credentials: {why}"), is_passing }
+    NoCredentials {
+        text: format!("{from} gave no credentials: {why}"),
+        is_passing,
+    }
 }
 
 fn below(endpoint: &Url, path: &str) -> String {
@@ -152,17 +201,26 @@ fn lasting(keys: &Keys, until: Option<DateTime<Utc>>) -> Expiring {
     let credential = AwsCredential {
         key_id: keys.id.expose_secret().to_owned(),
         secret_key: keys.secret.expose_secret().to_owned(),
-        token: keys.token.as_ref().map(|token| token.expose_secret().to_owned()),
+        token: keys
+            .token
+            .as_ref()
+            .map(|token| token.expose_secret().to_owned()),
     };
     (credential, until.unwrap_or(DateTime::<Utc>::MAX_UTC))
 }
 
 /// Checks what a source has answered.
-fn handed_out(id: &str, secret: &str, token: Option<&str>, until: Option<DateTime<Utc>>) -> Result<Expiring, BoxError> {
+fn handed_out(
+    id: &str,
+    secret: &str,
+    token: Option<&str>,
+    until: Option<DateTime<Utc>>,
+) -> Result<Expiring, BoxError> {
     if id.is_empty() || secret.is_empty() {
         return Err(NONE.into());
     }
-    let parts = [Some(id), Some(secret), token.filter(|it| !it.is_empty())].map(|part| (part, "its answer".to_owned()));
+    let parts = [Some(id), Some(secret), token.filter(|it| !it.is_empty())]
+        .map(|part| (part, "its answer".to_owned()));
     Ok(lasting(&Keys::of(parts)?.ok_or(NONE)?, until))
 }
 
@@ -182,7 +240,12 @@ impl Answer {
     fn read(json: &[u8]) -> Option<Result<Expiring, BoxError>> {
         let answer: Self = serde_json::from_slice(json).ok()?;
         let token = answer.token.or(answer.session_token);
-        Some(handed_out(&answer.access_key_id, &answer.secret_access_key, token.as_deref(), answer.expiration))
+        Some(handed_out(
+            &answer.access_key_id,
+            &answer.secret_access_key,
+            token.as_deref(),
+            answer.expiration,
+        ))
     }
 }
 
@@ -190,17 +253,33 @@ impl Answer {
 /// <https://github.com/boto/botocore/blob/develop/botocore/compat.py>, `compat_shell_split`.
 async fn ask_program(command: &str, variables: &Variables) -> Result<Expiring, BoxError> {
     let words = shlex::split(command).unwrap_or_default();
-    let (program, arguments) = words.split_first().ok_or("it has a quote that is not closed")?;
+    let (program, arguments) = words
+        .split_first()
+        .ok_or("it has a quote that is not closed")?;
     let mut command = tokio::process::Command::new(program);
-    let running = command.args(arguments).envs(variables.each()).stdin(Stdio::null()).kill_on_drop(true).output();
+    let running = command
+        .args(arguments)
+        .envs(variables.each())
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
     let output = (tokio::time::timeout(PROCESS_TIMEOUT, running).await)
         .map_err(|_| format!("{program} did not end within a minute"))?
         .map_err(|error| format!("{program} can't be started: {error}"))?;
     if !output.status.success() {
-        let said = printable(&String::from_utf8_lossy(&output.stderr).trim().replace('\n', " "));
-        return Err(format!("{program} failed with status {}: {said}", output.status.code().unwrap_or(-1)).into());
+        let said = printable(
+            &String::from_utf8_lossy(&output.stderr)
+                .trim()
+                .replace('\n', " "),
+        );
+        return Err(format!(
+            "{program} failed with status {}: {said}",
+            output.status.code().unwrap_or(-1)
+        )
+        .into());
     }
-    let wanted = "JSON object with AccessKeyId and SecretAccessKey, or an Expiration without a zone";
+    let wanted =
+        "JSON object with AccessKeyId and SecretAccessKey, or an Expiration without a zone";
     Answer::read(&output.stdout).ok_or_else(|| format!("{program} printed no {wanted}"))?
 }
 
@@ -214,8 +293,11 @@ async fn ask_agent(
     if let Some(authorization) = authorization {
         let text = match authorization {
             Authorization::Text(text) => text.expose_secret().to_owned(),
-            Authorization::File(path) => (tokio::fs::read_to_string(path).await)
-                .map_err(|error| format!("its token in {} cannot be read: {error}", path.display()))?,
+            Authorization::File(path) => {
+                (tokio::fs::read_to_string(path).await).map_err(|error| {
+                    format!("its token in {} cannot be read: {error}", path.display())
+                })?
+            }
         };
         request = request.header(header::AUTHORIZATION, text.trim());
     }

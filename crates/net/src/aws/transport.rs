@@ -34,7 +34,12 @@ pub(crate) enum Failure {
     /// TLS failed in a way that waiting does not mend.
     Tls(String),
     /// <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>. `code` is empty if the body has none.
-    Refused { status: StatusCode, code: String, message: String, region: Option<String> },
+    Refused {
+        status: StatusCode,
+        code: String,
+        message: String,
+        region: Option<String>,
+    },
 }
 
 impl Failure {
@@ -48,14 +53,20 @@ impl Failure {
                     || matches!(status.as_u16(), 408 | 409 | 429)
                     || matches!(
                         code.as_str(),
-                        "RequestTimeout" | "IncompleteBody" | "Throttling" | "IDPCommunicationError"
+                        "RequestTimeout"
+                            | "IncompleteBody"
+                            | "Throttling"
+                            | "IDPCommunicationError"
                     )
             }
         }
     }
 
     fn of_connection(error: &CallError) -> Self {
-        let root = std::iter::successors(Some(error as &dyn std::error::Error), |&error| error.source()).last();
+        let root = std::iter::successors(Some(error as &dyn std::error::Error), |&error| {
+            error.source()
+        })
+        .last();
         let root = root.map(ToString::to_string).unwrap_or_default();
         match (cause::<rustls::Error>(error), error) {
             (Some(tls), _) => Self::Tls(tls.to_string()),
@@ -67,12 +78,18 @@ impl Failure {
     /// Takes only these elements of the body, because others repeat the request with its session token.
     fn of_response(response: &Response<Bytes>) -> Self {
         let body = String::from_utf8_lossy(response.body());
-        let region = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
+        let region = response
+            .headers()
+            .get("x-amz-bucket-region")
+            .and_then(|region| region.to_str().ok());
         Self::Refused {
             status: response.status(),
             code: element(&body, "Code").map(printable).unwrap_or_default(),
             message: element(&body, "Message").map(printable).unwrap_or_default(),
-            region: region.or_else(|| element(&body, "Region")).filter(|region| !region.is_empty()).map(printable),
+            region: region
+                .or_else(|| element(&body, "Region"))
+                .filter(|region| !region.is_empty())
+                .map(printable),
         }
     }
 }
@@ -82,10 +99,20 @@ impl fmt::Display for Failure {
         match self {
             Self::Unreachable(why) | Self::Tls(why) => f.write_str(why),
             Self::Refused { status, code, .. } if code.is_empty() => write!(f, "{status}"),
-            Self::Refused { status, code, message, .. } if message.is_empty() => {
+            Self::Refused {
+                status,
+                code,
+                message,
+                ..
+            } if message.is_empty() => {
                 write!(f, "{} {code}", status.as_u16())
             }
-            Self::Refused { status, code, message, .. } => write!(f, "{} {code}: {message}", status.as_u16()),
+            Self::Refused {
+                status,
+                code,
+                message,
+                ..
+            } => write!(f, "{} {code}: {message}", status.as_u16()),
         }
     }
 }
@@ -94,7 +121,10 @@ impl std::error::Error for Failure {}
 
 /// The beginning of another program's message, as one line.
 pub(super) fn printable(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(LONGEST_MESSAGE).collect()
+    text.chars()
+        .filter(|c| !c.is_control())
+        .take(LONGEST_MESSAGE)
+        .collect()
 }
 
 /// The text of the first XML element with this name, still escaped.
@@ -120,8 +150,14 @@ impl Transport {
         timeout: Duration,
         dialer: &Dialer,
     ) -> Result<Self, CallError> {
-        let limits = Limits { connecting: CONNECT_TIMEOUT, ..Limits::within(timeout) };
-        Ok(Self { caller: Arc::new(Caller::new(url, tls, limits, dialer)?), amend: |_, body| Ok(body) })
+        let limits = Limits {
+            connecting: CONNECT_TIMEOUT,
+            ..Limits::within(timeout)
+        };
+        Ok(Self {
+            caller: Arc::new(Caller::new(url, tls, limits, dialer)?),
+            amend: |_, body| Ok(body),
+        })
     }
 
     pub(crate) fn amending(self, amend: Amend) -> Self {
@@ -143,7 +179,12 @@ impl Transport {
     async fn send_once(&self, request: &HttpRequest) -> Result<Response<Bytes>, Failure> {
         let mut copy = request.clone().map(Body::new);
         copy.headers_mut().insert(header::USER_AGENT, USER_AGENT);
-        let (head, body) = self.caller.call(copy).await.map_err(|error| Failure::of_connection(&error))?.into_parts();
+        let (head, body) = self
+            .caller
+            .call(copy)
+            .await
+            .map_err(|error| Failure::of_connection(&error))?
+            .into_parts();
         if !head.status.is_success() {
             return Err(Failure::of_response(&Response::from_parts(head, body)));
         }
@@ -158,12 +199,18 @@ impl fmt::Debug for Transport {
 }
 
 impl HttpService for Transport {
-    fn call<'own, 'call>(&'own self, request: HttpRequest) -> BoxFuture<'call, Result<HttpResponse, HttpError>>
+    fn call<'own, 'call>(
+        &'own self,
+        request: HttpRequest,
+    ) -> BoxFuture<'call, Result<HttpResponse, HttpError>>
     where
         'own: 'call,
     {
         Box::pin(async move {
-            let response = self.send(&request).await.map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure));
+            let response = self
+                .send(&request)
+                .await
+                .map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure));
             Ok(response?.map(Into::into))
         })
     }

@@ -25,11 +25,17 @@ enum Kind {
 
 impl BucketError {
     pub fn outage(text: String) -> Self {
-        Self { kind: Kind::Outage, text }
+        Self {
+            kind: Kind::Outage,
+            text,
+        }
     }
 
     pub fn fault(text: String) -> Self {
-        Self { kind: Kind::Fault, text }
+        Self {
+            kind: Kind::Fault,
+            text,
+        }
     }
 
     /// Whether the store is merely away. Otherwise the call fails until somebody changes something.
@@ -81,7 +87,9 @@ pub(super) struct BucketLabel {
 impl BucketLabel {
     pub(super) fn away(&self, why: &dyn std::fmt::Display) -> BucketError {
         let Self { url, address, .. } = self;
-        BucketError::outage(format!("the bucket {url} is unavailable ({why}): check the store at {address}"))
+        BucketError::outage(format!(
+            "the bucket {url} is unavailable ({why}): check the store at {address}"
+        ))
     }
 
     pub(super) fn unusable(&self, why: &dyn std::fmt::Display) -> BucketError {
@@ -101,8 +109,20 @@ impl BucketLabel {
     }
 
     fn refused(&self, action: Action, failure: &Failure) -> BucketError {
-        let Self { url, address, region, signer, .. } = self;
-        let Failure::Refused { status, code, message, region: right } = failure else {
+        let Self {
+            url,
+            address,
+            region,
+            signer,
+            ..
+        } = self;
+        let Failure::Refused {
+            status,
+            code,
+            message,
+            region: right,
+        } = failure
+        else {
             return self.unusable(&format!(
                 "TLS with {address} failed ({failure}): check the scheme and host of `s3.endpoint`, or name the \
                  certificate's authority in `s3.ca`"
@@ -112,11 +132,20 @@ impl BucketLabel {
             (_, Some(right)) if right != region && *status != StatusCode::FORBIDDEN => {
                 format!("it is in the region {right}, not {region}: set `s3.region` to \"{right}\"")
             }
-            ("PermanentRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion" | "InvalidRegionName", _) => {
+            (
+                "PermanentRedirect"
+                | "AuthorizationHeaderMalformed"
+                | "InvalidRegion"
+                | "InvalidRegionName",
+                _,
+            ) => {
                 format!("it is not in the region {region} ({failure}): correct `s3.region`")
             }
             ("NoSuchBucket" | "InvalidBucketName", _) => {
-                format!("there is no bucket \"{}\" at {address}: create it, or correct its name", url.name())
+                format!(
+                    "there is no bucket \"{}\" at {address}: create it, or correct its name",
+                    url.name()
+                )
             }
             ("InvalidAccessKeyId", _) => format!(
                 "the store at {address} does not know the access key from {signer}: correct the key or `s3.endpoint`"
@@ -126,23 +155,44 @@ impl BucketLabel {
                  the host or path of requests"
             ),
             ("ExpiredToken" | "InvalidToken" | "TokenRefreshRequired", _) => {
-                format!("the session token that goes with {signer} is expired or wrong: renew the credentials")
+                format!(
+                    "the session token that goes with {signer} is expired or wrong: renew the credentials"
+                )
             }
-            ("RequestTimeTooSkewed", _) => "this machine's clock is far from the store's: set both right".to_owned(),
+            ("RequestTimeTooSkewed", _) => {
+                "this machine's clock is far from the store's: set both right".to_owned()
+            }
             ("AccessDenied", _) => {
                 // A policy that demands encryption gives the same answer as a missing permission:
                 // https://docs.aws.amazon.com/AmazonS3/latest/userguide/amazon-s3-policy-keys.html
-                let first =
-                    if action == Action::Put { format!("{}; otherwise ", self.on_encryption()) } else { String::new() };
-                let why = format!("the store refuses {signer} ({failure}): {first}allow {}", action.permission());
-                return BucketError { kind: Kind::Denied, ..self.unusable(&why) };
+                let first = if action == Action::Put {
+                    format!("{}; otherwise ", self.on_encryption())
+                } else {
+                    String::new()
+                };
+                let why = format!(
+                    "the store refuses {signer} ({failure}): {first}allow {}",
+                    action.permission()
+                );
+                return BucketError {
+                    kind: Kind::Denied,
+                    ..self.unusable(&why)
+                };
             }
-            _ if status.as_u16() == 407 => "the proxy answered 407: check `outbound.proxy_auth`".to_owned(),
+            _ if status.as_u16() == 407 => {
+                "the proxy answered 407: check `outbound.proxy_auth`".to_owned()
+            }
             ("", _) => self.is_no_store(&failure.to_string()),
             _ if action == Action::Put
-                && ["encrypt", "kms"].iter().any(|word| format!("{code} {message}").to_lowercase().contains(word)) =>
+                && ["encrypt", "kms"]
+                    .iter()
+                    .any(|word| format!("{code} {message}").to_lowercase().contains(word)) =>
             {
-                format!("the store answers {} with {failure}: {}", action.permission(), self.on_encryption())
+                format!(
+                    "the store answers {} with {failure}: {}",
+                    action.permission(),
+                    self.on_encryption()
+                )
             }
             _ => format!("the store answers {} with {failure}", action.permission()),
         };
@@ -151,13 +201,18 @@ impl BucketLabel {
 
     fn on_encryption(&self) -> &'static str {
         match self.asks_for_encryption {
-            true => "check that the bucket takes this `s3.encryption` and `s3.kms_key`, and that the key may be used",
+            true => {
+                "check that the bucket takes this `s3.encryption` and `s3.kms_key`, and that the key may be used"
+            }
             false => "if the bucket demands an encryption header, set `s3.encryption`",
         }
     }
 
     fn is_no_store(&self, answer: &str) -> String {
         let advice = "check the scheme, host and port of `s3.endpoint`, and that no proxy answers in its place";
-        format!("{} does not answer like S3 ({answer}): {advice}", self.address)
+        format!(
+            "{} does not answer like S3 ({answer}): {advice}",
+            self.address
+        )
     }
 }

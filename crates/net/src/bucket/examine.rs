@@ -15,7 +15,8 @@ use super::error::Action;
 use super::{Bucket, BucketError, Listed};
 
 const FOLDER: &str = "_hookgate-probe";
-pub(super) const CONTENT: Bytes = Bytes::from_static(b"hookgate tests this bucket. You may delete this object.\n");
+pub(super) const CONTENT: Bytes =
+    Bytes::from_static(b"hookgate tests this bucket. You may delete this object.\n");
 /// The probes in the order in which they are written, which is not that of their names.
 const PROBES: [&str; 6] = ["3", "5", "1", "6", "2", "4"];
 /// The time limit for each step. A store that takes longer counts as away.
@@ -24,7 +25,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ABANDONED_AFTER: TimeDelta = TimeDelta::hours(1);
 
 pub(super) fn is_probe(name: &str) -> bool {
-    name.strip_prefix(FOLDER).is_some_and(|rest| rest.starts_with('/'))
+    name.strip_prefix(FOLDER)
+        .is_some_and(|rest| rest.starts_with('/'))
 }
 
 pub(super) fn probe_name() -> String {
@@ -37,7 +39,9 @@ impl Bucket {
         let id = Uuid::new_v4().simple();
         let probes = PROBES.map(|probe| format!("{FOLDER}/{id}-{probe}"));
         self.check_permissions(&probes[0]).await?;
-        let checked = self.check_listing(&probes, &format!("{FOLDER}/{id}-")).await;
+        let checked = self
+            .check_listing(&probes, &format!("{FOLDER}/{id}-"))
+            .await;
         if checked.as_ref().is_err_and(|error| !error.is_outage()) {
             // The fault matters more than a failure to tidy up.
             let _ = self.in_time(self.delete(&probes)).await;
@@ -51,11 +55,26 @@ impl Bucket {
         // The listing comes first, because SeaweedFS creates a mistyped bucket for an administrator who writes to it.
         denials.note(Action::List, self.probes(None).await)?;
         denials.note(Action::Put, self.in_time(self.put(probe, CONTENT)).await)?;
-        let read = denials.note(Action::Get, self.in_time(self.get_with_version(probe)).await)?;
-        denials.note(Action::Delete, self.in_time(self.delete(std::slice::from_ref(probe))).await)?;
+        let read = denials.note(
+            Action::Get,
+            self.in_time(self.get_with_version(probe)).await,
+        )?;
+        denials.note(
+            Action::Delete,
+            self.in_time(self.delete(std::slice::from_ref(probe))).await,
+        )?;
         if let Some((_, first)) = denials.0.first() {
-            let others: Vec<&str> = denials.0.iter().skip(1).map(|(action, _)| action.permission()).collect();
-            let others = if others.is_empty() { String::new() } else { format!(", {}", others.join(", ")) };
+            let others: Vec<&str> = denials
+                .0
+                .iter()
+                .skip(1)
+                .map(|(action, _)| action.permission())
+                .collect();
+            let others = if others.is_empty() {
+                String::new()
+            } else {
+                format!(", {}", others.join(", "))
+            };
             return Err(BucketError::fault(format!("{first}{others}")));
         }
         let (content, version) = read.flatten().unwrap_or_default();
@@ -91,10 +110,16 @@ impl Bucket {
         let mut sorted = probes.to_vec();
         sorted.sort();
         let ours = |all: &[Listed]| -> Vec<String> {
-            all.iter().map(|it| it.name.clone()).filter(|name| name.starts_with(own)).collect()
+            all.iter()
+                .map(|it| it.name.clone())
+                .filter(|name| name.starts_with(own))
+                .collect()
         };
         let all = self.probes(None).await?;
-        if sorted.iter().any(|probe| !all.iter().any(|it| it.name == *probe)) {
+        if sorted
+            .iter()
+            .any(|probe| !all.iter().any(|it| it.name == *probe))
+        {
             return Err(self.inconsistent("does not list an object that it has just written"));
         }
         if ours(&all) != sorted || ours(&self.probes(Some(&sorted[2])).await?) != sorted[3..] {
@@ -102,8 +127,18 @@ impl Bucket {
                 &"the store does not list in name order, so events would overtake each other: use one that does",
             ));
         }
-        let now = all.iter().filter(|it| it.name.starts_with(own)).map(|it| it.modified).max().unwrap_or_default();
-        sorted.extend(all.into_iter().filter(|it| now - it.modified > ABANDONED_AFTER).map(|it| it.name).take(100));
+        let now = all
+            .iter()
+            .filter(|it| it.name.starts_with(own))
+            .map(|it| it.modified)
+            .max()
+            .unwrap_or_default();
+        sorted.extend(
+            all.into_iter()
+                .filter(|it| now - it.modified > ABANDONED_AFTER)
+                .map(|it| it.name)
+                .take(100),
+        );
         self.in_time(self.delete(&sorted)).await?;
         if !ours(&self.probes(None).await?).is_empty() {
             return Err(self.inconsistent("still lists an object that it has deleted"));
@@ -113,19 +148,23 @@ impl Bucket {
 
     /// The probes of all gateways.
     async fn probes(&self, after: Option<&str>) -> Result<Vec<Listed>, BucketError> {
-        self.in_time(self.list_all(FOLDER, after).try_collect()).await
+        self.in_time(self.list_all(FOLDER, after).try_collect())
+            .await
     }
 
     pub(super) async fn in_time<T>(
         &self,
         step: impl Future<Output = Result<T, BucketError>>,
     ) -> Result<T, BucketError> {
-        tokio::time::timeout(PATIENCE, step).await.unwrap_or_else(|_| Err(self.place.away(&"no answer in time")))
+        tokio::time::timeout(PATIENCE, step)
+            .await
+            .unwrap_or_else(|_| Err(self.place.away(&"no answer in time")))
     }
 
     fn inconsistent(&self, what: &str) -> BucketError {
-        self.place
-            .unusable(&format!("the store {what}: use one with strong consistency, and put no cache in front of it"))
+        self.place.unusable(&format!(
+            "the store {what}: use one with strong consistency, and put no cache in front of it"
+        ))
     }
 }
 
@@ -134,7 +173,11 @@ struct Denials(Vec<(Action, BucketError)>);
 
 impl Denials {
     /// Turns a denial into `None`, so that the examination goes on to find more.
-    fn note<T>(&mut self, action: Action, result: Result<T, BucketError>) -> Result<Option<T>, BucketError> {
+    fn note<T>(
+        &mut self,
+        action: Action,
+        result: Result<T, BucketError>,
+    ) -> Result<Option<T>, BucketError> {
         match result {
             Err(error) if error.is_denied() => {
                 self.0.push((action, error));

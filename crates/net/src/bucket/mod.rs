@@ -57,20 +57,37 @@ pub struct Listed {
 
 impl Bucket {
     /// Opens no connection.
-    pub fn open(url: &BucketUrl, settings: &S3Settings, outbound: &OutboundSettings) -> Result<Self, BucketError> {
-        let unusable = |why: String| BucketError::fault(format!("the bucket {url} can't be used: {why}"));
+    pub fn open(
+        url: &BucketUrl,
+        settings: &S3Settings,
+        outbound: &OutboundSettings,
+    ) -> Result<Self, BucketError> {
+        let unusable =
+            |why: String| BucketError::fault(format!("the bucket {url} can't be used: {why}"));
         let access = settings.access().map_err(|why| unusable(why.into()))?;
-        let address = settings.address(&access, url).map_err(|why| unusable(why.into()))?;
-        let server = Url::parse(&address).map_err(|error| unusable(format!("{address} is not a URL: {error}")))?;
+        let address = settings
+            .address(&access, url)
+            .map_err(|why| unusable(why.into()))?;
+        let server = Url::parse(&address)
+            .map_err(|error| unusable(format!("{address} is not a URL: {error}")))?;
         let dialer = Dialer::of(outbound, Resolver::of_operators(&outbound.allow, None)).for_aws();
         let transport = Transport::new(&server, access.authorities.as_ref(), TIMEOUT, &dialer)
             .map_err(|error| unusable(with_causes(&error)))?;
         let mut builder = AmazonS3Builder::new();
         // The type of these keys is not exported.
-        let encryption =
-            [("aws_server_side_encryption", &settings.encryption), ("aws_sse_kms_key_id", &settings.kms_key)];
-        for (key, value) in encryption.into_iter().filter_map(|(key, value)| Some((key, value.as_ref()?))) {
-            builder = builder.with_config(key.parse().map_err(|_| unusable(format!("{key} is not supported")))?, value);
+        let encryption = [
+            ("aws_server_side_encryption", &settings.encryption),
+            ("aws_sse_kms_key_id", &settings.kms_key),
+        ];
+        for (key, value) in encryption
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value.as_ref()?)))
+        {
+            builder = builder.with_config(
+                key.parse()
+                    .map_err(|_| unusable(format!("{key} is not supported")))?,
+                value,
+            );
         }
         let store = builder
             .with_bucket_name(url.name())
@@ -81,7 +98,10 @@ impl Bucket {
             .with_credentials(aws::provider(&access, &dialer))
             .with_http_connector(transport.amending(listing::amend))
             // The transport does the retrying.
-            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_retry(RetryConfig {
+                max_retries: 0,
+                ..RetryConfig::default()
+            })
             .with_disable_bulk_delete(true)
             .build()
             .map_err(|error| unusable(error.to_string()))?;
@@ -92,7 +112,11 @@ impl Bucket {
             signer: access.credentials.to_string(),
             asks_for_encryption: settings.encryption.is_some(),
         };
-        Ok(Self { store: Arc::new(store), place: Arc::new(place), guard: None })
+        Ok(Self {
+            store: Arc::new(store),
+            place: Arc::new(place),
+            guard: None,
+        })
     }
 
     #[cfg(test)]
@@ -105,7 +129,11 @@ impl Bucket {
             signer: String::new(),
             asks_for_encryption: false,
         };
-        Self { store: Arc::new(object_store::memory::InMemory::new()), place: Arc::new(place), guard: None }
+        Self {
+            store: Arc::new(object_store::memory::InMemory::new()),
+            place: Arc::new(place),
+            guard: None,
+        }
     }
 
     pub fn url(&self) -> &BucketUrl {
@@ -116,7 +144,8 @@ impl Bucket {
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BucketError> {
         self.permit(name, true).await?;
         let put = self.store.put(&self.path(name)?, bytes.into()).await;
-        put.map(drop).map_err(|error| self.place.explain(Action::Put, &error))
+        put.map(drop)
+            .map_err(|error| self.place.explain(Action::Put, &error))
     }
 
     /// Reads a whole object into memory.
@@ -124,7 +153,10 @@ impl Bucket {
         Ok(self.get_with_version(name).await?.map(|(bytes, _)| bytes))
     }
 
-    async fn get_with_version(&self, name: &str) -> Result<Option<(Bytes, Option<String>)>, BucketError> {
+    async fn get_with_version(
+        &self,
+        name: &str,
+    ) -> Result<Option<(Bytes, Option<String>)>, BucketError> {
         let path = self.path(name)?;
         let read = async {
             let mut object = self.store.get(&path).await?;
@@ -141,13 +173,18 @@ impl Bucket {
     /// Deletes objects in any order. A missing one is no error. After an error, some may be gone.
     pub async fn delete(&self, names: &[String]) -> Result<(), BucketError> {
         let each: Vec<_> = names.iter().map(|name| self.delete_one(name)).collect();
-        stream::iter(each).buffer_unordered(DELETES_AT_ONCE).try_collect().await
+        stream::iter(each)
+            .buffer_unordered(DELETES_AT_ONCE)
+            .try_collect()
+            .await
     }
 
     async fn delete_one(&self, name: &str) -> Result<(), BucketError> {
         self.permit(name, false).await?;
         match self.store.delete(&self.path(name)?).await {
-            Err(error) if !error::is_missing(&error) => Err(self.place.explain(Action::Delete, &error)),
+            Err(error) if !error::is_missing(&error) => {
+                Err(self.place.explain(Action::Delete, &error))
+            }
             _ => Ok(()),
         }
     }
@@ -156,13 +193,26 @@ impl Bucket {
     /// Pages are fetched as the stream is read, so a listing is no snapshot.
     ///
     /// The objects of one folder come in name order. Between folders, SeaweedFS puts `a/b` before `a-b/c`.
-    pub fn list(&self, folder: &str, after: Option<&str>) -> BoxStream<'static, Result<Listed, BucketError>> {
+    pub fn list(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+    ) -> BoxStream<'static, Result<Listed, BucketError>> {
         let is_shown = |name: &str| !examine::is_probe(name) && !name.starts_with(DEED);
-        self.list_all(folder, after).try_filter(move |it| std::future::ready(is_shown(&it.name))).boxed()
+        self.list_all(folder, after)
+            .try_filter(move |it| std::future::ready(is_shown(&it.name)))
+            .boxed()
     }
 
-    fn list_all(&self, folder: &str, after: Option<&str>) -> BoxStream<'static, Result<Listed, BucketError>> {
-        let objects = match (self.path(folder), after.map(|name| self.path(name)).transpose()) {
+    fn list_all(
+        &self,
+        folder: &str,
+        after: Option<&str>,
+    ) -> BoxStream<'static, Result<Listed, BucketError>> {
+        let objects = match (
+            self.path(folder),
+            after.map(|name| self.path(name)).transpose(),
+        ) {
             (Ok(folder), Ok(None)) => self.store.list(Some(&folder)),
             (Ok(folder), Ok(Some(after))) => self.store.list_with_offset(Some(&folder), &after),
             (Err(error), _) | (_, Err(error)) => return stream::iter([Err(error)]).boxed(),
@@ -171,16 +221,24 @@ impl Bucket {
         let listed = objects.map(move |object| {
             let object = object.map_err(|error| place.explain(Action::List, &error))?;
             let whole: &str = object.location.as_ref();
-            let name = whole.strip_prefix(place.url.prefix()).unwrap_or(whole).trim_start_matches('/');
-            Ok(Listed { name: name.to_owned(), size: object.size, modified: object.last_modified })
+            let name = whole
+                .strip_prefix(place.url.prefix())
+                .unwrap_or(whole)
+                .trim_start_matches('/');
+            Ok(Listed {
+                name: name.to_owned(),
+                size: object.size,
+                modified: object.last_modified,
+            })
         });
         listed.boxed()
     }
 
     fn path(&self, name: &str) -> Result<Path, BucketError> {
         let url = self.url();
-        Path::parse(format!("{}/{name}", url.prefix()))
-            .map_err(|_| BucketError::fault(format!("{name:?} can't be the name of an object in {url}")))
+        Path::parse(format!("{}/{name}", url.prefix())).map_err(|_| {
+            BucketError::fault(format!("{name:?} can't be the name of an object in {url}"))
+        })
     }
 }
 

@@ -21,7 +21,11 @@ pub struct Probe {
 
 impl Probe {
     pub fn new(bucket: Bucket) -> Self {
-        Self { bucket, name: probe_name(), pause: EVERY }
+        Self {
+            bucket,
+            name: probe_name(),
+            pause: EVERY,
+        }
     }
 
     /// How long to wait before the next check.
@@ -50,6 +54,8 @@ impl Probe {
 
     /// Tries only a write. The next check that passes deletes the object.
     pub async fn write(&self) -> Result<(), BucketError> {
-        self.bucket.in_time(self.bucket.put(&self.name, CONTENT)).await
+        self.bucket
+            .in_time(self.bucket.put(&self.name, CONTENT))
+            .await
     }
 }

@@ -32,26 +32,45 @@ pub(super) struct Guard {
 impl Bucket {
     /// The same bucket, in which objects are written and deleted only if `standing` allows it.
     pub fn guarded(self, standing: watch::Receiver<Standing>) -> Self {
-        Self { guard: Some(Guard { standing, is_log: false }), ..self }
+        Self {
+            guard: Some(Guard {
+                standing,
+                is_log: false,
+            }),
+            ..self
+        }
     }
 
     /// Like [`Self::guarded`], for an intake log. It takes requests also before its database has ever answered.
     pub fn guarded_log(self, standing: watch::Receiver<Standing>) -> Self {
-        Self { guard: Some(Guard { standing, is_log: true }), ..self }
+        Self {
+            guard: Some(Guard {
+                standing,
+                is_log: true,
+            }),
+            ..self
+        }
     }
 
     /// The same bucket, with the guard of `other`.
     pub fn guarded_like(self, other: &Self) -> Self {
-        Self { guard: other.guard.clone(), ..self }
+        Self {
+            guard: other.guard.clone(),
+            ..self
+        }
     }
 
     pub fn is_own(&self) -> bool {
-        self.guard.as_ref().is_none_or(|guard| matches!(*guard.standing.borrow(), Standing::Own))
+        self.guard
+            .as_ref()
+            .is_none_or(|guard| matches!(*guard.standing.borrow(), Standing::Own))
     }
 
     /// Waits until it is known whether `name` may be changed.
     pub(super) async fn permit(&self, name: &str, is_write: bool) -> Result<(), BucketError> {
-        let Some(Guard { standing, is_log }) = self.guard.as_ref().filter(|_| !examine::is_probe(name)) else {
+        let Some(Guard { standing, is_log }) =
+            self.guard.as_ref().filter(|_| !examine::is_probe(name))
+        else {
             return Ok(());
         };
         let mut standing = standing.clone();
@@ -63,7 +82,9 @@ impl Bucket {
                 Standing::Unknown(Some(error)) if has_waited => return Err(error.clone()),
                 Standing::Unknown(_) => {}
                 Standing::Foreign(sentence) => {
-                    return Err(BucketError::fault(format!("{sentence}; `hookgate status` says what to do")));
+                    return Err(BucketError::fault(format!(
+                        "{sentence}; `hookgate status` says what to do"
+                    )));
                 }
             }
             let known = standing.wait_for(|standing| !matches!(standing, Standing::Unknown(_)));

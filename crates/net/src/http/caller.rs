@@ -22,7 +22,8 @@ use super::client::{Client, IDLE};
 use super::diagnosis::through;
 use crate::{BoxError, Dialer, cause};
 
-pub const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")));
+pub const USER_AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("hookgate/", env!("CARGO_PKG_VERSION")));
 
 /// What one call may take.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +38,11 @@ pub struct Limits {
 impl Limits {
     /// Limits only the time of the whole call.
     pub const fn within(time: Duration) -> Self {
-        Self { connecting: time, time, bytes: usize::MAX }
+        Self {
+            connecting: time,
+            time,
+            bytes: usize::MAX,
+        }
     }
 }
 
@@ -49,7 +54,10 @@ pub enum CallError {
     #[error("the request is not valid")]
     Request(#[from] http::Error),
     #[error("error sending request{through}")]
-    Sending { through: String, source: legacy::Error },
+    Sending {
+        through: String,
+        source: legacy::Error,
+    },
     #[error("no answer in time{through}")]
     TimedOut { through: String },
     #[error("the answer broke off")]
@@ -73,8 +81,17 @@ pub struct Caller {
 
 impl Caller {
     /// Opens no connection yet.
-    pub fn new(server: &Url, tls: Option<&ForwardTls>, limits: Limits, dialer: &Dialer) -> Result<Self, CallError> {
-        let server = server.origin().ascii_serialization().parse().map_err(http::Error::from)?;
+    pub fn new(
+        server: &Url,
+        tls: Option<&ForwardTls>,
+        limits: Limits,
+        dialer: &Dialer,
+    ) -> Result<Self, CallError> {
+        let server = server
+            .origin()
+            .ascii_serialization()
+            .parse()
+            .map_err(http::Error::from)?;
         let connection = Connection {
             connect_timeout: limits.connecting,
             http2: Http2::Never,
@@ -82,11 +99,17 @@ impl Caller {
             proxy: None,
             proxy_auth: None,
         };
-        Ok(Self { client: Client::new(&server, &connection, IDLE, dialer).map_err(CallError::Setup)?, limits })
+        Ok(Self {
+            client: Client::new(&server, &connection, IDLE, dialer).map_err(CallError::Setup)?,
+            limits,
+        })
     }
 
     /// Sends a request to this server, and reads the whole answer.
-    pub async fn call(&self, request: Request<impl Into<Body>>) -> Result<Response<Bytes>, CallError> {
+    pub async fn call(
+        &self,
+        request: Request<impl Into<Body>>,
+    ) -> Result<Response<Bytes>, CallError> {
         self.in_time(async {
             let (head, body) = self.send(request.map(Into::into)).await?.into_parts();
             match Limited::new(body, self.limits.bytes).collect().await {
@@ -100,20 +123,42 @@ impl Caller {
 
     /// Like [`Self::call`], but does not wait for the answer's body.
     pub async fn status(&self, request: Request<impl Into<Body>>) -> Result<StatusCode, CallError> {
-        Ok(self.in_time(self.send(request.map(Into::into))).await?.status())
+        Ok(self
+            .in_time(self.send(request.map(Into::into)))
+            .await?
+            .status())
     }
 
     async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, CallError> {
-        request.headers_mut().entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
-        self.client.pass(request).await.map_err(|source| match cause::<io::Error>(&source).map(io::Error::kind) {
-            Some(io::ErrorKind::TimedOut) => CallError::TimedOut { through: self.through() },
-            _ => CallError::Sending { through: self.through(), source },
+        request
+            .headers_mut()
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("*/*"));
+        self.client.pass(request).await.map_err(|source| {
+            match cause::<io::Error>(&source).map(io::Error::kind) {
+                Some(io::ErrorKind::TimedOut) => CallError::TimedOut {
+                    through: self.through(),
+                },
+                _ => CallError::Sending {
+                    through: self.through(),
+                    source,
+                },
+            }
         })
     }
 
-    async fn in_time<T>(&self, call: impl Future<Output = Result<T, CallError>>) -> Result<T, CallError> {
-        let late = |_| Err(CallError::TimedOut { through: self.through() });
-        tokio::time::timeout(self.limits.time, call).await.unwrap_or_else(late)
+    async fn in_time<T>(
+        &self,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let late = |_| {
+            Err(CallError::TimedOut {
+                through: self.through(),
+            })
+        };
+        tokio::time::timeout(self.limits.time, call)
+            .await
+            .unwrap_or_else(late)
     }
 
     fn through(&self) -> String {
@@ -132,5 +177,8 @@ pub fn request(method: Method, url: &Url) -> Builder {
     }
     let login = format!("{}:{}", url.username(), url.password().unwrap_or_default());
     let login: Vec<u8> = percent_decode_str(&login).collect();
-    request.header(AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)))
+    request.header(
+        AUTHORIZATION,
+        format!("Basic {}", BASE64_STANDARD.encode(login)),
+    )
 }

@@ -41,10 +41,23 @@ pub(super) struct Client {
 
 impl Client {
     /// Builds a client for the destination `to`. The client has no request timeout, so the caller must enforce one.
-    pub(super) fn new(to: &Uri, connection: &Connection, idle: Duration, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub(super) fn new(
+        to: &Uri,
+        connection: &Connection,
+        idle: Duration,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
         let outbound = dialer.outbound.as_deref();
-        let mut via = match (&connection.proxy, outbound.and_then(|it| it.proxy_for(to.host()?))) {
-            (Some(own), _) => Some(Via::new(own, connection.proxy_auth.as_ref(), connection.tls.as_ref(), dialer)?),
+        let mut via = match (
+            &connection.proxy,
+            outbound.and_then(|it| it.proxy_for(to.host()?)),
+        ) {
+            (Some(own), _) => Some(Via::new(
+                own,
+                connection.proxy_auth.as_ref(),
+                connection.tls.as_ref(),
+                dialer,
+            )?),
             (None, Some(shared)) => {
                 let login = outbound.and_then(|it| it.proxy_auth.as_ref());
                 Some(Via::new(shared, login.map(|login| &login.0), None, dialer)?)
@@ -53,13 +66,17 @@ impl Client {
         };
         let resolver = match outbound.filter(|_| via.is_some()) {
             // A company's proxy usually has a private address.
-            Some(outbound) if connection.proxy.is_none() => dialer.resolver.of_proxy(&outbound.allow).with_private(),
+            Some(outbound) if connection.proxy.is_none() => {
+                dialer.resolver.of_proxy(&outbound.allow).with_private()
+            }
             Some(outbound) => dialer.resolver.of_proxy(&outbound.allow),
             None => dialer.resolver.clone(),
         };
         let is_secure = to.scheme() == Some(&Scheme::HTTPS);
         // Set up TLS only if needed, so that plain HTTP works on systems without CA certificates.
-        let mut tls = is_secure.then(|| dialer.tls(connection.tls.as_ref())).transpose()?;
+        let mut tls = is_secure
+            .then(|| dialer.tls(connection.tls.as_ref()))
+            .transpose()?;
         if let Some(tls) = &mut tls {
             let spoken: &[&[u8]] = match connection.http2 {
                 Http2::Auto => &[b"h2", b"http/1.1"],
@@ -69,21 +86,47 @@ impl Client {
             tls.alpn_protocols = spoken.iter().map(|protocol| protocol.to_vec()).collect();
         }
         // A proxy speaks HTTP/1.1, so HTTP/2 needs a tunnel as TLS does.
-        via.iter_mut().for_each(|via| via.tunnels = is_secure || connection.http2 == Http2::PriorKnowledge);
+        via.iter_mut()
+            .for_each(|via| via.tunnels = is_secure || connection.http2 == Http2::PriorKnowledge);
         let is_relayed = via.as_ref().is_some_and(|via| !via.tunnels);
-        let proxy_auth = via.as_ref().filter(|_| is_relayed).and_then(|via| via.auth.clone());
+        let proxy_auth = via
+            .as_ref()
+            .filter(|_| is_relayed)
+            .and_then(|via| via.auth.clone());
         let proxy = via.as_ref().map(|via| via.url.clone());
         let mut connector = Connector::new(resolver.clone(), tls, via, connection.connect_timeout);
         connector.server_name = dialer.server_name.as_deref().map(Into::into);
         let mut builder = legacy::Client::builder(TokioExecutor::new());
-        builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new()).pool_idle_timeout(idle);
-        let pool = Pool::new(to.clone(), builder, connection.http2 == Http2::PriorKnowledge, connector, &resolver);
-        Ok(Self { pool, proxy, is_relayed, proxy_auth })
+        builder
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(idle);
+        let pool = Pool::new(
+            to.clone(),
+            builder,
+            connection.http2 == Http2::PriorKnowledge,
+            connector,
+            &resolver,
+        );
+        Ok(Self {
+            pool,
+            proxy,
+            is_relayed,
+            proxy_auth,
+        })
     }
 
     /// Sends one request. hyper retries on another connection only if no byte of the request has been written yet.
-    pub(super) async fn request(&self, method: Method, to: Uri, mut headers: HeaderMap, body: Bytes) -> Answered {
-        headers.entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+    pub(super) async fn request(
+        &self,
+        method: Method,
+        to: Uri,
+        mut headers: HeaderMap,
+        body: Bytes,
+    ) -> Answered {
+        headers
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("*/*"));
         let mut request = Request::new(Body::from(body));
         *request.method_mut() = method;
         *request.uri_mut() = to;
@@ -94,7 +137,9 @@ impl Client {
     /// Like [`Client::request`], but adds no header that the destination sees, except `host`.
     pub(super) async fn pass(&self, mut request: Request<Body>) -> Answered {
         if let Some(auth) = &self.proxy_auth {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, auth.clone());
+            request
+                .headers_mut()
+                .insert(PROXY_AUTHORIZATION, auth.clone());
         }
         self.pool.request(request).await
     }

@@ -55,7 +55,10 @@ impl Via {
             proxy: url.as_str().parse()?,
             tunnels: true,
             auth: auth.map(|auth| auth.value.clone()),
-            tls: (url.scheme() == "https").then(|| dialer.tls(tls)).transpose()?.map(Arc::new),
+            tls: (url.scheme() == "https")
+                .then(|| dialer.tls(tls))
+                .transpose()?
+                .map(Arc::new),
         })
     }
 }
@@ -76,7 +79,12 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    pub(super) fn new(resolver: Resolver, tls: Option<ClientConfig>, via: Option<Via>, within: Duration) -> Self {
+    pub(super) fn new(
+        resolver: Resolver,
+        tls: Option<ClientConfig>,
+        via: Option<Via>,
+        within: Duration,
+    ) -> Self {
         let mut tcp = HttpConnector::new_with_resolver(Names(resolver.clone()));
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -84,12 +92,23 @@ impl Connector {
         tcp.set_keepalive(Some(PROBE));
         tcp.set_keepalive_interval(Some(PROBE));
         tcp.set_keepalive_retries(Some(PROBES));
-        Self { tcp, resolver, used: Arc::default(), tls: tls.map(Arc::new), server_name: None, via, within }
+        Self {
+            tcp,
+            resolver,
+            used: Arc::default(),
+            tls: tls.map(Arc::new),
+            server_name: None,
+            via,
+            within,
+        }
     }
 
     /// A connector like this one that has made no connection yet.
     pub(super) fn anew(&self) -> Self {
-        Self { used: Arc::default(), ..self.clone() }
+        Self {
+            used: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// Whether new connections should replace those that were made so far.
@@ -103,13 +122,17 @@ impl Connector {
             }
             via => {
                 let next_hop = via.as_ref().map_or(to, |via| &via.proxy);
-                self.resolver.has_moved(next_hop.host().unwrap_or_default(), &used).await
+                self.resolver
+                    .has_moved(next_hop.host().unwrap_or_default(), &used)
+                    .await
             }
         }
     }
 
     async fn connect(self, to: Uri) -> Result<Wire, BoxError> {
-        let (mut stream, reset) = self.reach(self.via.as_ref().map_or(&to, |via| &via.proxy)).await?;
+        let (mut stream, reset) = self
+            .reach(self.via.as_ref().map_or(&to, |via| &via.proxy))
+            .await?;
         if let Some(via) = self.via.clone() {
             if let Some(tls) = via.tls {
                 let name = tls_name(via.proxy.host().unwrap_or_default())?;
@@ -119,19 +142,40 @@ impl Connector {
                 return Ok(Wire::new(stream, Speaks::Http1ToProxy, reset));
             }
             let mut opened = Some(TokioIo::new(stream));
-            let once = move |_| std::future::ready(opened.take().ok_or(io::Error::from(io::ErrorKind::NotConnected)));
-            let mut tunnel =
-                via.auth.into_iter().fold(Tunnel::new(via.proxy, tower::service_fn(once)), Tunnel::with_auth);
+            let once = move |_| {
+                std::future::ready(
+                    opened
+                        .take()
+                        .ok_or(io::Error::from(io::ErrorKind::NotConnected)),
+                )
+            };
+            let mut tunnel = via.auth.into_iter().fold(
+                Tunnel::new(via.proxy, tower::service_fn(once)),
+                Tunnel::with_auth,
+            );
             stream = tunnel.call(to.clone()).await?.into_inner();
         }
         if to.scheme() != Some(&Scheme::HTTPS) {
             return Ok(Wire::new(stream, Speaks::Http1, reset));
         }
         let tls = self.tls.ok_or("there is no TLS configuration")?;
-        let name = tls_name(self.server_name.as_deref().or(to.host()).unwrap_or_default())?;
+        let name = tls_name(
+            self.server_name
+                .as_deref()
+                .or(to.host())
+                .unwrap_or_default(),
+        )?;
         let stream = TlsConnector::from(tls).connect(name, stream).await?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok(Wire::new(Box::new(stream), if is_http2 { Speaks::Http2 } else { Speaks::Http1 }, reset))
+        Ok(Wire::new(
+            Box::new(stream),
+            if is_http2 {
+                Speaks::Http2
+            } else {
+                Speaks::Http1
+            },
+            reset,
+        ))
     }
 
     async fn reach(&self, to: &Uri) -> Result<(Box<dyn Stream>, Reset), BoxError> {
@@ -141,7 +185,11 @@ impl Connector {
         }
         let tcp = self.tcp.clone().oneshot(to.clone()).await?.into_inner();
         let mut used = locked(&self.used);
-        let new = tcp.peer_addr().ok().map(|peer| peer.ip()).filter(|address| !used.contains(address));
+        let new = tcp
+            .peer_addr()
+            .ok()
+            .map(|peer| peer.ip())
+            .filter(|address| !used.contains(address));
         used.extend(new);
         let (socket, reset) = Socket::new(tcp)?;
         Ok((Box::new(socket), reset))
@@ -162,7 +210,10 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let within = connector.within;
             let late = |_| BoxError::from(io::Error::from(io::ErrorKind::TimedOut));
-            tokio::time::timeout(within, connector.connect(to)).await.map_err(late)?.map(TokioIo::new)
+            tokio::time::timeout(within, connector.connect(to))
+                .await
+                .map_err(late)?
+                .map(TokioIo::new)
         })
     }
 }

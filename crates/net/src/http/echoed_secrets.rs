@@ -18,9 +18,17 @@ impl MaskedSecrets {
     /// Collects the secrets in a request's URL, its configured headers, and the headers that were actually sent.
     pub(super) fn of(forward: &ForwardSettings, sent: &HeaderMap) -> Self {
         let is_signature = |name: &str| matches!(&forward.signing, Signing::Provider { provider, .. } if provider.vouches_in_header(name));
-        let configured = forward.headers.iter().chain(&forward.auth).map(|header| &header.value);
-        let sent = sent.iter().filter(|(name, _)| is_sensitive(name.as_str()) || is_signature(name.as_str()));
-        let values = configured.filter(|value| value.is_sensitive()).chain(sent.map(|(_, value)| value));
+        let configured = forward
+            .headers
+            .iter()
+            .chain(&forward.auth)
+            .map(|header| &header.value);
+        let sent = sent
+            .iter()
+            .filter(|(name, _)| is_sensitive(name.as_str()) || is_signature(name.as_str()));
+        let values = configured
+            .filter(|value| value.is_sensitive())
+            .chain(sent.map(|(_, value)| value));
         let mut secrets: Vec<_> = values.flat_map(in_header).collect();
         secrets.extend(in_url(&forward.to, forward.to_is_secret));
         Self::escaped_too(secrets)
@@ -28,7 +36,9 @@ impl MaskedSecrets {
 
     /// Also masks each secret as it is written in JSON, and in a form or a query.
     pub fn escaped_too(mut secrets: Vec<Vec<u8>>) -> Self {
-        let texts = secrets.iter().filter_map(|secret| std::str::from_utf8(secret).ok());
+        let texts = secrets
+            .iter()
+            .filter_map(|secret| std::str::from_utf8(secret).ok());
         let escaped = texts.flat_map(|text| {
             let json = text.replace('\\', "\\\\").replace('"', "\\\"");
             [json.replace('/', "\\/"), json, form_encoded(text)]
@@ -43,12 +53,21 @@ impl MaskedSecrets {
 /// `Basic`, this also returns the decoded `user:password` and the password alone.
 pub fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
     let value = value.as_bytes();
-    let token = value.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
+    let token = value
+        .rsplit(u8::is_ascii_whitespace)
+        .next()
+        .unwrap_or_default();
     let mut found = vec![value.to_vec(), token.to_vec()];
-    if value.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
+    if value
+        .get(..6)
+        .is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
         && let Ok(pair) = BASE64_STANDARD.decode(token)
     {
-        found.extend(pair.splitn(2, |byte| *byte == b':').nth(1).map(<[u8]>::to_vec));
+        found.extend(
+            pair.splitn(2, |byte| *byte == b':')
+                .nth(1)
+                .map(<[u8]>::to_vec),
+        );
         found.push(pair);
     }
     found
@@ -57,19 +76,35 @@ pub fn in_header(value: &HeaderValue) -> Vec<Vec<u8>> {
 /// The parts of the URL that may be secret. The other parts are not masked, because a response such as
 /// `Cannot POST /webhooks` helps to diagnose the problem.
 fn in_url(to: &Url, all: bool) -> impl Iterator<Item = Vec<u8>> {
-    let segments = to.path().split('/').filter(move |segment| all || looks_like_secret(segment)).map(str::to_owned);
-    let as_written = to.query().into_iter().flat_map(|query| query.split('&')).map(|pair| {
-        let (name, value) = pair.split_once('=').unwrap_or(("", pair));
-        (name.to_owned(), value.to_owned())
-    });
-    let decoded = to.query_pairs().map(|(name, value)| (name.into_owned(), value.into_owned()));
-    let values =
-        as_written.chain(decoded).filter(move |(name, value)| all || is_sensitive(name) || looks_like_secret(value));
-    segments.chain(values.map(|(_, value)| value)).map(String::into_bytes)
+    let segments = to
+        .path()
+        .split('/')
+        .filter(move |segment| all || looks_like_secret(segment))
+        .map(str::to_owned);
+    let as_written = to
+        .query()
+        .into_iter()
+        .flat_map(|query| query.split('&'))
+        .map(|pair| {
+            let (name, value) = pair.split_once('=').unwrap_or(("", pair));
+            (name.to_owned(), value.to_owned())
+        });
+    let decoded = to
+        .query_pairs()
+        .map(|(name, value)| (name.into_owned(), value.into_owned()));
+    let values = as_written
+        .chain(decoded)
+        .filter(move |(name, value)| all || is_sensitive(name) || looks_like_secret(value));
+    segments
+        .chain(values.map(|(_, value)| value))
+        .map(String::into_bytes)
 }
 
 fn looks_like_secret(part: &str) -> bool {
-    part.len() >= LONG || part.bytes().any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
+    part.len() >= LONG
+        || part
+            .bytes()
+            .any(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase())
 }
 
 #[cfg(test)]
@@ -81,12 +116,18 @@ mod tests {
 
     fn settings(to: &str, more: &str) -> ForwardSettings {
         let source = "[source.chat]\nprovider = 'telegram'\nsecrets = ['theirs']";
-        let text = format!("{source}\n[[forward]]\nname = 'billing'\nfrom = 'chat'\nto = '{to}'\n{more}");
-        Settings::from_toml(&text, &Default::default(), Mode::Dev).expect("good settings").forwards.remove(0)
+        let text =
+            format!("{source}\n[[forward]]\nname = 'billing'\nfrom = 'chat'\nto = '{to}'\n{more}");
+        Settings::from_toml(&text, &Default::default(), Mode::Dev)
+            .expect("good settings")
+            .forwards
+            .remove(0)
     }
 
     fn masked(to: &str, headers: &[(&'static str, &'static str)], text: &str) -> String {
-        let sent = headers.iter().map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));
+        let sent = headers
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), HeaderValue::from_static(value)));
         let secrets = MaskedSecrets::of(&settings(to, UNSIGNED), &sent.collect());
         String::from_utf8(secrets.mask(text.as_bytes())).unwrap()
     }
@@ -98,21 +139,40 @@ mod tests {
             forward.to_is_secret = is_secret;
             MaskedSecrets::of(&forward, &HeaderMap::new()).mask(b"POST /our-alerts")
         };
-        assert_eq!((mask(true), mask(false)), (b"POST /***".to_vec(), b"POST /our-alerts".to_vec()));
+        assert_eq!(
+            (mask(true), mask(false)),
+            (b"POST /***".to_vec(), b"POST /our-alerts".to_vec())
+        );
     }
 
     #[test]
     fn what_a_url_may_keep_strangers_out_with_is_masked_and_names_are_not() {
         let table = [
-            ("https://a.test/webhooks/stripe", "Cannot POST /webhooks/stripe", "Cannot POST /webhooks/stripe"),
-            ("https://a.test/hooks/T0KEN", "Cannot POST /hooks/T0KEN", "Cannot POST /hooks/***"),
-            ("https://a.test/v1/correct-horse-battery", "no correct-horse-battery in v1", "no *** in v1"),
+            (
+                "https://a.test/webhooks/stripe",
+                "Cannot POST /webhooks/stripe",
+                "Cannot POST /webhooks/stripe",
+            ),
+            (
+                "https://a.test/hooks/T0KEN",
+                "Cannot POST /hooks/T0KEN",
+                "Cannot POST /hooks/***",
+            ),
+            (
+                "https://a.test/v1/correct-horse-battery",
+                "no correct-horse-battery in v1",
+                "no *** in v1",
+            ),
             (
                 "https://a.test/?token=letters&from=hookgate",
                 "/?token=letters&from=hookgate",
                 "/?token=***&from=hookgate",
             ),
-            ("https://a.test/?code=a%2Bb%3D1", "a%2Bb%3D1 is not a+b=1", "*** is not ***"),
+            (
+                "https://a.test/?code=a%2Bb%3D1",
+                "a%2Bb%3D1 is not a+b=1",
+                "*** is not ***",
+            ),
             ("https://a.test/?s3cret", "no s3cret", "no ***"),
             ("https://a.test/", "Cannot POST /", "Cannot POST /"),
         ];
@@ -124,21 +184,42 @@ mod tests {
     #[test]
     fn a_credential_is_masked_in_each_form_in_which_it_is_repeated() {
         // The Basic credentials are `me:passw0rd` in base64.
-        let basic = [("authorization", "Basic bWU6cGFzc3cwcmQ="), ("x-gitlab-token", "t0k3n"), ("x-event", "push")];
-        let said = "Basic bWU6cGFzc3cwcmQ=, bWU6cGFzc3cwcmQ=, me:passw0rd, passw0rd, t0k3n, push by me";
-        assert_eq!(masked("https://a.test/", &basic, said), "***, ***, ***, ***, ***, push by me");
+        let basic = [
+            ("authorization", "Basic bWU6cGFzc3cwcmQ="),
+            ("x-gitlab-token", "t0k3n"),
+            ("x-event", "push"),
+        ];
+        let said =
+            "Basic bWU6cGFzc3cwcmQ=, bWU6cGFzc3cwcmQ=, me:passw0rd, passw0rd, t0k3n, push by me";
+        assert_eq!(
+            masked("https://a.test/", &basic, said),
+            "***, ***, ***, ***, ***, push by me"
+        );
     }
 
     #[test]
     fn a_credential_is_masked_in_json_and_in_a_query() {
         let token = [("authorization", "Bearer ab/cd+ef=")];
-        assert_eq!(masked("https://a.test/", &token, r"ab\/cd+ef= or ?t=ab%2Fcd%2Bef%3D"), "*** or ?t=***");
+        assert_eq!(
+            masked(
+                "https://a.test/",
+                &token,
+                r"ab\/cd+ef= or ?t=ab%2Fcd%2Bef%3D"
+            ),
+            "*** or ?t=***"
+        );
     }
 
     #[test]
     fn a_text_that_was_cut_within_a_secret_shows_no_part_of_it() {
         let token = [("authorization", "Bearer 0123456789")];
-        assert_eq!(masked("https://a.test/", &token, "you sent Bearer 01234"), "you sent ***");
-        assert_eq!(masked("https://a.test/", &token, "you sent 012345678"), "you sent ***");
+        assert_eq!(
+            masked("https://a.test/", &token, "you sent Bearer 01234"),
+            "you sent ***"
+        );
+        assert_eq!(
+            masked("https://a.test/", &token, "you sent 012345678"),
+            "you sent ***"
+        );
     }
 }

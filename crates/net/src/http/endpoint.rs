@@ -54,7 +54,12 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Opens no connection yet.
-    pub fn new(url: Url, connection: Connection, wording: &'static Wording, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub fn new(
+        url: Url,
+        connection: Connection,
+        wording: &'static Wording,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
         Self::keeping(IDLE, url, connection, wording, dialer)
     }
 
@@ -66,16 +71,24 @@ impl Endpoint {
         wording: &'static Wording,
         dialer: &Dialer,
     ) -> Result<Self, BoxError> {
-        let Wording { url: option, tls, .. } = wording;
-        let uri = (url.as_str().parse())
-            .map_err(|_| format!("`{option}` is not a URL: use one such as `http://127.0.0.1:3000/hooks`"))?;
+        let Wording {
+            url: option, tls, ..
+        } = wording;
+        let uri = (url.as_str().parse()).map_err(|_| {
+            format!("`{option}` is not a URL: use one such as `http://127.0.0.1:3000/hooks`")
+        })?;
         let client = Client::new(&uri, &connection, idle, dialer).map_err(|_| {
             format!(
                 "the HTTP client could not be set up: for https, are CA certificates installed? With `{tls}`, does the \
                  key belong to the certificate?"
             )
         })?;
-        Ok(Self { url, connection, wording, client })
+        Ok(Self {
+            url,
+            connection,
+            wording,
+            client,
+        })
     }
 
     /// Sends one request to `url`, which is on this server, and waits for the head of the response.
@@ -88,21 +101,39 @@ impl Endpoint {
         secrets: impl FnOnce() -> MaskedSecrets,
     ) -> Result<Response<Incoming>, Failure> {
         let uri = url.parse().map_err(|_| invalid_url())?;
-        let response = self.client.request(method, uri, headers, body).await.map_err(|error| {
-            let why = diagnosis::attempt_error(&error, self, &secrets());
-            if error.is_connect() { Failure::Unreachable(why) } else { Failure::Unanswered(why) }
-        })?;
+        let response = self
+            .client
+            .request(method, uri, headers, body)
+            .await
+            .map_err(|error| {
+                let why = diagnosis::attempt_error(&error, self, &secrets());
+                if error.is_connect() {
+                    Failure::Unreachable(why)
+                } else {
+                    Failure::Unanswered(why)
+                }
+            })?;
         self.past_proxy(response).map_err(Failure::Unreachable)
     }
 
     /// Sends a request as it is. An error quotes nothing of what the server sent.
-    pub(super) async fn pass(&self, request: Request<Body>) -> Result<Response<Incoming>, NoAnswer> {
+    pub(super) async fn pass(
+        &self,
+        request: Request<Body>,
+    ) -> Result<Response<Incoming>, NoAnswer> {
         let response = self.client.pass(request).await.map_err(|error| {
-            let mut why = diagnosis::attempt_error(&error, self, &MaskedSecrets::escaped_too(Vec::new()));
+            let mut why =
+                diagnosis::attempt_error(&error, self, &MaskedSecrets::escaped_too(Vec::new()));
             why.truncate(why.find(diagnosis::QUOTE).unwrap_or(why.len()));
-            NoAnswer { why, was_sent: !error.is_connect() }
+            NoAnswer {
+                why,
+                was_sent: !error.is_connect(),
+            }
         })?;
-        self.past_proxy(response).map_err(|why| NoAnswer { why, was_sent: false })
+        self.past_proxy(response).map_err(|why| NoAnswer {
+            why,
+            was_sent: false,
+        })
     }
 
     /// Whether a proxy that reads the request may have given this answer itself, so that it is not the server's last
@@ -113,9 +144,12 @@ impl Endpoint {
 
     /// Only a proxy answers 407, and it has then passed nothing on: <https://www.rfc-editor.org/rfc/rfc9110#section-15.5.8>.
     fn past_proxy(&self, response: Response<Incoming>) -> Result<Response<Incoming>, String> {
-        if self.client.is_relayed && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+        if self.client.is_relayed && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED
+        {
             let through = diagnosis::through(self.client.proxy.as_ref());
-            return Err(format!("not sent{through}: the proxy answered 407, so check `proxy_auth`"));
+            return Err(format!(
+                "not sent{through}: the proxy answered 407, so check `proxy_auth`"
+            ));
         }
         Ok(response)
     }
@@ -123,18 +157,29 @@ impl Endpoint {
     /// The secrets of a forward's request with the headers `sent`. A proxy's error page may repeat its login too.
     pub fn secrets(&self, forward: &ForwardSettings, sent: &HeaderMap) -> MaskedSecrets {
         let mut sent = sent.clone();
-        sent.extend(self.client.proxy_auth.clone().map(|login| (PROXY_AUTHORIZATION, login)));
+        sent.extend(
+            self.client
+                .proxy_auth
+                .clone()
+                .map(|login| (PROXY_AUTHORIZATION, login)),
+        );
         MaskedSecrets::of(forward, &sent)
     }
 }
 
 pub fn invalid_url() -> Failure {
-    Failure::Unsendable("the URL is too long or not valid, with the key and the script's path and query".to_owned())
+    Failure::Unsendable(
+        "the URL is too long or not valid, with the key and the script's path and query".to_owned(),
+    )
 }
 
 /// Reads a body that should be short. It is empty if it is not, or if it breaks off.
 pub async fn short_body(body: Incoming) -> Bytes {
-    Limited::new(body, LONGEST_READ).collect().await.map(|all| all.to_bytes()).unwrap_or_default()
+    Limited::new(body, LONGEST_READ)
+        .collect()
+        .await
+        .map(|all| all.to_bytes())
+        .unwrap_or_default()
 }
 
 /// What a server said, as one short line without the secrets.

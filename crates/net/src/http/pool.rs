@@ -28,7 +28,10 @@ struct Connections {
 
 impl Connections {
     fn new(builder: &legacy::Builder, connector: Connector) -> Self {
-        Self { client: builder.build(connector.clone()), connector }
+        Self {
+            client: builder.build(connector.clone()),
+            connector,
+        }
     }
 }
 
@@ -41,7 +44,12 @@ impl Pool {
         resolver: &Resolver,
     ) -> Self {
         builder.http2_only(is_http2);
-        Self { to, is_http2, connections: Renewable::new(Connections::new(&builder, connector), resolver), builder }
+        Self {
+            to,
+            is_http2,
+            connections: Renewable::new(Connections::new(&builder, connector), resolver),
+            builder,
+        }
     }
 
     pub(super) async fn request(&self, mut request: Request<Body>) -> Answered {
@@ -50,12 +58,20 @@ impl Pool {
             let to = self.to.clone();
             let builder = self.builder.clone();
             let connector = current.connector.clone();
-            async move { connector.is_outdated(&to).await.then(|| Connections::new(&builder, connector.anew())) }
+            async move {
+                connector
+                    .is_outdated(&to)
+                    .await
+                    .then(|| Connections::new(&builder, connector.anew()))
+            }
         });
         let connection = Some(capture_connection(&mut request));
         let mut answer = current.client.request(request);
         // It is dropped first, while no other request can have the connection.
-        let mut awaited = Awaited { connection, is_http2: self.is_http2 };
+        let mut awaited = Awaited {
+            connection,
+            is_http2: self.is_http2,
+        };
         let answered = (&mut answer).await;
         awaited.connection.take();
         answered
@@ -70,13 +86,23 @@ struct Awaited {
 
 impl Drop for Awaited {
     fn drop(&mut self) {
-        let Some(captured) = self.connection.as_ref().map(CaptureConnection::connection_metadata) else { return };
+        let Some(captured) = self
+            .connection
+            .as_ref()
+            .map(CaptureConnection::connection_metadata)
+        else {
+            return;
+        };
         let Some(connection) = &*captured else { return };
         connection.poison();
         let mut extras = Extensions::new();
         connection.get_extras(&mut extras);
         let reset = extras.remove::<Reset>().unwrap_or_default();
         // One slow answer must not make the effects of the connection's other requests uncertain.
-        if self.is_http2 || connection.is_negotiated_h2() { reset.at_first_loss() } else { reset.now() }
+        if self.is_http2 || connection.is_negotiated_h2() {
+            reset.at_first_loss()
+        } else {
+            reset.now()
+        }
     }
 }

@@ -32,7 +32,12 @@ const CUT_OFF: &str = " … (cut off here)";
 const NOT_RETRIED: &str = " (not retried: ";
 
 /// Adds a body to `read`, until it ends or that is longer than `longest`. Returns `None` if it is still coming at `end`.
-pub async fn gather(body: &mut Incoming, read: &mut Vec<u8>, longest: usize, end: Instant) -> Option<Extent> {
+pub async fn gather(
+    body: &mut Incoming,
+    read: &mut Vec<u8>,
+    longest: usize,
+    end: Instant,
+) -> Option<Extent> {
     while read.len() <= longest {
         match timeout_at(end, body.frame()).await.ok()? {
             Some(Ok(frame)) => read.extend_from_slice(&frame.into_data().unwrap_or_default()),
@@ -58,8 +63,16 @@ impl Excerpt {
         let room = LONGEST_PAGE - self.kept.len();
         self.kept.extend_from_slice(&chunk[..chunk.len().min(room)]);
         self.read += chunk.len();
-        let longest = if web_page::is_markup(&self.kept) { LONGEST_PAGE } else { LONGEST_READ };
-        if self.read >= longest { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        let longest = if web_page::is_markup(&self.kept) {
+            LONGEST_PAGE
+        } else {
+            LONGEST_READ
+        };
+        if self.read >= longest {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
     }
 
     /// Marks the body as completely read.
@@ -70,10 +83,17 @@ impl Excerpt {
     /// Masks these secrets in the excerpt, and reduces a web page to its text. Call this before `text`.
     pub fn without(self, secrets: &MaskedSecrets) -> Self {
         // A page may have a secret with entities or without, so both forms are masked.
-        let page = web_page::is_markup(&self.kept).then(|| web_page::text(&secrets.mask(&self.kept)));
-        let (all, read) = page.as_ref().map_or((&self.kept[..], self.read), |text| (text.as_bytes(), text.len()));
+        let page =
+            web_page::is_markup(&self.kept).then(|| web_page::text(&secrets.mask(&self.kept)));
+        let (all, read) = page.as_ref().map_or((&self.kept[..], self.read), |text| {
+            (text.as_bytes(), text.len())
+        });
         let ended = self.ended && self.read <= LONGEST_PAGE;
-        Self { kept: secrets.mask(&all[..all.len().min(LONGEST_KEPT)]), read, ended }
+        Self {
+            kept: secrets.mask(&all[..all.len().min(LONGEST_KEPT)]),
+            read,
+            ended,
+        }
     }
 
     /// Formats the excerpt as one line, with a note if the body was truncated. Control characters are removed, so that
@@ -124,9 +144,19 @@ pub fn refusal(
         why.push_str(&format!(": {text}"));
     }
     if permanent.holds(status.as_u16()) {
-        return refusal(format!("{why}{NOT_RETRIED}{} is configured as permanent)", status.as_u16()), Retry::Never);
+        return refusal(
+            format!(
+                "{why}{NOT_RETRIED}{} is configured as permanent)",
+                status.as_u16()
+            ),
+            Retry::Never,
+        );
     }
-    let retry = if status == StatusCode::TOO_MANY_REQUESTS { Retry::AfterPause } else { Retry::Later };
+    let retry = if status == StatusCode::TOO_MANY_REQUESTS {
+        Retry::AfterPause
+    } else {
+        Retry::Later
+    };
     refusal(why, retry(retry_after(headers, now)))
 }
 
@@ -134,14 +164,24 @@ pub fn refusal(
 pub fn without_markup(error: &str) -> Option<String> {
     let start = error.find(ANSWERED)?;
     let (said, rest) = error.split_at(start + error[start..].find(": ")? + 2);
-    let (page, remark) = rest.split_at(rest.rfind(CUT_OFF).or(rest.rfind(NOT_RETRIED)).unwrap_or(rest.len()));
-    web_page::is_markup(page.as_bytes())
-        .then(|| format!("{said}{}{remark}", web_page::text(page.as_bytes()).replace(misleads, " ")))
+    let (page, remark) = rest.split_at(
+        rest.rfind(CUT_OFF)
+            .or(rest.rfind(NOT_RETRIED))
+            .unwrap_or(rest.len()),
+    );
+    web_page::is_markup(page.as_bytes()).then(|| {
+        format!(
+            "{said}{}{remark}",
+            web_page::text(page.as_bytes()).replace(misleads, " ")
+        )
+    })
 }
 
 /// Describes a redirect. Shows only the target's host, since paths and queries may hold tokens.
 fn redirected(headers: &HeaderMap, asked: &Url) -> String {
-    let target = headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
+    let target = headers
+        .get(header::LOCATION)
+        .and_then(|value| value.to_str().ok());
     match target.and_then(|target| asked.join(target).ok()) {
         Some(target) => format!(
             ", a redirect to {}, which is not followed; if that is right, put the new address into `to`",
@@ -164,7 +204,12 @@ mod tests {
         let status = StatusCode::from_u16(status).expect("a status");
         let headers = headers
             .iter()
-            .map(|(name, value)| (name.parse().expect("a name"), HeaderValue::from_static(value)))
+            .map(|(name, value)| {
+                (
+                    name.parse().expect("a name"),
+                    HeaderValue::from_static(value),
+                )
+            })
             .collect();
         let mut excerpt = Excerpt::default();
         let _ = excerpt.take(body);
@@ -191,7 +236,9 @@ mod tests {
 
     #[test]
     fn every_refusal_names_its_status_and_is_retried() {
-        for status in [101, 300, 301, 302, 304, 307, 308, 400, 401, 404, 409, 410, 429, 500, 503] {
+        for status in [
+            101, 300, 301, 302, 304, 307, 308, 400, 401, 404, 409, 410, 429, 500, 503,
+        ] {
             let (why, retry_after) = refused(judged(status, &[], b""));
             assert!(why.contains(&status.to_string()), "{why}");
             assert_eq!(retry_after, None);
@@ -215,7 +262,11 @@ mod tests {
         ];
         for (value, expected) in table {
             for status in [429, 503, 500] {
-                assert_eq!(refused(judged(status, &[("retry-after", value)], b"")).1, expected, "{value:?}");
+                assert_eq!(
+                    refused(judged(status, &[("retry-after", value)], b"")).1,
+                    expected,
+                    "{value:?}"
+                );
             }
         }
     }
@@ -224,13 +275,23 @@ mod tests {
     fn a_429_is_a_limit_and_names_its_wait() {
         let limited = judged(429, &[("retry-after", "7")], b"slow down");
         let why = "the destination answered 429 Too Many Requests: slow down".to_owned();
-        assert_eq!((limited.why, limited.retry), (why, Retry::AfterPause(Some(Duration::from_secs(7)))));
+        assert_eq!(
+            (limited.why, limited.retry),
+            (why, Retry::AfterPause(Some(Duration::from_secs(7))))
+        );
     }
 
     #[test]
     fn a_redirect_is_a_failure_that_names_the_host_and_no_more() {
-        let (why, _) = refused(judged(302, &[("location", "https://evil.example.net/x?token=s3cret")], b""));
-        assert!(why.contains("evil.example.net") && !why.contains("s3cret"), "{why}");
+        let (why, _) = refused(judged(
+            302,
+            &[("location", "https://evil.example.net/x?token=s3cret")],
+            b"",
+        ));
+        assert!(
+            why.contains("evil.example.net") && !why.contains("s3cret"),
+            "{why}"
+        );
         let (why, _) = refused(judged(308, &[("location", "/hooks/")], b""));
         assert!(why.contains("app.example.com"), "{why}");
         let (why, _) = refused(judged(304, &[], b""));
@@ -240,22 +301,42 @@ mod tests {
     #[test]
     fn what_the_destination_says_is_kept_short_and_on_one_line() {
         let (why, _) = refused(judged(500, &[], b"no\r\n\x1b[31mtable\0 \xff here\n"));
-        assert_eq!(why, "the destination answered 500 Internal Server Error: no [31mtable \u{fffd} here");
+        assert_eq!(
+            why,
+            "the destination answered 500 Internal Server Error: no [31mtable \u{fffd} here"
+        );
         let (why, _) = refused(judged(500, &[], "paid\u{202e}ton".as_bytes()));
         assert!(why.ends_with(": paid ton"), "{why:?}");
         let (why, _) = refused(judged(500, &[], &[b'x'; 70_000]));
-        assert!(why.len() < 1200 && why.ends_with("x … (cut off here)"), "{why}");
+        assert!(
+            why.len() < 1200 && why.ends_with("x … (cut off here)"),
+            "{why}"
+        );
     }
 
     #[test]
     fn a_web_page_is_quoted_as_its_text_however_long_its_styles_are() {
-        let page = format!("<!DOCTYPE html><style>{}</style><pre>TypeError: a &lt; b", "p {} ".repeat(5_000));
+        let page = format!(
+            "<!DOCTYPE html><style>{}</style><pre>TypeError: a &lt; b",
+            "p {} ".repeat(5_000)
+        );
         let (why, _) = refused(judged(500, &[], page.as_bytes()));
-        assert_eq!(why, "the destination answered 500 Internal Server Error: TypeError: a < b");
+        assert_eq!(
+            why,
+            "the destination answered 500 Internal Server Error: TypeError: a < b"
+        );
         assert_eq!(without_markup(&why), None);
-        assert!(judged(500, &[], b"<p>pw&copy=1 or pw&amp;copy=1").why.ends_with(": *** or ***"));
-        let stored = "the destination answered 502: <html><title>Down</title><style>p { … (cut off here)";
-        assert_eq!(without_markup(stored).unwrap(), "the destination answered 502: Down … (cut off here)");
+        assert!(
+            judged(500, &[], b"<p>pw&copy=1 or pw&amp;copy=1")
+                .why
+                .ends_with(": *** or ***")
+        );
+        let stored =
+            "the destination answered 502: <html><title>Down</title><style>p { … (cut off here)";
+        assert_eq!(
+            without_markup(stored).unwrap(),
+            "the destination answered 502: Down … (cut off here)"
+        );
     }
 
     #[test]

@@ -31,7 +31,12 @@ impl Echoes {
     }
 
     pub fn add_sensitive(&mut self, headers: &HeaderMap) {
-        self.0.extend(headers.values().filter(|value| value.is_sensitive()).flat_map(in_header));
+        self.0.extend(
+            headers
+                .values()
+                .filter(|value| value.is_sensitive())
+                .flat_map(in_header),
+        );
     }
 
     /// What a server said, as one short line without the secrets.
@@ -46,7 +51,12 @@ impl Echoes {
 
 impl Service {
     /// Opens no connection yet.
-    pub fn new(url: Url, connection: Connection, wording: &'static Wording, dialer: &Dialer) -> Result<Self, BoxError> {
+    pub fn new(
+        url: Url,
+        connection: Connection,
+        wording: &'static Wording,
+        dialer: &Dialer,
+    ) -> Result<Self, BoxError> {
         Endpoint::new(url, connection, wording, dialer).map(Self)
     }
 
@@ -59,18 +69,35 @@ impl Service {
         echoes: &Echoes,
         longest: usize,
     ) -> Result<Response<Bytes>, NoAnswer> {
-        let sent = self.0.request(method, url.as_str(), headers, body, || echoes.masked()).await;
+        let sent = self
+            .0
+            .request(method, url.as_str(), headers, body, || echoes.masked())
+            .await;
         let response = sent.map_err(|failure| match failure {
-            Failure::Unreachable(why) => NoAnswer { why, was_sent: false },
-            Failure::Unanswered(why) => NoAnswer { why, was_sent: true },
-            _ => NoAnswer { why: "the request's URL is too long or not valid".to_owned(), was_sent: false },
+            Failure::Unreachable(why) => NoAnswer {
+                why,
+                was_sent: false,
+            },
+            Failure::Unanswered(why) => NoAnswer {
+                why,
+                was_sent: true,
+            },
+            _ => NoAnswer {
+                why: "the request's URL is too long or not valid".to_owned(),
+                was_sent: false,
+            },
         })?;
         let (head, body) = response.into_parts();
         let why = match Limited::new(body, longest).collect().await {
             Ok(body) => return Ok(Response::from_parts(head, body.to_bytes())),
-            Err(error) if error.is::<LengthLimitError>() => format!("the answer is longer than {}", show_size(longest)),
+            Err(error) if error.is::<LengthLimitError>() => {
+                format!("the answer is longer than {}", show_size(longest))
+            }
             Err(_) => "the connection broke before the answer was complete".to_owned(),
         };
-        Err(NoAnswer { why, was_sent: true })
+        Err(NoAnswer {
+            why,
+            was_sent: true,
+        })
     }
 }

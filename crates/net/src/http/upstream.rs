@@ -22,10 +22,23 @@ impl Upstream {
     /// Opens no connection yet.
     pub fn new(proxy: &ApiProxySettings, dialer: &Dialer) -> Result<Self, BoxError> {
         // Connecting must fail before any timeout ends, because only that proves that nothing was sent.
-        let shortest = proxy.route.iter().filter_map(|route| route.timeout).fold(proxy.timeout, Duration::min);
-        let connection =
-            Connection { connect_timeout: proxy.connect_timeout.min(shortest / 2), ..proxy.frozen.clone() };
-        Endpoint::keeping(IDLE, proxy.to.clone(), connection, &Wording::DESTINATION, dialer).map(Self)
+        let shortest = proxy
+            .route
+            .iter()
+            .filter_map(|route| route.timeout)
+            .fold(proxy.timeout, Duration::min);
+        let connection = Connection {
+            connect_timeout: proxy.connect_timeout.min(shortest / 2),
+            ..proxy.frozen.clone()
+        };
+        Endpoint::keeping(
+            IDLE,
+            proxy.to.clone(),
+            connection,
+            &Wording::DESTINATION,
+            dialer,
+        )
+        .map(Self)
     }
 
     pub fn may_be_a_proxys(&self, status: http::StatusCode) -> bool {

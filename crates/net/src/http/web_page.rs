@@ -11,7 +11,10 @@ const INLINE: [&str; 7] = ["a", "b", "code", "em", "i", "span", "strong"];
 
 /// Whether a body is a page, or a part of one.
 pub(super) fn is_markup(body: &[u8]) -> bool {
-    is_web_page(body) || ["<pre", "<div", "<p>"].iter().any(|tag| body.trim_ascii_start().starts_with(tag.as_bytes()))
+    is_web_page(body)
+        || ["<pre", "<div", "<p>"]
+            .iter()
+            .any(|tag| body.trim_ascii_start().starts_with(tag.as_bytes()))
 }
 
 /// The page's text on one line, after its title unless the text repeats that. The page may be cut off anywhere.
@@ -30,7 +33,9 @@ pub(super) fn text(page: &[u8]) -> String {
                     None => body.extend_from_slice(&text.value),
                     Some("title") => title.extend_from_slice(&text.value),
                     // A page that scripts would draw, such as that of Next.js, has its error as JSON.
-                    Some("script") if text.value.starts_with(b"{\"") => data.extend_from_slice(&text.value),
+                    Some("script") if text.value.starts_with(b"{\"") => {
+                        data.extend_from_slice(&text.value)
+                    }
                     Some(_) => {}
                 }
                 continue;
@@ -47,7 +52,11 @@ pub(super) fn text(page: &[u8]) -> String {
         }
     }
     let [title, body, data] = [title, body, data].map(|text| {
-        String::from_utf8_lossy(&text).trim_start_matches('\u{feff}').split_whitespace().collect::<Vec<_>>().join(" ")
+        String::from_utf8_lossy(&text)
+            .trim_start_matches('\u{feff}')
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
     });
     let body = if body.is_empty() { data } else { body };
     let text = match (title.as_str(), body.as_str()) {
@@ -57,7 +66,11 @@ pub(super) fn text(page: &[u8]) -> String {
         _ => format!("{title}: {body}"),
     };
     // Nobody must take the text for a page again.
-    if is_markup(text.as_bytes()) { format!("\"{text}\"") } else { text }
+    if is_markup(text.as_bytes()) {
+        format!("\"{text}\"")
+    } else {
+        text
+    }
 }
 
 #[cfg(test)]
@@ -71,11 +84,20 @@ mod tests {
                 "<!DOCTYPE html><title>Error</title><pre>TypeError: &#39;&lt;b&gt;&#39;<br> &nbsp; &nbsp;at app.js:3</pre>",
                 "TypeError: '<b>' at app.js:3",
             ),
-            ("<html><title>Oops</title><style>a>b{}</style><script>'<p>x'</script><!-- y --><h1>No</h1>", "Oops: No"),
+            (
+                "<html><title>Oops</title><style>a>b{}</style><script>'<p>x'</script><!-- y --><h1>No</h1>",
+                "Oops: No",
+            ),
             ("<br />\n<b>Fatal error</b>: 1 < 2", "Fatal error: 1 < 2"),
-            ("<html><svg><title>Logo</title></svg><svg/><td>a</td><td>b", "a b"),
+            (
+                "<html><svg><title>Logo</title></svg><svg/><td>a</td><td>b",
+                "a b",
+            ),
             ("<html><title>Down</title><style>cut {", "Down"),
-            (r#"<html><script>{"err":"TypeError"}</script>"#, r#"{"err":"TypeError"}"#),
+            (
+                r#"<html><script>{"err":"TypeError"}</script>"#,
+                r#"{"err":"TypeError"}"#,
+            ),
             ("<html>&lt;html&gt;", r#""<html>""#),
             ("<html><div id='root'></div>", "(a web page without text)"),
         ] {

@@ -30,7 +30,11 @@ const TURN: usize = 4096;
 /// Whether these bytes start with a request line: `METHOD TARGET HTTP/1.1`. hyper sends a request's head in a single
 /// write, so the line is not split.
 fn is_head(bytes: &[u8]) -> bool {
-    let Some(line) = bytes.split(|byte| *byte == b'\r').next().and_then(|line| line.strip_suffix(b" HTTP/1.1")) else {
+    let Some(line) = bytes
+        .split(|byte| *byte == b'\r')
+        .next()
+        .and_then(|line| line.strip_suffix(b" HTTP/1.1"))
+    else {
         return false;
     };
     let method = line.split(|byte| *byte == b' ').next().unwrap_or_default();
@@ -81,7 +85,16 @@ pub(super) struct Wire {
 
 impl Wire {
     pub(super) fn new(io: Box<dyn Stream>, speaks: Speaks, reset: Reset) -> Self {
-        Self { io, speaks, reset, heard: Heard::default(), lost: false, ended: false, turn: TURN, next_turn: None }
+        Self {
+            io,
+            speaks,
+            reset,
+            heard: Heard::default(),
+            lost: false,
+            ended: false,
+            turn: TURN,
+            next_turn: None,
+        }
     }
 
     /// Hides a write error while the read side is open, so that hyper still reads an early response.
@@ -110,7 +123,9 @@ impl Wire {
 
 impl Connection for Wire {
     fn connected(&self) -> Connected {
-        let connected = Connected::new().extra(self.heard.clone()).extra(self.reset.clone());
+        let connected = Connected::new()
+            .extra(self.heard.clone())
+            .extra(self.reset.clone());
         match self.speaks {
             Speaks::Http1 => connected,
             Speaks::Http1ToProxy => connected.proxy(true),
@@ -120,9 +135,18 @@ impl Connection for Wire {
 }
 
 impl AsyncRead for Wire {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.turn == 0 {
-            ready!(self.next_turn.get_or_insert_with(|| Box::pin(tokio::task::yield_now())).as_mut().poll(cx));
+            ready!(
+                self.next_turn
+                    .get_or_insert_with(|| Box::pin(tokio::task::yield_now()))
+                    .as_mut()
+                    .poll(cx)
+            );
             self.next_turn = None;
             self.turn = TURN;
         }
@@ -144,7 +168,11 @@ impl AsyncRead for Wire {
 }
 
 impl AsyncWrite for Wire {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
@@ -185,7 +213,11 @@ mod tests {
     #[tokio::test]
     async fn a_destination_that_sends_without_a_break_lets_other_tasks_run() {
         let sent: Vec<u8> = (0..=250).cycle().take(10 * TURN).collect();
-        let mut wire = Wire::new(Box::new(io::Cursor::new(sent.clone())), Speaks::Http1, Reset::default());
+        let mut wire = Wire::new(
+            Box::new(io::Cursor::new(sent.clone())),
+            Speaks::Http1,
+            Reset::default(),
+        );
         let mut read = Vec::new();
         assert!(futures_util::FutureExt::now_or_never(wire.read_to_end(&mut read)).is_none());
         assert_eq!(read.len(), TURN);
@@ -194,7 +226,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_request_forgets_what_came_before_and_takes_another_connection_after_a_failed_write() {
+    async fn each_request_forgets_what_came_before_and_takes_another_connection_after_a_failed_write()
+     {
         for method in ["POST", "PUT", "GET"] {
             let head = format!("{method} /a HTTP/1.1\r\nhost: a\r\n\r\n");
             let (near, mut far) = tokio::io::duplex(1024);

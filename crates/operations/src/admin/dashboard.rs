@@ -24,8 +24,15 @@ static FOLDER: Dir<'static> = include_dir!("$CARGO_MANIFEST_DIR/dashboard");
 /// browser from parsing payload text as HTML, even if a dashboard script has a bug.
 /// The page's one inline script is allowed by its hash.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
-    let page = FOLDER.get_file(PAGE).and_then(|page| page.contents_utf8()).unwrap_or_default();
-    let inline = page.split_once("<script>").and_then(|(_, rest)| rest.split_once("</script>")).unwrap_or_default().0;
+    let page = FOLDER
+        .get_file(PAGE)
+        .and_then(|page| page.contents_utf8())
+        .unwrap_or_default();
+    let inline = page
+        .split_once("<script>")
+        .and_then(|(_, rest)| rest.split_once("</script>"))
+        .unwrap_or_default()
+        .0;
     format!(
         "default-src 'none'; script-src 'self' 'sha256-{}'; style-src 'self'; img-src 'self'; connect-src 'self'; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
@@ -62,13 +69,22 @@ impl File {
             "svg" => "image/svg+xml",
             _ => return None,
         };
-        Some(Self { media, plain, tag: format!("W/\"{}\"", hex::encode(&Sha256::digest(plain)[..8])) })
+        Some(Self {
+            media,
+            plain,
+            tag: format!("W/\"{}\"", hex::encode(&Sha256::digest(plain)[..8])),
+        })
     }
 
     fn answer(&self, headers: &HeaderMap) -> Response {
         let names = |header: HeaderName, wanted: &str| {
-            let lines = headers.get_all(header).into_iter().filter_map(|line| line.to_str().ok());
-            lines.flat_map(|line| line.split(',')).any(|item| item.trim() == wanted)
+            let lines = headers
+                .get_all(header)
+                .into_iter()
+                .filter_map(|line| line.to_str().ok());
+            lines
+                .flat_map(|line| line.split(','))
+                .any(|item| item.trim() == wanted)
         };
         let common = [
             (header::ETAG, self.tag.as_str()),
@@ -86,13 +102,25 @@ impl File {
 
 /// Returns the dashboard's HTML page if the client accepts HTML. Other clients get the list of API paths instead.
 pub(super) fn page(headers: &HeaderMap) -> Option<Response> {
-    let wants_page = headers.get(header::ACCEPT)?.to_str().ok()?.contains("text/html");
-    READY.get(PAGE).filter(|_| wants_page).map(|file| file.answer(headers))
+    let wants_page = headers
+        .get(header::ACCEPT)?
+        .to_str()
+        .ok()?
+        .contains("text/html");
+    READY
+        .get(PAGE)
+        .filter(|_| wants_page)
+        .map(|file| file.answer(headers))
 }
 
 /// Serves a static file of the dashboard.
-pub(super) async fn file(Path(path): Path<String>, headers: HeaderMap) -> Result<Response, ApiError> {
-    let file = READY.get(path.as_str()).ok_or(ApiError::NotFound("the dashboard has no such file"))?;
+pub(super) async fn file(
+    Path(path): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let file = READY
+        .get(path.as_str())
+        .ok_or(ApiError::NotFound("the dashboard has no such file"))?;
     Ok(file.answer(&headers))
 }
 
@@ -112,12 +140,20 @@ mod tests {
                 let path = entry.expect("an entry").path();
                 match path.is_dir() {
                     true => folders.push(path),
-                    false => found.push(path.strip_prefix(&root).expect("below it").to_string_lossy().into_owned()),
+                    false => found.push(
+                        path.strip_prefix(&root)
+                            .expect("below it")
+                            .to_string_lossy()
+                            .into_owned(),
+                    ),
                 }
             }
         }
         found.sort();
         let listed: Vec<&str> = READY.keys().copied().collect();
-        assert_eq!(listed, found, "give `File::new` the content type of a new kind of file");
+        assert_eq!(
+            listed, found,
+            "give `File::new` the content type of a new kind of file"
+        );
     }
 }

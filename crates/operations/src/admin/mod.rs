@@ -17,7 +17,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{HeaderMap, HeaderValue, header};
 use tower_http::compression::CompressionLayer;
-use tower_http::request_id::{MakeRequestUuid, PropagateRequestIdLayer, RequestId, SetRequestIdLayer};
+use tower_http::request_id::{
+    MakeRequestUuid, PropagateRequestIdLayer, RequestId, SetRequestIdLayer,
+};
 use tower_http::trace::TraceLayer;
 use tracing::Span;
 
@@ -45,7 +47,10 @@ pub use hookgate_receive::release::Receiving;
 /// here.
 pub fn router(operator: Arc<Operator>) -> Router {
     let index = index(&routes::index(&route_table::all()));
-    let api = route_table::api().router.fallback(unknown_path).method_not_allowed_fallback(wrong_method);
+    let api = route_table::api()
+        .router
+        .fallback(unknown_path)
+        .method_not_allowed_fallback(wrong_method);
     let tokens_only = Router::new()
         .nest(routes::API, api)
         .layer(axum::Extension(operator.clone()))
@@ -54,23 +59,38 @@ pub fn router(operator: Arc<Operator>) -> Router {
     Router::new()
         .merge(tokens_only)
         .merge(route_table::open().router)
-        .route("/", get(move |headers: HeaderMap| ready(dashboard::page(&headers).unwrap_or_else(|| listed(&index)))))
+        .route(
+            "/",
+            get(move |headers: HeaderMap| {
+                ready(dashboard::page(&headers).unwrap_or_else(|| listed(&index)))
+            }),
+        )
         .route("/dashboard/{*path}", get(dashboard::file))
         .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
         // The limit of `tower-http` would answer in plain text, and not as `application/problem+json`.
         .layer(DefaultBodyLimit::max(LARGEST_BODY))
-        .layer(from_fn_with_state(operator.clone(), auth::refuse_other_sites))
+        .layer(from_fn_with_state(
+            operator.clone(),
+            auth::refuse_other_sites,
+        ))
         .layer(map_response(add_security_headers))
         .layer(
             // Use `TraceLayer` only to create the tracing span. Its callbacks are disabled, so it does not log each
             // request.
-            TraceLayer::new_for_http().make_span_with(span).on_request(()).on_response(()).on_eos(()).on_failure(()),
+            TraceLayer::new_for_http()
+                .make_span_with(span)
+                .on_request(())
+                .on_response(())
+                .on_eos(())
+                .on_failure(()),
         )
         .layer(CompressionLayer::new())
         .layer(PropagateRequestIdLayer::x_request_id())
         .layer(SetRequestIdLayer::x_request_id(MakeRequestUuid))
-        .layer(axum::Extension(Arc::new(crate::api::login::Logouts::default())))
+        .layer(axum::Extension(Arc::new(
+            crate::api::login::Logouts::default(),
+        )))
         .with_state(operator)
 }
 
@@ -94,7 +114,10 @@ fn listed(index: &str) -> Response {
 /// Creates a request's tracing span. It records the route pattern instead of the actual path, which may contain
 /// untrusted text.
 fn span(request: &Request) -> Span {
-    let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str);
+    let route = request
+        .extensions()
+        .get::<MatchedPath>()
+        .map_or("none", MatchedPath::as_str);
     // The request id may come from the client or a proxy. Log it only if it is a UUID, to keep arbitrary text out of
     // the log.
     let id = request
@@ -108,10 +131,17 @@ fn span(request: &Request) -> Span {
 /// and caches must not store. Only the dashboard's own files override these headers.
 async fn add_security_headers(mut response: Response) -> Response {
     let headers = response.headers_mut();
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    headers.insert(
+        header::X_CONTENT_TYPE_OPTIONS,
+        HeaderValue::from_static("nosniff"),
+    );
+    headers
+        .entry(header::CACHE_CONTROL)
+        .or_insert(HeaderValue::from_static("no-store"));
     let policy = HeaderValue::from_static("sandbox; default-src 'none'");
-    headers.entry(header::CONTENT_SECURITY_POLICY).or_insert(policy);
+    headers
+        .entry(header::CONTENT_SECURITY_POLICY)
+        .or_insert(policy);
     response
 }
 

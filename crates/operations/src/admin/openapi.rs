@@ -25,12 +25,20 @@ pub(super) async fn show() -> File {
 
 impl IntoResponse for File {
     fn into_response(self) -> axum::response::Response {
-        ([(header::CONTENT_TYPE, "application/json")], openapi().to_string()).into_response()
+        (
+            [(header::CONTENT_TYPE, "application/json")],
+            openapi().to_string(),
+        )
+            .into_response()
     }
 }
 
 impl Answers for File {
     fn describe(route: &mut Description<'_>) {
-        route.answers(StatusCode::OK, "This document", Some(("application/json", json!({"type": "object"}))));
+        route.answers(
+            StatusCode::OK,
+            "This document",
+            Some(("application/json", json!({"type": "object"}))),
+        );
     }
 }

@@ -35,11 +35,14 @@ struct Probes {
 
 /// The two routes. They also answer HEAD. Once `stopping` is cancelled, the process is not ready.
 pub fn router(vitals: Vitals, stopping: CancellationToken) -> Router {
-    Router::new().route("/healthz", get(alive)).route("/readyz", get(ready)).with_state(Arc::new(Probes {
-        vitals,
-        stopping,
-        latest: Mutex::default(),
-    }))
+    Router::new()
+        .route("/healthz", get(alive))
+        .route("/readyz", get(ready))
+        .with_state(Arc::new(Probes {
+            vitals,
+            stopping,
+            latest: Mutex::default(),
+        }))
 }
 
 async fn alive() -> impl IntoResponse {
@@ -48,8 +51,16 @@ async fn alive() -> impl IntoResponse {
 
 async fn ready(State(probes): State<Arc<Probes>>) -> impl IntoResponse {
     let ready = !probes.stopping.is_cancelled() && probes.is_ready().await;
-    let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, [(header::CACHE_CONTROL, "no-store")], Json(json!({ "ready": ready })))
+    let status = if ready {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    (
+        status,
+        [(header::CACHE_CONTROL, "no-store")],
+        Json(json!({ "ready": ready })),
+    )
 }
 
 impl Probes {
@@ -69,8 +80,11 @@ impl Probes {
             stale => stale.map(|(_, verdict)| verdict),
         };
         // In a task of its own, the check is not cancelled when the client that caused it hangs up.
-        let check = tokio::spawn(check(self.vitals.clone(), before)).map(|ready| ready.unwrap_or(false));
-        latest.insert((Instant::now(), check.boxed().shared())).clone()
+        let check =
+            tokio::spawn(check(self.vitals.clone(), before)).map(|ready| ready.unwrap_or(false));
+        latest
+            .insert((Instant::now(), check.boxed().shared()))
+            .clone()
     }
 }
 
@@ -79,7 +93,10 @@ async fn check(vitals: Vitals, before: Option<Shared<BoxFuture<'static, bool>>>)
     let found = vitals.readiness().await;
     let was_ready = before.and_then(FutureExt::now_or_never).unwrap_or(true);
     match (was_ready, found.ready) {
-        (true, false) => tracing::warn!(why = found.failures(), "readiness.lost: /readyz answers 503"),
+        (true, false) => tracing::warn!(
+            why = found.failures(),
+            "readiness.lost: /readyz answers 503"
+        ),
         (false, true) => tracing::info!("readiness.regained"),
         _ => {}
     }

@@ -7,13 +7,26 @@ use crate::features::status::health;
 
 /// The routes under `/api/v1`.
 pub(super) fn api() -> Routes {
-    let routes = FEATURES.iter().fold(Routes::default(), |routes, feature| (feature.routes)(routes));
-    routes.get_for_tenants("/session", "Shows the caller's name, role and CSRF token", &[], login::show)
+    let routes = FEATURES.iter().fold(Routes::default(), |routes, feature| {
+        (feature.routes)(routes)
+    });
+    routes.get_for_tenants(
+        "/session",
+        "Shows the caller's name, role and CSRF token",
+        &[],
+        login::show,
+    )
 }
 
 /// `/metrics`, which is outside `/api/v1` but also needs a token.
 pub(super) fn metrics() -> Routes {
-    Routes::default().beside("GET", "/metrics", Some(Role::Read), "Renders metrics for Prometheus", health::metrics)
+    Routes::default().beside(
+        "GET",
+        "/metrics",
+        Some(Role::Read),
+        "Renders metrics for Prometheus",
+        health::metrics,
+    )
 }
 
 /// The routes that need no token.
@@ -49,5 +62,8 @@ pub(super) fn open() -> Routes {
 
 /// Every route of the operator listener.
 pub(super) fn all() -> Vec<Route> {
-    [open(), metrics(), api()].into_iter().flat_map(|routes| routes.all).collect()
+    [open(), metrics(), api()]
+        .into_iter()
+        .flat_map(|routes| routes.all)
+        .collect()
 }

@@ -45,7 +45,10 @@ pub async fn sample_forever(operator: Arc<Operator>, shutdown: CancellationToken
 
 /// Counts the reads that are missed while the start waits for the database, so that alerts fire as in any outage.
 pub async fn miss_samples(operator: Arc<Operator>, startup: Startup) {
-    while tokio::time::timeout(EVERY, startup.completed()).await.is_err() {
+    while tokio::time::timeout(EVERY, startup.completed())
+        .await
+        .is_err()
+    {
         counter!(telemetry::SAMPLE_FAILURES).increment(1);
         operator.metrics.run_upkeep();
     }
@@ -71,7 +74,10 @@ impl Series {
     fn of_incident(kind: IncidentKind, about: &str) -> Self {
         Self {
             metric: telemetry::INCIDENTS,
-            labels: vec![("kind", kind.name().to_owned()), ("about", about.to_owned())],
+            labels: vec![
+                ("kind", kind.name().to_owned()),
+                ("about", about.to_owned()),
+            ],
         }
     }
 
@@ -93,7 +99,13 @@ impl Sampler {
         // Without a standby, there may be findings although no connection was free.
         let (mut found, oldest) = read.ok_or(sqlx::Error::PoolTimedOut)?;
         let age = oldest.as_ref().map_or(0.0, |oldest| oldest.seconds);
-        found.push((Series { metric: telemetry::OLDEST_SNAPSHOT_SECONDS, labels: Vec::new() }, age));
+        found.push((
+            Series {
+                metric: telemetry::OLDEST_SNAPSHOT_SECONDS,
+                labels: Vec::new(),
+            },
+            age,
+        ));
         if let Some(Oldest { holder, seconds }) = self.snapshot_to_warn_about(oldest) {
             tracing::warn!(%holder, seconds, "snapshot.held: dead rows pile up until its transaction ends");
         }
@@ -101,10 +113,19 @@ impl Sampler {
             found.push((Series::of_incident(incident.kind, &incident.about), 1.0));
         }
         for finding in status.findings {
-            let labels =
-                [("kind", finding.kind.as_str()), ("about", &finding.about), ("severity", finding.severity.as_str())];
+            let labels = [
+                ("kind", finding.kind.as_str()),
+                ("about", &finding.about),
+                ("severity", finding.severity.as_str()),
+            ];
             let labels = labels.map(|(name, label)| (name, label.to_owned())).into();
-            found.push((Series { metric: telemetry::ATTENTION, labels }, finding.count as f64));
+            found.push((
+                Series {
+                    metric: telemetry::ATTENTION,
+                    labels,
+                },
+                finding.count as f64,
+            ));
         }
         self.show(found);
         Ok(())
@@ -142,7 +163,10 @@ impl Sampler {
 async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<(Series, f64)>> {
     let mut found = Vec::new();
     let mut show = |metric, labels: &[(&'static str, &str)], value| {
-        let labels = labels.iter().map(|(name, label)| (*name, (*label).to_owned())).collect();
+        let labels = labels
+            .iter()
+            .map(|(name, label)| (*name, (*label).to_owned()))
+            .collect();
         found.push((Series { metric, labels }, value));
     };
     let unserved = unserved::names(conn).await?;
@@ -153,17 +177,32 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
             *waiting.entry(&row.handler).or_default() += row.jobs;
         }
         let handler = ("handler", row.handler.as_str());
-        show(telemetry::JOBS, &[handler, ("state", row.state.as_str())], row.jobs as f64);
+        show(
+            telemetry::JOBS,
+            &[handler, ("state", row.state.as_str())],
+            row.jobs as f64,
+        );
         if row.state == JobState::Ready {
-            show(telemetry::OVERDUE_SECONDS, &[handler], row.overdue_seconds.max(0.0));
+            show(
+                telemetry::OVERDUE_SECONDS,
+                &[handler],
+                row.overdue_seconds.max(0.0),
+            );
         }
     }
     for (handler, jobs) in waiting {
-        show(telemetry::UNSERVED_JOBS, &[("handler", handler)], jobs as f64);
+        show(
+            telemetry::UNSERVED_JOBS,
+            &[("handler", handler)],
+            jobs as f64,
+        );
     }
     let pauses = pauses::list(conn).await?;
     for &scope in pauses::PauseKind::NAMES {
-        let count = pauses.iter().filter(|pause| pause.scope.as_str() == scope).count();
+        let count = pauses
+            .iter()
+            .filter(|pause| pause.scope.as_str() == scope)
+            .count();
         show(telemetry::PAUSED, &[("scope", scope)], count as f64);
     }
     for (handler, jobs, _) in traffic::sql::dead(conn).await? {
@@ -177,12 +216,22 @@ async fn read_gauges(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<V
     }
     for state in report::read(conn, Which::All).await? {
         let source = [("source", state.source.as_str())];
-        show(telemetry::REPAIR_COMPLETE, &source, state.complete_up_to.map_or(0.0, |time| time.0.timestamp() as f64));
+        show(
+            telemetry::REPAIR_COMPLETE,
+            &source,
+            state
+                .complete_up_to
+                .map_or(0.0, |time| time.0.timestamp() as f64),
+        );
         show(telemetry::REPAIR_RECOVERED, &source, state.recovered as f64);
         show(telemetry::REPAIR_MISSING, &source, state.missing as f64);
         show(telemetry::REPAIR_GAPS, &source, state.gaps.len() as f64);
     }
-    show(telemetry::WORKERS, &[], workers::alive(conn, lease).await? as f64);
+    show(
+        telemetry::WORKERS,
+        &[],
+        workers::alive(conn, lease).await? as f64,
+    );
     Ok(found)
 }
 
@@ -196,7 +245,10 @@ mod tests {
     fn a_snapshot_held_for_minutes_is_told_of_once() {
         let mut sampler = Sampler::default();
         let mut hears = |seconds, holder: &str| {
-            let oldest = Oldest { holder: holder.to_owned(), seconds };
+            let oldest = Oldest {
+                holder: holder.to_owned(),
+                seconds,
+            };
             sampler.snapshot_to_warn_about(Some(oldest)).is_some()
         };
         assert!(!hears(299.0, "a report"));
@@ -210,14 +262,20 @@ mod tests {
     #[test]
     fn a_gauge_whose_rows_are_gone_falls_to_zero() {
         let recorder = PrometheusBuilder::new().build_recorder();
-        let dead = |handler: &str| Series { metric: telemetry::DEAD, labels: vec![("handler", handler.to_owned())] };
+        let dead = |handler: &str| Series {
+            metric: telemetry::DEAD,
+            labels: vec![("handler", handler.to_owned())],
+        };
         let mut sampler = Sampler::default();
         metrics::with_local_recorder(&recorder, || {
             sampler.show(vec![(dead("billing"), 3.0), (dead("mail"), 1.0)]);
             sampler.show(vec![(dead("mail"), 2.0)]);
         });
         let text = recorder.handle().render();
-        assert!(text.contains("hookgate_dead{handler=\"billing\"} 0"), "{text}");
+        assert!(
+            text.contains("hookgate_dead{handler=\"billing\"} 0"),
+            "{text}"
+        );
         assert!(text.contains("hookgate_dead{handler=\"mail\"} 2"), "{text}");
     }
 }

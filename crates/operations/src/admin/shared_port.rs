@@ -27,18 +27,30 @@ pub fn guarded(router: Router, operator: Arc<Operator>, server: &config::Server)
     let (whole, pause) = (server.body_timeout, server.stall_timeout);
     router
         .route_layer(from_fn_with_state(Arc::clone(&operator), require_token))
-        .layer(map_request(move |request: Request| ready(request.map(|body| timed(body, whole, pause)))))
+        .layer(map_request(move |request: Request| {
+            ready(request.map(|body| timed(body, whole, pause)))
+        }))
         .layer(from_fn_with_state(operator, hide_without_logins))
 }
 
 /// Gives `operator` the paths that `public` does not have.
 pub fn together(public: Router, operator: Router) -> Router {
     // The answer to a handshake repeats the sender's text, and now has the dashboard's origin. So it must never run.
-    public.layer(map_response(add_security_headers)).fallback_service(operator)
+    public
+        .layer(map_response(add_security_headers))
+        .fallback_service(operator)
 }
 
-async fn hide_without_logins(State(operator): State<Arc<Operator>>, request: Request, next: Next) -> Response {
-    if operator.settings().has_logins() { next.run(request).await } else { receive::unknown_path().await }
+async fn hide_without_logins(
+    State(operator): State<Arc<Operator>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if operator.settings().has_logins() {
+        next.run(request).await
+    } else {
+        receive::unknown_path().await
+    }
 }
 
 async fn require_token(operator: State<Arc<Operator>>, request: Request, next: Next) -> Response {
@@ -48,7 +60,13 @@ async fn require_token(operator: State<Arc<Operator>>, request: Request, next: N
         // The routes of the API identify their callers themselves.
         path => path.starts_with("/dashboard/") || path.starts_with(routes::API),
     };
-    if passes { next.run(request).await } else { auth::identify(operator, request, next).await.into_response() }
+    if passes {
+        next.run(request).await
+    } else {
+        auth::identify(operator, request, next)
+            .await
+            .into_response()
+    }
 }
 
 /// Fails the body if it takes longer than `whole`, or pauses for longer than `pause`. A connection is never closed while
@@ -58,8 +76,15 @@ fn timed(body: Body, whole: Duration, pause: Duration) -> Body {
         return body;
     }
     let end = Instant::now() + whole;
-    Body::from_stream(stream::try_unfold(body.into_data_stream(), move |mut chunks| async move {
-        let next = timeout_at(end.min(Instant::now() + pause), chunks.next()).await?;
-        io::Result::Ok(next.transpose().map_err(io::Error::other)?.map(|chunk| (chunk, chunks)))
-    }))
+    Body::from_stream(stream::try_unfold(
+        body.into_data_stream(),
+        move |mut chunks| async move {
+            let next = timeout_at(end.min(Instant::now() + pause), chunks.next()).await?;
+            io::Result::Ok(
+                next.transpose()
+                    .map_err(io::Error::other)?
+                    .map(|chunk| (chunk, chunks)),
+            )
+        },
+    ))
 }

@@ -45,7 +45,10 @@ pub(super) async fn send(alert: &mut Alert, forwards: &[Handler]) -> bool {
         if *is_accepted {
             sent_to.push(json!(handler));
         } else {
-            tracing::warn!(handler, "incident.not_sent: a forward did not accept an alert; retrying");
+            tracing::warn!(
+                handler,
+                "incident.not_sent: a forward did not accept an alert; retrying"
+            );
         }
     }
     alert.body[SENT_TO] = json!(sent_to);
@@ -54,23 +57,40 @@ pub(super) async fn send(alert: &mut Alert, forwards: &[Handler]) -> bool {
 
 fn subscribes(forward: &Handler, request: &Stored) -> bool {
     let event_type = request.event_type.as_deref().unwrap_or_default();
-    let mut patterns = forward.patterns().iter().filter_map(|pattern| pattern.parse::<Pattern>().ok());
+    let mut patterns = forward
+        .patterns()
+        .iter()
+        .filter_map(|pattern| pattern.parse::<Pattern>().ok());
     if !patterns.any(|pattern| pattern.matches(event_type)) {
         return false;
     }
-    let meets =
-        |filter: Filter| matching::misses(&Provider::DEFAULT, request, &[(0, &filter)]).iter().all(Option::is_none);
+    let meets = |filter: Filter| {
+        matching::misses(&Provider::DEFAULT, request, &[(0, &filter)])
+            .iter()
+            .all(Option::is_none)
+    };
     forward.when().is_empty() || Filter::of("when", forward.when()).is_ok_and(meets)
 }
 
 async fn attempt(forward: &Handler, request: &Stored) -> bool {
     let deadline = Instant::now() + forward.timeout().min(TIMEOUT);
-    let job = Job { delivery: request.id, ..Job::default() };
+    let job = Job {
+        delivery: request.id,
+        ..Job::default()
+    };
     let mut context = Context::new(ContextParts {
         continuity: None,
         pool: None,
-        token: Token { worker: Uuid::nil(), n: 0 },
-        job: JobKey { delivery: request.id, event: 0, subscription: 0, run: 0 },
+        token: Token {
+            worker: Uuid::nil(),
+            n: 0,
+        },
+        job: JobKey {
+            delivery: request.id,
+            event: 0,
+            subscription: 0,
+            run: 0,
+        },
         delivery: Arc::new(placed_delivery(request.clone(), &job, None)),
         attempt: 1,
         deadline,

@@ -4,7 +4,9 @@
 //! <https://github.com/PagerDuty/developer-docs/blob/main/docs/events-API-v2/02-Trigger-Events.md>.
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use hookgate_config::builtin_source::{INCIDENT_ACKNOWLEDGED, INCIDENT_MUTED, INCIDENT_RESOLVED, SOURCE};
+use hookgate_config::builtin_source::{
+    INCIDENT_ACKNOWLEDGED, INCIDENT_MUTED, INCIDENT_RESOLVED, SOURCE,
+};
 use hookgate_store::sql::incidents::Problem;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -34,9 +36,20 @@ pub(super) enum Change {
 
 impl Alert {
     /// The alert for a cause of an incident. Its type is the finding's kind.
-    pub(super) fn trigger(record: &Record, finding: &Finding, is_first: bool, at: DateTime<Utc>) -> Self {
+    pub(super) fn trigger(
+        record: &Record,
+        finding: &Finding,
+        is_first: bool,
+        at: DateTime<Utc>,
+    ) -> Self {
         let change = if is_first { "opened" } else { "updated" };
-        Self::new(record, change, &problem(finding), finding.severity.as_str(), at)
+        Self::new(
+            record,
+            change,
+            &problem(finding),
+            finding.severity.as_str(),
+            at,
+        )
     }
 
     /// Each change has its own event type, so that a subscriber to a finding can't mistake it for a new alert.
@@ -48,21 +61,35 @@ impl Alert {
             Change::Resolved => (INCIDENT_RESOLVED, "Resolved", "resolve"),
         };
         let text = format!("{label}: {} ({}). {note}", record.title, record.about);
-        let problem =
-            Problem { kind: kind.to_owned(), about: record.about.clone(), detail: json!({}), text: Some(text) };
+        let problem = Problem {
+            kind: kind.to_owned(),
+            about: record.about.clone(),
+            detail: json!({}),
+            text: Some(text),
+        };
 
         let mut alert = Self::new(record, &label.to_lowercase(), &problem, "info", at);
         alert.body["event_action"] = json!(action);
         alert
     }
 
-    fn new(record: &Record, change: &str, problem: &Problem, severity: &str, at: DateTime<Utc>) -> Self {
+    fn new(
+        record: &Record,
+        change: &str,
+        problem: &Problem,
+        severity: &str,
+        at: DateTime<Utc>,
+    ) -> Self {
         let id = Uuid::now_v7();
         // The Standard Webhooks format allows no dot in an id.
         let mut body = body(&format!("incident_{}", id.simple()), problem, severity, at);
         body["dedup_key"] = json!(record.dedup_key);
         body["incident"] = json!({ "id": record.id, "kind": record.kind, "title": record.title, "change": change });
-        Self { id, body, is_direct: false }
+        Self {
+            id,
+            body,
+            is_direct: false,
+        }
     }
 }
 
@@ -77,9 +104,16 @@ pub(super) fn problem(finding: &Finding) -> Problem {
 
 /// The body of an event that belongs to no incident.
 pub(crate) fn body(id: &str, problem: &Problem, severity: &str, at: DateTime<Utc>) -> Value {
-    let Problem { kind, about, detail, text } = problem;
+    let Problem {
+        kind,
+        about,
+        detail,
+        text,
+    } = problem;
     let at = at.to_rfc3339_opts(SecondsFormat::Millis, true);
-    let text = text.clone().unwrap_or_else(|| format!("{kind}: {about}. See `hookgate status`"));
+    let text = text
+        .clone()
+        .unwrap_or_else(|| format!("{kind}: {about}. See `hookgate status`"));
     let summary = &text[..text.floor_char_boundary(MAX_SUMMARY)];
     json!({
         "id": id,
@@ -107,7 +141,12 @@ mod tests {
     #[test]
     fn a_long_text_is_shortened_only_for_pagerduty() {
         let finding = Finding::new(&kinds::JOB_DEAD, "billing", "€".repeat(2000));
-        let body = body("incident_7", &problem(&finding), "error", DateTime::UNIX_EPOCH);
+        let body = body(
+            "incident_7",
+            &problem(&finding),
+            "error",
+            DateTime::UNIX_EPOCH,
+        );
         assert_eq!(body["text"], finding.text());
         assert_eq!(body["payload"]["summary"], "€".repeat(341));
         assert_eq!(body["payload"]["timestamp"], "1970-01-01T00:00:00.000Z");

@@ -72,11 +72,16 @@ impl Cause {
 
     /// Returns whether an alert is due, and if so counts it as sent.
     fn take_alert(&mut self, finding: &Finding, now: DateTime<Utc>) -> bool {
-        let delay = finding.declaration.and_then(|kind| kind.event_after).unwrap_or_default();
+        let delay = finding
+            .declaration
+            .and_then(|kind| kind.event_after)
+            .unwrap_or_default();
         if !finding.is_event || now - self.since < TimeDelta::seconds(delay) {
             return false;
         }
-        let is_due = self.active_at.is_none_or(|last| finding.is_recent && now - last > REPEAT_AFTER);
+        let is_due = self
+            .active_at
+            .is_none_or(|last| finding.is_recent && now - last > REPEAT_AFTER);
         if is_due || finding.is_recent {
             self.active_at = Some(now);
         }
@@ -85,7 +90,11 @@ impl Cause {
 
     /// Notes that a poll did not find the cause. Returns whether it has been gone for long enough.
     fn note_absence(&mut self, poll: Poll) -> bool {
-        let required = if self.seen_by == poll.process { CLEAR_AFTER } else { CLEAR_FOREIGN_AFTER };
+        let required = if self.seen_by == poll.process {
+            CLEAR_AFTER
+        } else {
+            CLEAR_FOREIGN_AFTER
+        };
         poll.now - *self.absent_since.get_or_insert(poll.now) >= required
     }
 }
@@ -103,7 +112,10 @@ impl Record {
             muted_until: None,
             is_firing: false,
             worst_rank: incident.causes(findings).filter_map(Finding::rank).min(),
-            causes: incident.causes(findings).map(|finding| Cause::new(finding, poll)).collect(),
+            causes: incident
+                .causes(findings)
+                .map(|finding| Cause::new(finding, poll))
+                .collect(),
         }
     }
 
@@ -119,8 +131,13 @@ impl Record {
 
     /// Whether this is the incident for the finding's kind and subject.
     pub(crate) fn covers(&self, finding: &Finding) -> bool {
-        finding.incident_kind().is_some_and(|kind| kind.name() == self.kind)
-            && self.causes.iter().any(|cause| cause.subject == finding.subject())
+        finding
+            .incident_kind()
+            .is_some_and(|kind| kind.name() == self.kind)
+            && self
+                .causes
+                .iter()
+                .any(|cause| cause.subject == finding.subject())
     }
 
     pub(crate) fn has_cause(&self, finding: &Finding) -> bool {
@@ -129,21 +146,38 @@ impl Record {
 
     /// Whether another poll by this process would confirm that a cause is gone.
     pub(super) fn is_clearing(&self, process: Uuid) -> bool {
-        self.causes.iter().any(|cause| cause.absent_since.is_some() && cause.seen_by == process)
+        self.causes
+            .iter()
+            .any(|cause| cause.absent_since.is_some() && cause.seen_by == process)
     }
 
     pub(crate) fn acknowledge(&mut self, actor: &str, now: DateTime<Utc>) -> Option<Alert> {
         self.acknowledged_by = Some(actor.to_owned());
-        self.is_firing.then(|| Alert::change(self, Change::Acknowledged, &format!("{actor} is working on it"), now))
+        self.is_firing.then(|| {
+            Alert::change(
+                self,
+                Change::Acknowledged,
+                &format!("{actor} is working on it"),
+                now,
+            )
+        })
     }
 
     /// Ends the page. If the incident outlasts the mute, it is alerted again.
-    pub(crate) fn mute(&mut self, actor: &str, until: DateTime<Utc>, now: DateTime<Utc>) -> Option<Alert> {
+    pub(crate) fn mute(
+        &mut self,
+        actor: &str,
+        until: DateTime<Utc>,
+        now: DateTime<Utc>,
+    ) -> Option<Alert> {
         self.muted_until = Some(until);
         self.acknowledged_by = None;
 
         let was_firing = self.stop_firing();
-        let note = format!("{actor} muted it until {}", until.format("%Y-%m-%d %H:%M UTC"));
+        let note = format!(
+            "{actor} muted it until {}",
+            until.format("%Y-%m-%d %H:%M UTC")
+        );
         was_firing.then(|| Alert::change(self, Change::Muted, &note, now))
     }
 
@@ -167,7 +201,10 @@ impl Record {
         }
 
         let is_muted = self.is_muted();
-        let cause = self.causes.iter_mut().find(|cause| cause.matches(finding))?;
+        let cause = self
+            .causes
+            .iter_mut()
+            .find(|cause| cause.matches(finding))?;
         cause.seen_by = poll.process;
         cause.absent_since = None;
         if is_muted || !cause.take_alert(finding, poll.now) {
@@ -189,16 +226,25 @@ pub(super) fn advance(records: &mut Vec<Record>, findings: &[Finding], poll: Pol
     }
 
     // If a check could not run, the absence of its findings proves nothing.
-    let is_complete = !findings.iter().any(|finding| finding.is(&kinds::CHECK_FAILED));
+    let is_complete = !findings
+        .iter()
+        .any(|finding| finding.is(&kinds::CHECK_FAILED));
     let mut alerts = Vec::new();
     for record in records.iter_mut() {
         record.muted_until = record.muted_until.filter(|until| *until > poll.now);
 
         let incident = incidents.iter().find(|incident| incident.id() == record.id);
-        let present: Vec<&Finding> = incident.into_iter().flat_map(|incident| incident.causes(findings)).collect();
+        let present: Vec<&Finding> = incident
+            .into_iter()
+            .flat_map(|incident| incident.causes(findings))
+            .collect();
         let is_direct = incident.is_some_and(|incident| incident.kind.blocks_alerts());
         for finding in &present {
-            alerts.extend(record.observe(finding, poll).map(|alert| Alert { is_direct, ..alert }));
+            alerts.extend(
+                record
+                    .observe(finding, poll)
+                    .map(|alert| Alert { is_direct, ..alert }),
+            );
         }
 
         if is_complete {
@@ -209,17 +255,27 @@ pub(super) fn advance(records: &mut Vec<Record>, findings: &[Finding], poll: Pol
         }
 
         // What would not have paged by itself, such as a single rejected request, does not keep a page open.
-        let is_minor = |cause: &Cause| present.iter().any(|finding| cause.matches(finding) && !finding.is_event);
+        let is_minor = |cause: &Cause| {
+            present
+                .iter()
+                .any(|finding| cause.matches(finding) && !finding.is_event)
+        };
         if record.causes.iter().all(is_minor) && record.stop_firing() {
             record.acknowledged_by = None;
-            let note = format!("It began at {}", record.opened_at.format("%Y-%m-%d %H:%M:%S UTC"));
+            let note = format!(
+                "It began at {}",
+                record.opened_at.format("%Y-%m-%d %H:%M:%S UTC")
+            );
             alerts.push(Alert::change(record, Change::Resolved, &note, poll.now));
         }
     }
     records.retain(|record| !record.causes.is_empty());
 
     // `pause --all` also holds the jobs of the alert forwards.
-    if findings.iter().any(|finding| finding.is(&kinds::PAUSE_ACTIVE) && finding.about == ALL_HANDLERS) {
+    if findings
+        .iter()
+        .any(|finding| finding.is(&kinds::PAUSE_ACTIVE) && finding.about == ALL_HANDLERS)
+    {
         for alert in &mut alerts {
             alert.is_direct = true;
         }

@@ -57,13 +57,29 @@ struct Pending {
 }
 
 impl Monitor {
-    pub fn new(pools: Pools, vitals: Vitals, lookout: Lookout, lease: Duration, forwards: Forwards) -> Self {
-        Self { pools, vitals, lookout, lease, forwards, process: Uuid::now_v7() }
+    pub fn new(
+        pools: Pools,
+        vitals: Vitals,
+        lookout: Lookout,
+        lease: Duration,
+        forwards: Forwards,
+    ) -> Self {
+        Self {
+            pools,
+            vitals,
+            lookout,
+            lease,
+            forwards,
+            process: Uuid::now_v7(),
+        }
     }
 
     /// Runs until the future is dropped. Start it before the database is reached, so that it can report that failure too.
     pub async fn run(self) {
-        tokio::join!(self.watch_database(), self.vitals.startup.then(Box::pin(self.watch_findings())));
+        tokio::join!(
+            self.watch_database(),
+            self.vitals.startup.then(Box::pin(self.watch_findings()))
+        );
     }
 
     async fn watch_findings(&self) {
@@ -109,21 +125,39 @@ impl Monitor {
         if has_records || findings.iter().any(Finding::needs_attention) {
             let now = sql::lock(&mut tx).await?;
             let mut records = sql::records(&mut tx).await?;
-            alerts = lifecycle::advance(&mut records, &findings, Poll { now, process: self.process });
+            alerts = lifecycle::advance(
+                &mut records,
+                &findings,
+                Poll {
+                    now,
+                    process: self.process,
+                },
+            );
             sql::save(&mut tx, &records).await?;
-            pending.is_clearing = records.iter().any(|record| record.is_clearing(self.process));
+            pending.is_clearing = records
+                .iter()
+                .any(|record| record.is_clearing(self.process));
         }
         for alert in &alerts {
             sql::enqueue(&mut tx, alert).await?;
         }
         tx.commit().await?;
 
-        pending.direct.extend(alerts.into_iter().filter(|alert| alert.is_direct).map(|alert| (alert, 0)));
+        pending.direct.extend(
+            alerts
+                .into_iter()
+                .filter(|alert| alert.is_direct)
+                .map(|alert| (alert, 0)),
+        );
         Ok(has_subscribers)
     }
 
     /// Also stores the notices that have an event. They have no lifecycle, and are published once.
-    async fn collect_findings(&self, tx: &mut PgConnection, has_subscribers: bool) -> sqlx::Result<Vec<Finding>> {
+    async fn collect_findings(
+        &self,
+        tx: &mut PgConnection,
+        has_subscribers: bool,
+    ) -> sqlx::Result<Vec<Finding>> {
         let receiving = &self.vitals.receiving;
         incidents::hear(tx, &receiving.heard()).await?;
         let mut findings = attention::find(tx, receiving).await?;
@@ -160,7 +194,14 @@ impl Monitor {
         for ((alert, attempts), is_delivered) in std::mem::take(alerts).into_iter().zip(delivered) {
             if is_delivered || attempts >= MAX_DIRECT_ATTEMPTS {
                 let mut conn = single(&self.pools.operator).await?;
-                sql::enqueue(&mut conn, &Alert { is_direct: false, ..alert }).await?;
+                sql::enqueue(
+                    &mut conn,
+                    &Alert {
+                        is_direct: false,
+                        ..alert
+                    },
+                )
+                .await?;
                 conn.done().await?;
             } else {
                 alerts.push((alert, attempts));
@@ -185,7 +226,12 @@ impl Monitor {
 
         let notices = incidents::unreported(&mut *single(pool).await?).await?;
         for notice in notices {
-            let body = event::body(&format!("incident_{}", notice.id), &notice.found, "info", notice.began_at);
+            let body = event::body(
+                &format!("incident_{}", notice.id),
+                &notice.found,
+                "info",
+                notice.began_at,
+            );
             if self.publish(&body).await {
                 let mut conn = single(pool).await?;
                 incidents::reported(&mut conn, notice.id).await?;
@@ -197,9 +243,18 @@ impl Monitor {
 
     async fn publish(&self, body: &Value) -> bool {
         let id = body["id"].as_str().unwrap_or_default();
-        let is_stored = self.vitals.receiving.report(id, &body.to_string()).await.is_ok();
+        let is_stored = self
+            .vitals
+            .receiving
+            .report(id, &body.to_string())
+            .await
+            .is_ok();
         if !is_stored {
-            tracing::warn!(id, kind = body["type"].as_str(), "incident.not_reported: retrying at the next check");
+            tracing::warn!(
+                id,
+                kind = body["type"].as_str(),
+                "incident.not_reported: retrying at the next check"
+            );
         }
         is_stored
     }

@@ -40,7 +40,12 @@ struct Outage {
 
 /// An outage shorter than this, such as a restart, is not reported.
 fn min_duration() -> Duration {
-    Duration::from_secs(kinds::NOT_STORING.event_after.unwrap_or_default().unsigned_abs())
+    Duration::from_secs(
+        kinds::NOT_STORING
+            .event_after
+            .unwrap_or_default()
+            .unsigned_abs(),
+    )
 }
 
 impl Monitor {
@@ -50,7 +55,9 @@ impl Monitor {
         let mut probe_failed_at = None;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if let Some((failed_at, cause)) = self.failure(current.is_some(), &mut probe_failed_at).await {
+            if let Some((failed_at, cause)) =
+                self.failure(current.is_some(), &mut probe_failed_at).await
+            {
                 let outage = current.get_or_insert_with(|| Outage {
                     record: record(&self.pools, Utc::now()),
                     first_failure: failed_at,
@@ -75,9 +82,14 @@ impl Monitor {
     }
 
     /// Returns why the database can't store webhooks, and when that was last observed.
-    async fn failure(&self, is_suspect: bool, probe_failed_at: &mut Option<Instant>) -> Option<(Instant, Finding)> {
+    async fn failure(
+        &self,
+        is_suspect: bool,
+        probe_failed_at: &mut Option<Instant>,
+    ) -> Option<(Instant, Finding)> {
         let recording = &self.vitals.recording;
-        let needs_probe = is_suspect || self.lookout.is_blind() || recording.replication.is_failing();
+        let needs_probe =
+            is_suspect || self.lookout.is_blind() || recording.replication.is_failing();
         if needs_probe && let Some((check, why)) = self.vitals.database_fault().await {
             *probe_failed_at = Some(Instant::now());
             let why = format!("{why}; {}", self.vitals.effect_on_senders());
@@ -85,9 +97,17 @@ impl Monitor {
         }
 
         // With a full disk or a locked table, the probe passes and only real writes fail.
-        let failed_at = recording.failed_at().filter(|at| at.elapsed() < MAX_FAILURE_AGE)?;
-        let is_explained_by_probe = probe_failed_at.is_some_and(|probe| failed_at < probe + INTERVAL + RECOVERY);
-        (!is_explained_by_probe).then(|| (failed_at, Finding::not_storing("recording", &self.vitals.write_failure())))
+        let failed_at = recording
+            .failed_at()
+            .filter(|at| at.elapsed() < MAX_FAILURE_AGE)?;
+        let is_explained_by_probe =
+            probe_failed_at.is_some_and(|probe| failed_at < probe + INTERVAL + RECOVERY);
+        (!is_explained_by_probe).then(|| {
+            (
+                failed_at,
+                Finding::not_storing("recording", &self.vitals.write_failure()),
+            )
+        })
     }
 
     async fn alert_if_due(&self, outage: &mut Outage) {
@@ -98,13 +118,17 @@ impl Monitor {
         self.vitals.recording.set_in_outage(true);
 
         let forwards = (self.forwards)().await;
-        let alert = outage.alert.get_or_insert_with(|| Alert::trigger(&outage.record, &outage.cause, true, Utc::now()));
+        let alert = outage
+            .alert
+            .get_or_insert_with(|| Alert::trigger(&outage.record, &outage.cause, true, Utc::now()));
         let is_delivered = direct::send(alert, &forwards).await;
         outage.send_at = (!is_delivered).then(|| Instant::now() + RESEND_INTERVAL);
     }
 
     async fn resolve(&self, outage: &Outage) -> sqlx::Result<()> {
-        let Some(alert) = &outage.alert else { return Ok(()) };
+        let Some(alert) = &outage.alert else {
+            return Ok(());
+        };
         let began = outage.record.opened_at;
         let ended = began + (outage.last_failure - outage.first_failure);
         let summary = format!(
@@ -120,8 +144,11 @@ impl Monitor {
 /// Resolves an outage that earlier processes could not, because they were stopped during it, for example to change the
 /// database password. Call this before the process registers itself.
 pub async fn resolve_interrupted(pools: &Pools) -> sqlx::Result<()> {
-    let last_seen = sql::stale_heartbeat(&mut *single(&pools.operator).await?, min_duration()).await?;
-    let Some(last_seen) = last_seen else { return Ok(()) };
+    let last_seen =
+        sql::stale_heartbeat(&mut *single(&pools.operator).await?, min_duration()).await?;
+    let Some(last_seen) = last_seen else {
+        return Ok(());
+    };
     let summary = format!(
         "A gateway crashed or lost its database connection at {}, and a new one connected at {}",
         last_seen.format(TIME_FORMAT),
@@ -131,7 +158,12 @@ pub async fn resolve_interrupted(pools: &Pools) -> sqlx::Result<()> {
 }
 
 /// Transaction: the notice, the alert and its resolution commit together.
-async fn store(pool: &PgPool, record: &Record, alert: Option<&Alert>, summary: &str) -> sqlx::Result<()> {
+async fn store(
+    pool: &PgPool,
+    record: &Record,
+    alert: Option<&Alert>,
+    summary: &str,
+) -> sqlx::Result<()> {
     let mut tx = begin(pool).await?;
     sql::lock(&mut tx).await?;
     sql::note_outage(&mut tx, record.opened_at, summary).await?;
@@ -139,14 +171,32 @@ async fn store(pool: &PgPool, record: &Record, alert: Option<&Alert>, summary: &
         if let Some(alert) = alert {
             sql::enqueue(&mut tx, alert).await?;
         }
-        sql::enqueue(&mut tx, &Alert::change(record, Change::Resolved, summary, Utc::now())).await?;
+        sql::enqueue(
+            &mut tx,
+            &Alert::change(record, Change::Resolved, summary, Utc::now()),
+        )
+        .await?;
     }
     tx.commit().await
 }
 
 fn record(pools: &Pools, began: DateTime<Utc>) -> Record {
-    let incident = Detected { kind: IncidentKind::Storage, about: "database".to_owned(), findings: Vec::new() };
-    let mut record = Record::new(&incident, &[], Poll { now: began, process: Uuid::nil() });
-    record.dedup_key = format!("incident_database_{}", hex::encode(&Sha256::digest(pools.addresses.join(","))[..8]));
+    let incident = Detected {
+        kind: IncidentKind::Storage,
+        about: "database".to_owned(),
+        findings: Vec::new(),
+    };
+    let mut record = Record::new(
+        &incident,
+        &[],
+        Poll {
+            now: began,
+            process: Uuid::nil(),
+        },
+    );
+    record.dedup_key = format!(
+        "incident_database_{}",
+        hex::encode(&Sha256::digest(pools.addresses.join(","))[..8])
+    );
     record
 }

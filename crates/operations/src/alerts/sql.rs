@@ -13,7 +13,9 @@ use super::event::Alert;
 use super::lifecycle::Record;
 
 pub(crate) async fn records(conn: &mut PgConnection) -> sqlx::Result<Vec<Record>> {
-    let rows: Vec<Json<Record>> = sql!("select state from hookgate.open_incidents order by id").values(conn).await?;
+    let rows: Vec<Json<Record>> = sql!("select state from hookgate.open_incidents order by id")
+        .values(conn)
+        .await?;
     Ok(rows.into_iter().map(|row| row.0).collect())
 }
 
@@ -43,7 +45,9 @@ pub(crate) async fn enqueue(conn: &mut PgConnection, alert: &Alert) -> sqlx::Res
          insert into hookgate.alert_queue (id, body, held_until)
          values ($1, $2, case when $3 then clock_timestamp() + interval '10 minutes' end)
              on conflict (id) do update set body = excluded.body, held_until = excluded.held_until";
-    sql!(query, alert.id, &alert.body, alert.is_direct).run(conn).await
+    sql!(query, alert.id, &alert.body, alert.is_direct)
+        .run(conn)
+        .await
 }
 
 /// The alerts to publish, oldest first. An alert never overtakes an earlier one of the same incident.
@@ -58,11 +62,17 @@ pub(super) async fn queued(conn: &mut PgConnection) -> sqlx::Result<Vec<(Uuid, V
 }
 
 pub(super) async fn dequeue(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
-    sql!("delete from hookgate.alert_queue where id = $1", id).run(conn).await
+    sql!("delete from hookgate.alert_queue where id = $1", id)
+        .run(conn)
+        .await
 }
 
 /// Stores one notice for each outage. A notice stored after `began` is about the same outage. The caller holds the [`lock`].
-pub(super) async fn note_outage(tx: &mut PgConnection, began: DateTime<Utc>, summary: &str) -> sqlx::Result<()> {
+pub(super) async fn note_outage(
+    tx: &mut PgConnection,
+    began: DateTime<Utc>,
+    summary: &str,
+) -> sqlx::Result<()> {
     let about = began.format("database %Y-%m-%d %H:%M:%S").to_string();
     let query = "\
          with expired as (delete from hookgate.notices where kind = $1 and seen_at < now() - interval '1 day')
@@ -70,10 +80,20 @@ pub(super) async fn note_outage(tx: &mut PgConnection, began: DateTime<Utc>, sum
          select $1::text, $2::text, $3::text
           where not exists (select from hookgate.notices where kind = $1 and seen_at > $4)
              on conflict do nothing";
-    sql!(query, notices::OUTAGE, about.as_str(), summary, began).run(tx).await
+    sql!(query, notices::OUTAGE, about.as_str(), summary, began)
+        .run(tx)
+        .await
 }
 
 /// The last heartbeat of any process, if it is older than `age`. A process that shuts down cleanly leaves none.
-pub(super) async fn stale_heartbeat(conn: &mut PgConnection, age: Duration) -> sqlx::Result<Option<DateTime<Utc>>> {
-    sql!("select max(seen_at) from hookgate.processes having max(seen_at) < now() - $1", age).optional_value(conn).await
+pub(super) async fn stale_heartbeat(
+    conn: &mut PgConnection,
+    age: Duration,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
+    sql!(
+        "select max(seen_at) from hookgate.processes having max(seen_at) < now() - $1",
+        age
+    )
+    .optional_value(conn)
+    .await
 }

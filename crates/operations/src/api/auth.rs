@@ -80,14 +80,24 @@ impl Caller {
     }
 
     pub(crate) fn named(name: &str, role: Role) -> Self {
-        Self { name: name.into(), role, csrf: None, tenant: None }
+        Self {
+            name: name.into(),
+            role,
+            csrf: None,
+            tenant: None,
+        }
     }
 
     /// The tenant that a request selects. For a confined caller that is their own, and naming another is refused,
     /// whether or not it exists.
-    pub(crate) fn selects<'a>(&'a self, asked: Option<&'a str>) -> Result<Option<&'a str>, ApiError> {
+    pub(crate) fn selects<'a>(
+        &'a self,
+        asked: Option<&'a str>,
+    ) -> Result<Option<&'a str>, ApiError> {
         match (self.tenant.as_deref(), asked) {
-            (Some(own), Some(asked)) if own != asked => Err(ApiError::Confined("It can't name another tenant.")),
+            (Some(own), Some(asked)) if own != asked => {
+                Err(ApiError::Confined("It can't name another tenant."))
+            }
             (own, asked) => Ok(own.or(asked)),
         }
     }
@@ -97,7 +107,11 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        parts.extensions.get().cloned().ok_or(ApiError::Unauthorized)
+        parts
+            .extensions
+            .get()
+            .cloned()
+            .ok_or(ApiError::Unauthorized)
     }
 }
 
@@ -113,7 +127,8 @@ pub(crate) async fn identify(
     let (mut parts, body) = request.into_parts();
     let settings = operator.settings();
     let given = bearer(&parts.headers).unwrap_or_default();
-    let caller = if let Some(token) = holder(&settings.tokens, given).filter(|_| !given.is_empty()) {
+    let caller = if let Some(token) = holder(&settings.tokens, given).filter(|_| !given.is_empty())
+    {
         Caller::of(token)
     } else if let Some(confined) = tenant_tokens::holder(&operator, given).await? {
         confined
@@ -126,7 +141,11 @@ pub(crate) async fn identify(
         person
     } else {
         // A layer around the router has no memory of logins, and so relies on the database alone.
-        let logouts = parts.extensions.get::<Arc<Logouts>>().cloned().unwrap_or_default();
+        let logouts = parts
+            .extensions
+            .get::<Arc<Logouts>>()
+            .cloned()
+            .unwrap_or_default();
         login::caller(&operator, &logouts, &parts).await?
     };
     parts.extensions.insert(caller);
@@ -136,14 +155,21 @@ pub(crate) async fn identify(
 /// The refusal of a caller who is not known. A browser takes a 401 to mean that the password it sent for a proxy is
 /// wrong (RFC 9110 section 15.5.2), and forgets it. So the dashboard, which marks its requests, gets a 403 instead.
 pub(crate) fn unknown(headers: &HeaderMap) -> ApiError {
-    let is_behind_a_login = headers.contains_key("hookgate-dashboard") && headers.contains_key(header::AUTHORIZATION);
-    if is_behind_a_login { ApiError::NotLoggedIn } else { ApiError::Unauthorized }
+    let is_behind_a_login =
+        headers.contains_key("hookgate-dashboard") && headers.contains_key(header::AUTHORIZATION);
+    if is_behind_a_login {
+        ApiError::NotLoggedIn
+    } else {
+        ApiError::Unauthorized
+    }
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
     let value = headers.get(header::AUTHORIZATION)?.as_bytes();
     let (scheme, token) = value.split_at_checked("Bearer ".len())?;
-    scheme.eq_ignore_ascii_case(b"Bearer ").then(|| token.trim_ascii())
+    scheme
+        .eq_ignore_ascii_case(b"Bearer ")
+        .then(|| token.trim_ascii())
 }
 
 /// Finds the token whose secret is `given`. The time that this takes must reveal nothing about a secret's bytes or
@@ -190,34 +216,49 @@ fn check_local(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Ap
         None => uri.authority().cloned(),
     };
     if !host.is_some_and(|host| is_loopback(host.host())) {
-        return Err(ApiError::OtherSite("the Host header does not name this machine's loopback"));
+        return Err(ApiError::OtherSite(
+            "the Host header does not name this machine's loopback",
+        ));
     }
     if method.is_safe() {
         return Ok(());
     }
-    if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
+    if headers
+        .get("sec-fetch-site")
+        .is_some_and(|site| site != "same-origin" && site != "none")
+    {
         return Err(ApiError::OtherSite("the request comes from another site"));
     }
     if let Some(origin) = headers.get(header::ORIGIN) {
-        let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
+        let origin = origin
+            .to_str()
+            .ok()
+            .and_then(|origin| origin.parse::<Uri>().ok());
         if !origin.is_some_and(|origin| origin.host().is_some_and(is_loopback)) {
             return Err(ApiError::OtherSite("the Origin is another site"));
         }
     }
     if !is_json(headers) {
-        return Err(ApiError::OtherSite("a change must be sent as application/json"));
+        return Err(ApiError::OtherSite(
+            "a change must be sent as application/json",
+        ));
     }
     Ok(())
 }
 
 pub(crate) fn is_json(headers: &HeaderMap) -> bool {
-    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    value.and_then(|value| value.split(';').next()).is_some_and(|media| media.trim() == "application/json")
+    let value = headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok());
+    value
+        .and_then(|value| value.split(';').next())
+        .is_some_and(|media| media.trim() == "application/json")
 }
 
 fn is_loopback(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
-    host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    host.eq_ignore_ascii_case("localhost")
+        || bare.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -225,13 +266,20 @@ mod tests {
     use super::*;
 
     fn token(name: &str, secret: &str) -> OperatorToken {
-        OperatorToken { name: name.to_owned(), role: Role::Read, secret: secret.to_owned().into() }
+        OperatorToken {
+            name: name.to_owned(),
+            role: Role::Read,
+            secret: secret.to_owned().into(),
+        }
     }
 
     #[test]
     fn only_the_exact_secret_opens() {
         let tokens = [token("a", "one"), token("b", "two"), token("blank", "")];
-        assert_eq!(holder(&tokens, b"two").map(|token| token.name.as_str()), Some("b"));
+        assert_eq!(
+            holder(&tokens, b"two").map(|token| token.name.as_str()),
+            Some("b")
+        );
         for given in [&b"tw"[..], b"two ", b"TWO", b""] {
             assert!(holder(&tokens, given).is_none(), "{given:?}");
         }
@@ -242,7 +290,12 @@ mod tests {
         let hash = TokenHash::of(b"one").to_string();
         let tokens = [token("a", &hash)];
         assert!(holder(&tokens, b"one").is_some());
-        for given in [hash.as_bytes(), &hash.as_bytes()["sha256:".len()..], b"two", b""] {
+        for given in [
+            hash.as_bytes(),
+            &hash.as_bytes()["sha256:".len()..],
+            b"two",
+            b"",
+        ] {
             assert!(holder(&tokens, given).is_none());
         }
     }
@@ -252,7 +305,13 @@ mod tests {
         for host in ["localhost", "127.0.0.1", "127.8.8.8", "[::1]"] {
             assert!(is_loopback(host), "{host}");
         }
-        for host in ["localhost.evil.example", "127.0.0.1.nip.io", "10.0.0.1", "", "[::2]"] {
+        for host in [
+            "localhost.evil.example",
+            "127.0.0.1.nip.io",
+            "10.0.0.1",
+            "",
+            "[::2]",
+        ] {
             assert!(!is_loopback(host), "{host}");
         }
     }

@@ -20,20 +20,29 @@ pub(crate) trait RequestBody: DeserializeOwned + JsonSchema {
     const LARGEST: usize = super::LARGEST_BODY;
 
     fn read(body: &[u8]) -> Result<Self, ApiError> {
-        let refuse = |why: String| ApiError::Invalid(format!("the body must be JSON such as {}: {why}", Self::EXAMPLE));
+        let refuse = |why: String| {
+            ApiError::Invalid(format!(
+                "the body must be JSON such as {}: {why}",
+                Self::EXAMPLE
+            ))
+        };
         let body = match body.trim_ascii() {
             [] if Self::IS_OPTIONAL => b"{}",
             // Serde would take a list for the members in their order. `[]` is how PHP writes an empty object.
-            [b'[', rest @ ..] if rest.trim_ascii() != b"]" => return Err(refuse("it is a list".to_owned())),
+            [b'[', rest @ ..] if rest.trim_ascii() != b"]" => {
+                return Err(refuse("it is a list".to_owned()));
+            }
             body => body,
         };
         let mut json = serde_json::Deserializer::from_slice(body);
-        let read =
-            serde_path_to_error::deserialize(&mut json).map_err(|error| match error.path().to_string().as_str() {
+        let read = serde_path_to_error::deserialize(&mut json).map_err(|error| {
+            match error.path().to_string().as_str() {
                 "." => error.inner().to_string(),
                 path => format!("{path}: {}", error.inner()),
-            });
-        let read = read.and_then(|read| json.end().map(|()| read).map_err(|error| error.to_string()));
+            }
+        });
+        let read =
+            read.and_then(|read| json.end().map(|()| read).map_err(|error| error.to_string()));
         read.map_err(refuse)
     }
 }
@@ -47,8 +56,9 @@ impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
 
     async fn from_request(mut request: Request, state: &S) -> Result<Self, ApiError> {
         DefaultBodyLimit::max(T::LARGEST).apply(&mut request);
-        let body =
-            Bytes::from_request(request, state).await.map_err(|refused| match refused.into_response().status() {
+        let body = Bytes::from_request(request, state)
+            .await
+            .map_err(|refused| match refused.into_response().status() {
                 StatusCode::PAYLOAD_TOO_LARGE => ApiError::TooLarge,
                 _ => ApiError::invalid("the request body is incomplete"),
             })?;
@@ -58,7 +68,11 @@ impl<S: Send + Sync, T: RequestBody> FromRequest<S> for Body<T> {
 
 impl<T: RequestBody> Reads for Body<T> {
     fn describe(route: &mut Description<'_>) {
-        debug_assert!(T::read(T::EXAMPLE.as_bytes()).is_ok(), "the example is refused: {}", T::EXAMPLE);
+        debug_assert!(
+            T::read(T::EXAMPLE.as_bytes()).is_ok(),
+            "the example is refused: {}",
+            T::EXAMPLE
+        );
         route.reads::<T>(T::EXAMPLE, T::IS_OPTIONAL);
     }
 }
@@ -86,9 +100,15 @@ mod tests {
 
     #[test]
     fn an_error_names_the_member() {
-        assert_eq!(Search::read(Search::EXAMPLE.as_bytes()).unwrap().filter.ids, [1]);
+        assert_eq!(
+            Search::read(Search::EXAMPLE.as_bytes()).unwrap().filter.ids,
+            [1]
+        );
         for (body, part) in [
-            (r#"{"filter": {"ids": [1, "x"]}}"#, "filter.ids[1]: invalid type"),
+            (
+                r#"{"filter": {"ids": [1, "x"]}}"#,
+                "filter.ids[1]: invalid type",
+            ),
             (r#"{"filter": {}}"#, "filter: missing field `ids`"),
             (r#"{"fitler": {}}"#, "unknown field `fitler`"),
             ("", "EOF"),
@@ -96,7 +116,10 @@ mod tests {
             (r#"{"filter": {"ids": []}} x"#, "trailing"),
         ] {
             let error = Search::read(body.as_bytes()).unwrap_err().to_string();
-            assert!(error.contains(part) && error.contains(Search::EXAMPLE), "{body}: {error}");
+            assert!(
+                error.contains(part) && error.contains(Search::EXAMPLE),
+                "{body}: {error}"
+            );
         }
     }
 }

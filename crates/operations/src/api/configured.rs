@@ -54,12 +54,28 @@ pub(crate) struct Leads {
 impl Leads {
     fn of(forward: &ForwardSettings) -> Self {
         let first = forward.shown_to();
-        let servers: Vec<String> = [&first].into_iter().chain(forward.servers().iter().skip(1)).map(plain).collect();
-        let mut places: Vec<String> = forward.places().map(|(option, value)| format!("{option} {value}")).collect();
+        let servers: Vec<String> = [&first]
+            .into_iter()
+            .chain(forward.servers().iter().skip(1))
+            .map(plain)
+            .collect();
+        let mut places: Vec<String> = forward
+            .places()
+            .map(|(option, value)| format!("{option} {value}"))
+            .collect();
         places.extend(forward.table.as_ref().map(|table| format!("table {table}")));
-        places.extend(forward.command.as_ref().map(|program| format!("command {program}")));
+        places.extend(
+            forward
+                .command
+                .as_ref()
+                .map(|program| format!("command {program}")),
+        );
         let transform = forward.transform.as_ref().map(|script| script.name.clone());
-        Self { to: servers.join(","), place: (!places.is_empty()).then(|| places.join(", ")), transform }
+        Self {
+            to: servers.join(","),
+            place: (!places.is_empty()).then(|| places.join(", ")),
+            transform,
+        }
     }
 }
 
@@ -89,18 +105,27 @@ impl Address {
     fn of(source: &config::Source, server: &config::Server) -> Self {
         let key = if source.url_key.is_some() { "/***" } else { "" };
         let path = format!("/in/{}{key}", source.name);
-        Self { url: public_url(source, server).map(|base| format!("{base}{path}")), path }
+        Self {
+            url: public_url(source, server).map(|base| format!("{base}{path}")),
+            path,
+        }
     }
 }
 
 fn public_url(source: &config::Source, server: &config::Server) -> Option<String> {
-    source.public_url.as_ref().or(server.public_url.as_ref()).map(|base| base.trim_end_matches('/').to_owned())
+    source
+        .public_url
+        .as_ref()
+        .or(server.public_url.as_ref())
+        .map(|base| base.trim_end_matches('/').to_owned())
 }
 
 impl Configured {
     /// The provider that this process has for a source, with the source's own settings applied.
     pub(crate) fn provider_of(&self, source: &str) -> Option<Provider> {
-        self.sources.get(config::declared_name(source)).map(|source| source.provider)
+        self.sources
+            .get(config::declared_name(source))
+            .map(|source| source.provider)
     }
 
     /// The template of this name, if this process's file has it.
@@ -110,7 +135,10 @@ impl Configured {
 
     pub fn of(config: &Settings) -> Self {
         let sources = config.sources.iter().map(|(name, source)| {
-            let names = source.secrets.iter().map(|secret| secret.name().map(ToString::to_string));
+            let names = source
+                .secrets
+                .iter()
+                .map(|secret| secret.name().map(ToString::to_string));
             let secrets = names.zip(source.keys.iter().map(usage_id_of)).collect();
             let address = Address::of(source, &config.server);
             let kept = config.retention.of(source.retention);
@@ -118,21 +146,41 @@ impl Configured {
             let public_url = public_url(source, &config.server);
             (
                 name.to_string(),
-                ConfiguredSource { secrets, provider: source.provider, address, kept, is_template, public_url },
+                ConfiguredSource {
+                    secrets,
+                    provider: source.provider,
+                    address,
+                    kept,
+                    is_template,
+                    public_url,
+                },
             )
         });
-        let destinations = config.forwards.iter().map(|forward| (forward.name.to_string(), Leads::of(forward)));
-        let breakers = config.forwards.iter().filter_map(breaker::names::configured).collect();
+        let destinations = config
+            .forwards
+            .iter()
+            .map(|forward| (forward.name.to_string(), Leads::of(forward)));
+        let breakers = config
+            .forwards
+            .iter()
+            .filter_map(breaker::names::configured)
+            .collect();
         let templates = config.sources.iter().filter(|(_, source)| source.template);
         let sealing = config.secrets.keys().clone();
         // A gateway does not start with an archive that can't be opened.
         let archive = Archive::of(config).ok().flatten();
-        let store = config.intake.bucket().or(config.archive.url.as_ref()).and_then(|_| config.s3.access().ok());
+        let store = config
+            .intake
+            .bucket()
+            .or(config.archive.url.as_ref())
+            .and_then(|_| config.s3.access().ok());
         Self {
             sources: sources.collect(),
             sealing,
             endpoint_keys: config.secrets.endpoint_keys().clone(),
-            templates: templates.map(|(name, source)| (name.to_string(), source.clone())).collect(),
+            templates: templates
+                .map(|(name, source)| (name.to_string(), source.clone()))
+                .collect(),
             changing_endpoints: tokio::sync::Mutex::default(),
             sign_in: SignIn::of(config),
             tenant_tokens: super::tenant_tokens::InFile::of(config),
@@ -147,13 +195,17 @@ impl Configured {
     /// Returns the provider's rules. If `source` is configured in this process, the rules include that source's
     /// overrides.
     pub(crate) fn provider(&self, source: &str, provider: &str) -> Option<Provider> {
-        self.provider_of(source).or_else(|| hookgate_providers::find(provider).copied())
+        self.provider_of(source)
+            .or_else(|| hookgate_providers::find(provider).copied())
     }
 }
 
 /// Returns only the scheme, host, port and path of a URL, because the rest may hold credentials.
 fn plain(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
-    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    let port = url
+        .port()
+        .map(|port| format!(":{port}"))
+        .unwrap_or_default();
     format!("{}://{host}{port}{}", url.scheme(), url.path())
 }

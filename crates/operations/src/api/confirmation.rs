@@ -33,7 +33,9 @@ const REASON: usize = 500;
 pub(crate) fn reason(text: Option<&str>) -> Result<Option<&str>, ApiError> {
     match text.map(str::trim).filter(|text| !text.is_empty()) {
         Some(text) if text.chars().count() > REASON || text.contains('\0') => {
-            Err(ApiError::Invalid(format!("the reason must be text of at most {REASON} characters")))
+            Err(ApiError::Invalid(format!(
+                "the reason must be text of at most {REASON} characters"
+            )))
         }
         reason => Ok(reason),
     }

@@ -45,15 +45,23 @@ pub(crate) fn lane(cursor: &str) -> Result<LaneKey, ApiError> {
 }
 
 pub(crate) fn of_job(key: JobKey) -> String {
-    let numbers = [key.event, key.subscription, key.run].map(i32::to_be_bytes).concat();
+    let numbers = [key.event, key.subscription, key.run]
+        .map(i32::to_be_bytes)
+        .concat();
     URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers].concat())
 }
 
 pub(crate) fn job(cursor: &str) -> Result<JobKey, ApiError> {
     let bytes: [u8; 28] = bytes(cursor)?;
-    let number = |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+    let number =
+        |at: usize| i32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
     let delivery = Uuid::from_bytes(std::array::from_fn(|at| bytes[at]));
-    Ok(JobKey { delivery, event: number(16), subscription: number(20), run: number(24) })
+    Ok(JobKey {
+        delivery,
+        event: number(16),
+        subscription: number(20),
+        run: number(24),
+    })
 }
 
 pub(crate) fn of_number(id: i64) -> String {
@@ -65,7 +73,10 @@ pub(crate) fn number(cursor: &str) -> Result<i64, ApiError> {
 }
 
 fn bytes<const N: usize>(cursor: &str) -> Result<[u8; N], ApiError> {
-    let decoded = URL_SAFE_NO_PAD.decode(cursor).ok().and_then(|bytes| bytes.try_into().ok());
+    let decoded = URL_SAFE_NO_PAD
+        .decode(cursor)
+        .ok()
+        .and_then(|bytes| bytes.try_into().ok());
     decoded.ok_or_else(invalid)
 }
 
@@ -80,7 +91,12 @@ mod tests {
 
     #[test]
     fn a_cursor_leads_back_to_its_key_and_no_other_text_does() {
-        let key = JobKey { delivery: Uuid::from_u128(7), event: -1, subscription: 2, run: i32::MAX };
+        let key = JobKey {
+            delivery: Uuid::from_u128(7),
+            event: -1,
+            subscription: 2,
+            run: i32::MAX,
+        };
         assert_eq!(job(&of_job(key)).unwrap(), key);
         assert_eq!(delivery(&of_delivery(key.delivery)).unwrap(), key.delivery);
         assert!(delivery(&of_job(key)).is_err());

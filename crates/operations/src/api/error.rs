@@ -34,7 +34,10 @@ pub enum ApiError {
     NotSignedIn(String),
     /// A person has signed in, but is in no group that has a role.
     #[error("{why}")]
-    NoRole { why: String, logout_url: Option<String> },
+    NoRole {
+        why: String,
+        logout_url: Option<String>,
+    },
     #[error("the session's CSRF token is missing or wrong")]
     NoCsrfToken,
     #[error("not found: {0}")]
@@ -75,13 +78,19 @@ impl ApiError {
     }
 
     pub(crate) fn no_role(why: String) -> Self {
-        Self::NoRole { why, logout_url: None }
+        Self::NoRole {
+            why,
+            logout_url: None,
+        }
     }
 
     /// Tells a person without a role where to log out, so that they can come back with another account.
     pub(crate) fn with_logout(self, url: Option<&str>) -> Self {
         match self {
-            Self::NoRole { why, .. } => Self::NoRole { why, logout_url: url.map(str::to_owned) },
+            Self::NoRole { why, .. } => Self::NoRole {
+                why,
+                logout_url: url.map(str::to_owned),
+            },
             other => other,
         }
     }
@@ -221,8 +230,10 @@ impl From<sqlx::Error> for ApiError {
 /// would fail in the same way.
 fn is_our_mistake(error: &sqlx::Error) -> bool {
     use sqlx::Error::{ColumnDecode, ColumnNotFound, Decode, Encode, RowNotFound};
-    matches!(error, ColumnDecode { .. } | ColumnNotFound(_) | Decode(_) | Encode(_) | RowNotFound)
-        || ErrorClass::of(error).is_some_and(ErrorClass::is_final)
+    matches!(
+        error,
+        ColumnDecode { .. } | ColumnNotFound(_) | Decode(_) | Encode(_) | RowNotFound
+    ) || ErrorClass::of(error).is_some_and(ErrorClass::is_final)
 }
 
 /// Capitalizes `text` and adds a full stop. A leading field name (`filter.source: …`, `rate must …`) stays lowercase.
@@ -232,7 +243,10 @@ fn sentence(text: &str) -> String {
         return format!("{}.", text.trim_end_matches('.'));
     }
     let mut chars = text.chars();
-    let first = chars.next().map(|c| c.to_uppercase().to_string()).unwrap_or_default();
+    let first = chars
+        .next()
+        .map(|c| c.to_uppercase().to_string())
+        .unwrap_or_default();
     format!("{first}{}.", chars.as_str().trim_end_matches('.'))
 }
 
@@ -246,7 +260,11 @@ mod tests {
         let problem = ApiError::from(inside).problem();
         assert_eq!(problem.status, StatusCode::SERVICE_UNAVAILABLE);
         let mistake = ApiError::from(sqlx::Error::RowNotFound).problem();
-        assert_eq!(mistake.status, StatusCode::INTERNAL_SERVER_ERROR, "asking again would not help");
+        assert_eq!(
+            mistake.status,
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "asking again would not help"
+        );
         assert!(!format!("{} {}", problem.detail, problem.action).contains("password"));
     }
 }

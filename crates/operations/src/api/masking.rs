@@ -29,7 +29,11 @@ pub struct HeaderLine {
 /// The header lines in their order, with sensitive values masked.
 pub(crate) fn headers(received: &Headers, provider: Option<&Provider>) -> Vec<HeaderLine> {
     let line = |(name, value)| HeaderLine {
-        of_proxy: is_of_a_proxy(name, provider.unwrap_or(&Provider::DEFAULT), received.iter()),
+        of_proxy: is_of_a_proxy(
+            name,
+            provider.unwrap_or(&Provider::DEFAULT),
+            received.iter(),
+        ),
         ..header(name, value, provider)
     };
     received.iter().map(line).collect()
@@ -37,23 +41,39 @@ pub(crate) fn headers(received: &Headers, provider: Option<&Provider>) -> Vec<He
 
 /// The sender's headers that an external worker gets. Masked headers are left out, and so are hop-by-hop headers and
 /// hookgate's own. `Content-Encoding` does not apply, because a worker gets the decoded body.
-pub(crate) fn for_workers(received: &HeaderMap, provider: Option<&Provider>) -> BTreeMap<String, String> {
+pub(crate) fn for_workers(
+    received: &HeaderMap,
+    provider: Option<&Provider>,
+) -> BTreeMap<String, String> {
     let mut given = BTreeMap::<String, String>::new();
     for (name, value) in received {
-        let is_dropped = *name == CONTENT_ENCODING || is_of_a_hop(name.as_str()) || is_ours(name.as_str());
+        let is_dropped =
+            *name == CONTENT_ENCODING || is_of_a_hop(name.as_str()) || is_ours(name.as_str());
         let line = header(name.as_str(), value.as_bytes(), provider);
         if let Some(value) = line.value.filter(|value| !is_dropped && value != MASK) {
-            given.entry(line.name).and_modify(|known| *known = format!("{known}, {value}")).or_insert(value);
+            given
+                .entry(line.name)
+                .and_modify(|known| *known = format!("{known}, {value}"))
+                .or_insert(value);
         }
     }
     given
 }
 
 fn header(name: &str, value: &[u8], provider: Option<&Provider>) -> HeaderLine {
-    let value = if is_credential(name, provider) { MASK.as_bytes() } else { value };
+    let value = if is_credential(name, provider) {
+        MASK.as_bytes()
+    } else {
+        value
+    };
     let text = std::str::from_utf8(value).ok().map(str::to_owned);
     let value_base64 = text.is_none().then(|| STANDARD.encode(value));
-    HeaderLine { name: name.to_owned(), value: text, value_base64, of_proxy: false }
+    HeaderLine {
+        name: name.to_owned(),
+        value: text,
+        value_base64,
+        of_proxy: false,
+    }
 }
 
 /// Returns the path and query, with the values of sensitive parameters masked. Some providers send their secret token
@@ -67,7 +87,9 @@ pub(crate) fn target(target: &str, provider: Option<&Provider>) -> String {
         .split('&')
         .map(|pair| match pair.split_once('=') {
             // Also mask parameters with a percent-encoded name, because the encoding could disguise a sensitive name.
-            Some((name, _)) if is_sensitive(name) || name.contains('%') || vouches(name) => format!("{name}={MASK}"),
+            Some((name, _)) if is_sensitive(name) || name.contains('%') || vouches(name) => {
+                format!("{name}={MASK}")
+            }
             _ => pair.to_owned(),
         })
         .collect();
@@ -95,11 +117,17 @@ mod tests {
             "X-Vendor-Secret",
         ] {
             let line = header(name, b"s3cr3t", None);
-            assert_eq!((line.name.as_str(), line.value.as_deref()), (name, Some("***")));
+            assert_eq!(
+                (line.name.as_str(), line.value.as_deref()),
+                (name, Some("***"))
+            );
         }
         let line = header("X-GitHub-Event", b"push", find("github"));
         assert_eq!(line.value.as_deref(), Some("push"));
-        assert_eq!(header("x", b"\xff", None).value_base64.as_deref(), Some("/w=="));
+        assert_eq!(
+            header("x", b"\xff", None).value_base64.as_deref(),
+            Some("/w==")
+        );
     }
 
     #[test]
@@ -112,14 +140,22 @@ mod tests {
     #[test]
     fn what_a_provider_vouches_with_is_masked_whatever_it_is_called() {
         for provider in ALL {
-            let Scheme::Token(token) = provider.scheme else { continue };
+            let Scheme::Token(token) = provider.scheme else {
+                continue;
+            };
             let shown = match token.at {
                 Locate::Header(name) => header(name, b"s3cr3t", Some(provider)).value,
-                Locate::Query(name) => Some(target(&format!("/in/a?{name}=s3cr3t"), Some(provider))),
+                Locate::Query(name) => {
+                    Some(target(&format!("/in/a?{name}=s3cr3t"), Some(provider)))
+                }
                 // Skip providers that send their token in the body, because bodies are not masked.
                 _ => continue,
             };
-            assert!(shown.is_some_and(|shown| !shown.contains("s3cr3t")), "{}", provider.name);
+            assert!(
+                shown.is_some_and(|shown| !shown.contains("s3cr3t")),
+                "{}",
+                provider.name
+            );
         }
     }
 }

@@ -48,7 +48,9 @@ pub(crate) use axum::Json;
 pub(crate) use body::{Body, RequestBody};
 pub use cursor::Page;
 pub(crate) use error::ApiError;
-pub(crate) use parameters::{AFTER, BEFORE, CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound};
+pub(crate) use parameters::{
+    AFTER, BEFORE, CURSOR, HANDLER, LIMIT, Parameter, Parameters, SOURCE, TENANT, bound,
+};
 pub(crate) use path::{ActionPath, Number, Path, Segment};
 pub(crate) use routes::{JsonResult, OperatorState, Route, Routes};
 
@@ -102,9 +104,12 @@ impl Operator {
 /// `Debug` is written by hand, so that its output contains neither tokens nor the pool's internals.
 impl std::fmt::Debug for Operator {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Operator").field("tokens", &self.settings().tokens.len()).finish_non_exhaustive()
+        f.debug_struct("Operator")
+            .field("tokens", &self.settings().tokens.len())
+            .finish_non_exhaustive()
     }
 }
 
 /// A callback that reloads the configuration. It takes the caller's name and returns a line for each change.
-pub type Reload = Box<dyn Fn(String) -> BoxFuture<'static, Result<Vec<String>, Error>> + Send + Sync>;
+pub type Reload =
+    Box<dyn Fn(String) -> BoxFuture<'static, Result<Vec<String>, Error>> + Send + Sync>;

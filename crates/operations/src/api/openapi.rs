@@ -29,14 +29,20 @@ impl Schemas {
         let settings = SchemaSettings::draft2020_12().with(|settings| {
             settings.definitions_path = "/components/schemas".into();
         });
-        Self { read: settings.clone().for_deserialize().into(), written: settings.for_serialize().into() }
+        Self {
+            read: settings.clone().for_deserialize().into(),
+            written: settings.for_serialize().into(),
+        }
     }
 
     fn all(mut self) -> Map<String, Value> {
         let mut all = self.read.take_definitions(true);
         for (name, schema) in self.written.take_definitions(true) {
             let before = all.insert(name.clone(), schema);
-            debug_assert!(before.is_none(), "a request and an answer share the schema name {name}: rename one");
+            debug_assert!(
+                before.is_none(),
+                "a request and an answer share the schema name {name}: rename one"
+            );
         }
         all
     }
@@ -76,7 +82,12 @@ impl Description<'_> {
     }
 
     /// Documents a response with this status, media type and schema.
-    pub(crate) fn answers(&mut self, status: StatusCode, says: &str, content: Option<(&str, Value)>) {
+    pub(crate) fn answers(
+        &mut self,
+        status: StatusCode,
+        says: &str,
+        content: Option<(&str, Value)>,
+    ) {
         let mut answer = json!({ "description": says });
         if let Some((media, schema)) = content {
             answer["content"] = json!({ media: { "schema": schema } });
@@ -156,17 +167,31 @@ fn operation(route: &Route, schemas: &mut Schemas) -> Value {
     };
     (route.describe)(&mut said);
     if idempotent_requests::covers(route) {
-        said.idempotency_key("Repeating a request with this key returns the first response, and changes nothing");
+        said.idempotency_key(
+            "Repeating a request with this key returns the first response, and changes nothing",
+        );
     }
-    let Description { segments, headers, body, mut answers, may_fail, .. } = said;
+    let Description {
+        segments,
+        headers,
+        body,
+        mut answers,
+        may_fail,
+        ..
+    } = said;
 
     for status in problems(route, may_fail) {
-        answers.entry(status.as_str()).or_insert_with(|| json!({"$ref": "#/components/responses/Problem"}));
+        answers
+            .entry(status.as_str())
+            .or_insert_with(|| json!({"$ref": "#/components/responses/Problem"}));
     }
-    let names = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let in_path = names
-        .zip(segments)
-        .map(|(name, schema)| json!({"name": name, "in": "path", "required": true, "schema": schema}));
+    let names = route
+        .path
+        .split('/')
+        .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let in_path = names.zip(segments).map(
+        |(name, schema)| json!({"name": name, "in": "path", "required": true, "schema": schema}),
+    );
     let in_query = route.parameters.iter().map(|parameter| {
         // Allow empty values, because HTML forms also submit empty fields. The API treats them as absent.
         json!({
@@ -233,7 +258,15 @@ fn problems(route: &Route, may_fail: bool) -> Vec<StatusCode> {
 
 /// The route's name in generated clients. The name is stable, because it is derived from the method and path.
 fn id(route: &Route) -> String {
-    let path = route.path.strip_prefix(super::routes::API).unwrap_or(&route.path);
-    let parts = path.split(['/', '.']).map(|part| part.trim_matches(['{', '}'])).filter(|part| !part.is_empty());
-    parts.fold(route.method.to_ascii_lowercase(), |id, part| id + "_" + part)
+    let path = route
+        .path
+        .strip_prefix(super::routes::API)
+        .unwrap_or(&route.path);
+    let parts = path
+        .split(['/', '.'])
+        .map(|part| part.trim_matches(['{', '}']))
+        .filter(|part| !part.is_empty());
+    parts.fold(route.method.to_ascii_lowercase(), |id, part| {
+        id + "_" + part
+    })
 }

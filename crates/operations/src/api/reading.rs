@@ -57,10 +57,20 @@ impl Operator {
     /// transaction, because a connection pooler may not keep the settings of a session.
     pub async fn read(&self) -> sqlx::Result<Reading<'_>> {
         let reading = async {
-            let place = self.searches.0.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
-            Ok(Reading { snapshot: self.begin().await?, _place: place })
+            let place = self
+                .searches
+                .0
+                .acquire()
+                .await
+                .map_err(|_| sqlx::Error::PoolClosed)?;
+            Ok(Reading {
+                snapshot: self.begin().await?,
+                _place: place,
+            })
         };
-        tokio::time::timeout(WAIT, reading).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+        tokio::time::timeout(WAIT, reading)
+            .await
+            .unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
     /// Begins a snapshot, and retries if the connection is dead. The pool does not test its connections, so after a
@@ -74,7 +84,9 @@ impl Operator {
                     session::bound_statements(&mut reading, STATEMENT).await?;
                     return Ok(reading);
                 }
-                Err(error) if dead_at_most > 0 && is_of_a_dead_connection(&error) => dead_at_most -= 1,
+                Err(error) if dead_at_most > 0 && is_of_a_dead_connection(&error) => {
+                    dead_at_most -= 1
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -22,7 +22,13 @@ use super::{Operator, idempotent_requests};
 pub(crate) const API: &str = "/api/v1";
 
 /// The routes that answer while the start waits for the database. The others get 503.
-const WITHOUT_DATABASE: [&str; 5] = ["/intake", "/intake/set-aside", "/refusals", "/reload", "/session"];
+const WITHOUT_DATABASE: [&str; 5] = [
+    "/intake",
+    "/intake/set-aside",
+    "/refusals",
+    "/reload",
+    "/session",
+];
 
 /// The argument through which a route's handler gets the [`Operator`].
 pub(crate) type OperatorState = State<Arc<Operator>>;
@@ -49,9 +55,23 @@ pub struct Route {
 type Describe = fn(&mut Description<'_>);
 
 impl Route {
-    fn in_api(method: &'static str, path: &str, says: &'static str, role: Role, describe: Describe) -> Self {
+    fn in_api(
+        method: &'static str,
+        path: &str,
+        says: &'static str,
+        role: Role,
+        describe: Describe,
+    ) -> Self {
         let path = format!("{API}{path}");
-        Self { method, path, says, role: Some(role), is_for_tenants: false, parameters: &[], describe }
+        Self {
+            method,
+            path,
+            says,
+            role: Some(role),
+            is_for_tenants: false,
+            parameters: &[],
+            describe,
+        }
     }
 }
 
@@ -71,7 +91,10 @@ impl Routes {
         parameters: &'static [Parameter],
         handler: H,
     ) -> Self {
-        let route = Route { parameters, ..Route::in_api("GET", path, says, Role::Read, H::describe) };
+        let route = Route {
+            parameters,
+            ..Route::in_api("GET", path, says, Role::Read, H::describe)
+        };
         self.guarded(path, route, erased("GET", handler))
     }
 
@@ -85,7 +108,15 @@ impl Routes {
         handler: H,
     ) -> Self {
         let route = Route::in_api("GET", path, says, Role::Read, H::describe);
-        self.guarded(path, Route { parameters, is_for_tenants: true, ..route }, erased("GET", handler))
+        self.guarded(
+            path,
+            Route {
+                parameters,
+                is_for_tenants: true,
+                ..route
+            },
+            erased("GET", handler),
+        )
     }
 
     /// Adds an API route that modifies data. Callers need at least `role`.
@@ -96,7 +127,11 @@ impl Routes {
         says: &'static str,
         handler: H,
     ) -> Self {
-        self.changing(path, Route::in_api("POST", path, says, role, H::describe), erased("POST", handler))
+        self.changing(
+            path,
+            Route::in_api("POST", path, says, role, H::describe),
+            erased("POST", handler),
+        )
     }
 
     /// Like [`Routes::post`], with the duties of [`Routes::get_for_tenants`].
@@ -107,7 +142,10 @@ impl Routes {
         says: &'static str,
         handler: H,
     ) -> Self {
-        let route = Route { is_for_tenants: true, ..Route::in_api("POST", path, says, role, H::describe) };
+        let route = Route {
+            is_for_tenants: true,
+            ..Route::in_api("POST", path, says, role, H::describe)
+        };
         self.changing(path, route, erased("POST", handler))
     }
 
@@ -115,14 +153,22 @@ impl Routes {
         if idempotent_requests::covers(&route) {
             handler = handler.route_layer(from_fn(idempotent_requests::once));
         }
-        self.guarded(path, route, handler.route_layer(from_fn(unless_commits_wait)))
+        self.guarded(
+            path,
+            route,
+            handler.route_layer(from_fn(unless_commits_wait)),
+        )
     }
 
     fn guarded(self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
         let (role, parameters) = (route.role, route.parameters);
-        let admitted = from_fn(move |request: Request, next: Next| admit(role, parameters, request, next));
-        let handler =
-            if WITHOUT_DATABASE.contains(&path) { handler } else { handler.route_layer(from_fn(once_started)) };
+        let admitted =
+            from_fn(move |request: Request, next: Next| admit(role, parameters, request, next));
+        let handler = if WITHOUT_DATABASE.contains(&path) {
+            handler
+        } else {
+            handler.route_layer(from_fn(once_started))
+        };
         self.add(path, route, handler.route_layer(admitted))
     }
 
@@ -136,33 +182,58 @@ impl Routes {
         says: &'static str,
         handler: H,
     ) -> Self {
-        let route = Route { path: path.to_owned(), role, ..Route::in_api(method, path, says, Role::Read, H::describe) };
+        let route = Route {
+            path: path.to_owned(),
+            role,
+            ..Route::in_api(method, path, says, Role::Read, H::describe)
+        };
         self.add(path, route, erased(method, handler))
     }
 
     fn add(mut self, path: &str, route: Route, handler: MethodRouter<Arc<Operator>>) -> Self {
         let is_closed = route.role.is_some() && !route.is_for_tenants;
-        let handler = if is_closed { handler.route_layer(from_fn(refuse_tenants)) } else { handler };
+        let handler = if is_closed {
+            handler.route_layer(from_fn(refuse_tenants))
+        } else {
+            handler
+        };
         self.all.push(route);
-        Self { router: self.router.route(path, handler), ..self }
+        Self {
+            router: self.router.route(path, handler),
+            ..self
+        }
     }
 }
 
 /// Hides a handler's type from axum. The compiler would otherwise prove in each of axum's layers, for each handler anew,
 /// that its future is `Send`, which took a third of this crate's build.
-fn erased<T, H: Handler<T, Arc<Operator>>>(method: &str, handler: H) -> MethodRouter<Arc<Operator>> {
-    on(method, Arc::new(move |operator, request| Box::pin(handler.clone().call(request, operator))))
+fn erased<T, H: Handler<T, Arc<Operator>>>(
+    method: &str,
+    handler: H,
+) -> MethodRouter<Arc<Operator>> {
+    on(
+        method,
+        Arc::new(move |operator, request| Box::pin(handler.clone().call(request, operator))),
+    )
 }
 
 type AnyHandler = Arc<dyn Fn(Arc<Operator>, Request) -> BoxFuture<'static, Response> + Send + Sync>;
 
 fn on(method: &str, handler: AnyHandler) -> MethodRouter<Arc<Operator>> {
     let handler = move |State(operator), request| handler(operator, request);
-    if method == "GET" { routing::get(handler) } else { routing::post(handler) }
+    if method == "GET" {
+        routing::get(handler)
+    } else {
+        routing::post(handler)
+    }
 }
 
 /// Refuses a caller who is confined to a tenant, before anything else is looked at.
-async fn refuse_tenants(caller: Caller, request: Request, next: Next) -> Result<Response, ApiError> {
+async fn refuse_tenants(
+    caller: Caller,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
     if caller.tenant.is_some() {
         return Err(ApiError::Confined("This route concerns the whole gateway."));
     }
@@ -176,7 +247,10 @@ async fn admit(
     mut request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
-    let caller = request.extensions().get::<Caller>().ok_or(ApiError::Unauthorized)?;
+    let caller = request
+        .extensions()
+        .get::<Caller>()
+        .ok_or(ApiError::Unauthorized)?;
     if let Some(role) = role.filter(|role| caller.role < *role) {
         return Err(ApiError::RoleTooLow(role.as_str()));
     }
@@ -188,7 +262,11 @@ async fn admit(
 
 /// Refuses the request while the start is not complete. A gateway adds its [`Startup`] to the router as an extension.
 async fn once_started(request: Request, next: Next) -> Result<Response, ApiError> {
-    if request.extensions().get::<Startup>().is_some_and(|startup| !startup.is_complete()) {
+    if request
+        .extensions()
+        .get::<Startup>()
+        .is_some_and(|startup| !startup.is_complete())
+    {
         return Err(ApiError::Starting);
     }
     Ok(next.run(request).await)
@@ -205,7 +283,10 @@ async fn unless_commits_wait(
         return Ok(next.run(request).await);
     }
     if let Some(why) = replication.why_commits_wait() {
-        return Err(ApiError::NoStandby { why, has_begun: false });
+        return Err(ApiError::NoStandby {
+            why,
+            has_begun: false,
+        });
     }
     tokio::select! {
         biased;
@@ -216,9 +297,22 @@ async fn unless_commits_wait(
 
 /// Formats the routes as text, one per line.
 pub(crate) fn index(routes: &[Route]) -> String {
-    let line = |Route { method, path, says, parameters, .. }: &Route| {
-        let parameters: String = parameters.iter().map(|parameter| format!(" {}=", parameter.name)).collect();
-        let parameters = if parameters.is_empty() { parameters } else { format!(" ?{}", parameters.trim_start()) };
+    let line = |Route {
+                    method,
+                    path,
+                    says,
+                    parameters,
+                    ..
+                }: &Route| {
+        let parameters: String = parameters
+            .iter()
+            .map(|parameter| format!(" {}=", parameter.name))
+            .collect();
+        let parameters = if parameters.is_empty() {
+            parameters
+        } else {
+            format!(" ?{}", parameters.trim_start())
+        };
         format!("{method:<4} {path:<34} {says}{parameters}\n")
     };
     routes.iter().map(line).collect()

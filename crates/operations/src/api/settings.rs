@@ -27,9 +27,16 @@ impl Settings {
             // Where people sign in, an empty list must never make a caller admin. Nor must it on the public port, even for
             // a request that is under way when a reload removes the last token. So the list keeps a token that nobody has.
             let secret = hex::encode(rand::random::<[u8; 32]>()).into();
-            tokens.push(OperatorToken { name: String::new(), role: Role::Read, secret });
+            tokens.push(OperatorToken {
+                name: String::new(),
+                role: Role::Read,
+                secret,
+            });
         }
-        Self { tokens, configured: Configured::of(config) }
+        Self {
+            tokens,
+            configured: Configured::of(config),
+        }
     }
 
     /// Whether anybody can log in.

@@ -17,7 +17,10 @@ const PREFIX: &str = "hgc_";
 
 /// Makes a token to store.
 pub(crate) fn make() -> String {
-    format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()))
+    format!(
+        "{PREFIX}{}",
+        BASE64_URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
+    )
 }
 
 /// Whether the text has the form of a token that was made at run time.
@@ -40,7 +43,10 @@ impl InFile {
     }
 
     pub(crate) fn count(&self, tenant: &str) -> usize {
-        self.0.values().filter(|caller| caller.tenant.as_deref() == Some(tenant)).count()
+        self.0
+            .values()
+            .filter(|caller| caller.tenant.as_deref() == Some(tenant))
+            .count()
     }
 }
 
@@ -53,7 +59,10 @@ impl std::fmt::Debug for InFile {
 
 /// The token appears in the audit trail as `TENANT/NAME`.
 fn caller(tenant: &str, name: &str, role: Role) -> Caller {
-    Caller { tenant: Some(tenant.into()), ..Caller::named(&format!("{tenant}/{name}"), role) }
+    Caller {
+        tenant: Some(tenant.into()),
+        ..Caller::named(&format!("{tenant}/{name}"), role)
+    }
 }
 
 /// Finds the holder of the token that a request gives.
@@ -74,11 +83,21 @@ pub(super) async fn by_hash(operator: &Operator, hash: TokenHash) -> sqlx::Resul
     // Strangers can cause this query, so it counts as a search and leaves the other connections free.
     let found = store::valid(&mut *operator.read().await?, &hash.0).await?;
     Ok(found.map(|token| {
-        let role = if token.role == Role::Operate.as_str() { Role::Operate } else { Role::Read };
+        let role = if token.role == Role::Operate.as_str() {
+            Role::Operate
+        } else {
+            Role::Read
+        };
         caller(&token.tenant, &token.name, role)
     }))
 }
 
 fn in_file(operator: &Operator, hash: TokenHash) -> Option<Caller> {
-    operator.settings().configured.tenant_tokens.0.get(&hash.0).cloned()
+    operator
+        .settings()
+        .configured
+        .tenant_tokens
+        .0
+        .get(&hash.0)
+        .cloned()
 }

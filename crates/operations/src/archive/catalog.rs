@@ -15,8 +15,7 @@ use uuid::Uuid;
 use super::{Contents, Manifest, Provenance, Replacement};
 
 /// The columns of an [`Object`].
-pub(crate) const COLUMNS: &str =
-    "id, url, name, source, retention, day, first_id, last_id, deliveries, attempts, erased, bytes, sha256";
+pub(crate) const COLUMNS: &str = "id, url, name, source, retention, day, first_id, last_id, deliveries, attempts, erased, bytes, sha256";
 
 /// A row of the catalog. A newer version of an object has the same id, and another name.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -32,8 +31,23 @@ pub struct Object {
 
 /// Binds seven parameters.
 fn with_contents(statement: Statement, contents: &Contents) -> Statement {
-    let Contents { first_id, last_id, deliveries, attempts, erased, bytes, sha256 } = contents;
-    statement.bind(first_id).bind(last_id).bind(deliveries).bind(attempts).bind(erased).bind(bytes).bind(sha256)
+    let Contents {
+        first_id,
+        last_id,
+        deliveries,
+        attempts,
+        erased,
+        bytes,
+        sha256,
+    } = contents;
+    statement
+        .bind(first_id)
+        .bind(last_id)
+        .bind(deliveries)
+        .bind(attempts)
+        .bind(erased)
+        .bind(bytes)
+        .bind(sha256)
 }
 
 /// Lists an object, unless its name is listed already.
@@ -50,8 +64,19 @@ async fn insert(
                  first_id, last_id, deliveries, attempts, erased, bytes, sha256)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14)
              on conflict (name) do nothing returning id";
-    let statement = sql!(query, url, name, &place.source, &place.retention, place.day, state, pass);
-    with_contents(statement, contents).optional_value(conn).await
+    let statement = sql!(
+        query,
+        url,
+        name,
+        &place.source,
+        &place.retention,
+        place.day,
+        state,
+        pass
+    );
+    with_contents(statement, contents)
+        .optional_value(conn)
+        .await
 }
 
 /// Lists a new object as `writing`. Commit this before its upload begins.
@@ -63,18 +88,40 @@ pub(super) async fn begin(
 ) -> sqlx::Result<Object> {
     let name = place.new_name();
     let contents = Contents::default();
-    let id =
-        insert(conn, (&url, &name), &place, &contents, ("writing", pass)).await?.ok_or(sqlx::Error::RowNotFound)?;
-    Ok(Object { id, url, name, place, contents })
+    let id = insert(conn, (&url, &name), &place, &contents, ("writing", pass))
+        .await?
+        .ok_or(sqlx::Error::RowNotFound)?;
+    Ok(Object {
+        id,
+        url,
+        name,
+        place,
+        contents,
+    })
 }
 
 /// Lists an object that was found at `url` as `stored`. Returns `false` if it was listed already.
-pub(crate) async fn adopt(conn: &mut PgConnection, url: &str, manifest: &Manifest) -> sqlx::Result<bool> {
-    Ok(insert(conn, (url, &manifest.object), &manifest.place, &manifest.contents, ("stored", None)).await?.is_some())
+pub(crate) async fn adopt(
+    conn: &mut PgConnection,
+    url: &str,
+    manifest: &Manifest,
+) -> sqlx::Result<bool> {
+    Ok(insert(
+        conn,
+        (url, &manifest.object),
+        &manifest.place,
+        &manifest.contents,
+        ("stored", None),
+    )
+    .await?
+    .is_some())
 }
 
 /// Returns those of these names that are not listed in any state.
-pub(crate) async fn unlisted(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<String>> {
+pub(crate) async fn unlisted(
+    conn: &mut PgConnection,
+    names: &[String],
+) -> sqlx::Result<Vec<String>> {
     let query = "\
          select n from unnest($1::text[]) as n where not exists (select from hookgate.archive_objects where name = n)";
     sql!(query, names).values(conn).await
@@ -87,13 +134,18 @@ pub(crate) async fn mark_copied(conn: &mut PgConnection, object: &Object) -> sql
             set (first_id, last_id, deliveries, attempts, erased, bytes, sha256) = ($2, $3, $4, $5, $6, $7, $8),
                 state = 'copied'
           where id = $1 and state = 'writing'";
-    Ok(with_contents(sql!(query, object.id), &object.contents).affected(conn).await? == 1)
+    Ok(with_contents(sql!(query, object.id), &object.contents)
+        .affected(conn)
+        .await?
+        == 1)
 }
 
 /// Marks a day's `copied` objects as `stored`. This must commit no later than the deletion of any of its deliveries.
-pub(crate) async fn mark_stored(conn: &mut PgConnection, (class, day): (&str, NaiveDate)) -> sqlx::Result<()> {
-    let query =
-        "update hookgate.archive_objects set state = 'stored' where state = 'copied' and retention = $1 and day = $2";
+pub(crate) async fn mark_stored(
+    conn: &mut PgConnection,
+    (class, day): (&str, NaiveDate),
+) -> sqlx::Result<()> {
+    let query = "update hookgate.archive_objects set state = 'stored' where state = 'copied' and retention = $1 and day = $2";
     sql!(query, class, day).run(conn).await
 }
 
@@ -109,7 +161,9 @@ pub(crate) async fn copied_before(
           where state = 'copied' and retention = $1 and day = $2 and pass is distinct from $3 and id > $4
           order by id limit $5"
     );
-    sql!(AssertSqlSafe(query), class, day, pass, after, limit).all(conn).await
+    sql!(AssertSqlSafe(query), class, day, pass, after, limit)
+        .all(conn)
+        .await
 }
 
 /// Discards a `copied` object, unless it has been replaced meanwhile.
@@ -120,7 +174,10 @@ pub(crate) async fn discard_copy(conn: &mut PgConnection, object: &Object) -> sq
 
 /// Puts the new version in the old one's place, and discards the old one. If that was replaced or discarded meanwhile,
 /// discards the new one instead and returns `false`. Call it in a transaction.
-pub(crate) async fn replace(tx: &mut PgConnection, Replacement { old, new }: &Replacement) -> sqlx::Result<bool> {
+pub(crate) async fn replace(
+    tx: &mut PgConnection,
+    Replacement { old, new }: &Replacement,
+) -> sqlx::Result<bool> {
     let query = "delete from hookgate.archive_objects where id = $1 and state = 'writing'";
     let is_awaited = sql!(query, new.id).affected(tx).await? == 1;
     let query = "\
@@ -128,7 +185,10 @@ pub(crate) async fn replace(tx: &mut PgConnection, Replacement { old, new }: &Re
             set (url, name, first_id, last_id, deliveries, attempts, erased, bytes, sha256)
                 = ($3, $4, $5, $6, $7, $8, $9, $10, $11)
           where id = $1 and name = $2 and state in ('copied', 'stored')";
-    let swap = with_contents(sql!(query, old.id, &old.name, &new.url, &new.name), &new.contents);
+    let swap = with_contents(
+        sql!(query, old.id, &old.name, &new.url, &new.name),
+        &new.contents,
+    );
     let is_replaced = is_awaited && swap.affected(tx).await? == 1;
     give_up(tx, if is_replaced { old } else { new }).await?;
     Ok(is_replaced)
@@ -138,7 +198,15 @@ pub(crate) async fn replace(tx: &mut PgConnection, Replacement { old, new }: &Re
 pub(crate) async fn give_up(conn: &mut PgConnection, object: &Object) -> sqlx::Result<()> {
     let query = "update hookgate.archive_objects set state = 'discarded' where name = $1 and state = 'writing'";
     sql!(query, &object.name).run(conn).await?;
-    insert(conn, (&object.url, &object.name), &object.place, &object.contents, ("discarded", None)).await.map(drop)
+    insert(
+        conn,
+        (&object.url, &object.name),
+        &object.place,
+        &object.contents,
+        ("discarded", None),
+    )
+    .await
+    .map(drop)
 }
 
 pub(super) async fn show_life(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result<()> {
@@ -150,7 +218,11 @@ pub(super) async fn show_life(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Res
 }
 
 /// Gives up the uploads that have shown no life for `age`, and with `pass` those of all other passes. Whoever still works on one learns it when that ends.
-pub(super) async fn give_up_uploads(conn: &mut PgConnection, age: Duration, pass: Option<Uuid>) -> sqlx::Result<()> {
+pub(super) async fn give_up_uploads(
+    conn: &mut PgConnection,
+    age: Duration,
+    pass: Option<Uuid>,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.archive_objects set state = 'discarded'
           where state = 'writing' and (alive_at < clock_timestamp() - make_interval(secs => $1) or pass <> $2)";
@@ -158,13 +230,20 @@ pub(super) async fn give_up_uploads(conn: &mut PgConnection, age: Duration, pass
 }
 
 /// Whether an upload that began before `since` has not ended.
-pub(super) async fn has_uploads(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<bool> {
+pub(super) async fn has_uploads(
+    conn: &mut PgConnection,
+    since: DateTime<Utc>,
+) -> sqlx::Result<bool> {
     let query = "select exists (select from hookgate.archive_objects where state = 'writing' and begun_at < $1)";
     sql!(query, since).value(conn).await
 }
 
 /// Returns up to `limit` discarded objects with ids above `after`.
-pub(super) async fn discarded(conn: &mut PgConnection, after: i64, limit: i64) -> sqlx::Result<Vec<Object>> {
+pub(super) async fn discarded(
+    conn: &mut PgConnection,
+    after: i64,
+    limit: i64,
+) -> sqlx::Result<Vec<Object>> {
     let query = format!(
         "select {COLUMNS} from hookgate.archive_objects where state = 'discarded' and id > $1 order by id limit $2"
     );
@@ -188,12 +267,18 @@ pub(crate) async fn between(
           where source = $1 and day = $2 and first_id <= $4 and last_id >= $3 and state in ('copied', 'stored')
           order by id"
     );
-    sql!(AssertSqlSafe(query), &place.source, place.day, first, last).all(conn).await
+    sql!(AssertSqlSafe(query), &place.source, place.day, first, last)
+        .all(conn)
+        .await
 }
 
 /// Discards up to `limit` objects of days before `end`, and returns how many. An object stays while a legal hold
 /// overlaps its source and its ids, whatever type or key the hold asks for. The caller must keep new holds out.
-pub(crate) async fn expire(conn: &mut PgConnection, end: NaiveDate, limit: i64) -> sqlx::Result<u64> {
+pub(crate) async fn expire(
+    conn: &mut PgConnection,
+    end: NaiveDate,
+    limit: i64,
+) -> sqlx::Result<u64> {
     let query = format!(
         "update hookgate.archive_objects set state = 'discarded'
           where id = any(array(
@@ -212,12 +297,17 @@ pub async fn deployment(conn: &mut PgConnection) -> sqlx::Result<Uuid> {
     if let Some(known) = sql!(read).optional_value(conn).await? {
         return Ok(known);
     }
-    sql!("insert into hookgate.archive_writer default values on conflict do nothing").run(conn).await?;
+    sql!("insert into hookgate.archive_writer default values on conflict do nothing")
+        .run(conn)
+        .await?;
     sql!(read).value(conn).await
 }
 
 /// Those of these data keys that the database has.
-pub(super) async fn data_keys(conn: &mut PgConnection, numbers: &[i32]) -> sqlx::Result<Vec<DataKey>> {
+pub(super) async fn data_keys(
+    conn: &mut PgConnection,
+    numbers: &[i32],
+) -> sqlx::Result<Vec<DataKey>> {
     let query = "select number, key_id, sealed from hookgate.data_keys where number = any($1) order by number";
     sql!(query, numbers).all(conn).await
 }

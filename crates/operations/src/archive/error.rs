@@ -20,11 +20,17 @@ pub enum ArchiveError {
     Missing { url: String, name: String },
     #[error("the archive's {name} is damaged, because {why}: put back a sound copy")]
     Damaged { name: String, why: String },
-    #[error("{url} does not return {name} as it was just written: use a store that shows every finished write")]
+    #[error(
+        "{url} does not return {name} as it was just written: use a store that shows every finished write"
+    )]
     NotKept { url: String, name: String },
-    #[error("the archive's {name} has format {format}, which this release can't read: use a newer hookgate")]
+    #[error(
+        "the archive's {name} has format {format}, which this release can't read: use a newer hookgate"
+    )]
     Newer { name: String, format: u32 },
-    #[error("the archive lists objects at `{0}`, which is no bucket's URL: correct hookgate.archive_objects.url")]
+    #[error(
+        "the archive lists objects at `{0}`, which is no bucket's URL: correct hookgate.archive_objects.url"
+    )]
     Url(String),
     #[error("an object can't be compressed or decompressed: {0}")]
     Codec(#[from] std::io::Error),

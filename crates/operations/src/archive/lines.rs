@@ -33,7 +33,11 @@ impl Writer {
         let mut encoder = Encoder::new(Vec::new(), LEVEL)?;
         // Lets `zstd -t` find damage without the manifest.
         encoder.include_checksum(true)?;
-        Ok(Self { encoder, contents: Contents::default(), data_keys: BTreeSet::new() })
+        Ok(Self {
+            encoder,
+            contents: Contents::default(),
+            data_keys: BTreeSet::new(),
+        })
     }
 
     pub(crate) fn push(&mut self, record: &Record) -> io::Result<()> {
@@ -47,8 +51,16 @@ impl Writer {
 
     pub(crate) fn finish(self) -> io::Result<Packed> {
         let bytes = Bytes::from(self.encoder.finish()?);
-        let contents = Contents { bytes: bytes.len() as i64, sha256: checksum(&bytes), ..self.contents };
-        Ok(Packed { bytes, contents, data_keys: self.data_keys.into_iter().collect() })
+        let contents = Contents {
+            bytes: bytes.len() as i64,
+            sha256: checksum(&bytes),
+            ..self.contents
+        };
+        Ok(Packed {
+            bytes,
+            contents,
+            data_keys: self.data_keys.into_iter().collect(),
+        })
     }
 }
 
@@ -68,7 +80,12 @@ impl Reader {
     /// `name` is for messages.
     pub fn new(name: &str, bytes: Bytes) -> io::Result<Self> {
         let lines = Some(BufReader::new(Decoder::with_buffer(Cursor::new(bytes))?));
-        Ok(Self { name: name.to_owned(), lines, line: Vec::new(), number: 0 })
+        Ok(Self {
+            name: name.to_owned(),
+            lines,
+            line: Vec::new(),
+            number: 0,
+        })
     }
 }
 
@@ -83,11 +100,18 @@ impl Iterator for Reader {
             Ok(_) => match serde_json::from_slice(&self.line) {
                 Ok(record) => return Some(Ok(record)),
                 // The parser's message may quote the payload.
-                Err(error) => format!("line {} is no delivery, from column {}", self.number, error.column()),
+                Err(error) => format!(
+                    "line {} is no delivery, from column {}",
+                    self.number,
+                    error.column()
+                ),
             },
             Err(error) => format!("it can't be decompressed ({error})"),
         };
         self.lines = None;
-        Some(Err(ArchiveError::Damaged { name: self.name.clone(), why }))
+        Some(Err(ArchiveError::Damaged {
+            name: self.name.clone(),
+            why,
+        }))
     }
 }

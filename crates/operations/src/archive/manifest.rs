@@ -78,45 +78,94 @@ impl Manifest {
         struct Version {
             format: u32,
         }
-        let damaged = |_| ArchiveError::Damaged { name: name.to_owned(), why: "it is no manifest".to_owned() };
+        let damaged = |_| ArchiveError::Damaged {
+            name: name.to_owned(),
+            why: "it is no manifest".to_owned(),
+        };
         match serde_json::from_slice(bytes).map_err(damaged)? {
             Version { format: FORMAT } => serde_json::from_slice(bytes).map_err(damaged),
-            Version { format } => Err(ArchiveError::Newer { name: name.to_owned(), format }),
+            Version { format } => Err(ArchiveError::Newer {
+                name: name.to_owned(),
+                format,
+            }),
         }
     }
 
     pub(super) fn with_proof(self, keys: &SealingKeys) -> Self {
         let sealed = keys.seal_bytes(&[], &self.statements());
-        let proof =
-            sealed.map(|sealed| Proof { sealing_key: Base64(sealed.key.to_vec()), sealed: Base64(sealed.bytes) });
+        let proof = sealed.map(|sealed| Proof {
+            sealing_key: Base64(sealed.key.to_vec()),
+            sealed: Base64(sealed.bytes),
+        });
         Self { proof, ..self }
     }
 
     /// Checks that a gateway with one of these keys wrote the manifest. Returns `None` if it has no proof.
     pub(crate) fn authenticate(&self, keys: &SealingKeys) -> Option<Result<(), Unopened>> {
-        let Proof { sealing_key, sealed } = self.proof.as_ref()?;
-        Some(keys.open_bytes(&sealing_key.0, &sealed.0, &self.statements()).map(drop))
+        let Proof {
+            sealing_key,
+            sealed,
+        } = self.proof.as_ref()?;
+        Some(
+            keys.open_bytes(&sealing_key.0, &sealed.0, &self.statements())
+                .map(drop),
+        )
     }
 
     /// What the proof covers. The checksum stands for the object's content.
     fn statements(&self) -> String {
-        let (Provenance { source, retention, day }, all) = (&self.place, &self.contents);
-        let keys: Vec<_> = self.data_keys.iter().map(|key| (key.number, &key.sealed)).collect();
-        let names = (self.format, self.deployment, &self.object, &self.replaces, source, retention, day);
-        let counts = (all.first_id, all.last_id, all.deliveries, all.attempts, all.erased, all.bytes, &all.sha256);
+        let (
+            Provenance {
+                source,
+                retention,
+                day,
+            },
+            all,
+        ) = (&self.place, &self.contents);
+        let keys: Vec<_> = self
+            .data_keys
+            .iter()
+            .map(|key| (key.number, &key.sealed))
+            .collect();
+        let names = (
+            self.format,
+            self.deployment,
+            &self.object,
+            &self.replaces,
+            source,
+            retention,
+            day,
+        );
+        let counts = (
+            all.first_id,
+            all.last_id,
+            all.deliveries,
+            all.attempts,
+            all.erased,
+            all.bytes,
+            &all.sha256,
+        );
         format!("a manifest {}", serde_json::json!([names, counts, keys]))
     }
 
     /// The name of this object's manifest.
     pub(crate) fn name_for(object: &str) -> String {
-        format!("{}{MANIFEST_SUFFIX}", object.strip_suffix(OBJECT_SUFFIX).unwrap_or(object))
+        format!(
+            "{}{MANIFEST_SUFFIX}",
+            object.strip_suffix(OBJECT_SUFFIX).unwrap_or(object)
+        )
     }
 }
 
 impl Provenance {
     /// A name that no deployment has used before, so that no object is ever overwritten.
     pub(super) fn new_name(&self) -> String {
-        format!("{}/{}/{}{OBJECT_SUFFIX}", self.source, self.day, Uuid::now_v7())
+        format!(
+            "{}/{}/{}{OBJECT_SUFFIX}",
+            self.source,
+            self.day,
+            Uuid::now_v7()
+        )
     }
 }
 
@@ -127,19 +176,41 @@ impl Contents {
         }
         self.last_id = record.id;
         self.deliveries += 1;
-        self.attempts = self.attempts.saturating_add(i32::try_from(record.attempts.len()).unwrap_or(i32::MAX));
+        self.attempts = self
+            .attempts
+            .saturating_add(i32::try_from(record.attempts.len()).unwrap_or(i32::MAX));
         self.erased += i32::from(record.erased_at.is_some());
     }
 }
 
 impl From<DataKey> for WrappedKey {
-    fn from(DataKey { number, key_id, sealed }: DataKey) -> Self {
-        Self { number, sealing_key: Base64(key_id), sealed: Base64(sealed) }
+    fn from(
+        DataKey {
+            number,
+            key_id,
+            sealed,
+        }: DataKey,
+    ) -> Self {
+        Self {
+            number,
+            sealing_key: Base64(key_id),
+            sealed: Base64(sealed),
+        }
     }
 }
 
 impl From<WrappedKey> for DataKey {
-    fn from(WrappedKey { number, sealing_key, sealed }: WrappedKey) -> Self {
-        Self { number, key_id: sealing_key.0, sealed: sealed.0 }
+    fn from(
+        WrappedKey {
+            number,
+            sealing_key,
+            sealed,
+        }: WrappedKey,
+    ) -> Self {
+        Self {
+            number,
+            key_id: sealing_key.0,
+            sealed: sealed.0,
+        }
     }
 }

@@ -68,7 +68,9 @@ pub(crate) struct Replacement {
 impl Archive {
     /// The archive that the file names, if any. Sends no request.
     pub fn of(settings: &Settings) -> Result<Option<Self>, BucketError> {
-        let Some(url) = &settings.archive.url else { return Ok(None) };
+        let Some(url) = &settings.archive.url else {
+            return Ok(None);
+        };
         let bucket = Bucket::open(url, &settings.s3, &settings.outbound)?;
         let sealing = settings.secrets.keys().clone();
         Ok(Some(Self {
@@ -83,13 +85,22 @@ impl Archive {
 
     /// The archive for the pass that has the lease. Its [`Self::settle`] clears away what earlier passes left unfinished.
     pub(crate) fn in_pass(&self, token: Uuid) -> Self {
-        Self { pass: Some(token), ..self.clone() }
+        Self {
+            pass: Some(token),
+            ..self.clone()
+        }
     }
 
     /// The same archive, which is changed only while it belongs to this process's database.
     pub fn among(self, stores: &Stores) -> Self {
-        let Some(ownership) = &stores.archive else { return self };
-        Self { bucket: self.bucket.guarded(ownership.standing()), earlier: Arc::default(), ..self }
+        let Some(ownership) = &stores.archive else {
+            return self;
+        };
+        Self {
+            bucket: self.bucket.guarded(ownership.standing()),
+            earlier: Arc::default(),
+            ..self
+        }
     }
 
     /// The bucket that new objects go to.
@@ -101,16 +112,23 @@ impl Archive {
     /// keeps the days meanwhile.
     pub async fn start(settings: &Settings) -> Result<Option<Self>, Error> {
         let unusable = |error: BucketError| Error::contradiction(format!("archive.url: {error}"));
-        let Some(archive) = Self::of(settings).map_err(unusable)? else { return Ok(None) };
+        let Some(archive) = Self::of(settings).map_err(unusable)? else {
+            return Ok(None);
+        };
         let error = match tokio::time::timeout(AT_START, archive.bucket.examine()).await {
             Ok(Ok(())) => return Ok(Some(archive)),
             Ok(Err(error)) if !error.is_outage() => return Err(unusable(error)),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => {
-                ArchiveError::Silent { url: archive.bucket.url().to_string(), seconds: AT_START.as_secs() }.to_string()
+            Err(_) => ArchiveError::Silent {
+                url: archive.bucket.url().to_string(),
+                seconds: AT_START.as_secs(),
             }
+            .to_string(),
         };
-        tracing::warn!(error, "archive.unexamined: it is examined before the next day is written");
+        tracing::warn!(
+            error,
+            "archive.unexamined: it is examined before the next day is written"
+        );
         Ok(Some(archive))
     }
 
@@ -125,7 +143,8 @@ impl Archive {
         if url != self.bucket.url().to_string() {
             let mut earlier = locked(&self.earlier);
             if !earlier.contains_key(url) {
-                let parsed: BucketUrl = url.parse().map_err(|_| ArchiveError::Url(url.to_owned()))?;
+                let parsed: BucketUrl =
+                    url.parse().map_err(|_| ArchiveError::Url(url.to_owned()))?;
                 earlier.insert(
                     url.to_owned(),
                     Bucket::open(&parsed, &self.s3, &self.outbound)?.guarded_like(&self.bucket),
@@ -142,7 +161,10 @@ impl Archive {
                 return Ok(bytes);
             }
         }
-        Err(ArchiveError::Missing { url: url.to_owned(), name: name.to_owned() })
+        Err(ArchiveError::Missing {
+            url: url.to_owned(),
+            name: name.to_owned(),
+        })
     }
 
     /// Fetches an object, and checks it against the catalog.
@@ -152,7 +174,10 @@ impl Archive {
         let expected = object.contents.sha256.clone();
         computed(move || match lines::checksum(&bytes) == expected {
             true => Ok(Reader::new(&name, bytes)?),
-            false => Err(ArchiveError::Damaged { name, why: "its checksum has changed".to_owned() }),
+            false => Err(ArchiveError::Damaged {
+                name,
+                why: "its checksum has changed".to_owned(),
+            }),
         })
         .await
     }
@@ -176,13 +201,20 @@ impl Archive {
         packed: Packed,
         replaces: Option<&Manifest>,
     ) -> Result<Object, ArchiveError> {
-        let Packed { bytes, contents, data_keys } = packed;
+        let Packed {
+            bytes,
+            contents,
+            data_keys,
+        } = packed;
         let object = Object { contents, ..begun };
         let uploaded = async {
-            let manifest = describe(pool, &object, &data_keys, replaces).await?.with_proof(&self.sealing);
+            let manifest = describe(pool, &object, &data_keys, replaces)
+                .await?
+                .with_proof(&self.sealing);
             let manifest = serde_json::to_vec_pretty(&manifest).map_err(std::io::Error::from)?;
             self.put_and_read_back(&object.name, bytes).await?;
-            self.put_and_read_back(&Manifest::name_for(&object.name), manifest.into()).await
+            self.put_and_read_back(&Manifest::name_for(&object.name), manifest.into())
+                .await
         };
         if let Err(error) = uploaded.await {
             query(pool, async |conn| catalog::give_up(conn, &object).await).await?;
@@ -194,7 +226,10 @@ impl Archive {
     async fn put_and_read_back(&self, name: &str, bytes: Bytes) -> Result<(), ArchiveError> {
         in_time(&self.bucket, self.bucket.put(name, bytes.clone())).await?;
         if in_time(&self.bucket, self.bucket.get(name)).await? != Some(bytes) {
-            return Err(ArchiveError::NotKept { url: self.bucket.url().to_string(), name: name.to_owned() });
+            return Err(ArchiveError::NotKept {
+                url: self.bucket.url().to_string(),
+                name: name.to_owned(),
+            });
         }
         Ok(())
     }
@@ -208,8 +243,16 @@ impl Archive {
         change: impl FnMut(&mut Record) -> bool + Send + 'static,
     ) -> Result<Option<Replacement>, ArchiveError> {
         // Listed before the old version is read, so that an erasure of that version waits for this upload.
-        let begun = query(pool, async |conn| self.begin(conn, object.place.clone()).await).await?;
-        while_uploading(pool, &[begun.id], self.rewrite_as(pool, object, begun.clone(), Box::new(change))).await
+        let begun = query(pool, async |conn| {
+            self.begin(conn, object.place.clone()).await
+        })
+        .await?;
+        while_uploading(
+            pool,
+            &[begun.id],
+            self.rewrite_as(pool, object, begun.clone(), Box::new(change)),
+        )
+        .await
     }
 
     async fn rewrite_as(
@@ -231,7 +274,9 @@ impl Archive {
                 }
                 Ok(is_changed.then(|| writer.finish()).transpose()?)
             });
-            let Some(packed) = packed.await? else { return Ok(None) };
+            let Some(packed) = packed.await? else {
+                return Ok(None);
+            };
             match self.manifest(object).await {
                 Ok(manifest) => Ok(Some((packed, manifest))),
                 // The catalog vouches for the object, so a lost manifest must not stand in the way of an erasure.
@@ -244,7 +289,10 @@ impl Archive {
         match changed.await {
             Ok(Some((packed, manifest))) => {
                 let new = self.upload(pool, begun, packed, Some(&manifest)).await?;
-                Ok(Some(Replacement { old: object.clone(), new }))
+                Ok(Some(Replacement {
+                    old: object.clone(),
+                    new,
+                }))
             }
             unwritten => {
                 query(pool, async |conn| catalog::forget(conn, &[begun.id]).await).await?;
@@ -255,15 +303,24 @@ impl Archive {
 
     /// Deletes the discarded objects. Returns whether every upload that began before `since`, by the database's clock,
     /// has ended: its object is then either in the catalog or gone.
-    pub(crate) async fn settle(&self, pool: &PgPool, since: DateTime<Utc>) -> Result<bool, ArchiveError> {
-        query(pool, async |conn| catalog::give_up_uploads(conn, ABANDONED, self.pass).await).await?;
+    pub(crate) async fn settle(
+        &self,
+        pool: &PgPool,
+        since: DateTime<Utc>,
+    ) -> Result<bool, ArchiveError> {
+        query(pool, async |conn| {
+            catalog::give_up_uploads(conn, ABANDONED, self.pass).await
+        })
+        .await?;
         // Asked first, because an upload that ends later may leave one more object to delete.
         let has_uploads = catalog::has_uploads(&mut *single(pool).await?, since).await?;
         let mut after = 0;
         let mut outcome = Ok(!has_uploads);
         loop {
             let objects = catalog::discarded(&mut *single(pool).await?, after, DELETED).await?;
-            let Some(last) = objects.last() else { return outcome };
+            let Some(last) = objects.last() else {
+                return outcome;
+            };
             after = last.id;
             for together in objects.chunk_by(|a, b| a.url == b.url) {
                 match self.delete(pool, together).await {
@@ -278,7 +335,9 @@ impl Archive {
 
     /// Deletes objects that have one URL. Manifests go first, so that no manifest is left without its object.
     async fn delete(&self, pool: &PgPool, objects: &[Object]) -> Result<(), ArchiveError> {
-        let Some(first) = objects.first() else { return Ok(()) };
+        let Some(first) = objects.first() else {
+            return Ok(());
+        };
         let names: Vec<String> = objects.iter().map(|object| object.name.clone()).collect();
         let manifests: Vec<String> = names.iter().map(|name| Manifest::name_for(name)).collect();
         for bucket in self.places(&first.url)? {
@@ -292,14 +351,31 @@ impl Archive {
 
 /// Makes an object's manifest. A new version keeps the data keys of the old one, because a database that has only
 /// adopted the object may have other keys under these numbers.
-async fn describe(pool: &PgPool, object: &Object, keys: &[i32], replaces: Option<&Manifest>) -> sqlx::Result<Manifest> {
+async fn describe(
+    pool: &PgPool,
+    object: &Object,
+    keys: &[i32],
+    replaces: Option<&Manifest>,
+) -> sqlx::Result<Manifest> {
     let mut conn = single(pool).await?;
     let deployment = catalog::deployment(&mut conn).await?;
-    let own = if keys.is_empty() { Vec::new() } else { catalog::data_keys(&mut conn, keys).await? };
+    let own = if keys.is_empty() {
+        Vec::new()
+    } else {
+        catalog::data_keys(&mut conn, keys).await?
+    };
     conn.done().await?;
-    let inherited = replaces.iter().flat_map(|old| &old.data_keys).filter(|key| keys.contains(&key.number)).cloned();
-    let data_keys: BTreeMap<i32, manifest::WrappedKey> =
-        own.into_iter().map(manifest::WrappedKey::from).chain(inherited).map(|key| (key.number, key)).collect();
+    let inherited = replaces
+        .iter()
+        .flat_map(|old| &old.data_keys)
+        .filter(|key| keys.contains(&key.number))
+        .cloned();
+    let data_keys: BTreeMap<i32, manifest::WrappedKey> = own
+        .into_iter()
+        .map(manifest::WrappedKey::from)
+        .chain(inherited)
+        .map(|key| (key.number, key))
+        .collect();
     Ok(Manifest {
         format: manifest::FORMAT,
         deployment: replaces.map_or(deployment, |old| old.deployment),
@@ -314,11 +390,18 @@ async fn describe(pool: &PgPool, object: &Object, keys: &[i32], replaces: Option
 }
 
 /// Runs the uploads of these objects, and keeps them from being taken for abandoned.
-pub(crate) async fn while_uploading<T>(pool: &PgPool, ids: &[i64], uploads: impl Future<Output = T>) -> T {
+pub(crate) async fn while_uploading<T>(
+    pool: &PgPool,
+    ids: &[i64],
+    uploads: impl Future<Output = T>,
+) -> T {
     let alive = async {
         loop {
             tokio::time::sleep(ABANDONED / 4).await;
-            outage::noted("archive_uploads", &query(pool, async |conn| catalog::show_life(conn, ids).await).await);
+            outage::noted(
+                "archive_uploads",
+                &query(pool, async |conn| catalog::show_life(conn, ids).await).await,
+            );
         }
     };
     tokio::select! {
@@ -327,14 +410,24 @@ pub(crate) async fn while_uploading<T>(pool: &PgPool, ids: &[i64], uploads: impl
     }
 }
 
-async fn in_time<T>(bucket: &Bucket, request: impl Future<Output = Result<T, BucketError>>) -> Result<T, ArchiveError> {
-    let silent = |_| ArchiveError::Silent { url: bucket.url().to_string(), seconds: REQUEST.as_secs() };
-    Ok(tokio::time::timeout(REQUEST, request).await.map_err(silent)??)
+async fn in_time<T>(
+    bucket: &Bucket,
+    request: impl Future<Output = Result<T, BucketError>>,
+) -> Result<T, ArchiveError> {
+    let silent = |_| ArchiveError::Silent {
+        url: bucket.url().to_string(),
+        seconds: REQUEST.as_secs(),
+    };
+    Ok(tokio::time::timeout(REQUEST, request)
+        .await
+        .map_err(silent)??)
 }
 
 /// Runs work that computes a lot, without holding up the threads that answer webhooks.
 pub(crate) async fn computed<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ArchiveError> + Send + 'static,
 ) -> Result<T, ArchiveError> {
-    tokio::task::spawn_blocking(work).await.map_err(std::io::Error::other)?
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(std::io::Error::other)?
 }

@@ -172,12 +172,29 @@ pub struct Request {
 
 impl Record {
     /// Fills in the request's headers and body.
-    pub(crate) fn set_request(&mut self, Request { headers, body, data_key }: Request) {
-        self.body_size = body.len().saturating_sub(if data_key.is_some() { OVERHEAD } else { 0 });
-        self.body = Body { size: self.body_size, content_type: self.content_type.clone(), ..Body::default() };
+    pub(crate) fn set_request(
+        &mut self,
+        Request {
+            headers,
+            body,
+            data_key,
+        }: Request,
+    ) {
+        self.body_size = body
+            .len()
+            .saturating_sub(if data_key.is_some() { OVERHEAD } else { 0 });
+        self.body = Body {
+            size: self.body_size,
+            content_type: self.content_type.clone(),
+            ..Body::default()
+        };
         (self.headers, self.sealed) = (Vec::new(), None);
         if let Some(data_key) = data_key {
-            self.sealed = Some(Sealed { data_key, head: Base64(headers), body: Base64(body) });
+            self.sealed = Some(Sealed {
+                data_key,
+                head: Base64(headers),
+                body: Base64(body),
+            });
         } else if self.erased_at.is_none() {
             self.headers = headers::decode(&headers).iter().map(Header::of).collect();
             self.body.sha256 = Some(hex::encode(Sha256::digest(&body)));
@@ -187,25 +204,60 @@ impl Record {
 
     /// The inverse of [`Self::set_request`].
     pub fn request(&self) -> Request {
-        if let Some(Sealed { data_key, head, body }) = &self.sealed {
-            return Request { headers: head.0.clone(), body: body.0.clone(), data_key: Some(*data_key) };
+        if let Some(Sealed {
+            data_key,
+            head,
+            body,
+        }) = &self.sealed
+        {
+            return Request {
+                headers: head.0.clone(),
+                body: body.0.clone(),
+                data_key: Some(*data_key),
+            };
         }
         let mut lines = Headers::new();
-        for Header { name, value, value_base64 } in &self.headers {
-            let value = value.as_deref().map(str::as_bytes).or(value_base64.as_ref().map(|bytes| &*bytes.0));
+        for Header {
+            name,
+            value,
+            value_base64,
+        } in &self.headers
+        {
+            let value = value
+                .as_deref()
+                .map(str::as_bytes)
+                .or(value_base64.as_ref().map(|bytes| &*bytes.0));
             lines.push(name, value.unwrap_or_default());
         }
-        let body = self.body.base64.as_ref().map(|bytes| bytes.0.clone()).unwrap_or_default();
-        Request { headers: headers::encode(&lines), body, data_key: None }
+        let body = self
+            .body
+            .base64
+            .as_ref()
+            .map(|bytes| bytes.0.clone())
+            .unwrap_or_default();
+        Request {
+            headers: headers::encode(&lines),
+            body,
+            data_key: None,
+        }
     }
 
     /// Removes what `store::erase::erase` removes in Postgres. An earlier time of erasure stays.
     pub(crate) fn erase(&mut self, at: Stamp) {
         self.erased_at.get_or_insert(at);
-        self.target.truncate(self.target.find('?').unwrap_or(self.target.len()));
+        self.target
+            .truncate(self.target.find('?').unwrap_or(self.target.len()));
         (self.content_type, self.ordering_key, self.handler_keys) = (None, None, None);
-        self.set_request(Request { headers: Vec::new(), body: Vec::new(), data_key: None });
-        let events = self.batch.iter_mut().filter_map(Value::as_array_mut).flatten();
+        self.set_request(Request {
+            headers: Vec::new(),
+            body: Vec::new(),
+            data_key: None,
+        });
+        let events = self
+            .batch
+            .iter_mut()
+            .filter_map(Value::as_array_mut)
+            .flatten();
         for event in events.filter_map(Value::as_object_mut) {
             event.remove("key");
         }
@@ -223,16 +275,23 @@ impl Record {
         let before = self.clone();
         let key = |one: &Attempt| (one.handler.clone(), one.event, one.run, one.attempt);
         let known: std::collections::BTreeSet<_> = self.attempts.iter().map(key).collect();
-        let new: Vec<&Attempt> = later.attempts.iter().filter(|one| !known.contains(&key(one))).collect();
+        let new: Vec<&Attempt> = later
+            .attempts
+            .iter()
+            .filter(|one| !known.contains(&key(one)))
+            .collect();
         if !new.is_empty() || later.state == "dismissed" {
             self.state.clone_from(&later.state);
         }
         // A dead job that has run again is dead only if Postgres says so.
         self.dead.retain(|job| {
-            !new.iter().any(|one| (&one.handler, one.event, one.run) == (&job.handler, job.event, job.run))
+            !new.iter()
+                .any(|one| (&one.handler, one.event, one.run) == (&job.handler, job.event, job.run))
         });
         for job in &later.dead {
-            let is_same = |own: &&mut DeadJob| (&own.handler, own.event, own.run) == (&job.handler, job.event, job.run);
+            let is_same = |own: &&mut DeadJob| {
+                (&own.handler, own.event, own.run) == (&job.handler, job.event, job.run)
+            };
             match self.dead.iter_mut().find(is_same) {
                 Some(own) => own.clone_from(job),
                 None => self.dead.push(job.clone()),
@@ -253,31 +312,49 @@ impl Record {
 
     /// The error texts and outputs that are encrypted, each with the number of its data key.
     pub(crate) fn sealed_texts(&self) -> impl Iterator<Item = (i32, Vec<u8>)> {
-        let of_attempts = self.attempts.iter().flat_map(|one| [&one.error, &one.output]);
-        of_attempts.chain(self.dead.iter().map(|job| &job.error)).filter_map(|text| sealed_text(text.as_deref()?))
+        let of_attempts = self
+            .attempts
+            .iter()
+            .flat_map(|one| [&one.error, &one.output]);
+        of_attempts
+            .chain(self.dead.iter().map(|job| &job.error))
+            .filter_map(|text| sealed_text(text.as_deref()?))
     }
 
     /// The numbers of the data keys that open the request and the texts.
     pub(super) fn data_keys(&self) -> impl Iterator<Item = i32> {
-        self.sealed.iter().map(|sealed| sealed.data_key).chain(self.sealed_texts().map(|(number, _)| number))
+        self.sealed
+            .iter()
+            .map(|sealed| sealed.data_key)
+            .chain(self.sealed_texts().map(|(number, _)| number))
     }
 }
 
 fn add_missing<T: Clone + PartialEq>(list: &mut Vec<T>, others: &[T]) {
-    let missing: Vec<T> = others.iter().filter(|other| !list.contains(other)).cloned().collect();
+    let missing: Vec<T> = others
+        .iter()
+        .filter(|other| !list.contains(other))
+        .cloned()
+        .collect();
     list.extend(missing);
 }
 
 impl Header {
     fn of((name, value): (&str, &[u8])) -> Self {
         let text = std::str::from_utf8(value).ok().map(str::to_owned);
-        Self { name: name.to_owned(), value_base64: text.is_none().then(|| Base64(value.to_vec())), value: text }
+        Self {
+            name: name.to_owned(),
+            value_base64: text.is_none().then(|| Base64(value.to_vec())),
+            value: text,
+        }
     }
 }
 
 impl fmt::Debug for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Record").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("Record")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -295,6 +372,9 @@ impl Serialize for Base64 {
 
 impl<'de> Deserialize<'de> for Base64 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Self).map_err(serde::de::Error::custom)
+        BASE64_STANDARD
+            .decode(String::deserialize(deserializer)?)
+            .map(Self)
+            .map_err(serde::de::Error::custom)
     }
 }

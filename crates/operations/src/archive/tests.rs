@@ -8,7 +8,12 @@ use hookgate_base::sealing::{DataKeys, SealedRequest, SealingKey, sealed_text};
 use super::*;
 
 fn sample(name: &str) -> Bytes {
-    std::fs::read(format!("{}/src/archive/samples/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap().into()
+    std::fs::read(format!(
+        "{}/src/archive/samples/{name}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap()
+    .into()
 }
 
 /// The sample's sealing key has the bytes from 0 to 31.
@@ -24,25 +29,66 @@ fn manifest() -> Manifest {
 /// A batch with a binary body, a sealed request, and an erased one.
 fn records() -> [Record; 3] {
     let records = Reader::new("sample", sample("format-1.ndjson.zst")).unwrap();
-    records.collect::<Result<Vec<_>, _>>().unwrap().try_into().unwrap()
+    records
+        .collect::<Result<Vec<_>, _>>()
+        .unwrap()
+        .try_into()
+        .unwrap()
 }
 
 #[test]
 fn format_1_opens_whole_with_nothing_but_the_sealing_key() {
     let (manifest, [plain, sealed, erased]) = (manifest(), records());
-    assert_eq!(manifest.contents.sha256, lines::checksum(&sample("format-1.ndjson.zst")));
-    assert_eq!((manifest.contents.deliveries, manifest.contents.attempts, manifest.contents.erased), (3, 3, 1));
+    assert_eq!(
+        manifest.contents.sha256,
+        lines::checksum(&sample("format-1.ndjson.zst"))
+    );
+    assert_eq!(
+        (
+            manifest.contents.deliveries,
+            manifest.contents.attempts,
+            manifest.contents.erased
+        ),
+        (3, 3, 1)
+    );
 
     let request = plain.request();
     let headers = headers::decode(&request.headers);
-    assert_eq!(Vec::from_iter(headers.iter()), [("x-tag", &b"a"[..]), ("x-tag", &b"\xff"[..])]);
-    assert_eq!((&*request.body, &*plain.target), (&b"\x00alice\xff"[..], "/in/shop?who=alice"));
-    assert_eq!((plain.origins.unwrap().0, &*plain.dead[0].handler), (vec![7; 32], "billing"));
+    assert_eq!(
+        Vec::from_iter(headers.iter()),
+        [("x-tag", &b"a"[..]), ("x-tag", &b"\xff"[..])]
+    );
+    assert_eq!(
+        (&*request.body, &*plain.target),
+        (&b"\x00alice\xff"[..], "/in/shop?who=alice")
+    );
+    assert_eq!(
+        (plain.origins.unwrap().0, &*plain.dead[0].handler),
+        (vec![7; 32], "billing")
+    );
 
-    let cipher = DataKeys::new(sealing(0), false).learn(&manifest.data_keys[0].clone().into()).unwrap();
-    let record::Request { headers: head, body, data_key } = sealed.request();
-    let opened = cipher.open_request(sealed.id, &SealedRequest { data_key: data_key.unwrap(), head, body }).unwrap();
-    assert_eq!((&*opened.0, &*opened.2, sealed.body_size), ("/in/shop?who=bob", &b"{\"bob\": 1}"[..], 10));
+    let cipher = DataKeys::new(sealing(0), false)
+        .learn(&manifest.data_keys[0].clone().into())
+        .unwrap();
+    let record::Request {
+        headers: head,
+        body,
+        data_key,
+    } = sealed.request();
+    let opened = cipher
+        .open_request(
+            sealed.id,
+            &SealedRequest {
+                data_key: data_key.unwrap(),
+                head,
+                body,
+            },
+        )
+        .unwrap();
+    assert_eq!(
+        (&*opened.0, &*opened.2, sealed.body_size),
+        ("/in/shop?who=bob", &b"{\"bob\": 1}"[..], 10)
+    );
     let (_, error) = sealed_text(sealed.attempts[0].error.as_deref().unwrap()).unwrap();
     assert_eq!(cipher.open_text(sealed.id, &error).unwrap(), "no bob");
 
@@ -56,7 +102,10 @@ fn only_an_unchanged_manifest_of_a_known_key_and_format_is_believed() {
     let mut forged = manifest();
     forged.contents.sha256 = lines::checksum(b"another object");
     assert!(matches!(forged.authenticate(&sealing(0)), Some(Err(_))));
-    assert!(matches!(Manifest::parse("m", br#"{"format": 2}"#), Err(ArchiveError::Newer { format: 2, .. })));
+    assert!(matches!(
+        Manifest::parse("m", br#"{"format": 2}"#),
+        Err(ArchiveError::Newer { format: 2, .. })
+    ));
 }
 
 #[test]
@@ -76,8 +125,19 @@ fn erased_content_is_gone_and_no_merge_brings_it_back() {
 fn a_cut_or_foreign_object_is_an_error_that_quotes_nothing() {
     let whole = sample("format-1.ndjson.zst");
     let foreign = zstd::encode_all(&b"{\"id\": \"alice\"}\n"[..], 1).unwrap();
-    for bytes in [whole.slice(..whole.len() - 2), foreign.into(), Bytes::from_static(b"alice")] {
-        let error = Reader::new("o", bytes).unwrap().find_map(Result::err).unwrap().to_string();
-        assert!(error.contains("damaged") && !error.contains("alice"), "{error}");
+    for bytes in [
+        whole.slice(..whole.len() - 2),
+        foreign.into(),
+        Bytes::from_static(b"alice"),
+    ] {
+        let error = Reader::new("o", bytes)
+            .unwrap()
+            .find_map(Result::err)
+            .unwrap()
+            .to_string();
+        assert!(
+            error.contains("damaged") && !error.contains("alice"),
+            "{error}"
+        );
     }
 }

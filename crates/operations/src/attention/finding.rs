@@ -74,8 +74,11 @@ impl Finding {
 
     /// Creates the finding for a failed readiness check.
     pub(crate) fn not_storing(check: &str, why: &str) -> Self {
-        let summary =
-            if why.starts_with("Postgres ") { why.to_owned() } else { format!("The {check} check is failing: {why}") };
+        let summary = if why.starts_with("Postgres ") {
+            why.to_owned()
+        } else {
+            format!("The {check} check is failing: {why}")
+        };
         Self::new(&kinds::NOT_STORING, check, summary)
     }
 
@@ -103,17 +106,27 @@ impl Finding {
 
     /// Replaces the declared advice with one for this particular case.
     pub(crate) fn advice(self, advice: impl Into<String>) -> Self {
-        Self { advice: advice.into(), ..self }
+        Self {
+            advice: advice.into(),
+            ..self
+        }
     }
 
     /// Downgrades something that is intended or may pass by itself. It opens no incident, and publishes no event.
     pub(crate) fn notice(self) -> Self {
-        Self { severity: Severity::Notice, is_event: false, ..self }
+        Self {
+            severity: Severity::Notice,
+            is_event: false,
+            ..self
+        }
     }
 
     /// Downgrades something that needs no action. It opens no incident, but keeps its event.
     pub(crate) fn info(self) -> Self {
-        Self { severity: Severity::Info, ..self }
+        Self {
+            severity: Severity::Info,
+            ..self
+        }
     }
 
     pub(crate) fn recent_if(self, is_recent: bool) -> Self {
@@ -122,7 +135,10 @@ impl Finding {
 
     /// Prevents the alert event unless `condition` holds.
     pub(crate) fn event_if(self, condition: bool) -> Self {
-        Self { is_event: self.is_event && condition, ..self }
+        Self {
+            is_event: self.is_event && condition,
+            ..self
+        }
     }
 
     pub(crate) fn needs_attention(&self) -> bool {
@@ -141,7 +157,9 @@ impl Finding {
     pub(crate) fn subject(&self) -> &str {
         // A forward's breaker is named `DESTINATION#HANDLER`.
         let own = self.about.rsplit('#').next().unwrap_or_default();
-        self.declaration.and_then(|kind| kind.subject).unwrap_or(own)
+        self.declaration
+            .and_then(|kind| kind.subject)
+            .unwrap_or(own)
     }
 
     /// The summary and the advice as one text.
@@ -151,6 +169,8 @@ impl Finding {
 
     /// The key for sorting the most severe findings first.
     pub(crate) fn rank(&self) -> Option<usize> {
-        Severity::NAMES.iter().position(|severity| *severity == self.severity.as_str())
+        Severity::NAMES
+            .iter()
+            .position(|severity| *severity == self.severity.as_str())
     }
 }

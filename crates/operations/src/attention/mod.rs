@@ -34,7 +34,10 @@ pub(crate) use of_process::{no_worker, replaying_dropped};
 
 /// Returns all findings. `conn` must be in a transaction, which may be read-only. `receiving` is what this
 /// process knows apart from the database.
-pub(crate) async fn find(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(crate) async fn find(
+    conn: &mut PgConnection,
+    receiving: &Receiving,
+) -> sqlx::Result<Vec<Finding>> {
     let mut found = Vec::new();
     // Rolling back after each check releases its table locks, and keeps a failed statement from hiding other findings.
     // The savepoint stays valid: https://www.postgresql.org/docs/current/sql-rollback-to.html
@@ -110,5 +113,9 @@ fn not_checked(what: &str, error: sqlx::Error) -> sqlx::Result<Vec<Finding>> {
         Some(refusal) if !refusal.is_outage() => hookgate_store::database::without_rows(&error),
         _ => return Err(error),
     };
-    Ok(vec![Finding::new(&kinds::CHECK_FAILED, what, format!("Could not check {what}: {why}"))])
+    Ok(vec![Finding::new(
+        &kinds::CHECK_FAILED,
+        what,
+        format!("Could not check {what}: {why}"),
+    )])
 }

@@ -10,7 +10,13 @@ use sqlx::PgConnection;
 use super::Finding;
 
 pub(super) async fn doubted(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Doubted { handler, answers, since, delivery, is_recent }| {
+    let finding = |Doubted {
+                       handler,
+                       answers,
+                       since,
+                       delivery,
+                       is_recent,
+                   }| {
         let summary = format!(
             "Forward {handler} got {} with status 2xx but an error or a web page in the body since {}. These jobs count as successful",
             counted(answers, "response", "responses"),
@@ -19,46 +25,88 @@ pub(super) async fn doubted(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
         let finding = Finding::new(&kinds::ANSWER_DOUBTED, &handler, summary)
             .count(answers)
             .detail(json!({ "answers": answers, "since": since, "delivery": delivery }));
-        if is_recent { finding } else { finding.info().event_if(false) }
+        if is_recent {
+            finding
+        } else {
+            finding.info().event_if(false)
+        }
     };
-    Ok(streaks::doubted(conn).await?.into_iter().map(finding).collect())
+    Ok(streaks::doubted(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 pub(super) async fn noticed(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    Ok(notices::recent(conn).await?.into_iter().filter_map(of_notice).collect())
+    Ok(notices::recent(conn)
+        .await?
+        .into_iter()
+        .filter_map(of_notice)
+        .collect())
 }
 
-fn of_notice(Notice { kind, about, detail, seen_at }: Notice) -> Option<Finding> {
+fn of_notice(
+    Notice {
+        kind,
+        about,
+        detail,
+        seen_at,
+    }: Notice,
+) -> Option<Finding> {
     let declaration = *kinds::ALL.iter().find(|declared| declared.name == kind)?;
     let at = seen_at.format("%Y-%m-%d %H:%M UTC");
     let summary = match kind.as_str() {
         notices::RESENT => {
-            format!("{about} resent a request because `lookup` found nothing, most recently at {at}: {detail}")
+            format!(
+                "{about} resent a request because `lookup` found nothing, most recently at {at}: {detail}"
+            )
         }
         notices::LATE_ANSWER => {
-            format!("The API of {about} returned {detail} at {at}, after an operator had confirmed it")
+            format!(
+                "The API of {about} returned {detail} at {at}, after an operator had confirmed it"
+            )
         }
         notices::OTHER_CALLER => {
-            format!("{about} rejected a reused key, possibly from another caller, at {at} (route: {detail})")
+            format!(
+                "{about} rejected a reused key, possibly from another caller, at {at} (route: {detail})"
+            )
         }
         notices::OTHER_HEADERS => {
-            format!("{about} got a reused key with different headers, most recently at {at}: {detail}")
+            format!(
+                "{about} got a reused key with different headers, most recently at {at}: {detail}"
+            )
         }
-        notices::UNWATCHED => format!("Postgres started while no gateway was running, between {detail} and {at}"),
+        notices::UNWATCHED => {
+            format!("Postgres started while no gateway was running, between {detail} and {at}")
+        }
         notices::EDITED | notices::OUTAGE => detail.clone(),
         notices::ASSUMED => format!("{detail}, most recently at {at}"),
         notices::UNTOLD_TIE => {
-            format!("Handler {about} skipped a late event at {at}, because one with the same version had already run")
+            format!(
+                "Handler {about} skipped a late event at {at}, because one with the same version had already run"
+            )
         }
         notices::UNDECIDED => {
-            format!("A newer event superseded a job of {about} whose call may have taken effect, at {at}")
+            format!(
+                "A newer event superseded a job of {about} whose call may have taken effect, at {at}"
+            )
         }
-        notices::UNFINISHED => format!("A newer event superseded a job of {about} between two attempts, at {at}"),
-        notices::UPGRADED => format!("Proxies have keys that an earlier release stored before {at}"),
+        notices::UNFINISHED => {
+            format!("A newer event superseded a job of {about} between two attempts, at {at}")
+        }
+        notices::UPGRADED => {
+            format!("Proxies have keys that an earlier release stored before {at}")
+        }
         _ => return None,
     };
 
     let finding = Finding::new(declaration, &about, summary);
-    let names_delivery = [notices::UNTOLD_TIE, notices::UNDECIDED, notices::UNFINISHED].contains(&kind.as_str());
-    Some(if names_delivery { finding.detail(json!({ "delivery": detail })) } else { finding })
+    let names_delivery =
+        [notices::UNTOLD_TIE, notices::UNDECIDED, notices::UNFINISHED].contains(&kind.as_str());
+    Some(if names_delivery {
+        finding.detail(json!({ "delivery": detail }))
+    } else {
+        finding
+    })
 }

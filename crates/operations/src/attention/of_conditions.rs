@@ -26,8 +26,13 @@ const MOST_READ: usize = 400;
 /// The largest body that is read, as it is unpacked.
 const LARGEST: usize = 1 << 20;
 
-pub(super) async fn unmatched(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
-    let Some(keys) = &receiving.data_keys else { return Ok(Vec::new()) };
+pub(super) async fn unmatched(
+    conn: &mut PgConnection,
+    receiving: &Receiving,
+) -> sqlx::Result<Vec<Finding>> {
+    let Some(keys) = &receiving.data_keys else {
+        return Ok(Vec::new());
+    };
     let recent = filtered::recent(conn, LARGEST as i32).await?;
     if recent.iter().all(|delivery| delivery.filtered.is_empty()) {
         return Ok(Vec::new());
@@ -35,7 +40,10 @@ pub(super) async fn unmatched(conn: &mut PgConnection, receiving: &Receiving) ->
     let mut handlers = BTreeMap::<String, HashMap<i32, SubscriptionRow>>::new();
     for row in registry::subscriptions(conn, false).await? {
         if row.active && row.routing.when.is_some() {
-            handlers.entry(row.handler.clone()).or_default().insert(row.source, row);
+            handlers
+                .entry(row.handler.clone())
+                .or_default()
+                .insert(row.source, row);
         }
     }
     let mut found = Vec::new();
@@ -53,9 +61,19 @@ async fn examine(
     recent: &[Recent],
     left: &mut usize,
 ) -> sqlx::Result<Option<Finding>> {
-    let Some(row) = by_source.values().min_by_key(|row| row.id) else { return Ok(None) };
-    let patterns: Vec<Pattern> = row.patterns.iter().filter_map(|pattern| pattern.parse().ok()).collect();
-    let wants = |event_type: Option<&str>| patterns.iter().any(|it| it.matches(event_type.unwrap_or_default()));
+    let Some(row) = by_source.values().min_by_key(|row| row.id) else {
+        return Ok(None);
+    };
+    let patterns: Vec<Pattern> = row
+        .patterns
+        .iter()
+        .filter_map(|pattern| pattern.parse().ok())
+        .collect();
+    let wants = |event_type: Option<&str>| {
+        patterns
+            .iter()
+            .any(|it| it.matches(event_type.unwrap_or_default()))
+    };
     let (mut excluded, mut others) = (Vec::new(), Vec::new());
     for delivery in recent {
         match by_source.get(&delivery.source) {
@@ -64,25 +82,51 @@ async fn examine(
             _ => {}
         }
     }
-    let (Some(newest), Some(when)) = (excluded.first(), &row.routing.when) else { return Ok(None) };
+    let (Some(newest), Some(when)) = (excluded.first(), &row.routing.when) else {
+        return Ok(None);
+    };
     let filter = Filter::stored(when);
     // The others either met the condition, or came before it. One that meets it ends the search, so they are read first.
-    let sample: Vec<&Recent> = others.iter().take(SAMPLE).chain(excluded.iter().take(SAMPLE)).copied().collect();
+    let sample: Vec<&Recent> = others
+        .iter()
+        .take(SAMPLE)
+        .chain(excluded.iter().take(SAMPLE))
+        .copied()
+        .collect();
     let mut flawed = None::<Vec<Miss>>;
     let mut events = 0;
     let mut is_only_cause = false;
     for delivery in sample {
-        let Some(fewer) = left.checked_sub(1) else { return Ok(None) };
+        let Some(fewer) = left.checked_sub(1) else {
+            return Ok(None);
+        };
         *left = fewer;
-        let Some(stored) = small(conn, keys, delivery).await? else { continue };
+        let Some(stored) = small(conn, keys, delivery).await? else {
+            continue;
+        };
         let count = stored.batch.as_ref().map_or(1, |batch| batch.len());
-        let wanted = (0..).take(count).filter(|event| wants(matching::type_of(&stored, *event)));
-        let asked: Vec<_> = wanted.take(SAMPLE * SAMPLE).map(|event| (event, &filter)).collect();
-        for misses in matching::misses(find(&stored.provider).unwrap_or(&Provider::DEFAULT), &stored, &asked) {
-            let Some(mut misses) = misses else { return Ok(None) };
+        let wanted = (0..)
+            .take(count)
+            .filter(|event| wants(matching::type_of(&stored, *event)));
+        let asked: Vec<_> = wanted
+            .take(SAMPLE * SAMPLE)
+            .map(|event| (event, &filter))
+            .collect();
+        for misses in matching::misses(
+            find(&stored.provider).unwrap_or(&Provider::DEFAULT),
+            &stored,
+            &asked,
+        ) {
+            let Some(mut misses) = misses else {
+                return Ok(None);
+            };
             // If another test fails too, the field may belong to a kind of event that has not come yet.
             is_only_cause |= misses.iter().all(|miss| miss.flaw.is_some());
-            let was_flawed = |miss: &Miss| flawed.as_ref().is_none_or(|all| all.iter().any(|it| it.test == miss.test));
+            let was_flawed = |miss: &Miss| {
+                flawed
+                    .as_ref()
+                    .is_none_or(|all| all.iter().any(|it| it.test == miss.test))
+            };
             misses.retain(|miss| miss.flaw.is_some() && was_flawed(miss));
             if misses.is_empty() {
                 return Ok(None);
@@ -90,13 +134,22 @@ async fn examine(
             (flawed, events) = (Some(misses), events + 1);
         }
     }
-    let flawed = flawed.filter(|_| is_only_cause && events >= FEWEST).unwrap_or_default();
-    let miss = flawed.iter().find(|miss| miss.flaw == Some(Flaw::Awaited)).or(flawed.first());
+    let flawed = flawed
+        .filter(|_| is_only_cause && events >= FEWEST)
+        .unwrap_or_default();
+    let miss = flawed
+        .iter()
+        .find(|miss| miss.flaw == Some(Flaw::Awaited))
+        .or(flawed.first());
     Ok(miss.map(|miss| finding(handler, miss, newest, excluded.len())))
 }
 
 /// The request, unless it is too large, or is sealed with a key that this process lacks.
-async fn small(conn: &mut PgConnection, keys: &DataKeys, delivery: &Recent) -> sqlx::Result<Option<Stored>> {
+async fn small(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    delivery: &Recent,
+) -> sqlx::Result<Option<Stored>> {
     let stored = match deliveries::load(conn, keys, delivery.id, None).await {
         Err(error @ (sqlx::Error::Database(_) | sqlx::Error::Io(_))) => return Err(error),
         loaded => loaded.ok().flatten(),
@@ -107,19 +160,32 @@ async fn small(conn: &mut PgConnection, keys: &DataKeys, delivery: &Recent) -> s
     }))
 }
 
-fn finding(handler: &str, Miss { test, flaw, .. }: &Miss, newest: &Recent, deliveries: usize) -> Finding {
+fn finding(
+    handler: &str,
+    Miss { test, flaw, .. }: &Miss,
+    newest: &Recent,
+    deliveries: usize,
+) -> Finding {
     let (why, rare) = match flaw {
-        Some(Flaw::Type(kind)) => (format!("can't match {kind}, which the events have there"), ""),
+        Some(Flaw::Type(kind)) => (
+            format!("can't match {kind}, which the events have there"),
+            "",
+        ),
         Some(Flaw::Absent) => (
             "tests a field that none of them has".to_owned(),
             ". If the field is only rare, add a test with exists = true",
         ),
         _ => ("requires a field that none of them has".to_owned(), ""),
     };
-    let summary = format!("The condition of handler {handler} excludes all its recent events: {test} {why}");
+    let summary =
+        format!("The condition of handler {handler} excludes all its recent events: {test} {why}");
     let mut finding = Finding::new(&kinds::CONDITION_UNMATCHED, handler, summary)
         .count(deliveries as i64)
         .detail(json!({ "test": test, "delivery": newest.id }));
     finding.advice.push_str(rare);
-    if *flaw == Some(Flaw::Awaited) { finding.info().event_if(false) } else { finding }
+    if *flaw == Some(Flaw::Awaited) {
+        finding.info().event_if(false)
+    } else {
+        finding
+    }
 }

@@ -12,9 +12,16 @@ use super::Finding;
 /// Needs attention for an hour if deliveries are known to be lost. Nothing can bring back what the database had, so no
 /// command could end the finding.
 pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |WentBack { at, to, lost_deliveries, is_in_last_hour }| {
+    let finding = |WentBack {
+                       at,
+                       to,
+                       lost_deliveries,
+                       is_in_last_hour,
+                   }| {
         let time = |time: chrono::DateTime<chrono::Utc>| time.format("%Y-%m-%d %H:%M:%S UTC");
-        let state = to.map_or("from before the gateway's start".to_owned(), |to| format!("of about {}", time(to)));
+        let state = to.map_or("from before the gateway's start".to_owned(), |to| {
+            format!("of about {}", time(to))
+        });
         let lacks = if lost_deliveries { "lacks" } else { "may lack" };
         let summary = format!(
             "At {} the database went back to a state {state}, so it {lacks} deliveries that were acknowledged after that",
@@ -22,15 +29,29 @@ pub(super) async fn went_back(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
         );
         let detail = json!({ "noticed_at": Stamp(at), "state_of": to.map(Stamp), "lost_deliveries": lost_deliveries });
         let finding = Finding::new(&kinds::DATABASE_WENT_BACK, "database", summary).detail(detail);
-        if lost_deliveries && is_in_last_hour { finding } else { finding.info() }
+        if lost_deliveries && is_in_last_hour {
+            finding
+        } else {
+            finding.info()
+        }
     };
-    Ok(marks::went_back(conn).await?.into_iter().map(finding).collect())
+    Ok(marks::went_back(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 /// What waits in the log of another database is not recorded, however well this one is.
 pub(super) fn correct_waiting(found: &mut [Finding]) {
-    if found.iter().any(|finding| finding.kind == "store.foreign" && finding.about.starts_with("intake.")) {
-        for finding in found.iter_mut().filter(|finding| finding.kind == "intake.waiting") {
+    if found
+        .iter()
+        .any(|finding| finding.kind == "store.foreign" && finding.about.starts_with("intake."))
+    {
+        for finding in found
+            .iter_mut()
+            .filter(|finding| finding.kind == "intake.waiting")
+        {
             finding.advice = "They are waiting for the database that the log belongs to".to_owned();
         }
     }
@@ -38,7 +59,10 @@ pub(super) fn correct_waiting(found: &mut [Finding]) {
 
 pub(super) fn foreign_stores(receiving: &Receiving) -> Vec<Finding> {
     let findings = receiving.stores.foreign().map(|(store, sentence)| {
-        let summary = format!("This gateway does not read from `{}`, because {sentence}", store.option);
+        let summary = format!(
+            "This gateway does not read from `{}`, because {sentence}",
+            store.option
+        );
         Finding::new(&kinds::STORE_FOREIGN, store.option, summary)
     });
     findings.collect()

@@ -45,8 +45,16 @@ fn among(finding: &Finding) -> Option<Among> {
         return None;
     }
     match family(finding) {
-        REFUSED if finding.detail["reason"].as_str().is_some_and(is_fault_of_gateway) => None,
-        REFUSED | "delivery.parked" | "source.misdirected" | "source.untyped" => Some(Among::Sending),
+        REFUSED
+            if finding.detail["reason"]
+                .as_str()
+                .is_some_and(is_fault_of_gateway) =>
+        {
+            None
+        }
+        REFUSED | "delivery.parked" | "source.misdirected" | "source.untyped" => {
+            Some(Among::Sending)
+        }
         "repair.failing" | "repair.missing" | GAP => Some(Among::Repaired),
         kind => kind.starts_with("endpoint.").then_some(Among::Repaired),
     }
@@ -54,18 +62,28 @@ fn among(finding: &Finding) -> Option<Among> {
 
 /// The kind under which a finding is folded.
 fn family(finding: &Finding) -> &str {
-    if finding.kind == "refusals.burst" { REFUSED } else { &finding.kind }
+    if finding.kind == "refusals.burst" {
+        REFUSED
+    } else {
+        &finding.kind
+    }
 }
 
 /// Reads the samples that [`by_template`] needs for these findings.
-pub(super) async fn samples(conn: &mut PgConnection, findings: &[Finding]) -> sqlx::Result<Samples> {
+pub(super) async fn samples(
+    conn: &mut PgConnection,
+    findings: &[Finding],
+) -> sqlx::Result<Samples> {
     let mut templates: BTreeSet<&str> = BTreeSet::new();
     for finding in findings {
         templates.extend(among(finding).and(template_of(&finding.about)));
     }
     let mut samples = Samples::new();
     for template in templates {
-        samples.insert(template.to_owned(), facts::sample(&mut *conn, template, SAMPLE).await?);
+        samples.insert(
+            template.to_owned(),
+            facts::sample(&mut *conn, template, SAMPLE).await?,
+        );
     }
     Ok(samples)
 }
@@ -76,14 +94,29 @@ pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Find
     let mut groups: BTreeMap<(String, String), Vec<Finding>> = BTreeMap::new();
     for finding in findings {
         match template_of(&finding.about).map(str::to_owned) {
-            Some(template) => groups.entry((template, family(&finding).to_owned())).or_default().push(finding),
+            Some(template) => groups
+                .entry((template, family(&finding).to_owned()))
+                .or_default()
+                .push(finding),
             None => folded.push(finding),
         }
     }
     for ((template, kind), mut group) in groups {
         group.sort_by_key(Finding::rank);
-        if !is_widespread(&group, samples.get(&template).map(Vec::as_slice).unwrap_or_default()) {
-            let noted = |one: Finding| if among(&one).is_some() { one.info().event_if(kind == GAP) } else { one };
+        if !is_widespread(
+            &group,
+            samples
+                .get(&template)
+                .map(Vec::as_slice)
+                .unwrap_or_default(),
+        ) {
+            let noted = |one: Finding| {
+                if among(&one).is_some() {
+                    one.info().event_if(kind == GAP)
+                } else {
+                    one
+                }
+            };
             group = group.into_iter().map(noted).collect();
         }
         // The template may have one of its own, for refusals that are the gateway's fault.
@@ -96,8 +129,14 @@ pub(super) fn by_template(findings: Vec<Finding>, samples: &Samples) -> Vec<Find
 
 /// Without an endpoint that is known to be well, even one that is affected may stand for all.
 fn is_widespread(group: &[Finding], sample: &[Sampled]) -> bool {
-    let Some(peers) = group.iter().find_map(among) else { return false };
-    let affected: HashSet<&str> = group.iter().filter(|one| among(one).is_some()).map(|one| &*one.about).collect();
+    let Some(peers) = group.iter().find_map(among) else {
+        return false;
+    };
+    let affected: HashSet<&str> = group
+        .iter()
+        .filter(|one| among(one).is_some())
+        .map(|one| &*one.about)
+        .collect();
     let (mut ill, mut well) = (0, 0);
     for endpoint in sample {
         match peers {
@@ -111,14 +150,28 @@ fn is_widespread(group: &[Finding], sample: &[Sampled]) -> bool {
 
 fn fold(template: String, group: &[Finding]) -> Option<Finding> {
     let mut finding = group.first()?.clone();
-    let names: Vec<&str> = group.iter().map(|one| one.about.as_str()).filter(|name| *name != template).collect();
-    let others: Vec<&str> = names.iter().copied().filter(|name| *name != finding.about).collect();
+    let names: Vec<&str> = group
+        .iter()
+        .map(|one| one.about.as_str())
+        .filter(|name| *name != template)
+        .collect();
+    let others: Vec<&str> = names
+        .iter()
+        .copied()
+        .filter(|name| *name != finding.about)
+        .collect();
     if !others.is_empty() {
         let count = counted(others.len(), "other endpoint", "other endpoints");
-        let which = if others.len() > SAID { ", such as" } else { ":" };
+        let which = if others.len() > SAID {
+            ", such as"
+        } else {
+            ":"
+        };
         let said = others[..others.len().min(SAID)].join(", ");
-        finding.summary =
-            format!("{}. This kind of problem also affects {count} of {template}{which} {said}", finding.summary);
+        finding.summary = format!(
+            "{}. This kind of problem also affects {count} of {template}{which} {said}",
+            finding.summary
+        );
     }
     finding.detail["endpoints"] = json!(names[..names.len().min(NAMED)]);
     finding.detail["endpoint_count"] = json!(names.len());
@@ -126,14 +179,23 @@ fn fold(template: String, group: &[Finding]) -> Option<Finding> {
     finding.is_event = group.iter().any(|one| one.is_event);
     if is_endpoint(&finding.about) {
         // An endpoint has its own page, and other pages show all endpoints of the template.
-        finding.link = finding.link.map(|link| match link.strip_prefix("#/sources/") {
-            Some(endpoint) => format!("#/endpoints/{endpoint}"),
-            None => link.replace(&finding.about, &template),
-        });
+        finding.link = finding
+            .link
+            .map(|link| match link.strip_prefix("#/sources/") {
+                Some(endpoint) => format!("#/endpoints/{endpoint}"),
+                None => link.replace(&finding.about, &template),
+            });
     }
-    let finding = Finding { about: template, ..finding };
+    let finding = Finding {
+        about: template,
+        ..finding
+    };
     let is_refused = family(&finding) == REFUSED && finding.needs_attention();
-    Some(if is_refused { of_sources::refused_together(finding, group) } else { finding })
+    Some(if is_refused {
+        of_sources::refused_together(finding, group)
+    } else {
+        finding
+    })
 }
 
 #[cfg(test)]
@@ -153,16 +215,24 @@ mod tests {
     }
 
     fn each(endpoints: usize, finding: impl Fn(&str) -> Finding) -> Vec<Finding> {
-        (0..endpoints).map(|n| finding(&format!("shop.{n}"))).collect()
+        (0..endpoints)
+            .map(|n| finding(&format!("shop.{n}")))
+            .collect()
     }
 
     /// The kind and severity of the one finding that is left, and whether it is an event. Of 100 endpoints, the first
     /// `sending` send, and all have repair.
     fn judged(findings: Vec<Finding>, sending: usize) -> String {
-        let sampled = |n: usize| Sampled { name: format!("shop.{n}"), is_sending: n < sending, is_repaired: true };
+        let sampled = |n: usize| Sampled {
+            name: format!("shop.{n}"),
+            is_sending: n < sending,
+            is_repaired: true,
+        };
         let samples = Samples::from([("shop".to_owned(), (0..100).map(sampled).collect())]);
         let folded = by_template(findings, &samples);
-        let [only] = &folded[..] else { panic!("{folded:?}") };
+        let [only] = &folded[..] else {
+            panic!("{folded:?}")
+        };
         format!("{} {} {}", only.kind, only.severity, only.is_event)
     }
 
@@ -171,14 +241,26 @@ mod tests {
         let mut findings = each(30, |name| failing(name).notice());
         findings.extend([failing("shop.worst"), failing("stripe")]);
         let folded = by_template(findings, &Samples::new());
-        let [of_file, of_template] = &folded[..] else { panic!("{folded:?}") };
+        let [of_file, of_template] = &folded[..] else {
+            panic!("{folded:?}")
+        };
         assert_eq!(*of_file, failing("stripe"));
         assert_eq!(
             of_template.summary,
             "shop.worst fails. This kind of problem also affects 30 other endpoints of shop, such as shop.0, shop.1, shop.2"
         );
-        assert_eq!((of_template.about.as_str(), of_template.count, of_template.is_event), ("shop", 31, true));
-        assert_eq!(of_template.detail["endpoints"].as_array().unwrap().len(), NAMED);
+        assert_eq!(
+            (
+                of_template.about.as_str(),
+                of_template.count,
+                of_template.is_event
+            ),
+            ("shop", 31, true)
+        );
+        assert_eq!(
+            of_template.detail["endpoints"].as_array().unwrap().len(),
+            NAMED
+        );
     }
 
     #[test]
@@ -186,23 +268,51 @@ mod tests {
         assert_eq!(judged(each(9, failing), 0), "repair.failing info false");
         assert_eq!(judged(each(10, failing), 0), "repair.failing error true");
         let gaps = |endpoints| each(endpoints, |name| Finding::new(&kinds::REPAIR_GAP, name, ""));
-        assert_eq!([judged(gaps(1), 0), judged(gaps(10), 0)], ["repair.gap info true", "repair.gap error true"]);
-        let beyond_the_sample = |endpoints| each(endpoints, |name| failing(&format!("{name}-late")));
-        assert_eq!(judged(beyond_the_sample(MANY - 1), 0), "repair.failing info false");
-        assert_eq!(judged(beyond_the_sample(MANY), 0), "repair.failing error true");
+        assert_eq!(
+            [judged(gaps(1), 0), judged(gaps(10), 0)],
+            ["repair.gap info true", "repair.gap error true"]
+        );
+        let beyond_the_sample =
+            |endpoints| each(endpoints, |name| failing(&format!("{name}-late")));
+        assert_eq!(
+            judged(beyond_the_sample(MANY - 1), 0),
+            "repair.failing info false"
+        );
+        assert_eq!(
+            judged(beyond_the_sample(MANY), 0),
+            "repair.failing error true"
+        );
 
         let forged = |endpoints| each(endpoints, |name| refused(name, "signature_mismatch"));
         assert_eq!(judged(forged(2), 3), "request.refused info false");
         assert_eq!(judged(forged(3), 4), "request.refused warning false");
-        assert_eq!(judged(forged(1), 1), "request.refused warning false", "no other sends");
-        assert_eq!(judged(forged(10), 100), "refusals.burst error true", "they add up");
+        assert_eq!(
+            judged(forged(1), 1),
+            "request.refused warning false",
+            "no other sends"
+        );
+        assert_eq!(
+            judged(forged(10), 100),
+            "refusals.burst error true",
+            "they add up"
+        );
     }
 
     #[test]
     fn what_no_customer_can_mend_needs_attention_at_one_endpoint() {
-        assert_eq!(judged(vec![refused("shop.0", "key_unavailable")], 100), "request.refused warning false");
-        let burst = Finding::new(&kinds::REFUSALS_BURST, "shop.0", "").detail(json!({ "requests": 50 }));
-        assert_eq!(judged(vec![burst.clone()], 100), "refusals.burst info false");
-        assert_eq!(judged(vec![burst, refused("shop", "no_memory")], 100), "request.refused warning false");
+        assert_eq!(
+            judged(vec![refused("shop.0", "key_unavailable")], 100),
+            "request.refused warning false"
+        );
+        let burst =
+            Finding::new(&kinds::REFUSALS_BURST, "shop.0", "").detail(json!({ "requests": 50 }));
+        assert_eq!(
+            judged(vec![burst.clone()], 100),
+            "refusals.burst info false"
+        );
+        assert_eq!(
+            judged(vec![burst, refused("shop", "no_memory")], 100),
+            "request.refused warning false"
+        );
     }
 }

@@ -24,42 +24,83 @@ const DEFERRED_ONCE: i64 = 330;
 /// If fewer tenants or endpoints get 429, they have reached their own limits, and the handler is not failing.
 const MIN_LIMITED_CUSTOMERS: i64 = 3;
 
-pub(super) async fn handlers(conn: &mut PgConnection, queues: &[Backlog]) -> sqlx::Result<Vec<Finding>> {
-    let suspects: Vec<i32> = queues.iter().flat_map(|queue| queue.failing_since_success.iter().copied()).collect();
+pub(super) async fn handlers(
+    conn: &mut PgConnection,
+    queues: &[Backlog],
+) -> sqlx::Result<Vec<Finding>> {
+    let suspects: Vec<i32> = queues
+        .iter()
+        .flat_map(|queue| queue.failing_since_success.iter().copied())
+        .collect();
     if suspects.is_empty() {
         return Ok(Vec::new());
     }
     let breakers = facts::breaker_names(conn).await?;
     let of_handler = |failing: &Failing| {
-        let queue = queues.iter().find(|queue| queue.handler == failing.handler)?;
+        let queue = queues
+            .iter()
+            .find(|queue| queue.handler == failing.handler)?;
         let mut finding = finding(failing, queue.jobs - queue.held)?.event_if(!queue.takes_alerts);
         let suffix = format!("#{}", failing.handler);
-        finding.destination = breakers.iter().find_map(|name| name.strip_suffix(&suffix)).map(str::to_owned);
+        finding.destination = breakers
+            .iter()
+            .find_map(|name| name.strip_suffix(&suffix))
+            .map(str::to_owned);
         Some(finding)
     };
-    Ok(streaks::failing(conn, &suspects).await?.iter().filter_map(of_handler).collect())
+    Ok(streaks::failing(conn, &suspects)
+        .await?
+        .iter()
+        .filter_map(of_handler)
+        .collect())
 }
 
 /// `jobs` are all that the handler has to run.
 fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
-    let Failing { handler, is_deferred, seconds, delivery, status, .. } = failing;
+    let Failing {
+        handler,
+        is_deferred,
+        seconds,
+        delivery,
+        status,
+        ..
+    } = failing;
     let events = failing.events + i64::from(failing.has_earlier);
     // Jobs that a lane or a 429 keeps from being tried can't show whether the event is at fault, and are not handled either.
-    let waiting = if *is_deferred { jobs - failing.events } else { failing.behind };
-    let max_deferred = if failing.is_repeated { DEFERRED } else { DEFERRED_ONCE };
+    let waiting = if *is_deferred {
+        jobs - failing.events
+    } else {
+        failing.behind
+    };
+    let max_deferred = if failing.is_repeated {
+        DEFERRED
+    } else {
+        DEFERRED_ONCE
+    };
     let is_failing = match is_deferred {
-        true if failing.customers.is_some_and(|customers| customers < MIN_LIMITED_CUSTOMERS) => false,
+        true if failing
+            .customers
+            .is_some_and(|customers| customers < MIN_LIMITED_CUSTOMERS) =>
+        {
+            false
+        }
         true => *seconds >= max_deferred && events + waiting >= 2,
         false => *seconds >= FAILING && (events >= 2 || waiting >= 2),
     };
     if !is_failing {
         return None;
     }
-    let time = if *seconds < 120 { *seconds } else { seconds / 60 * 60 };
+    let time = if *seconds < 120 {
+        *seconds
+    } else {
+        seconds / 60 * 60
+    };
     let mut summary = format!(
         "Handler {handler} has been failing for {}{}: {} {}",
         show_duration(Duration::from_secs(time.unsigned_abs())),
-        status.map(|status| format!(" (status {status})")).unwrap_or_default(),
+        status
+            .map(|status| format!(" (status {status})"))
+            .unwrap_or_default(),
         counted(events, "event", "events"),
         if *is_deferred { "postponed" } else { "failed" }
     );
@@ -67,13 +108,18 @@ fn finding(failing: &Failing, jobs: i64) -> Option<Finding> {
         summary += &format!(", {waiting} blocked");
     }
     let hint = match status {
-        Some(401 | 403) => "Check that the forward and its destination have the same secret or credentials. ",
-        Some(300..=399 | 404 | 405 | 410) => "Check that the destination serves the forward's `to`. ",
+        Some(401 | 403) => {
+            "Check that the forward and its destination have the same secret or credentials. "
+        }
+        Some(300..=399 | 404 | 405 | 410) => {
+            "Check that the destination serves the forward's `to`. "
+        }
         _ => "",
     };
-    let detail =
-        json!({ "jobs": events, "waiting": waiting, "seconds": seconds, "status": status, "delivery": delivery });
-    let mut finding = Finding::new(&kinds::HANDLER_FAILING, handler, summary).count(events).detail(detail);
+    let detail = json!({ "jobs": events, "waiting": waiting, "seconds": seconds, "status": status, "delivery": delivery });
+    let mut finding = Finding::new(&kinds::HANDLER_FAILING, handler, summary)
+        .count(events)
+        .detail(detail);
     if *is_deferred {
         finding.advice = format!(
             "The destination has asked hookgate to wait. `hookgate jobs list --handler {handler}` shows until when. If \
@@ -90,8 +136,13 @@ mod tests {
 
     #[test]
     fn a_single_retry_after_of_a_few_minutes_is_not_a_failing_handler() {
-        let limited =
-            |seconds, is_repeated| Failing { events: 1, is_deferred: true, is_repeated, seconds, ..Failing::default() };
+        let limited = |seconds, is_repeated| Failing {
+            events: 1,
+            is_deferred: true,
+            is_repeated,
+            seconds,
+            ..Failing::default()
+        };
         assert!(finding(&limited(120, false), 16).is_none());
         assert!(finding(&limited(120, true), 16).is_some());
         assert!(finding(&limited(600, false), 16).is_some());
@@ -99,8 +150,13 @@ mod tests {
 
     #[test]
     fn one_tenants_429_is_not_a_failing_handler() {
-        let limited =
-            |customers| Failing { events: 3, is_deferred: true, seconds: 600, customers, ..Failing::default() };
+        let limited = |customers| Failing {
+            events: 3,
+            is_deferred: true,
+            seconds: 600,
+            customers,
+            ..Failing::default()
+        };
         assert!(finding(&limited(Some(1)), 9).is_none());
         assert!(finding(&limited(Some(3)), 9).is_some());
         assert!(finding(&limited(None), 9).is_some());

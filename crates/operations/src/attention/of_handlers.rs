@@ -29,7 +29,15 @@ const CUSTOMERS: usize = 20;
 pub(crate) const ALL_HANDLERS: &str = "all handlers";
 
 pub(super) async fn dead_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Dead { handler, takes_alerts, undoes, jobs, recent, reason, reasons }| {
+    let finding = |Dead {
+                       handler,
+                       takes_alerts,
+                       undoes,
+                       jobs,
+                       recent,
+                       reason,
+                       reasons,
+                   }| {
         let finding = if undoes {
             let steps = counted(jobs, "step of a job", "steps of jobs");
             let summary = format!(
@@ -37,7 +45,10 @@ pub(super) async fn dead_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
             );
             Finding::new(&kinds::COMPENSATION_DEAD, &handler, summary)
         } else {
-            let summary = format!("{} in handler {handler} ({reasons})", counted(jobs, "job is dead", "jobs are dead"));
+            let summary = format!(
+                "{} in handler {handler} ({reasons})",
+                counted(jobs, "job is dead", "jobs are dead")
+            );
             Finding::new(&kinds::JOB_DEAD, &handler, summary)
         };
         finding
@@ -50,17 +61,34 @@ pub(super) async fn dead_jobs(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
 }
 
 pub(super) async fn stopped_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Stopped { handler, takes_alerts, state, lanes, jobs }| {
+    let finding = |Stopped {
+                       handler,
+                       takes_alerts,
+                       state,
+                       lanes,
+                       jobs,
+                   }| {
         let stopped = counted(lanes, "lane is", "lanes are");
         let finding = if state == "halted" {
             let summary = format!("{stopped} halted by a failure of handler {handler}");
             Finding::new(&kinds::LANE_HALTED, &handler, summary)
         } else {
-            Finding::new(&kinds::LANE_PAUSED, &handler, format!("{stopped} paused in handler {handler}"))
+            Finding::new(
+                &kinds::LANE_PAUSED,
+                &handler,
+                format!("{stopped} paused in handler {handler}"),
+            )
         };
-        finding.count(lanes).detail(json!({ "lanes": lanes, "jobs": jobs })).event_if(!takes_alerts)
+        finding
+            .count(lanes)
+            .detail(json!({ "lanes": lanes, "jobs": jobs }))
+            .event_if(!takes_alerts)
     };
-    Ok(facts::stopped_lanes(conn).await?.into_iter().map(finding).collect())
+    Ok(facts::stopped_lanes(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 pub(super) async fn former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -73,7 +101,11 @@ pub(super) async fn former_lanes(conn: &mut PgConnection) -> sqlx::Result<Vec<Fi
         );
         Finding::new(&kinds::LANE_FORMER, &handler, summary).count(jobs)
     };
-    Ok(facts::in_former_lanes(conn).await?.into_iter().map(finding).collect())
+    Ok(facts::in_former_lanes(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 pub(super) async fn queues(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -83,14 +115,21 @@ pub(super) async fn queues(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
     };
     let queues = facts::queues(conn, LATE).await?;
     let failing = of_failing::handlers(conn, &queues).await?;
-    Ok(queues.iter().flat_map(findings).flatten().chain(failing).collect())
+    Ok(queues
+        .iter()
+        .flat_map(findings)
+        .flatten()
+        .chain(failing)
+        .collect())
 }
 
 fn unserved(queue: &Backlog) -> Option<Finding> {
     let Backlog { handler, jobs, .. } = queue;
     let since = queue.unserved_since?;
-    let summary =
-        format!("No worker runs handler {handler}, and {}", counted(jobs, "job is waiting", "jobs are waiting"));
+    let summary = format!(
+        "No worker runs handler {handler}, and {}",
+        counted(jobs, "job is waiting", "jobs are waiting")
+    );
     let finding = Finding::new(&kinds::HANDLER_UNSERVED, handler, summary);
     let finding = finding.detail(json!({ "jobs": jobs, "since": since }));
     match jobs {
@@ -110,12 +149,25 @@ fn late(queue: &Backlog) -> Option<Finding> {
         counted(late, "overdue job", "overdue jobs")
     );
     let finding = Finding::new(&kinds::QUEUE_OLD, handler, summary);
-    Some(finding.count(*late).detail(json!({ "jobs": late, "seconds": seconds })))
+    Some(
+        finding
+            .count(*late)
+            .detail(json!({ "jobs": late, "seconds": seconds })),
+    )
 }
 
-fn held(Backlog { handler, held, uncertain, .. }: &Backlog) -> Option<Finding> {
-    let mut summary =
-        format!("{} for approval in handler {handler}", counted(held, "job is waiting", "jobs are waiting"));
+fn held(
+    Backlog {
+        handler,
+        held,
+        uncertain,
+        ..
+    }: &Backlog,
+) -> Option<Finding> {
+    let mut summary = format!(
+        "{} for approval in handler {handler}",
+        counted(held, "job is waiting", "jobs are waiting")
+    );
     if *uncertain > 0 {
         summary += &format!(", of which {uncertain} may have taken effect");
     }
@@ -124,11 +176,22 @@ fn held(Backlog { handler, held, uncertain, .. }: &Backlog) -> Option<Finding> {
 }
 
 /// Retries are routine. Jobs that keep failing are not, even if the handler's other events succeed.
-fn retrying(Backlog { handler, retrying, failing, stuck, .. }: &Backlog) -> Option<Finding> {
+fn retrying(
+    Backlog {
+        handler,
+        retrying,
+        failing,
+        stuck,
+        ..
+    }: &Backlog,
+) -> Option<Finding> {
     if *retrying == 0 {
         return None;
     }
-    let mut summary = format!("Handler {handler} is retrying {}", counted(retrying, "failed event", "failed events"));
+    let mut summary = format!(
+        "Handler {handler} is retrying {}",
+        counted(retrying, "failed event", "failed events")
+    );
     if *stuck > 0 {
         summary += &format!(" ({stuck} for more than 30 minutes)");
     }
@@ -136,7 +199,13 @@ fn retrying(Backlog { handler, retrying, failing, stuck, .. }: &Backlog) -> Opti
     let finding = Finding::new(&kinds::JOB_RETRYING, handler, summary)
         .count(*retrying)
         .detail(json!({ "jobs": retrying, "failing": failing }));
-    Some(if *stuck > 0 { finding } else { finding.notice().advice("Run `hookgate failures` to see why") })
+    Some(if *stuck > 0 {
+        finding
+    } else {
+        finding
+            .notice()
+            .advice("Run `hookgate failures` to see why")
+    })
 }
 
 pub(super) async fn breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -146,20 +215,29 @@ pub(super) async fn breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<Findin
     }
     let mut handler_pauses = pauses::list(conn).await?;
     handler_pauses.retain(|pause| pause.source.is_none() && pause.tenant.is_none());
-    let is_paused =
-        |handler: &str| handler_pauses.iter().any(|pause| pause.handler.as_deref().is_none_or(|name| name == handler));
+    let is_paused = |handler: &str| {
+        handler_pauses
+            .iter()
+            .any(|pause| pause.handler.as_deref().is_none_or(|name| name == handler))
+    };
 
     let finding = |(name, failures, takes_alerts, is_new): (String, i32, bool, bool)| {
         let summary = format!("The circuit breaker of {name} is open, so its events are waiting");
-        let mut finding =
-            Finding::new(&kinds::DESTINATION_OPEN, &name, summary).detail(json!({ "failures": failures }));
-        finding.destination = name.rsplit_once('#').map(|(destination, _)| destination.to_owned());
+        let mut finding = Finding::new(&kinds::DESTINATION_OPEN, &name, summary)
+            .detail(json!({ "failures": failures }));
+        finding.destination = name
+            .rsplit_once('#')
+            .map(|(destination, _)| destination.to_owned());
 
         let is_opened_by_operator = failures == 0;
         if is_opened_by_operator {
-            finding.notice().advice(format!("Run `hookgate breakers close {name}` to resume delivery now"))
+            finding.notice().advice(format!(
+                "Run `hookgate breakers close {name}` to resume delivery now"
+            ))
         } else if is_paused(finding.subject()) {
-            finding.notice().advice("The handler is paused. The destination is tried again when you resume it")
+            finding
+                .notice()
+                .advice("The handler is paused. The destination is tried again when you resume it")
         } else if is_new {
             // A short restart of the application is enough to open a breaker.
             finding.notice()
@@ -176,9 +254,10 @@ pub(super) async fn pauses(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
             (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
             (Some(handler), None) => format!("handler {handler}"),
             (None, Some(source)) => format!("source {source}"),
-            (None, None) => {
-                pause.tenant.as_ref().map_or_else(|| ALL_HANDLERS.to_owned(), |tenant| format!("tenant {tenant}"))
-            }
+            (None, None) => pause.tenant.as_ref().map_or_else(
+                || ALL_HANDLERS.to_owned(),
+                |tenant| format!("tenant {tenant}"),
+            ),
         };
         let summary = format!("A pause is active for {about}");
         Finding::new(&kinds::PAUSE_ACTIVE, &about, summary).detail(json!(pause))
@@ -187,21 +266,38 @@ pub(super) async fn pauses(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
     let mut more = Vec::new();
     let mut customers = 0;
     for pause in pauses::list(conn).await? {
-        let is_of_customer = pause.tenant.is_some() || pause.source.as_deref().is_some_and(is_endpoint);
+        let is_of_customer =
+            pause.tenant.is_some() || pause.source.as_deref().is_some_and(is_endpoint);
         customers += usize::from(is_of_customer);
-        if is_of_customer && customers > CUSTOMERS { more.push(pause) } else { found.push(finding(pause)) }
+        if is_of_customer && customers > CUSTOMERS {
+            more.push(pause)
+        } else {
+            found.push(finding(pause))
+        }
     }
     if !more.is_empty() {
-        let summary =
-            format!("{} active for tenants or endpoints", counted(more.len(), "more pause is", "more pauses are"));
+        let summary = format!(
+            "{} active for tenants or endpoints",
+            counted(more.len(), "more pause is", "more pauses are")
+        );
         let rest = Finding::new(&kinds::PAUSE_MORE, "customers", summary);
-        found.push(rest.count(more.len() as i64).detail(json!({ "pauses": more })));
+        found.push(
+            rest.count(more.len() as i64)
+                .detail(json!({ "pauses": more })),
+        );
     }
     Ok(found)
 }
 
 pub(super) async fn unsettled(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Unsettled { handler, takes_alerts, calls, ago, delivery, step }| {
+    let finding = |Unsettled {
+                       handler,
+                       takes_alerts,
+                       calls,
+                       ago,
+                       delivery,
+                       step,
+                   }| {
         let summary = format!(
             "Jobs of handler {handler} ended with {} that may have taken effect and will not be undone",
             counted(calls, "call", "calls")
@@ -213,5 +309,9 @@ pub(super) async fn unsettled(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
             .recent_if(is_recent)
             .event_if(!takes_alerts)
     };
-    Ok(open_calls::unsettled(conn, LISTED).await?.into_iter().map(finding).collect())
+    Ok(open_calls::unsettled(conn, LISTED)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }

@@ -22,9 +22,15 @@ pub(super) async fn late(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> 
             show_duration(Duration::from_secs(seconds.unsigned_abs() / 60 * 60))
         );
         let finding = Finding::new(&kinds::OUTBOX_OLD, OUTBOX, summary);
-        finding.count(messages).detail(json!({ "messages": messages, "seconds": seconds }))
+        finding
+            .count(messages)
+            .detail(json!({ "messages": messages, "seconds": seconds }))
     };
-    Ok(outbox::late(conn, LATE).await?.into_iter().map(finding).collect())
+    Ok(outbox::late(conn, LATE)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 /// An application may publish topics that nobody needs yet, so these are only a notice.
@@ -40,5 +46,9 @@ pub(super) async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
     );
     let finding = Finding::new(&kinds::OUTBOX_UNHANDLED, OUTBOX, summary).count(messages);
     let finding = finding.detail(json!({ "messages": messages, "topics": topics }));
-    Ok(vec![if outbox::look(conn).await?.has_takers { finding.info() } else { finding }])
+    Ok(vec![if outbox::look(conn).await?.has_takers {
+        finding.info()
+    } else {
+        finding
+    }])
 }

@@ -14,10 +14,19 @@ use crate::in_force::report::{self, About, Notice};
 use crate::sql::missed::{self, Missed};
 
 /// Finds that no worker has sent a heartbeat within `lease`.
-pub(crate) async fn no_worker(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Option<Finding>> {
-    let is_missing = workers::alive(conn, lease).await? == 0 && facts::has_subscriptions(conn).await?;
-    Ok(is_missing
-        .then(|| Finding::new(&kinds::WORKERS_NONE, "workers", "No worker is running, so jobs are not processed")))
+pub(crate) async fn no_worker(
+    conn: &mut PgConnection,
+    lease: Duration,
+) -> sqlx::Result<Option<Finding>> {
+    let is_missing =
+        workers::alive(conn, lease).await? == 0 && facts::has_subscriptions(conn).await?;
+    Ok(is_missing.then(|| {
+        Finding::new(
+            &kinds::WORKERS_NONE,
+            "workers",
+            "No worker is running, so jobs are not processed",
+        )
+    }))
 }
 
 /// Finds that no process receives webhooks.
@@ -25,26 +34,45 @@ pub(super) async fn no_ingest(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
     if !processes::none_receives(conn).await? {
         return Ok(Vec::new());
     }
-    Ok(vec![Finding::new(&kinds::INGEST_NONE, "ingest", "No process receives webhooks")])
+    Ok(vec![Finding::new(
+        &kinds::INGEST_NONE,
+        "ingest",
+        "No process receives webhooks",
+    )])
 }
 
 pub(super) fn stall() -> Option<Finding> {
     let waits = stall::why()?;
     let summary = format!("Jobs are due, but none is finishing: {waits}");
-    Some(Finding::new(&kinds::ENGINE_STANDING, "workers", summary).detail(json!({ "waits": waits })))
+    Some(
+        Finding::new(&kinds::ENGINE_STANDING, "workers", summary).detail(json!({ "waits": waits })),
+    )
 }
 
 pub(super) async fn configuration(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
     let mut files = 0;
-    let finding = |Notice { about, sentence, step }| {
+    let finding = |Notice {
+                       about,
+                       sentence,
+                       step,
+                   }| {
         let mut letters = sentence.chars();
-        let summary: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
+        let summary: String = letters
+            .next()
+            .into_iter()
+            .flat_map(char::to_uppercase)
+            .chain(letters)
+            .collect();
         let finding = match about {
             // Files differ during every rolling deploy, so this causes no alert. The number keeps processes apart
             // without making a new time series for each process id.
             About::File => {
                 files += 1;
-                Finding::new(&kinds::CONFIG_NOT_IN_FORCE, &format!("file {files}"), summary)
+                Finding::new(
+                    &kinds::CONFIG_NOT_IN_FORCE,
+                    &format!("file {files}"),
+                    summary,
+                )
             }
             About::Retention => Finding::new(&kinds::RETENTION_SHORTENED, "retention", summary),
             About::Holds => Finding::new(&kinds::LEGAL_HOLD_LEFT_BEHIND, "legal holds", summary),
@@ -52,7 +80,11 @@ pub(super) async fn configuration(conn: &mut PgConnection) -> sqlx::Result<Vec<F
         };
         finding.advice(step)
     };
-    Ok(report::notices(conn).await?.into_iter().map(finding).collect())
+    Ok(report::notices(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 /// How to run the events that another file has dropped, and what a person must know first. No rule can tell which of
@@ -67,7 +99,14 @@ pub(crate) fn replaying_dropped(handler: &str) -> String {
 
 /// Finds the events that missed a handler while another configuration was active.
 pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    let finding = |Missed { handler, events, doubtful, dropped, oldest, newest }| {
+    let finding = |Missed {
+                       handler,
+                       events,
+                       doubtful,
+                       dropped,
+                       oldest,
+                       newest,
+                   }| {
         let [from, to] = [oldest, newest].map(|at| at.0.format("%Y-%m-%d %H:%M:%S"));
         let mut summary = format!(
             "{} handler {handler} while another configuration was active (received from {from} to {to} UTC)",
@@ -79,7 +118,8 @@ pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<F
             summary += &format!(
                 "; {doubtful} may repeat an effect (commands, conflicts, or events that went to a new or changed handler)"
             );
-            run = format!("Check them with `{command} --plan`, then run them with `{command} --yes`");
+            run =
+                format!("Check them with `{command} --plan`, then run them with `{command} --yes`");
         }
         if dropped == events {
             run = format!("List them with `{command} --plan` and replay them");
@@ -89,13 +129,21 @@ pub(super) async fn missed_events(conn: &mut PgConnection) -> sqlx::Result<Vec<F
             summary += &format!("; that configuration's order or script has dropped {dropped}");
             advice += &format!(". {}", replaying_dropped(&handler));
         }
-        let detail =
-            json!({ "events": events, "doubtful": doubtful, "dropped": dropped, "oldest": oldest, "newest": newest });
-        Finding::new(&kinds::HANDLER_MISSED, &handler, summary).advice(advice).count(events).detail(detail)
+        let detail = json!({ "events": events, "doubtful": doubtful, "dropped": dropped, "oldest": oldest, "newest": newest });
+        Finding::new(&kinds::HANDLER_MISSED, &handler, summary)
+            .advice(advice)
+            .count(events)
+            .detail(detail)
     };
-    let mut found: Vec<Finding> = missed::by_handler(conn).await?.into_iter().map(finding).collect();
+    let mut found: Vec<Finding> = missed::by_handler(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect();
     for handler in gaps::unsearched(conn).await? {
-        let summary = format!("Events may have missed handler {handler}, and the search for them is still running");
+        let summary = format!(
+            "Events may have missed handler {handler}, and the search for them is still running"
+        );
         found.push(Finding::new(&kinds::HANDLER_UNSEARCHED, &handler, summary));
     }
     Ok(found)

@@ -27,12 +27,23 @@ static ENDPOINT_KINDS: [(ProblemKind, &FindingKind); 5] = [
 ];
 
 pub(super) async fn repair(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
-    Ok(report::read(conn, Which::Remarkable).await?.iter().flat_map(findings).collect())
+    Ok(report::read(conn, Which::Remarkable)
+        .await?
+        .iter()
+        .flat_map(findings)
+        .collect())
 }
 
 fn findings(state: &Completeness) -> Vec<Finding> {
-    let own = [missing, gaps, failing, overdue, recovered].into_iter().filter_map(|find| find(state));
-    own.chain(ENDPOINT_KINDS.iter().filter_map(|(problem, kind)| endpoint(state, problem, kind))).collect()
+    let own = [missing, gaps, failing, overdue, recovered]
+        .into_iter()
+        .filter_map(|find| find(state));
+    own.chain(
+        ENDPOINT_KINDS
+            .iter()
+            .filter_map(|(problem, kind)| endpoint(state, problem, kind)),
+    )
+    .collect()
 }
 
 fn is_older(state: &Completeness, time: Option<Stamp>, age: TimeDelta) -> bool {
@@ -40,20 +51,39 @@ fn is_older(state: &Completeness, time: Option<Stamp>, age: TimeDelta) -> bool {
 }
 
 fn missing(state: &Completeness) -> Option<Finding> {
-    let Completeness { source, missing, missing_since: since, missing_because: why, .. } = state;
+    let Completeness {
+        source,
+        missing,
+        missing_since: since,
+        missing_because: why,
+        ..
+    } = state;
     since.as_ref()?;
     let events = counted(missing, "event", "events");
-    let outlook = why.as_ref().map_or(", and recovery is in progress".to_owned(), |why| format!(": {why}"));
+    let outlook = why
+        .as_ref()
+        .map_or(", and recovery is in progress".to_owned(), |why| {
+            format!(": {why}")
+        });
     let summary = format!("{events} of source {source} never arrived{outlook}");
     let finding = Finding::new(&kinds::REPAIR_MISSING, source, summary);
-    let finding = finding.count(*missing).detail(json!({ "events": missing, "since": since, "reason": why }));
-    Some(if why.is_some() || is_older(state, *since, PATIENCE) { finding } else { finding.notice() })
+    let finding = finding
+        .count(*missing)
+        .detail(json!({ "events": missing, "since": since, "reason": why }));
+    Some(if why.is_some() || is_older(state, *since, PATIENCE) {
+        finding
+    } else {
+        finding.notice()
+    })
 }
 
 fn gaps(Completeness { source, gaps, .. }: &Completeness) -> Option<Finding> {
     let newest = gaps.iter().max_by_key(|gap| gap.id)?;
     let summary = match gaps.len() {
-        1 => format!("Source {source} has a gap that can't be recovered automatically: {}", newest.text()),
+        1 => format!(
+            "Source {source} has a gap that can't be recovered automatically: {}",
+            newest.text()
+        ),
         count => format!(
             "Source {source} has {count} gaps that can't be recovered automatically. In the newest, {}",
             newest.text()
@@ -69,12 +99,23 @@ fn gaps(Completeness { source, gaps, .. }: &Completeness) -> Option<Finding> {
 }
 
 fn failing(state: &Completeness) -> Option<Finding> {
-    let Completeness { source, failing_since: since, failures, .. } = state;
+    let Completeness {
+        source,
+        failing_since: since,
+        failures,
+        ..
+    } = state;
     let failure = state.failure.as_ref()?;
     let summary = format!("Reconciliation of source {source} is failing: {failure}");
     let finding = Finding::new(&kinds::REPAIR_FAILING, source, summary);
     let finding = finding.detail(json!({ "since": since, "reason": failure }));
-    Some(if *failures >= FAILURES || is_older(state, *since, PATIENCE) { finding } else { finding.notice() })
+    Some(
+        if *failures >= FAILURES || is_older(state, *since, PATIENCE) {
+            finding
+        } else {
+            finding.notice()
+        },
+    )
 }
 
 fn overdue(state: &Completeness) -> Option<Finding> {
@@ -82,7 +123,8 @@ fn overdue(state: &Completeness) -> Option<Finding> {
     let since = state.due_since?;
     let minutes = (state.now - since.0).num_minutes();
     let summary = format!("Reconciliation of source {source} is {minutes} minutes overdue");
-    let finding = Finding::new(&kinds::REPAIR_OVERDUE, source, summary).detail(json!({ "since": since }));
+    let finding =
+        Finding::new(&kinds::REPAIR_OVERDUE, source, summary).detail(json!({ "since": since }));
     is_older(state, Some(since), PATIENCE).then_some(finding)
 }
 
@@ -91,19 +133,39 @@ fn overdue(state: &Completeness) -> Option<Finding> {
 fn recovered(state: &Completeness) -> Option<Finding> {
     let source = &state.source;
     let at = state.missed_at?;
-    let summary = format!("Webhooks of source {source} did not arrive, and were recovered in the last hour");
+    let summary =
+        format!("Webhooks of source {source} did not arrive, and were recovered in the last hour");
     let finding = Finding::new(&kinds::REPAIR_RECOVERED, source, summary);
-    (!is_older(state, Some(at), RECENT)).then(|| finding.detail(json!({ "at": at, "recovered": state.recovered })))
+    (!is_older(state, Some(at), RECENT))
+        .then(|| finding.detail(json!({ "at": at, "recovered": state.recovered })))
 }
 
-fn endpoint(state: &Completeness, problem: &ProblemKind, kind: &'static FindingKind) -> Option<Finding> {
-    let own: Vec<_> = state.problems.iter().filter(|one| one.kind == *problem).collect();
+fn endpoint(
+    state: &Completeness,
+    problem: &ProblemKind,
+    kind: &'static FindingKind,
+) -> Option<Finding> {
+    let own: Vec<_> = state
+        .problems
+        .iter()
+        .filter(|one| one.kind == *problem)
+        .collect();
     let mut letters = own.first()?.advice.chars();
-    let advice: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
-    let advice = format!("{advice}. Then run `hookgate repair {}` to check again", state.source);
+    let advice: String = letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .chain(letters)
+        .collect();
+    let advice = format!(
+        "{advice}. Then run `hookgate repair {}` to check again",
+        state.source
+    );
     let texts: Vec<&str> = own.iter().map(|one| one.text.as_str()).collect();
     let summary = format!("Source {}: {}", state.source, texts.join("; "));
-    let finding = Finding::new(kind, &state.source, summary).advice(advice).count(own.len() as i64);
+    let finding = Finding::new(kind, &state.source, summary)
+        .advice(advice)
+        .count(own.len() as i64);
     Some(finding.detail(json!({ "problems": texts })))
 }
 
@@ -113,20 +175,35 @@ mod tests {
     use hookgate_repair::state::EndpointProblem;
 
     fn ago(minutes: i64) -> Option<Stamp> {
-        Some(Stamp(Completeness::default().now - TimeDelta::minutes(minutes)))
+        Some(Stamp(
+            Completeness::default().now - TimeDelta::minutes(minutes),
+        ))
     }
 
     /// Each finding's kind and severity, and whether it is an event.
     fn found(state: Completeness) -> Vec<String> {
-        findings(&state).iter().map(|one| format!("{} {} {}", one.kind, one.severity, one.is_event)).collect()
+        findings(&state)
+            .iter()
+            .map(|one| format!("{} {} {}", one.kind, one.severity, one.is_event))
+            .collect()
     }
 
     #[test]
     fn what_may_pass_by_itself_causes_an_alert_only_if_it_lasts() {
-        let missing = |minutes| Completeness { missing: 2, missing_since: ago(minutes), ..Completeness::default() };
+        let missing = |minutes| Completeness {
+            missing: 2,
+            missing_since: ago(minutes),
+            ..Completeness::default()
+        };
         assert_eq!(found(missing(4)), ["repair.missing notice false"]);
         assert_eq!(found(missing(5)), ["repair.missing error true"]);
-        assert_eq!(found(Completeness { missing_because: Some("no".into()), ..missing(0) }), found(missing(5)));
+        assert_eq!(
+            found(Completeness {
+                missing_because: Some("no".into()),
+                ..missing(0)
+            }),
+            found(missing(5))
+        );
 
         let failing = |failures, minutes| Completeness {
             failure: Some("503".into()),
@@ -138,23 +215,35 @@ mod tests {
         assert_eq!(found(failing(3, 0)), ["repair.failing error true"]);
         assert_eq!(found(failing(1, 5)), ["repair.failing error true"]);
 
-        let due = |minutes| Completeness { due_since: ago(minutes), ..Completeness::default() };
+        let due = |minutes| Completeness {
+            due_since: ago(minutes),
+            ..Completeness::default()
+        };
         assert_eq!(found(due(4)), [""; 0]);
         assert_eq!(found(due(5)), ["repair.overdue warning true"]);
     }
 
     #[test]
     fn a_recovery_is_an_event_for_an_hour_and_needs_no_attention() {
-        let recovered = |minutes| Completeness { missed_at: ago(minutes), ..Completeness::default() };
+        let recovered = |minutes| Completeness {
+            missed_at: ago(minutes),
+            ..Completeness::default()
+        };
         assert_eq!(found(recovered(59)), ["repair.recovered info true"]);
         assert_eq!(found(recovered(60)), [""; 0]);
     }
 
     #[test]
     fn two_endpoints_with_one_problem_are_one_finding() {
-        let disabled =
-            |text: &str| EndpointProblem { kind: ProblemKind::Disabled, text: text.into(), advice: "go".into() };
-        let state = Completeness { problems: vec![disabled("a"), disabled("b")], ..Completeness::default() };
+        let disabled = |text: &str| EndpointProblem {
+            kind: ProblemKind::Disabled,
+            text: text.into(),
+            advice: "go".into(),
+        };
+        let state = Completeness {
+            problems: vec![disabled("a"), disabled("b")],
+            ..Completeness::default()
+        };
         assert!(findings(&state)[0].summary.ends_with("a; b"));
         assert_eq!(found(state), ["endpoint.disabled error true"]);
     }

@@ -20,25 +20,47 @@ const BURST: i64 = 10;
 /// So do this many within an hour, because a source with little traffic never has a burst.
 const REPEATED: i64 = 3;
 
-pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn refusals(
+    conn: &mut PgConnection,
+    receiving: &Receiving,
+) -> sqlx::Result<Vec<Finding>> {
     let since = partitions::now(conn).await? - TimeDelta::hours(1);
     let kept = facts::refused(conn, since).await?;
-    let mut sources: BTreeMap<_, _> = kept.into_iter().map(|refused| (refused.source.clone(), refused)).collect();
+    let mut sources: BTreeMap<_, _> = kept
+        .into_iter()
+        .map(|refused| (refused.source.clone(), refused))
+        .collect();
     let with_kept: BTreeSet<String> = sources.keys().cloned().collect();
     for (source, reason) in receiving.refused_and_not_kept(since) {
-        let none = RefusedRequests { source: source.clone(), requests: 0, recent: 0, reason: reason.to_owned() };
+        let none = RefusedRequests {
+            source: source.clone(),
+            requests: 0,
+            recent: 0,
+            reason: reason.to_owned(),
+        };
         sources.entry(source).or_insert(none).requests += 1;
     }
-    let finding = |RefusedRequests { source, requests, recent, reason }| {
+    let finding = |RefusedRequests {
+                       source,
+                       requests,
+                       recent,
+                       reason,
+                   }| {
         let refused = counted(requests, "request was", "requests were");
         let summary = format!("{refused} rejected in the last hour at source {source} ({reason})");
-        let kind = if recent >= BURST { &kinds::REFUSALS_BURST } else { &kinds::REQUEST_REFUSED };
+        let kind = if recent >= BURST {
+            &kinds::REFUSALS_BURST
+        } else {
+            &kinds::REQUEST_REFUSED
+        };
         let mut finding = Finding::new(kind, &source, summary).event_if(requests >= REPEATED);
         if !with_kept.contains(source.as_str()) {
             finding =
                 finding.advice("See `hookgate refusals`. They were not quarantined, so the provider must resend them");
         }
-        finding.count(requests).detail(json!({ "requests": recent, "reason": reason }))
+        finding
+            .count(requests)
+            .detail(json!({ "requests": recent, "reason": reason }))
     };
     Ok(sources.into_values().map(finding).collect())
 }
@@ -46,13 +68,25 @@ pub(super) async fn refusals(conn: &mut PgConnection, receiving: &Receiving) -> 
 /// Completes the finding that stands for the refusals of several endpoints. Those that need attention may add up to a burst.
 pub(super) fn refused_together(mut finding: Finding, group: &[Finding]) -> Finding {
     let alarming = group.iter().filter(|one| one.needs_attention());
-    let recent: i64 = alarming.filter_map(|one| one.detail["requests"].as_i64()).sum();
+    let recent: i64 = alarming
+        .filter_map(|one| one.detail["requests"].as_i64())
+        .sum();
     finding.detail["requests"] = json!(recent);
     if recent < BURST {
         return finding;
     }
-    let Finding { about, summary, advice, count, detail, .. } = finding;
-    Finding::new(&kinds::REFUSALS_BURST, &about, summary).advice(advice).count(count).detail(detail)
+    let Finding {
+        about,
+        summary,
+        advice,
+        count,
+        detail,
+        ..
+    } = finding;
+    Finding::new(&kinds::REFUSALS_BURST, &about, summary)
+        .advice(advice)
+        .count(count)
+        .detail(detail)
 }
 
 pub(super) async fn misdirected(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -62,19 +96,29 @@ pub(super) async fn misdirected(conn: &mut PgConnection) -> sqlx::Result<Vec<Fin
     }
     let corrected = facts::corrected_urls(conn).await?;
 
-    let finding = |Misdirected { source, path, requests }| {
+    let finding = |Misdirected {
+                       source,
+                       path,
+                       requests,
+                   }| {
         let refused = counted(requests, "webhook for source", "webhooks for source");
-        let summary = format!("{refused} {source} went to a wrong path and got rejected (most recently {path})");
+        let summary = format!(
+            "{refused} {source} went to a wrong path and got rejected (most recently {path})"
+        );
         let mut finding = Finding::new(&kinds::SOURCE_MISDIRECTED, &source, summary);
         if is_endpoint(&source) {
-            finding.advice =
-                format!("Give the provider the URL from `hookgate endpoints show {source}`, and have it resend them");
+            finding.advice = format!(
+                "Give the provider the URL from `hookgate endpoints show {source}`, and have it resend them"
+            );
         }
         if corrected.contains(&source) {
-            finding =
-                finding.notice().advice("Webhooks are arriving again. Make sure that the provider has resent these");
+            finding = finding.notice().advice(
+                "Webhooks are arriving again. Make sure that the provider has resent these",
+            );
         }
-        finding.count(requests).detail(json!({ "requests": requests, "path": path }))
+        finding
+            .count(requests)
+            .detail(json!({ "requests": requests, "path": path }))
     };
     Ok(recent.into_iter().map(finding).collect())
 }
@@ -84,9 +128,15 @@ pub(super) async fn conflicts(conn: &mut PgConnection) -> sqlx::Result<Vec<Findi
     let finding = |(source, conflicts, delivery): (String, i64, String)| {
         let summary = format!("Source {source} reused an event id with a different body");
         let finding = Finding::new(&kinds::DELIVERY_CONFLICT, &source, summary);
-        finding.count(conflicts).detail(json!({ "conflicts": conflicts, "delivery": delivery }))
+        finding
+            .count(conflicts)
+            .detail(json!({ "conflicts": conflicts, "delivery": delivery }))
     };
-    Ok(facts::conflicts(conn).await?.into_iter().map(finding).collect())
+    Ok(facts::conflicts(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 /// A parked delivery needs attention for a day. After that it is only listed, because leaving it parked may be right.
@@ -97,7 +147,11 @@ pub(super) async fn parked(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>
         let finding = Finding::new(&kinds::DELIVERY_PARKED, &source, summary).count(deliveries);
         if is_recent { finding } else { finding.info() }
     };
-    Ok(facts::parked(conn).await?.into_iter().map(finding).collect())
+    Ok(facts::parked(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
 /// Finds events that no handler could choose, as after a release with a wrong `event_type`.
@@ -109,10 +163,17 @@ pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
         );
         Finding::new(&kinds::SOURCE_UNTYPED, &source, summary).count(deliveries)
     };
-    Ok(facts::untyped(conn).await?.into_iter().map(finding).collect())
+    Ok(facts::untyped(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
-pub(super) async fn silent(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn silent(
+    conn: &mut PgConnection,
+    receiving: &Receiving,
+) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, seconds, usual): (String, i64, i64)| {
         let summary = format!(
             "Source {source} has received nothing for {} minutes; its usual gap is at most {} minutes",
@@ -122,13 +183,26 @@ pub(super) async fn silent(conn: &mut PgConnection, receiving: &Receiving) -> sq
         Finding::new(&kinds::SOURCE_SILENT, &source, summary)
             .detail(json!({ "seconds": seconds, "usual_seconds": usual }))
     };
-    Ok(facts::silent(conn, &receiving.heard()).await?.into_iter().map(finding).collect())
+    Ok(facts::silent(conn, &receiving.heard())
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }
 
-pub(super) async fn unused_secrets(conn: &mut PgConnection, receiving: &Receiving) -> sqlx::Result<Vec<Finding>> {
+pub(super) async fn unused_secrets(
+    conn: &mut PgConnection,
+    receiving: &Receiving,
+) -> sqlx::Result<Vec<Finding>> {
     let finding = |(source, days): (String, i32)| {
-        let summary = format!("A secret of source {source} has not been used for {days} days, while another is in use");
+        let summary = format!(
+            "A secret of source {source} has not been used for {days} days, while another is in use"
+        );
         Finding::new(&kinds::SECRET_UNUSED, &source, summary).detail(json!({ "days": days }))
     };
-    Ok(facts::unused_secrets(conn, &receiving.heard()).await?.into_iter().map(finding).collect())
+    Ok(facts::unused_secrets(conn, &receiving.heard())
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }

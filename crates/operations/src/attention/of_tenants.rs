@@ -33,8 +33,9 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
            from hookgate.sources s left join recent r on r.source = s.id left join queued q on q.source = s.id
           where s.tenant_place is not null and s.reads_tenants order by s.name";
     let findings = |(source, mixed, bare, jobs): (String, i64, i64, i64)| {
-        let finding =
-            |kind, count, summary: String| (count > 0).then(|| Finding::new(kind, &source, summary).count(count));
+        let finding = |kind, count, summary: String| {
+            (count > 0).then(|| Finding::new(kind, &source, summary).count(count))
+        };
         [
             finding(
                 &kinds::TENANT_MIXED,
@@ -44,15 +45,28 @@ pub(super) async fn missing(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding
                     counted(mixed, "request", "requests")
                 ),
             ),
-            finding(&kinds::TENANT_MISSING, bare, format!("No recent request of source {source} names a tenant")),
+            finding(
+                &kinds::TENANT_MISSING,
+                bare,
+                format!("No recent request of source {source} names a tenant"),
+            ),
             finding(
                 &kinds::TENANT_FORMER,
                 jobs,
-                format!("Source {source} has {} from before `tenant_from` was changed", counted(jobs, "job", "jobs")),
+                format!(
+                    "Source {source} has {} from before `tenant_from` was changed",
+                    counted(jobs, "job", "jobs")
+                ),
             ),
         ]
     };
-    Ok(sql!(query, EXAMINED).all(conn).await?.into_iter().flat_map(findings).flatten().collect())
+    Ok(sql!(query, EXAMINED)
+        .all(conn)
+        .await?
+        .into_iter()
+        .flat_map(findings)
+        .flatten()
+        .collect())
 }
 
 pub(super) async fn unpaused(conn: &mut PgConnection) -> sqlx::Result<Vec<Finding>> {
@@ -74,8 +88,18 @@ pub(super) async fn unpaused(conn: &mut PgConnection) -> sqlx::Result<Vec<Findin
                 kinds::TENANT_UNPAUSED.advice,
             ),
         };
-        let summary = format!("{} paused, but {cause}", counted(pauses, "tenant is", "tenants are"));
-        Finding::new(&kinds::TENANT_UNPAUSED, &source, summary).advice(advice).count(pauses)
+        let summary = format!(
+            "{} paused, but {cause}",
+            counted(pauses, "tenant is", "tenants are")
+        );
+        Finding::new(&kinds::TENANT_UNPAUSED, &source, summary)
+            .advice(advice)
+            .count(pauses)
     };
-    Ok(sql!(AssertSqlSafe(query)).all(conn).await?.into_iter().map(finding).collect())
+    Ok(sql!(AssertSqlSafe(query))
+        .all(conn)
+        .await?
+        .into_iter()
+        .map(finding)
+        .collect())
 }

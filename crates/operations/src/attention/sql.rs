@@ -22,7 +22,9 @@ const RECENT: TimeDelta = TimeDelta::minutes(10);
 
 /// Whether any handler takes events.
 pub(super) async fn has_subscriptions(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.subscriptions where parent is null and active)").value(conn).await
+    sql!("select exists (select from hookgate.subscriptions where parent is null and active)")
+        .value(conn)
+        .await
 }
 
 /// A handler's dead jobs that an operator has not dealt with.
@@ -175,15 +177,27 @@ pub(super) async fn queues(conn: &mut PgConnection, late: Duration) -> sqlx::Res
           where s.handler is not null or h.retired_at is null and h.unserved_since is not null
           order by h.name"
     );
-    sql!(AssertSqlSafe(query), SOURCE, late, TOLERATED, notices::LIMITED).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        SOURCE,
+        late,
+        TOLERATED,
+        notices::LIMITED
+    )
+    .all(conn)
+    .await
 }
 
 pub(super) async fn breaker_names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
-    sql!("select name from hookgate.breakers").values(conn).await
+    sql!("select name from hookgate.breakers")
+        .values(conn)
+        .await
 }
 
 /// Returns the breakers that are not closed, as (name, failures, `takes_alerts`, whether it has only just opened).
-pub(super) async fn open_breakers(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i32, bool, bool)>> {
+pub(super) async fn open_breakers(
+    conn: &mut PgConnection,
+) -> sqlx::Result<Vec<(String, i32, bool, bool)>> {
     let query = "\
          select b.name, b.failures,
                 exists (select from hookgate.handlers h where h.sources = $1 and b.name like '%#' || h.name),
@@ -221,7 +235,10 @@ pub(super) struct RefusedRequests {
 ///
 /// Unsigned events are usually manual tests. They are reported only after three in a row without a verified webhook, which
 /// suggests that a proxy removes the signatures.
-pub(super) async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sqlx::Result<Vec<RefusedRequests>> {
+pub(super) async fn refused(
+    conn: &mut PgConnection,
+    since: DateTime<Utc>,
+) -> sqlx::Result<Vec<RefusedRequests>> {
     let recent = first_id_at(now(conn).await? - RECENT);
     let query = "\
          with rejected as (
@@ -240,7 +257,9 @@ pub(super) async fn refused(conn: &mut PgConnection, since: DateTime<Utc>) -> sq
              or r.third_newest_at > greatest((select max(received_at) from accepted where source = r.source),
                                              (select max(used_at) from hookgate.secret_uses where source = r.source),
                                              '-infinity')";
-    sql!(query, first_id_at(since), recent, EXAMINED).all(conn).await
+    sql!(query, first_id_at(since), recent, EXAMINED)
+        .all(conn)
+        .await
 }
 
 /// An endpoint among those that [`sample`] returns.
@@ -254,7 +273,11 @@ pub(super) struct Sampled {
 
 /// The first `size` endpoints of a template by name. Because these may have few with repair, it adds the template's among
 /// `size` sources that have it.
-pub(super) async fn sample(conn: &mut PgConnection, template: &str, size: i64) -> sqlx::Result<Vec<Sampled>> {
+pub(super) async fn sample(
+    conn: &mut PgConnection,
+    template: &str,
+    size: i64,
+) -> sqlx::Result<Vec<Sampled>> {
     let query = format!(
         "with t as materialized (select id from hookgate.sources where name = $1)
          select s.name,
@@ -336,7 +359,10 @@ pub(super) async fn untyped(conn: &mut PgConnection) -> sqlx::Result<Vec<(String
 ///
 /// Only a source with regular traffic has a usual gap: it has sent for a week and for five times its longest gap, which is
 /// at most a long weekend.
-pub(super) async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i64, i64)>> {
+pub(super) async fn silent(
+    conn: &mut PgConnection,
+    heard: &[Heard],
+) -> sqlx::Result<Vec<(String, i64, i64)>> {
     if !are_wanted(conn, SOURCE).await? {
         return Ok(Vec::new());
     }
@@ -349,12 +375,23 @@ pub(super) async fn silent(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Re
             and a.gap * interval '1 second' < interval '4 days'
             and greatest(a.last_at, h.at) < now() - greatest(3 * a.gap, 600) * interval '1 second'
           order by s.name";
-    sql!(query).bind_column(heard, |one| one.source.as_str()).bind_column(heard, |one| one.at).all(conn).await
+    sql!(query)
+        .bind_column(heard, |one| one.source.as_str())
+        .bind_column(heard, |one| one.at)
+        .all(conn)
+        .await
 }
 
 /// Returns those of the sources in `heard` that have an unused secret beside a used one, as (source, days unused).
-pub(super) async fn unused_secrets(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<Vec<(String, i32)>> {
-    let secrets = heard.iter().flat_map(|one| one.usage_ids.iter().map(|usage_id| (one.source.as_str(), *usage_id)));
+pub(super) async fn unused_secrets(
+    conn: &mut PgConnection,
+    heard: &[Heard],
+) -> sqlx::Result<Vec<(String, i32)>> {
+    let secrets = heard.iter().flat_map(|one| {
+        one.usage_ids
+            .iter()
+            .map(|usage_id| (one.source.as_str(), *usage_id))
+    });
     let (of, usage_ids): (Vec<&str>, Vec<i32>) = secrets.unzip();
     let query = "\
          select s.name, floor(extract(epoch from now() - min(u.used_at)) / 86400)::int
@@ -409,14 +446,28 @@ mod tests {
         let pool = database.pool().await;
         let mut tx = pool.begin().await.unwrap();
         tx.execute(rows).await.unwrap();
-        let heard = ["hourly", "weekdays", "once", "one-burst", "three-events", "monthly"].map(|name| super::Heard {
+        let heard = [
+            "hourly",
+            "weekdays",
+            "once",
+            "one-burst",
+            "three-events",
+            "monthly",
+        ]
+        .map(|name| super::Heard {
             source: name.to_owned(),
             at: None,
             usage_ids: Vec::new(),
         });
 
         let silent = super::silent(&mut tx, &heard).await.unwrap();
-        assert_eq!(silent.into_iter().map(|(name, ..)| name).collect::<Vec<_>>(), ["hourly", "weekdays"]);
+        assert_eq!(
+            silent
+                .into_iter()
+                .map(|(name, ..)| name)
+                .collect::<Vec<_>>(),
+            ["hourly", "weekdays"]
+        );
     }
 
     #[tokio::test]
@@ -426,14 +477,32 @@ mod tests {
         let mut tx = pool.begin().await.unwrap();
         tx.execute(ROWS).await.unwrap();
         let read = "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
-        for plans in ["set local plan_cache_mode = force_custom_plan", "set local plan_cache_mode = force_generic_plan"]
-        {
+        for plans in [
+            "set local plan_cache_mode = force_custom_plan",
+            "set local plan_cache_mode = force_generic_plan",
+        ] {
             tx.execute(plans).await.unwrap();
             let before: i64 = sqlx::query_scalar(read).fetch_one(&mut *tx).await.unwrap();
-            assert_eq!(configuration::used(&mut tx, &["empty".to_owned(), "shop".to_owned()]).await.unwrap(), ["shop"]);
-            assert_eq!(lookup::sources(&mut tx, Some(2), None).await.unwrap(), Some(vec![2]));
-            assert_eq!(lookup::sources_of_handler(&mut tx, "empty").await.unwrap(), Some(vec![2]));
-            assert!(super::sample(&mut tx, "empty", 2_000).await.unwrap().is_empty());
+            assert_eq!(
+                configuration::used(&mut tx, &["empty".to_owned(), "shop".to_owned()])
+                    .await
+                    .unwrap(),
+                ["shop"]
+            );
+            assert_eq!(
+                lookup::sources(&mut tx, Some(2), None).await.unwrap(),
+                Some(vec![2])
+            );
+            assert_eq!(
+                lookup::sources_of_handler(&mut tx, "empty").await.unwrap(),
+                Some(vec![2])
+            );
+            assert!(
+                super::sample(&mut tx, "empty", 2_000)
+                    .await
+                    .unwrap()
+                    .is_empty()
+            );
             let after: i64 = sqlx::query_scalar(read).fetch_one(&mut *tx).await.unwrap();
             assert!(after - before < 500, "{plans}: {} rows", after - before);
         }

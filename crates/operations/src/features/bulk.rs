@@ -55,7 +55,9 @@ states! {
 
 /// A bulk operation as the API shows it. Its table has the columns `state` and `ended_at`, and for [`move_cursor`] also
 /// `cursor` and `last`.
-pub(super) trait BulkOperation: Numbered + Serialize + DeserializeOwned + JsonSchema {
+pub(super) trait BulkOperation:
+    Numbered + Serialize + DeserializeOwned + JsonSchema
+{
     /// What messages and the audit trail call it.
     const NOUN: &str;
     /// Its path under `/api/v1`, which also names its background task in the log.
@@ -67,7 +69,11 @@ pub(super) trait BulkOperation: Numbered + Serialize + DeserializeOwned + JsonSc
 
     /// The exit code of a command that has waited for it.
     fn exit(&self) -> Exit {
-        if *self.state() == BulkState::Done { Exit::Done } else { Exit::No }
+        if *self.state() == BulkState::Done {
+            Exit::Done
+        } else {
+            Exit::No
+        }
     }
 }
 
@@ -86,7 +92,9 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
 {
     loop {
         let round = with_timeout(ROUND, async {
-            let rows: Vec<Row> = polled(async { Statement::new(running).all(&mut *single(pool).await?).await }).await?;
+            let rows: Vec<Row> =
+                polled(async { Statement::new(running).all(&mut *single(pool).await?).await })
+                    .await?;
             let mut is_busy = false;
             let mut failed = None;
             for row in rows {
@@ -110,7 +118,12 @@ pub(super) async fn run<B: BulkOperation, Row, Advance>(
 /// Lets one process work on an operation for five seconds. It only saves double work on objects, so nothing breaks if it
 /// runs out. A process that fails releases it. The table needs the columns `worker` and `leased_until`.
 pub(super) fn lease<B: BulkOperation>(id: i64, worker: Uuid) -> Lease {
-    let row = LeaseRow { table: B::TABLE, key: vec![("id", id)], holder: "worker", stamp: None };
+    let row = LeaseRow {
+        table: B::TABLE,
+        key: vec![("id", id)],
+        holder: "worker",
+        stamp: None,
+    };
     Lease::new(row, worker, Duration::from_secs(5))
 }
 
@@ -139,7 +152,10 @@ impl Control {
         match self {
             Self::Pause => (&[BulkState::Running], BulkState::Paused),
             Self::Resume => (&[BulkState::Paused], BulkState::Running),
-            Self::Cancel => (&[BulkState::Running, BulkState::Paused], BulkState::Cancelled),
+            Self::Cancel => (
+                &[BulkState::Running, BulkState::Paused],
+                BulkState::Cancelled,
+            ),
         }
     }
 }
@@ -158,13 +174,24 @@ pub(super) async fn control<B: BulkOperation>(
     let mut tx = begin(pool).await?;
     if let Some(before) = sql::change_state::<B>(&mut tx, id, from, &to).await? {
         let action = format!("{}.{}", B::NOUN, control.verb());
-        audit(&mut tx, actor, &action, &id.to_string(), &detail(&before, &to)).await?;
+        audit(
+            &mut tx,
+            actor,
+            &action,
+            &id.to_string(),
+            &detail(&before, &to),
+        )
+        .await?;
     }
     let operation = numbered::read::<B>(&mut tx, id).await?;
     tx.commit().await?;
     let operation = operation.ok_or(B::NOT_FOUND)?;
     if *operation.state() != to {
-        return Err(ApiError::Conflict(format!("{} {id} is {}", B::NOUN, operation.state())));
+        return Err(ApiError::Conflict(format!(
+            "{} {id} is {}",
+            B::NOUN,
+            operation.state()
+        )));
     }
     Ok(operation)
 }
@@ -235,7 +262,9 @@ pub(super) async fn until_stopped<B: BulkOperation>(
     progress(&operation);
     while *operation.state() == BulkState::Running {
         tokio::time::sleep(POLL).await;
-        operation = client.get(&format!("{}/{}", B::PATH, operation.id()), &[]).await?;
+        operation = client
+            .get(&format!("{}/{}", B::PATH, operation.id()), &[])
+            .await?;
         progress(&operation);
     }
     Ok(operation)
@@ -246,7 +275,11 @@ pub(super) fn bar(done: i64, expected: i64) -> String {
     let done = usize::try_from(done).unwrap_or_default();
     let expected = usize::try_from(expected).unwrap_or_default().max(done);
     let filled = (done * BAR).checked_div(expected).unwrap_or(BAR);
-    format!("[{}{}] {done} of {expected}", "#".repeat(filled), " ".repeat(BAR - filled))
+    format!(
+        "[{}{}] {done} of {expected}",
+        "#".repeat(filled),
+        " ".repeat(BAR - filled)
+    )
 }
 
 #[cfg(test)]

@@ -26,16 +26,26 @@ use crate::api::{ApiError, Operator, Parameter, Parameters, bound};
 pub(super) const COUNTING: Duration = Duration::from_secs(20);
 const MOST_IDS: usize = 1_000;
 
-pub(super) const EVENT: Parameter = Parameter::text("event", "An event type; `*` matches any characters");
-pub(super) const KEY: Parameter =
-    Parameter::text("key", "An exact ordering key, defined by the source or by a handler");
-pub(super) const STATUS: Parameter =
-    Parameter::text("status", "The HTTP status of any attempt, such as `502` or `5xx`");
-pub(super) const ERROR: Parameter = Parameter::text("error", "Text in the error of any attempt, ignoring case");
-pub(super) const POINTER: Parameter =
-    Parameter::text("pointer", "A field that the payload must have, such as `/data/id` or `data.id`");
-pub(super) const EQUALS: Parameter =
-    Parameter::text("equals", "The value to match at `pointer`, written without quotes");
+pub(super) const EVENT: Parameter =
+    Parameter::text("event", "An event type; `*` matches any characters");
+pub(super) const KEY: Parameter = Parameter::text(
+    "key",
+    "An exact ordering key, defined by the source or by a handler",
+);
+pub(super) const STATUS: Parameter = Parameter::text(
+    "status",
+    "The HTTP status of any attempt, such as `502` or `5xx`",
+);
+pub(super) const ERROR: Parameter =
+    Parameter::text("error", "Text in the error of any attempt, ignoring case");
+pub(super) const POINTER: Parameter = Parameter::text(
+    "pointer",
+    "A field that the payload must have, such as `/data/id` or `data.id`",
+);
+pub(super) const EQUALS: Parameter = Parameter::text(
+    "equals",
+    "The value to match at `pointer`, written without quotes",
+);
 
 /// Selects deliveries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -99,17 +109,30 @@ pub(super) struct DeliveryFilter {
 /// Parses a list of delivery ids. The error message quotes the invalid id.
 fn ids<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Uuid>>, D::Error> {
     let id = |text: String| {
-        Uuid::parse_str(&text).map_err(|_| D::Error::custom(format!("'{}' is not a delivery id", text.escape_debug())))
+        Uuid::parse_str(&text).map_err(|_| {
+            D::Error::custom(format!("'{}' is not a delivery id", text.escape_debug()))
+        })
     };
-    Option::<Vec<String>>::deserialize(input)?.map(|ids| ids.into_iter().map(id).collect()).transpose()
+    Option::<Vec<String>>::deserialize(input)?
+        .map(|ids| ids.into_iter().map(id).collect())
+        .transpose()
 }
 
 impl DeliveryFilter {
     /// Reads the parameters above, which the lists of deliveries and of jobs share.
     pub(super) fn shared(parameters: &Parameters) -> Self {
         let [event, ordering_key, status, error, pointer, equals] =
-            [EVENT, KEY, STATUS, ERROR, POINTER, EQUALS].map(|one| parameters.get(one.name).map(str::to_owned));
-        Self { event, ordering_key, status, error, pointer, equals, ..Self::default() }
+            [EVENT, KEY, STATUS, ERROR, POINTER, EQUALS]
+                .map(|one| parameters.get(one.name).map(str::to_owned));
+        Self {
+            event,
+            ordering_key,
+            status,
+            error,
+            pointer,
+            equals,
+            ..Self::default()
+        }
     }
 
     /// The fields that hold a text, with their names.
@@ -140,30 +163,62 @@ impl DeliveryFilter {
 
     /// Whether it has a field that only `deliveries/selection.rs` can decide.
     pub(super) fn is_a_search(&self) -> bool {
-        let texts = [&self.pointer, &self.equals, &self.id, &self.exact, &self.search, &self.operation];
-        self.asks_about_attempts() || self.bodies.is_some() || texts.iter().any(|text| text.is_some())
+        let texts = [
+            &self.pointer,
+            &self.equals,
+            &self.id,
+            &self.exact,
+            &self.search,
+            &self.operation,
+        ];
+        self.asks_about_attempts()
+            || self.bodies.is_some()
+            || texts.iter().any(|text| text.is_some())
     }
 
     pub(super) fn check_ids(&self) -> Result<(), ApiError> {
-        if self.ids.as_ref().is_some_and(|ids| !(1..=MOST_IDS).contains(&ids.len())) {
-            return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST_IDS} delivery ids")));
+        if self
+            .ids
+            .as_ref()
+            .is_some_and(|ids| !(1..=MOST_IDS).contains(&ids.len()))
+        {
+            return Err(ApiError::Invalid(format!(
+                "filter.ids must have 1 to {MOST_IDS} delivery ids"
+            )));
         }
         Ok(())
     }
 
     /// Rejects an empty value, which usually comes from an unset variable in a script.
     pub(super) fn check_not_empty(&self) -> Result<(), ApiError> {
-        if let Some((name, _)) = self.texts().iter().find(|(_, value)| value.as_deref() == Some("")) {
-            return Err(ApiError::Invalid(format!("filter.{name} is empty: give it a value, or leave it out")));
+        if let Some((name, _)) = self
+            .texts()
+            .iter()
+            .find(|(_, value)| value.as_deref() == Some(""))
+        {
+            return Err(ApiError::Invalid(format!(
+                "filter.{name} is empty: give it a value, or leave it out"
+            )));
         }
         Ok(())
     }
 
     /// Resolves the name in `source`. With `tenant`, another tenant's source is refused like an unknown one.
     pub(super) async fn source_id(&self, conn: &mut PgConnection) -> Result<Option<i32>, ApiError> {
-        let Some(name) = &self.source else { return Ok(None) };
-        let whose = if self.tenant.is_some() { " of this tenant" } else { "" };
-        let unknown = || format!("filter.source: no source{whose} has this name: '{}'", name.escape_debug());
+        let Some(name) = &self.source else {
+            return Ok(None);
+        };
+        let whose = if self.tenant.is_some() {
+            " of this tenant"
+        } else {
+            ""
+        };
+        let unknown = || {
+            format!(
+                "filter.source: no source{whose} has this name: '{}'",
+                name.escape_debug()
+            )
+        };
         scope::source_id(conn, name, self.tenant.as_deref())
             .await?
             .map(Some)
@@ -175,21 +230,40 @@ impl DeliveryFilter {
     /// Every filter passes through here, so this also refuses empty values.
     pub(super) fn range(&self, end: Uuid) -> Result<Range, ApiError> {
         self.check_not_empty()?;
-        let from = self.after.as_deref().map(|text| bound("filter.after", text)).transpose()?;
-        let below = self.before.as_deref().map(|text| bound("filter.before", text)).transpose()?;
+        let from = self
+            .after
+            .as_deref()
+            .map(|text| bound("filter.after", text))
+            .transpose()?;
+        let below = self
+            .before
+            .as_deref()
+            .map(|text| bound("filter.before", text))
+            .transpose()?;
         let last = just_before(below.map_or(end, |id| id.min(end)));
-        Ok(Range { after: from.map_or(Uuid::nil(), just_before), last })
+        Ok(Range {
+            after: from.map_or(Uuid::nil(), just_before),
+            last,
+        })
     }
 
     /// Converts the filter of an erasure or a legal hold to a `Scope`, which includes only deliveries with an id below
     /// `end`.
-    pub(super) async fn scope(&self, conn: &mut PgConnection, end: Uuid) -> Result<Scope, ApiError> {
+    pub(super) async fn scope(
+        &self,
+        conn: &mut PgConnection,
+        end: Uuid,
+    ) -> Result<Scope, ApiError> {
         let invalid = |text: &str| Err(ApiError::invalid(text));
         if *self == Self::default() {
-            return invalid("filter: select deliveries by source, tenant, event, after, before, ordering_key or ids");
+            return invalid(
+                "filter: select deliveries by source, tenant, event, after, before, ordering_key or ids",
+            );
         }
         if self.handler.is_some() || self.state.is_some() {
-            return invalid("filter: handler and state select jobs, not deliveries: leave them out");
+            return invalid(
+                "filter: handler and state select jobs, not deliveries: leave them out",
+            );
         }
         if self.is_a_search() {
             return invalid(
@@ -202,8 +276,16 @@ impl DeliveryFilter {
         let mut range = self.range(end)?;
         if let Some(ids) = &self.ids {
             // Narrow the search to the range between the smallest and the largest given id.
-            range.after = range.after.max(ids.iter().min().copied().map(just_before).unwrap_or_default());
-            range.last = range.last.min(ids.iter().max().copied().unwrap_or_default());
+            range.after = range.after.max(
+                ids.iter()
+                    .min()
+                    .copied()
+                    .map(just_before)
+                    .unwrap_or_default(),
+            );
+            range.last = range
+                .last
+                .min(ids.iter().max().copied().unwrap_or_default());
         }
         refuse_renamed(conn, self.tenant.as_deref()).await?;
         Ok(Scope {
@@ -220,7 +302,12 @@ impl DeliveryFilter {
 
 /// Returns an id above those of all deliveries that have arrived by now.
 pub(super) async fn end_of_arrived(conn: &mut PgConnection) -> sqlx::Result<Uuid> {
-    Ok(first_id_at(now(conn).await?.checked_add_signed(TimeDelta::milliseconds(1)).unwrap_or_default()))
+    Ok(first_id_at(
+        now(conn)
+            .await?
+            .checked_add_signed(TimeDelta::milliseconds(1))
+            .unwrap_or_default(),
+    ))
 }
 
 /// Converts the ordering key of a filter to its stored form.
@@ -235,31 +322,55 @@ pub(super) fn stored_key(key: Option<&str>) -> Result<Option<String>, ApiError> 
 
 /// Before a selection by tenant, reads the tenants of the requests from before a change of `tenant_from`. The caller must hold
 /// no connection.
-pub(super) async fn read_tenants(operator: &Operator, tenant: Option<&str>) -> Result<(), ApiError> {
+pub(super) async fn read_tenants(
+    operator: &Operator,
+    tenant: Option<&str>,
+) -> Result<(), ApiError> {
     if tenant.is_none() {
         return Ok(());
     }
-    let Some(changed_at) = tenants::changed_at(&mut *operator.read().await?).await? else { return Ok(()) };
+    let Some(changed_at) = tenants::changed_at(&mut *operator.read().await?).await? else {
+        return Ok(());
+    };
     let settings = operator.settings();
     let provider_of = |source: &str| settings.configured.provider_of(source);
     stored_keys::read_refusals(&operator.pool, &operator.data_keys, None, provider_of).await?;
-    read_keys(operator, Range { after: Uuid::nil(), last: hookgate_store::sql::partitions::first_id_at(changed_at) })
-        .await
+    read_keys(
+        operator,
+        Range {
+            after: Uuid::nil(),
+            last: hookgate_store::sql::partitions::first_id_at(changed_at),
+        },
+    )
+    .await
 }
 
 /// Refuses a value that `tenant_from` would have given another name, because it would select nothing.
-pub(super) async fn refuse_renamed(conn: &mut PgConnection, value: Option<&str>) -> Result<(), ApiError> {
-    match value.map(hookgate_store::tenant::name).filter(|name| Some(name.as_str()) != value) {
-        Some(name) if tenants::are_read(conn).await? => {
-            Err(ApiError::Invalid(format!("tenant: events with this value have the tenant {name}, so use that name")))
-        }
+pub(super) async fn refuse_renamed(
+    conn: &mut PgConnection,
+    value: Option<&str>,
+) -> Result<(), ApiError> {
+    match value
+        .map(hookgate_store::tenant::name)
+        .filter(|name| Some(name.as_str()) != value)
+    {
+        Some(name) if tenants::are_read(conn).await? => Err(ApiError::Invalid(format!(
+            "tenant: events with this value have the tenant {name}, so use that name"
+        ))),
         _ => Ok(()),
     }
 }
 
 /// Reads the missing keys of the deliveries in a range. The caller must hold no connection.
 pub(super) async fn read_keys(operator: &Operator, range: Range) -> Result<(), ApiError> {
-    if stored_keys::read_range(&operator.pool, &operator.data_keys, (range, None), Instant::now() + COUNTING).await? {
+    if stored_keys::read_range(
+        &operator.pool,
+        &operator.data_keys,
+        (range, None),
+        Instant::now() + COUNTING,
+    )
+    .await?
+    {
         return Ok(());
     }
     Err(ApiError::invalid(

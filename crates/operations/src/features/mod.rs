@@ -92,7 +92,8 @@ pub struct Feature {
 /// A subcommand of `hookgate`.
 pub struct Command {
     pub define: fn() -> clap::Command,
-    pub run: for<'a> fn(&'a Invocation, &'a ArgMatches) -> LocalBoxFuture<'a, Result<Exit, Failure>>,
+    pub run:
+        for<'a> fn(&'a Invocation, &'a ArgMatches) -> LocalBoxFuture<'a, Result<Exit, Failure>>,
 }
 
 impl Command {
@@ -107,7 +108,11 @@ impl Command {
 /// Adds the options of [`Api`] to the command if it can run by itself, and likewise to its subcommands.
 fn with_api(command: clap::Command) -> clap::Command {
     let command = command.mut_subcommands(with_api);
-    if command.is_subcommand_required_set() { command } else { command.args(Api::command().get_arguments()) }
+    if command.is_subcommand_required_set() {
+        command
+    } else {
+        command.args(Api::command().get_arguments())
+    }
 }
 
 async fn run<C: Run>(invocation: &Invocation, arguments: &ArgMatches) -> Result<Exit, Failure> {
@@ -117,10 +122,25 @@ async fn run<C: Run>(invocation: &Invocation, arguments: &ArgMatches) -> Result<
     while let Some((_, inner)) = innermost.subcommand() {
         innermost = inner;
     }
-    let client = &Client::connect(invocation, &Api::from_arg_matches(innermost).map_err(usage)?)?;
+    let client = &Client::connect(
+        invocation,
+        &Api::from_arg_matches(innermost).map_err(usage)?,
+    )?;
     let given = |option: &str| innermost.try_get_raw(option).ok()??.next()?.to_str();
-    let notes = filter::names::notes(client, C::command().get_name(), given, invocation.screen.json).await;
-    let exit = command.run(Context { invocation, screen: invocation.screen, client }).await?;
+    let notes = filter::names::notes(
+        client,
+        C::command().get_name(),
+        given,
+        invocation.screen.json,
+    )
+    .await;
+    let exit = command
+        .run(Context {
+            invocation,
+            screen: invocation.screen,
+            client,
+        })
+        .await?;
     notes.into_iter().for_each(print_stderr);
     Ok(exit)
 }
@@ -133,13 +153,29 @@ const BATCH: i64 = 500;
 const BATCHES: usize = 40;
 
 /// Returns an error if the handler or the source is unknown, or if the handler was never subscribed to the source.
-async fn must_exist(conn: &mut PgConnection, handler: Option<&str>, source: Option<&str>) -> Result<(), ApiError> {
-    let (is_handler, is_source) =
-        registry::known(&mut *conn, handler.unwrap_or_default(), source.unwrap_or_default()).await?;
+async fn must_exist(
+    conn: &mut PgConnection,
+    handler: Option<&str>,
+    source: Option<&str>,
+) -> Result<(), ApiError> {
+    let (is_handler, is_source) = registry::known(
+        &mut *conn,
+        handler.unwrap_or_default(),
+        source.unwrap_or_default(),
+    )
+    .await?;
     let missing = match (handler, source) {
-        (Some(_), _) if !is_handler => "there is no handler of this name; GET /api/v1/handlers lists them",
-        (_, Some(_)) if !is_source => "there is no source of this name; GET /api/v1/sources lists them",
-        (Some(_), Some(source)) if registry::places(conn, handler, Some(declared_name(source))).await?.is_empty() => {
+        (Some(_), _) if !is_handler => {
+            "there is no handler of this name; GET /api/v1/handlers lists them"
+        }
+        (_, Some(_)) if !is_source => {
+            "there is no source of this name; GET /api/v1/sources lists them"
+        }
+        (Some(_), Some(source))
+            if registry::places(conn, handler, Some(declared_name(source)))
+                .await?
+                .is_empty() =>
+        {
             "this handler is not subscribed to this source; GET /api/v1/handlers lists its sources"
         }
         _ => return Ok(()),

@@ -5,7 +5,9 @@ mod sql;
 pub(super) use self::sql::read;
 use hookgate_store::sql::DecodeRow;
 
-use crate::api::{ApiError, Json, JsonResult, Number, OperatorState, Page, Parameters, Path, cursor};
+use crate::api::{
+    ApiError, Json, JsonResult, Number, OperatorState, Page, Parameters, Path, cursor,
+};
 
 /// A row of a table whose primary key is a growing number, `id`.
 pub(super) trait Numbered: DecodeRow + Send {
@@ -17,14 +19,28 @@ pub(super) trait Numbered: DecodeRow + Send {
 }
 
 /// The route that lists the rows, newest first. It takes `limit` and `cursor`.
-pub(super) async fn list<T: Numbered>(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<T>> {
-    let below = parameters.get("cursor").map_or(Ok(i64::MAX), str::parse).map_err(|_| cursor::invalid())?;
+pub(super) async fn list<T: Numbered>(
+    operator: OperatorState,
+    parameters: Parameters,
+) -> JsonResult<Page<T>> {
+    let below = parameters
+        .get("cursor")
+        .map_or(Ok(i64::MAX), str::parse)
+        .map_err(|_| cursor::invalid())?;
     let limit = parameters.limit()?;
     let items = sql::list(&mut *operator.read().await?, below, limit + 1).await?;
-    Ok(Json(Page::cut(items, limit, |last: &T| last.id().to_string())))
+    Ok(Json(Page::cut(items, limit, |last: &T| {
+        last.id().to_string()
+    })))
 }
 
 /// The route that shows one row.
-pub(super) async fn show<T: Numbered>(operator: OperatorState, Path(Number(id)): Path<Number>) -> JsonResult<T> {
-    read(&mut *operator.read().await?, id).await?.map(Json).ok_or(T::NOT_FOUND)
+pub(super) async fn show<T: Numbered>(
+    operator: OperatorState,
+    Path(Number(id)): Path<Number>,
+) -> JsonResult<T> {
+    read(&mut *operator.read().await?, id)
+        .await?
+        .map(Json)
+        .ok_or(T::NOT_FOUND)
 }

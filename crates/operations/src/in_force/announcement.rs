@@ -44,7 +44,12 @@ impl Announcement {
     fn of(announced: &[Announced], limits: &Limits) -> Option<Self> {
         let change = |one: &Announced| LowerLimit {
             setting: one.setting.clone(),
-            from: one.class.clone().or_else(|| limits.0.get(&one.setting).map(|value| shown(&one.setting, *value))),
+            from: one.class.clone().or_else(|| {
+                limits
+                    .0
+                    .get(&one.setting)
+                    .map(|value| shown(&one.setting, *value))
+            }),
             to: shown(&one.setting, one.value),
             due_at: one.due_at,
         };
@@ -55,9 +60,17 @@ impl Announcement {
     }
 
     fn phrases(&self) -> String {
-        let mut phrases: Vec<String> = self.changes.iter().take(NAMED).map(LowerLimit::phrase).collect();
+        let mut phrases: Vec<String> = self
+            .changes
+            .iter()
+            .take(NAMED)
+            .map(LowerLimit::phrase)
+            .collect();
         if self.changes.len() > NAMED {
-            phrases.push(format!("{} more, which `hookgate config show` lists", self.changes.len() - NAMED));
+            phrases.push(format!(
+                "{} more, which `hookgate config show` lists",
+                self.changes.len() - NAMED
+            ));
         }
         phrases.join(", ")
     }
@@ -65,10 +78,16 @@ impl Announcement {
     /// Says what would be deleted, and when.
     pub(crate) fn sentence(&self) -> String {
         let when = match self.changes.iter().filter_map(|change| change.due_at).min() {
-            Some(Stamp(due)) => format!("it begins to delete on {}", due.format("%Y-%m-%d at %H:%M UTC")),
+            Some(Stamp(due)) => format!(
+                "it begins to delete on {}",
+                due.format("%Y-%m-%d at %H:%M UTC")
+            ),
             None => "it deletes nothing until it is confirmed".to_owned(),
         };
-        format!("a shorter retention period is not active yet ({}); {when}", self.phrases())
+        format!(
+            "a shorter retention period is not active yet ({}); {when}",
+            self.phrases()
+        )
     }
 
     pub(crate) fn step(&self) -> String {
@@ -82,17 +101,29 @@ impl Announcement {
 
 impl LowerLimit {
     fn phrase(&self) -> String {
-        format!("{} from {} to {}", self.setting, self.from.as_deref().unwrap_or("no limit"), self.to)
+        format!(
+            "{} from {} to {}",
+            self.setting,
+            self.from.as_deref().unwrap_or("no limit"),
+            self.to
+        )
     }
 }
 
 async fn wanted(conn: &mut PgConnection) -> sqlx::Result<Vec<Announced>> {
-    Ok(store::announced(conn).await?.into_iter().filter(|one| one.is_wanted).collect())
+    Ok(store::announced(conn)
+        .await?
+        .into_iter()
+        .filter(|one| one.is_wanted)
+        .collect())
 }
 
 /// What is announced, if anything.
 pub(crate) async fn current(conn: &mut PgConnection) -> sqlx::Result<Option<Announcement>> {
-    Ok(Announcement::of(&wanted(conn).await?, &store::limits(conn).await?))
+    Ok(Announcement::of(
+        &wanted(conn).await?,
+        &store::limits(conn).await?,
+    ))
 }
 
 /// Puts the announcement in force, if it has this code. Otherwise returns what is announced instead, as an error.
@@ -117,12 +148,20 @@ pub(crate) async fn confirm(
 /// Puts the limits in force whose notice has run out. Transaction: as in [`confirm`].
 pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
     // Look without the lock first, because the lock stops the recording of webhooks.
-    if !wanted(&mut *single(pool).await?).await?.iter().any(|one| one.is_due) {
+    if !wanted(&mut *single(pool).await?)
+        .await?
+        .iter()
+        .any(|one| one.is_due)
+    {
         return Ok(());
     }
     let mut tx = begin(pool).await?;
     registry::lock(&mut tx).await?;
-    let due: Vec<Announced> = wanted(&mut tx).await?.into_iter().filter(|one| one.is_due).collect();
+    let due: Vec<Announced> = wanted(&mut tx)
+        .await?
+        .into_iter()
+        .filter(|one| one.is_due)
+        .collect();
     if let Some(announcement) = Announcement::of(&due, &store::limits(&mut tx).await?) {
         apply(tx, &due, &announcement, "maintenance").await?;
     }
@@ -130,16 +169,40 @@ pub(super) async fn apply_due(pool: &PgPool) -> sqlx::Result<()> {
 }
 
 /// Puts the limits in force, and commits.
-async fn apply(mut tx: PgTransaction<'_>, lower: &[Announced], shown: &Announcement, actor: &str) -> sqlx::Result<()> {
-    let (sources, classes): (Vec<&str>, Vec<&str>) =
-        lower.iter().filter_map(|one| class_of(&one.setting, one.value)).unzip();
+async fn apply(
+    mut tx: PgTransaction<'_>,
+    lower: &[Announced],
+    shown: &Announcement,
+    actor: &str,
+) -> sqlx::Result<()> {
+    let (sources, classes): (Vec<&str>, Vec<&str>) = lower
+        .iter()
+        .filter_map(|one| class_of(&one.setting, one.value))
+        .unzip();
     store::set_classes(&mut tx, &sources, &classes).await?;
-    let limits = lower.iter().filter(|one| class_of(&one.setting, one.value).is_none());
-    let limits: BTreeMap<String, i64> = limits.map(|one| (one.setting.clone(), one.value)).collect();
+    let limits = lower
+        .iter()
+        .filter(|one| class_of(&one.setting, one.value).is_none());
+    let limits: BTreeMap<String, i64> =
+        limits.map(|one| (one.setting.clone(), one.value)).collect();
     store::set_limits(&mut tx, &Limits(limits)).await?;
-    store::withdraw(&mut tx, &lower.iter().map(|one| one.setting.clone()).collect::<Vec<_>>()).await?;
+    store::withdraw(
+        &mut tx,
+        &lower
+            .iter()
+            .map(|one| one.setting.clone())
+            .collect::<Vec<_>>(),
+    )
+    .await?;
     registry::raise(&mut tx).await?;
-    audit(&mut tx, actor, "config.confirm", &shown.code, &json!({ "changes": shown.changes })).await?;
+    audit(
+        &mut tx,
+        actor,
+        "config.confirm",
+        &shown.code,
+        &json!({ "changes": shown.changes }),
+    )
+    .await?;
     tx.commit().await?;
     tracing::info!(by = actor, changes = shown.phrases(), "retention.shortened");
     Ok(())

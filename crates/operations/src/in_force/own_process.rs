@@ -91,7 +91,12 @@ pub struct Verdict {
 }
 
 impl OwnProcess {
-    pub fn new(pool: PgPool, file: FileSettings, address: Option<SocketAddr>, can_reload: bool) -> Self {
+    pub fn new(
+        pool: PgPool,
+        file: FileSettings,
+        address: Option<SocketAddr>,
+        can_reload: bool,
+    ) -> Self {
         Self {
             id: Uuid::now_v7(),
             pool,
@@ -135,7 +140,10 @@ impl OwnProcess {
         }
         let row = ProcessRow {
             id: self.id,
-            host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            host: rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned(),
             pid: std::process::id().into(),
             address: self.address.map(|address| address.to_string()),
             roles: file.roles.iter().map(ToString::to_string).collect(),
@@ -146,20 +154,36 @@ impl OwnProcess {
             step: self.step(found.highest),
             seen_at: Stamp(chrono::Utc::now()),
         };
-        let received = file.sources.iter().filter(|_| file.runs(ProcessRole::Ingest));
+        let received = file
+            .sources
+            .iter()
+            .filter(|_| file.runs(ProcessRole::Ingest));
         let received: Vec<&str> = received.map(|source| &*source.name).collect();
-        let asks_for: Vec<String> =
-            found.asks_for.iter().map(|(setting, value)| format!("{setting}={value}")).collect();
+        let asks_for: Vec<String> = found
+            .asks_for
+            .iter()
+            .map(|(setting, value)| format!("{setting}={value}"))
+            .collect();
         let log_state = (file.intake_log, self.holds_requests());
         let applied: Vec<_> = taking_back::treatments(file).chain(found.orders).collect();
         let mut marks = taking_back::marks(file);
         marks.extend(applied.iter().map(|treatment| treatment.mark));
-        processes::put(&mut conn, &row, &received, &asks_for, log_state, (&file.secret_marks, &marks)).await?;
+        processes::put(
+            &mut conn,
+            &row,
+            &received,
+            &asks_for,
+            log_state,
+            (&file.secret_marks, &marks),
+        )
+        .await?;
         let own: Vec<_> = taking_back::readings(file).collect();
         readings::note(&mut conn, &own, file.read_at.elapsed()).await?;
         treatments::note(&mut conn, &applied).await?;
-        let notices: Vec<Notice> =
-            Notice::of_process(&row).into_iter().chain(report::shared(&mut conn).await?).collect();
+        let notices: Vec<Notice> = Notice::of_process(&row)
+            .into_iter()
+            .chain(report::shared(&mut conn).await?)
+            .collect();
         conn.done().await?;
 
         log(&state.logged, &notices);
@@ -167,16 +191,29 @@ impl OwnProcess {
         state.contested = found.contested;
         state.logged.clone_from(&notices);
         let is_in_force = row.differences.is_empty() && !row.asks_for_less;
-        let (is_routed_otherwise, lacks_handlers) = (found.is_routed_otherwise, found.lacks_handlers);
-        Ok(Verdict { is_in_force, is_routed_otherwise, lacks_handlers, notices })
+        let (is_routed_otherwise, lacks_handlers) =
+            (found.is_routed_otherwise, found.lacks_handlers);
+        Ok(Verdict {
+            is_in_force,
+            is_routed_otherwise,
+            lacks_handlers,
+            notices,
+        })
     }
 
     /// The provider of each source that this process receives, and the sources whose settings in force are not its own.
     /// `None` until its file has been compared.
     pub(crate) async fn readings(&self) -> Option<(Arc<BTreeMap<String, Provider>>, Vec<String>)> {
         let state = self.lock().await;
-        let unsettled = state.contested.iter().filter_map(Contested::source_name).cloned().collect();
-        state.compared.map(|_| (Arc::clone(&state.file.providers), unsettled))
+        let unsettled = state
+            .contested
+            .iter()
+            .filter_map(Contested::source_name)
+            .cloned()
+            .collect();
+        state
+            .compared
+            .map(|_| (Arc::clone(&state.file.providers), unsettled))
     }
 
     fn holds_requests(&self) -> bool {
@@ -201,10 +238,16 @@ impl OwnProcess {
     pub async fn follow(self: Arc<Self>, lookout: Lookout) {
         let following = async {
             loop {
-                let generation = lookout.look(&[], POLL).await.map(|seen| seen.sight.generation);
+                let generation = lookout
+                    .look(&[], POLL)
+                    .await
+                    .map(|seen| seen.sight.generation);
                 let mut state = self.lock().await;
                 if generation.is_none() || generation != state.compared {
-                    outage::noted("configuration", &with_timeout(TIME_LIMIT, self.poll(&mut state)).await);
+                    outage::noted(
+                        "configuration",
+                        &with_timeout(TIME_LIMIT, self.poll(&mut state)).await,
+                    );
                 }
             }
         };
@@ -219,7 +262,10 @@ impl OwnProcess {
         let settling = async {
             loop {
                 lookout.wait(&[Sign::Treatments], POLL).await;
-                outage::noted("configuration", &with_timeout(TIME_LIMIT, self.settle_treatments()).await);
+                outage::noted(
+                    "configuration",
+                    &with_timeout(TIME_LIMIT, self.settle_treatments()).await,
+                );
             }
         };
         tokio::join!(following, beating, settling);
@@ -230,8 +276,14 @@ impl OwnProcess {
     /// Transaction: they end together with the gaps that they open.
     async fn settle_treatments(&self) -> sqlx::Result<()> {
         let state = self.lock().await;
-        let [handlers, sources] = [Contested::handler_name, Contested::source_name]
-            .map(|name| state.contested.iter().filter_map(name).cloned().collect::<Vec<String>>());
+        let [handlers, sources] = [Contested::handler_name, Contested::source_name].map(|name| {
+            state
+                .contested
+                .iter()
+                .filter_map(name)
+                .cloned()
+                .collect::<Vec<String>>()
+        });
         let mut tx = begin(&self.pool).await?;
         let is_current = state.compared == Some(registry::generation(&mut tx).await?);
         if is_current && treatments::settle(&mut tx, self.id, &handlers, &sources).await? {
@@ -243,7 +295,8 @@ impl OwnProcess {
     }
 
     async fn poll(&self, state: &mut FileState) -> sqlx::Result<()> {
-        let generation = polled(async { registry::generation(&mut *single(&self.pool).await?).await }).await?;
+        let generation =
+            polled(async { registry::generation(&mut *single(&self.pool).await?).await }).await?;
         if state.compared != Some(generation) {
             self.judge(state).await?;
         }
@@ -252,7 +305,11 @@ impl OwnProcess {
 
     async fn beat(&self, lookout: &Lookout) -> sqlx::Result<()> {
         let beat = lookout.along_or_on(&self.pool, || {
-            processes::beating(self.id, self.holds_requests(), self.logs.get().and_then(Logs::fault))
+            processes::beating(
+                self.id,
+                self.holds_requests(),
+                self.logs.get().and_then(Logs::fault),
+            )
         });
         let (rows, compared) = tokio::join!(beat, self.compare_logs(lookout));
         let mut state = self.lock().await;
@@ -260,9 +317,17 @@ impl OwnProcess {
         let before = std::mem::take(&mut state.abandoned);
         match rows?.first().map(|row| row.try_get(0)).transpose()? {
             None => state.compared = None,
-            Some(true) => with_timeout(TIME_LIMIT, taking_back::come_back(&self.pool, self.id, &state.file)).await?,
+            Some(true) => {
+                with_timeout(
+                    TIME_LIMIT,
+                    taking_back::come_back(&self.pool, self.id, &state.file),
+                )
+                .await?
+            }
             Some(false) if state.contested.is_empty() => {}
-            Some(false) => with_timeout(TIME_LIMIT, self.watch_contested(&mut state, before)).await?,
+            Some(false) => {
+                with_timeout(TIME_LIMIT, self.watch_contested(&mut state, before)).await?
+            }
         }
         if state.asks_for_less {
             with_timeout(TIME_LIMIT, announcement::apply_due(&self.pool)).await?;
@@ -271,13 +336,23 @@ impl OwnProcess {
     }
 
     /// Takes back what has been abandoned for long enough. `before` is what the previous beat found.
-    async fn watch_contested(&self, state: &mut FileState, before: (Vec<Contested>, u32)) -> sqlx::Result<()> {
-        let found = taking_back::abandoned(&mut *single(&self.pool).await?, self.id, &state.contested).await?;
+    async fn watch_contested(
+        &self,
+        state: &mut FileState,
+        before: (Vec<Contested>, u32),
+    ) -> sqlx::Result<()> {
+        let found =
+            taking_back::abandoned(&mut *single(&self.pool).await?, self.id, &state.contested)
+                .await?;
         let beats = if found == before.0 { before.1 + 1 } else { 1 };
         if !found.is_empty() && beats >= PATIENCE {
             return taking_back::take_back(&self.pool, self.id, &state.file, &found).await;
         }
-        state.abandoned = if found.is_empty() { Default::default() } else { (found, beats) };
+        state.abandoned = if found.is_empty() {
+            Default::default()
+        } else {
+            (found, beats)
+        };
         Ok(())
     }
 
@@ -288,7 +363,9 @@ impl OwnProcess {
             return Ok(());
         }
         drop(state);
-        let rows = lookout.along_or_on(&self.pool, processes::counting_without_common_order).await?;
+        let rows = lookout
+            .along_or_on(&self.pool, processes::counting_without_common_order)
+            .await?;
         let found: Option<i64> = rows.first().map(|row| row.try_get(0)).transpose()?;
         let mut state = self.lock().await;
         if let Some(gateways) = found.filter(|_| !state.is_unshared) {
@@ -301,7 +378,10 @@ impl OwnProcess {
 
     /// Tells the database that this process has ended.
     pub async fn leave(&self) -> sqlx::Result<()> {
-        query(&self.pool, async |conn| processes::leave(conn, self.id).await).await
+        query(&self.pool, async |conn| {
+            processes::leave(conn, self.id).await
+        })
+        .await
     }
 }
 

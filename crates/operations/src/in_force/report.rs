@@ -59,14 +59,29 @@ pub(crate) fn unshared_logs(gateways: i64) -> (String, &'static str) {
     (summary, kinds::INTAKE_NOT_SHARED.advice)
 }
 
-fn name(ProcessRow { host, pid, roles, address, .. }: &ProcessRow) -> String {
-    let at = address.as_ref().map(|address| format!(", {address}")).unwrap_or_default();
+fn name(
+    ProcessRow {
+        host,
+        pid,
+        roles,
+        address,
+        ..
+    }: &ProcessRow,
+) -> String {
+    let at = address
+        .as_ref()
+        .map(|address| format!(", {address}"))
+        .unwrap_or_default();
     format!("process {pid} on {host} ({}{at})", roles.join(", "))
 }
 
 /// Everything about the configuration that needs attention, in any process.
 pub(crate) async fn notices(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>> {
-    let mut notices: Vec<Notice> = processes::running(conn).await?.iter().filter_map(Notice::of_process).collect();
+    let mut notices: Vec<Notice> = processes::running(conn)
+        .await?
+        .iter()
+        .filter_map(Notice::of_process)
+        .collect();
     notices.extend(shared(conn).await?);
     Ok(notices)
 }
@@ -75,9 +90,18 @@ pub(crate) async fn notices(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>
 pub(super) async fn shared(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>> {
     let mut announced = None;
     if let Some(one) = announcement::current(conn).await? {
-        let asking = processes::running(conn).await?.into_iter().find(|process| process.asks_for_less);
-        let by = asking.map(|process| format!("; it is configured in {}", name(&process))).unwrap_or_default();
-        announced = Some(Notice { about: About::Retention, sentence: one.sentence() + &by, step: one.step() });
+        let asking = processes::running(conn)
+            .await?
+            .into_iter()
+            .find(|process| process.asks_for_less);
+        let by = asking
+            .map(|process| format!("; it is configured in {}", name(&process)))
+            .unwrap_or_default();
+        announced = Some(Notice {
+            about: About::Retention,
+            sentence: one.sentence() + &by,
+            step: one.step(),
+        });
     }
     let lost = lost_sources(conn).await?;
     let lost = (!lost.is_empty()).then(|| {
@@ -91,7 +115,11 @@ pub(super) async fn shared(conn: &mut PgConnection) -> sqlx::Result<Vec<Notice>>
             step: kinds::SOURCE_MISSING.advice.to_owned(),
         }
     });
-    Ok(announced.into_iter().chain(lost).chain(holds_left_behind(conn).await?).collect())
+    Ok(announced
+        .into_iter()
+        .chain(lost)
+        .chain(holds_left_behind(conn).await?)
+        .collect())
 }
 
 async fn holds_left_behind(conn: &mut PgConnection) -> sqlx::Result<Option<Notice>> {
@@ -101,8 +129,11 @@ async fn holds_left_behind(conn: &mut PgConnection) -> sqlx::Result<Option<Notic
     }
     let gone = processes::unreceived(conn, false).await?;
     let holds = renames::holds_left_behind(conn, now, &gone).await?;
-    let mut named: Vec<String> =
-        holds.iter().take(NAMED).map(|(id, source)| format!("{id} (source {source})")).collect();
+    let mut named: Vec<String> = holds
+        .iter()
+        .take(NAMED)
+        .map(|(id, source)| format!("{id} (source {source})"))
+        .collect();
     named.extend((holds.len() > NAMED).then(|| format!("{} more", holds.len() - NAMED)));
     Ok((!holds.is_empty()).then(|| Notice {
         about: About::Holds,
@@ -119,5 +150,9 @@ async fn holds_left_behind(conn: &mut PgConnection) -> sqlx::Result<Option<Notic
 /// The sources that have senders, and that went missing when a process started with another file.
 pub async fn lost_sources(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
     let unreceived = processes::unreceived(conn, true).await?;
-    if unreceived.is_empty() { Ok(unreceived) } else { configuration::used(conn, &unreceived).await }
+    if unreceived.is_empty() {
+        Ok(unreceived)
+    } else {
+        configuration::used(conn, &unreceived).await
+    }
 }

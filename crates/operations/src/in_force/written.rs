@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hookgate_config::{
-    Guards, OnConflict, ProcessRole, Reference, RetentionClass, Settings, SourceSettings, show_duration, show_size,
-    significant,
+    Guards, OnConflict, ProcessRole, Reference, RetentionClass, Settings, SourceSettings,
+    show_duration, show_size, significant,
 };
 use hookgate_providers::Provider;
 use hookgate_receive::secret_usage::usage_id_of;
@@ -66,34 +66,68 @@ impl FileSettings {
             (STANDARD, ms(config.retention.standard)),
             (LONG, ms(config.retention.long)),
             (REQUESTS, config.quarantine.requests.into()),
-            (SIZE, i64::try_from(config.quarantine.size).unwrap_or(i64::MAX)),
+            (
+                SIZE,
+                i64::try_from(config.quarantine.size).unwrap_or(i64::MAX),
+            ),
             (ARCHIVE, config.archive.url.is_some().into()),
         ];
-        let keep = config.archive.url.as_ref().map(|_| (KEEP, ms(config.archive.keep.unwrap_or(FOR_EVER))));
-        let forwards = config.forwards.iter().map(|forward| (forward.name.to_string(), digest(significant(forward))));
-        let pulls = config.pulls.iter().map(|pull| (pull.name.to_string(), digest(significant(pull))));
+        let keep = config
+            .archive
+            .url
+            .as_ref()
+            .map(|_| (KEEP, ms(config.archive.keep.unwrap_or(FOR_EVER))));
+        let forwards = config
+            .forwards
+            .iter()
+            .map(|forward| (forward.name.to_string(), digest(significant(forward))));
+        let pulls = config
+            .pulls
+            .iter()
+            .map(|pull| (pull.name.to_string(), digest(significant(pull))));
         let receives = config.server.roles.contains(&ProcessRole::Ingest);
-        let received = config.sources.values().filter(|source| receives && !source.provider.takes_commands());
+        let received = config
+            .sources
+            .values()
+            .filter(|source| receives && !source.provider.takes_commands());
         let scripts = config.forwards.iter().filter_map(|forward| {
-            let literals = forward.transform_env.entries().filter(|(.., reference)| **reference == Reference::Literal);
+            let literals = forward
+                .transform_env
+                .entries()
+                .filter(|(.., reference)| **reference == Reference::Literal);
             let literals: Vec<_> = literals.map(|(name, value, _)| [name, value]).collect();
-            Some((forward.name.to_string(), digest(json!([forward.transform.as_ref()?.text, literals]))))
+            Some((
+                forward.name.to_string(),
+                digest(json!([forward.transform.as_ref()?.text, literals])),
+            ))
         });
         Self {
             scripts: scripts.collect(),
-            providers: Arc::new(received.map(|source| (source.name.to_string(), source.provider)).collect()),
+            providers: Arc::new(
+                received
+                    .map(|source| (source.name.to_string(), source.provider))
+                    .collect(),
+            ),
             read_at: Instant::now(),
             release: config.registry.release,
             fingerprint: config.fingerprint(),
             roles: config.server.roles.clone(),
-            secret_marks: config.sources.values().flat_map(|source| source.keys.iter().map(usage_id_of)).collect(),
+            secret_marks: config
+                .sources
+                .values()
+                .flat_map(|source| source.keys.iter().map(usage_id_of))
+                .collect(),
             intake_log: match (config.intake.bucket(), config.intake.has_log()) {
                 (Some(_), _) => "s3",
                 (None, true) => "local",
                 (None, false) => "off",
             },
             limits: Limits(
-                limits.into_iter().chain(keep).map(|(setting, value)| (setting.to_owned(), value)).collect(),
+                limits
+                    .into_iter()
+                    .chain(keep)
+                    .map(|(setting, value)| (setting.to_owned(), value))
+                    .collect(),
             ),
             sources: sources.collect(),
             handlers,
@@ -113,7 +147,11 @@ impl FileSettings {
 
     /// The names of the file's settings that say how long or how much is kept.
     pub(super) fn settings(&self) -> impl Iterator<Item = String> {
-        self.limits.0.keys().cloned().chain(self.sources.iter().map(|source| class_setting(&source.name)))
+        self.limits.0.keys().cloned().chain(
+            self.sources
+                .iter()
+                .map(|source| class_setting(&source.name)),
+        )
     }
 
     /// The settings with which this file would keep less than is kept now, and their values.
@@ -131,10 +169,20 @@ impl FileSettings {
                 .filter(|is_set| *is_set > 0 && !limits.are_set())
                 .map(|it| (ARCHIVE.to_owned(), it)),
         );
-        let retention = if limits.are_set() { limits.retention() } else { self.limits.retention() };
-        let class = |name: &str| (0..).zip(RetentionClass::ALL).find(|(_, class)| class.as_str() == name);
+        let retention = if limits.are_set() {
+            limits.retention()
+        } else {
+            self.limits.retention()
+        };
+        let class = |name: &str| {
+            (0..)
+                .zip(RetentionClass::ALL)
+                .find(|(_, class)| class.as_str() == name)
+        };
         for source in &self.sources {
-            if let Some((_, in_force)) = sources.get(&source.name).and_then(|stored| class(&stored.retention))
+            if let Some((_, in_force)) = sources
+                .get(&source.name)
+                .and_then(|stored| class(&stored.retention))
                 && let Some((value, wanted)) = class(&source.retention)
                 && retention.of(wanted) < retention.of(in_force)
             {
@@ -147,7 +195,10 @@ impl FileSettings {
 
 /// A source's tools count among its settings. Without tools, its digest is that of earlier releases.
 fn with_tools(config: &Settings, source: &SourceSettings) -> Value {
-    let tools = config.tools.iter().filter(|tool| tool.source.as_ref() == Some(&source.name));
+    let tools = config
+        .tools
+        .iter()
+        .filter(|tool| tool.source.as_ref() == Some(&source.name));
     let mut shown = significant(source);
     let tools = tools.map(significant).collect::<Vec<_>>();
     if !tools.is_empty() {
@@ -160,7 +211,9 @@ fn with_tools(config: &Settings, source: &SourceSettings) -> Value {
 fn digest(mut shown: Value) -> String {
     if let Some(settings) = shown.as_object_mut() {
         // A source's class is compared by itself. The others count for each process, so they may suit its machine.
-        settings.retain(|setting, _| !matches!(setting.as_str(), "retention" | "concurrency" | "peer_rate"));
+        settings.retain(|setting, _| {
+            !matches!(setting.as_str(), "retention" | "concurrency" | "peer_rate")
+        });
     }
     hex::encode(&Sha256::digest(shown.to_string().as_bytes())[..8])
 }
@@ -171,8 +224,15 @@ pub(super) fn class_setting(source: &str) -> String {
 
 /// The source and the class, if the setting is the retention class of a source.
 pub(super) fn class_of(setting: &str, value: i64) -> Option<(&str, &'static str)> {
-    let source = setting.strip_prefix("source.")?.strip_suffix(".retention")?;
-    Some((source, RetentionClass::ALL.get(usize::try_from(value).ok()?)?.as_str()))
+    let source = setting
+        .strip_prefix("source.")?
+        .strip_suffix(".retention")?;
+    Some((
+        source,
+        RetentionClass::ALL
+            .get(usize::try_from(value).ok()?)?
+            .as_str(),
+    ))
 }
 
 /// Formats the value of a limit as it is written in a file.
@@ -180,7 +240,9 @@ pub(super) fn shown(setting: &str, value: i64) -> String {
     match (setting, class_of(setting, value)) {
         (_, Some((_, class))) => class.to_owned(),
         (ARCHIVE, _) => if value == 0 { "not set" } else { "set" }.to_owned(),
-        (KEEP, _) if Duration::from_millis(value.unsigned_abs()) >= FOR_EVER => "for ever".to_owned(),
+        (KEEP, _) if Duration::from_millis(value.unsigned_abs()) >= FOR_EVER => {
+            "for ever".to_owned()
+        }
         (REQUESTS, _) => value.to_string(),
         (SIZE, _) => show_size(usize::try_from(value).unwrap_or(usize::MAX)),
         _ => show_duration(Duration::from_millis(value.unsigned_abs())),

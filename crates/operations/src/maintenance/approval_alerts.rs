@@ -24,7 +24,12 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 const AT_ONCE: i64 = 50;
 
 /// Looks for new holds until the future is dropped. `dashboard` gives the dashboard's URL as it is configured now.
-pub async fn watch(pool: PgPool, receiving: Receiving, lookout: Lookout, dashboard: impl AsyncFn() -> Option<String>) {
+pub async fn watch(
+    pool: PgPool,
+    receiving: Receiving,
+    lookout: Lookout,
+    dashboard: impl AsyncFn() -> Option<String>,
+) {
     loop {
         lookout.wait(&[Sign::UnalertedHolds], POLL).await;
         if !receiving.is_on() {
@@ -60,7 +65,11 @@ async fn report(pool: &PgPool, receiving: &Receiving, dashboard: Option<&str>) -
             let id = format!("approval_{}_{}", hold.id, hold.held_at.timestamp_millis());
             let body = event::body(&id, &problem(&hold, dashboard), "warning", hold.held_at);
             if receiving.report(&id, &body.to_string()).await.is_err() {
-                tracing::warn!(id, kind = APPROVAL_NEEDED, "incident.not_reported: retrying at the next check");
+                tracing::warn!(
+                    id,
+                    kind = APPROVAL_NEEDED,
+                    "incident.not_reported: retrying at the next check"
+                );
                 break;
             }
         }
@@ -71,10 +80,26 @@ async fn report(pool: &PgPool, receiving: &Receiving, dashboard: Option<&str>) -
 }
 
 fn problem(hold: &Unalerted, dashboard: Option<&str>) -> Problem {
-    let Unalerted { id, about, source, delivery, route, is_uncertain, is_replay, expires_at, .. } = hold;
+    let Unalerted {
+        id,
+        about,
+        source,
+        delivery,
+        route,
+        is_uncertain,
+        is_replay,
+        expires_at,
+        ..
+    } = hold;
     let (what, kind) = match (source, route) {
-        (Some(source), _) => (format!("A job of handler {about} from source {source}"), "job"),
-        (None, Some(route)) => (format!("A request to route {route} of proxy {about}"), "request"),
+        (Some(source), _) => (
+            format!("A job of handler {about} from source {source}"),
+            "job",
+        ),
+        (None, Some(route)) => (
+            format!("A request to route {route} of proxy {about}"),
+            "request",
+        ),
         (None, None) => (format!("A request to proxy {about}"), "request"),
     };
     let waits = match (is_uncertain, is_replay) {
@@ -83,7 +108,9 @@ fn problem(hold: &Unalerted, dashboard: Option<&str>) -> Problem {
         (false, false) => "waits for approval",
     };
     let url = dashboard.map(|base| format!("{}/#/held?id={id}", base.trim_end_matches('/')));
-    let advice = url.clone().unwrap_or_else(|| format!("`hookgate held show {id}`"));
+    let advice = url
+        .clone()
+        .unwrap_or_else(|| format!("`hookgate held show {id}`"));
     let expires_at = expires_at.map(|at| at.to_rfc3339_opts(SecondsFormat::Millis, true));
     Problem {
         kind: APPROVAL_NEEDED.to_owned(),

@@ -29,7 +29,9 @@ impl Followed {
     /// Detects a clock jump. If there is no earlier reading to compare with, returns `Back`, because the clock may have
     /// been set back while no gateway was running.
     fn set(&self, now: DateTime<Utc>, at: Instant) -> Set {
-        let Some((then, asked)) = self.0 else { return Set::Back };
+        let Some((then, asked)) = self.0 else {
+            return Set::Back;
+        };
         let expected = then + (at - asked);
         if now + JUMP < expected {
             Set::Back
@@ -70,7 +72,10 @@ pub(super) async fn follow(pool: &PgPool, followed: &mut Followed) -> sqlx::Resu
     if set == Set::Back {
         let mut rows = 0;
         for correction in clock_corrections::CORRECTIONS {
-            rows += query(pool, async |conn| clock_corrections::put_right(conn, correction).await).await?;
+            rows += query(pool, async |conn| {
+                clock_corrections::put_right(conn, correction).await
+            })
+            .await?;
         }
         if rows > 0 {
             tracing::warn!(
@@ -94,11 +99,22 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_set_is_told_from_one_that_goes_on() {
-        let (then, asked) = (DateTime::from_timestamp(1_800_000_000, 0).expect("a time"), Instant::now());
-        assert_eq!(Followed::default().set(then, asked), Set::Back, "it may have been set before this process began");
+        let (then, asked) = (
+            DateTime::from_timestamp(1_800_000_000, 0).expect("a time"),
+            Instant::now(),
+        );
+        assert_eq!(
+            Followed::default().set(then, asked),
+            Set::Back,
+            "it may have been set before this process began"
+        );
         let followed = Followed(Some((then, asked)));
-        let after =
-            |seconds: i64| followed.set(then + chrono::TimeDelta::seconds(seconds), asked + Duration::from_secs(10));
+        let after = |seconds: i64| {
+            followed.set(
+                then + chrono::TimeDelta::seconds(seconds),
+                asked + Duration::from_secs(10),
+            )
+        };
         assert_eq!([after(10), after(8), after(14)], [Set::Not; 3]);
         assert_eq!(
             (after(0), after(-86_400), after(20), after(86_400)),

@@ -41,7 +41,10 @@ pub(super) struct HeldDays {
 
 impl HeldDays {
     pub(super) fn new(data_keys: &Arc<DataKeys>) -> Self {
-        Self { data_keys: Arc::clone(data_keys), ..Self::default() }
+        Self {
+            data_keys: Arc::clone(data_keys),
+            ..Self::default()
+        }
     }
 
     /// Returns `None` if no legal hold protects any delivery of this day. Otherwise deletes the day's unprotected
@@ -64,13 +67,17 @@ impl HeldDays {
             return Ok(Some(Expiry::Held));
         }
         self.done.remove(day);
-        let unfinished = self.unfinished.remove(day).filter(|(holds, _)| *holds == counts);
+        let unfinished = self
+            .unfinished
+            .remove(day)
+            .filter(|(holds, _)| *holds == counts);
         if !day.may_be_held(&mut *single(pool).await?).await? {
             return Ok(None);
         }
         let by_key = day.held_by_key(&mut *single(pool).await?).await?;
         if let Some(range) = by_key
-            && !stored_keys::read_range(pool, &self.data_keys, (range, None), Instant::now() + TIME).await?
+            && !stored_keys::read_range(pool, &self.data_keys, (range, None), Instant::now() + TIME)
+                .await?
         {
             return Ok(Some(Expiry::Held));
         }
@@ -83,7 +90,14 @@ impl HeldDays {
             return Ok(Some(Expiry::Unarchived));
         }
         archiving::note_leaving(pool, day).await?;
-        match delete_others(pool, day, unfinished.map_or(Uuid::nil(), |(_, last)| last), pass).await? {
+        match delete_others(
+            pool,
+            day,
+            unfinished.map_or(Uuid::nil(), |(_, last)| last),
+            pass,
+        )
+        .await?
+        {
             Deleted::Until(last) => {
                 self.unfinished.insert(day.clone(), (counts, last));
             }
@@ -104,7 +118,9 @@ async fn is_held(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
         if next.iter().any(|(_, held)| *held) {
             return Ok(true);
         }
-        let Some((last, _)) = next.last() else { return Ok(false) };
+        let Some((last, _)) = next.last() else {
+            return Ok(false);
+        };
         after = *last;
     }
 }
@@ -121,7 +137,12 @@ enum Deleted {
 /// Deletes the day's deliveries that no legal hold protects, starting after the id `after`.
 ///
 /// Transaction: one per batch. A new legal hold or restore waits until the current batch has committed.
-async fn delete_others(pool: &PgPool, day: &Day, mut after: Uuid, pass: Option<&Pass<'_>>) -> sqlx::Result<Deleted> {
+async fn delete_others(
+    pool: &PgPool,
+    day: &Day,
+    mut after: Uuid,
+    pass: Option<&Pass<'_>>,
+) -> sqlx::Result<Deleted> {
     let started = Instant::now();
     while started.elapsed() < TIME {
         let mut tx = begin(pool).await?;
@@ -130,9 +151,15 @@ async fn delete_others(pool: &PgPool, day: &Day, mut after: Uuid, pass: Option<&
         }
         legal_hold::keep_out(&mut tx).await?;
         let next = day.next(&mut tx, after, BATCH).await?;
-        let Some((last, _)) = next.last() else { return Ok(Deleted::All) };
+        let Some((last, _)) = next.last() else {
+            return Ok(Deleted::All);
+        };
         after = *last;
-        let others: Vec<Uuid> = next.iter().filter(|(_, held)| !held).map(|(id, _)| *id).collect();
+        let others: Vec<Uuid> = next
+            .iter()
+            .filter(|(_, held)| !held)
+            .map(|(id, _)| *id)
+            .collect();
         if !others.is_empty() {
             if let Some(pass) = pass
                 && !pass.has(&mut tx, day, &others).await?

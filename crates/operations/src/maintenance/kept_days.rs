@@ -27,7 +27,9 @@ pub(super) struct Keeper {
 impl KeptDays {
     /// Whether the hourly check for handlers that still need expired partitions is due.
     pub(super) fn asks(&mut self, now: Instant) -> bool {
-        let is_due = self.asked.is_none_or(|asked| now.duration_since(asked) >= HOURLY);
+        let is_due = self
+            .asked
+            .is_none_or(|asked| now.duration_since(asked) >= HOURLY);
         if is_due {
             self.asked = Some(now);
         }
@@ -40,18 +42,26 @@ impl KeptDays {
         let mut keepers: BTreeMap<String, Keeper> = BTreeMap::new();
         for (day, handlers) in kept {
             for handler in handlers {
-                let keeper =
-                    keepers.entry(handler.clone()).or_insert_with(|| Keeper { handler, days: 0, oldest: day.clone() });
+                let keeper = keepers.entry(handler.clone()).or_insert_with(|| Keeper {
+                    handler,
+                    days: 0,
+                    oldest: day.clone(),
+                });
                 keeper.days += 1;
                 if day.day < keeper.oldest.day {
                     keeper.oldest = day.clone();
                 }
             }
         }
-        self.told.retain(|handler, told| keepers.contains_key(handler) && now.duration_since(*told) < DAILY);
-        let news: Vec<Keeper> =
-            keepers.into_values().filter(|keeper| !self.told.contains_key(&keeper.handler)).collect();
-        self.told.extend(news.iter().map(|keeper| (keeper.handler.clone(), now)));
+        self.told.retain(|handler, told| {
+            keepers.contains_key(handler) && now.duration_since(*told) < DAILY
+        });
+        let news: Vec<Keeper> = keepers
+            .into_values()
+            .filter(|keeper| !self.told.contains_key(&keeper.handler))
+            .collect();
+        self.told
+            .extend(news.iter().map(|keeper| (keeper.handler.clone(), now)));
         news
     }
 }
@@ -62,19 +72,44 @@ mod tests {
 
     #[test]
     fn a_handler_is_named_once_a_day_however_many_days_it_keeps() {
-        let day =
-            |of_month| Day { class: "short", day: chrono::NaiveDate::from_ymd_opt(2026, 1, of_month).expect("a day") };
+        let day = |of_month| Day {
+            class: "short",
+            day: chrono::NaiveDate::from_ymd_opt(2026, 1, of_month).expect("a day"),
+        };
         let days = |handlers: &[&str]| -> Vec<(Day, Vec<String>)> {
-            (1..=3).rev().map(|n| (day(n), handlers.iter().map(|name| (*name).to_owned()).collect())).collect()
+            (1..=3)
+                .rev()
+                .map(|n| {
+                    (
+                        day(n),
+                        handlers.iter().map(|name| (*name).to_owned()).collect(),
+                    )
+                })
+                .collect()
         };
         let (mut kept, now) = (KeptDays::default(), Instant::now());
         let told = kept.news(days(&["gone"]), now);
-        assert_eq!(told, [Keeper { handler: "gone".to_owned(), days: 3, oldest: day(1) }]);
+        assert_eq!(
+            told,
+            [Keeper {
+                handler: "gone".to_owned(),
+                days: 3,
+                oldest: day(1)
+            }]
+        );
         let later = |hours: u64| now + Duration::from_secs(hours * 3600);
         assert_eq!(kept.news(days(&["gone"]), later(23)), []);
-        assert_eq!(kept.news(days(&["gone", "another"]), later(23)).len(), 1, "another one is news");
+        assert_eq!(
+            kept.news(days(&["gone", "another"]), later(23)).len(),
+            1,
+            "another one is news"
+        );
         assert_eq!(kept.news(days(&["gone"]), later(24)).len(), 1);
         assert_eq!(kept.news(Vec::new(), later(25)), []);
-        assert_eq!(kept.news(days(&["gone"]), later(26)).len(), 1, "it had ended meanwhile");
+        assert_eq!(
+            kept.news(days(&["gone"]), later(26)).len(),
+            1,
+            "it had ended meanwhile"
+        );
     }
 }

@@ -48,10 +48,14 @@ pub async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result
     }
     keys.forget_numbers();
     for row in store::made(&mut *single(pool).await?, Some(kept_for + 2 * DAY)).await? {
-        keys.learn(&row).map_err(|why| Unusable::Unreadable { number: row.number, why })?;
+        keys.learn(&row).map_err(|why| Unusable::Unreadable {
+            number: row.number,
+            why,
+        })?;
     }
     if keys.seals() {
-        keys.seal_with(newest(keys, pool).await?).map_err(sqlx::Error::from)?;
+        keys.seal_with(newest(keys, pool).await?)
+            .map_err(sqlx::Error::from)?;
     }
     Ok(())
 }
@@ -59,9 +63,11 @@ pub async fn start(keys: &DataKeys, pool: &PgPool, kept_for: Duration) -> Result
 /// Returns the newest data key if it is less than a day old, or else a new key. Either is committed. It is harmless if
 /// two gateways each create a key at the same time.
 async fn newest(keys: &DataKeys, pool: &PgPool) -> sqlx::Result<DataKey> {
-    query(pool, async |conn| match store::made(conn, Some(DAY)).await?.pop() {
-        Some(newest) => Ok(newest),
-        None => store::insert(conn, &keys.make()?).await,
+    query(pool, async |conn| {
+        match store::made(conn, Some(DAY)).await?.pop() {
+            Some(newest) => Ok(newest),
+            None => store::insert(conn, &keys.make()?).await,
+        }
     })
     .await
 }
@@ -115,42 +121,69 @@ pub async fn rewrap(pool: &PgPool, secrets: &Secrets, forget: bool) -> sqlx::Res
                 done.sealed += 1;
             }
             Err(_) if forget => done.forgotten.push(row.number),
-            Err(why) => done.unreadable.push((format!("data key {}", row.number), why)),
+            Err(why) => done
+                .unreadable
+                .push((format!("data key {}", row.number), why)),
         }
     }
     store::forget(&mut tx, &done.forgotten).await?;
     for row in pairing::all(&mut tx, None).await? {
-        match sealing.reseal(&row.key_id, &row.sealed, &pairing::row_name(&row.source, row.number)) {
+        match sealing.reseal(
+            &row.key_id,
+            &row.sealed,
+            &pairing::row_name(&row.source, row.number),
+        ) {
             Ok(sealed) => {
                 pairing::replace(&mut tx, &row, &sealed).await?;
                 done.sealed += 1;
             }
-            Err(why) => done.unreadable.push((format!("secret {} of source {}", row.number, row.source), why)),
+            Err(why) => done.unreadable.push((
+                format!("secret {} of source {}", row.number, row.source),
+                why,
+            )),
         }
     }
     let detail = json!({ "sealed": done.sealed, "forgotten": &done.forgotten });
-    audit(&mut tx, "hookgate rewrap", "secrets.rewrap", "secrets", &detail).await?;
+    audit(
+        &mut tx,
+        "hookgate rewrap",
+        "secrets.rewrap",
+        "secrets",
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     Ok(done)
 }
 
 /// Transaction: one for each page of endpoints.
-async fn rewrap_endpoints(pool: &PgPool, sealing: &SealingKeys, done: &mut Rewrapped) -> sqlx::Result<()> {
+async fn rewrap_endpoints(
+    pool: &PgPool,
+    sealing: &SealingKeys,
+    done: &mut Rewrapped,
+) -> sqlx::Result<()> {
     let mut after = 0;
     loop {
         let mut tx = begin(pool).await?;
         endpoints::lock(&mut tx).await?;
         let rows = endpoints::sealed_after(&mut tx, after, endpoints::AT_ONCE as i64).await?;
-        let Some(last) = rows.last() else { return tx.commit().await };
+        let Some(last) = rows.last() else {
+            return tx.commit().await;
+        };
         after = last.source;
         let mut anew = Vec::new();
         for row in &rows {
             match Credentials::reseal(sealing, &row.name, &row.key_id, &row.sealed) {
                 Ok(sealed) => {
                     done.sealed += 1;
-                    anew.extend((sealing.age_of(&row.key_id) != KeyAge::Current).then_some((row.source, sealed)));
+                    anew.extend(
+                        (sealing.age_of(&row.key_id) != KeyAge::Current)
+                            .then_some((row.source, sealed)),
+                    );
                 }
-                Err(why) => done.unreadable.push((format!("endpoint {}", row.name), why)),
+                Err(why) => done
+                    .unreadable
+                    .push((format!("endpoint {}", row.name), why)),
             }
         }
         if !anew.is_empty() {
@@ -169,20 +202,36 @@ mod tests {
     #[tokio::test]
     async fn a_lost_key_is_put_back_by_who_seals_with_it_and_its_number_is_not_given_again() {
         let pool = database().await.pool().await;
-        let sealing = || SealingKeys::new(SealingKey::parse(&format!("{}=", "A".repeat(43))).ok(), Vec::new());
-        let (keys, after_a_restart) = (DataKeys::new(sealing(), true), DataKeys::new(sealing(), true));
+        let sealing = || {
+            SealingKeys::new(
+                SealingKey::parse(&format!("{}=", "A".repeat(43))).ok(),
+                Vec::new(),
+            )
+        };
+        let (keys, after_a_restart) = (
+            DataKeys::new(sealing(), true),
+            DataKeys::new(sealing(), true),
+        );
         start(&keys, &pool, DAY).await.unwrap();
         let (number, cipher) = keys.current().unwrap();
         let sealed = cipher.seal(b"a payload", "a row").unwrap();
-        sqlx::query("delete from hookgate.data_keys").execute(&pool).await.unwrap();
+        sqlx::query("delete from hookgate.data_keys")
+            .execute(&pool)
+            .await
+            .unwrap();
         // Restart the sequence of key numbers, to simulate a failover that lost the sequence's latest value.
-        sqlx::query("alter table hookgate.data_keys alter number restart").execute(&pool).await.unwrap();
+        sqlx::query("alter table hookgate.data_keys alter number restart")
+            .execute(&pool)
+            .await
+            .unwrap();
         // A gateway that starts first makes a key of its own.
         start(&after_a_restart, &pool, DAY).await.unwrap();
         start(&keys, &pool, DAY).await.unwrap();
 
         let mut conn = pool.acquire().await.unwrap();
-        let cipher = store::cipher(&mut conn, &after_a_restart, number).await.unwrap();
+        let cipher = store::cipher(&mut conn, &after_a_restart, number)
+            .await
+            .unwrap();
         assert_eq!(cipher.open(&sealed, "a row").unwrap(), b"a payload");
         assert_ne!(after_a_restart.current().unwrap().0, number);
     }

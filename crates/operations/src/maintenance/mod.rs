@@ -40,7 +40,13 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 /// Keeps jobs moving until the future is dropped. Every task is one transaction or can be interrupted safely. Crash
 /// recovery runs four times per lease, so that lost jobs are requeued promptly.
-pub async fn watch_jobs(pool: PgPool, lookout: Lookout, lease: Duration, rescues: u32, startup: Startup) {
+pub async fn watch_jobs(
+    pool: PgPool,
+    lookout: Lookout,
+    lease: Duration,
+    rescues: u32,
+    startup: Startup,
+) {
     let pool = &pool;
     let rescuing = async {
         let mut contact = Contact::new(startup.has_waited());
@@ -61,15 +67,23 @@ pub async fn watch_jobs(pool: PgPool, lookout: Lookout, lease: Duration, rescues
         let mut followed = clock::Followed::default();
         loop {
             noted("clock_set", clock::follow(pool, &mut followed)).await;
-            while lookout.look(&[], lease / 4).await.is_some_and(|seen| followed.goes_on(&seen)) {}
+            while lookout
+                .look(&[], lease / 4)
+                .await
+                .is_some_and(|seen| followed.goes_on(&seen))
+            {}
         }
     };
     tokio::join!(
         rescuing,
         // As often as crash recovery, because a worker whose lease expires may have been the last to run a handler.
-        every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || report_unserved(pool, lease)),
+        every(lease / 4, (&lookout, &[Sign::Unserved]), "handlers", || {
+            report_unserved(pool, lease)
+        }),
         following_clock,
-        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || crate::features::approval::expire(pool)),
+        every(EXPIRE, (&lookout, &[Sign::ExpiredHolds]), "held", || {
+            crate::features::approval::expire(pool)
+        }),
     );
 }
 
@@ -87,7 +101,12 @@ pub async fn run_housekeeping(
 
     tokio::join!(
         sparing(search::run_forever(pool)),
-        sparing(round::run_forever(&pools, &data_keys, &retention_changed, (archive.is_some(), &archiving_due))),
+        sparing(round::run_forever(
+            &pools,
+            &data_keys,
+            &retention_changed,
+            (archive.is_some(), &archiving_due)
+        )),
         archiving::run_forever(pool, archive.as_ref(), &data_keys, lease, &archiving_due),
         archiving::unadopted::watch(pool, archive.as_ref()),
         archiving::probing::watch(pool, archive.as_ref()),
@@ -98,7 +117,13 @@ pub async fn run_housekeeping(
 pub async fn watch_standbys(pools: Pools) {
     let mut connection = None;
     loop {
-        outage::noted("standbys", &pools.replication.watch(&pools.operator, &mut connection).await);
+        outage::noted(
+            "standbys",
+            &pools
+                .replication
+                .watch(&pools.operator, &mut connection)
+                .await,
+        );
         tokio::time::sleep(WATCH).await;
     }
 }
@@ -136,8 +161,16 @@ async fn every<T, Work>(
 }
 
 /// Waits for the end of the `period` that `began` with a task's last run, and then for as long as no sign shows.
-pub(crate) async fn until_next(lookout: &Lookout, signs: &'static [Sign], began: Instant, period: Duration) {
-    if lookout.finds_none(signs, period.saturating_sub(began.elapsed())).await {
+pub(crate) async fn until_next(
+    lookout: &Lookout,
+    signs: &'static [Sign],
+    began: Instant,
+    period: Duration,
+) {
+    if lookout
+        .finds_none(signs, period.saturating_sub(began.elapsed()))
+        .await
+    {
         lookout.wait(signs, period).await;
     }
 }

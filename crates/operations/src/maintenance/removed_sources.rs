@@ -53,7 +53,10 @@ impl RemovedSources {
     /// `horizon` is how long receipts are kept, which is at least as long as any delivery.
     pub(super) async fn run(&mut self, pool: &PgPool, horizon: Duration) -> sqlx::Result<()> {
         if horizon != self.horizon {
-            *self = Self { horizon, ..Self::default() };
+            *self = Self {
+                horizon,
+                ..Self::default()
+            };
         }
         let began = Instant::now();
         if self.is_resting() || !store::is_known(&mut *single(pool).await?).await? {
@@ -74,14 +77,20 @@ impl RemovedSources {
         let age = self.horizon + CUT_OFF;
         Ok(match (self.stage, self.listed) {
             (Stage::Marking, _) => {
-                let marked = query(pool, async |conn| store::mark(conn, SOURCES_A_STEP).await).await?;
+                let marked =
+                    query(pool, async |conn| store::mark(conn, SOURCES_A_STEP).await).await?;
                 self.listed = Some(0);
-                if marked < SOURCES_A_STEP.unsigned_abs() { Stage::Listing } else { Stage::Marking }
+                if marked < SOURCES_A_STEP.unsigned_abs() {
+                    Stage::Listing
+                } else {
+                    Stage::Marking
+                }
             }
             (Stage::Listing, Some(after)) if self.candidates.len() < CANDIDATES => {
                 let mut conn = single(pool).await?;
                 let ids = store::older(&mut conn, age, after, SOURCES_A_STEP).await?;
-                self.candidates.extend(store::unneeded(&mut conn, &ids, age).await?);
+                self.candidates
+                    .extend(store::unneeded(&mut conn, &ids, age).await?);
                 self.listed = ids.last().copied();
                 Stage::Listing
             }
@@ -90,19 +99,29 @@ impl RemovedSources {
                 Stage::Marking
             }
             _ if self.candidates.is_empty() => Stage::Listing,
-            (Stage::Listing, _) => {
-                Stage::Reading(Uuid::nil(), first_kept(pool, self.horizon).await?.unwrap_or_default())
-            }
+            (Stage::Listing, _) => Stage::Reading(
+                Uuid::nil(),
+                first_kept(pool, self.horizon).await?.unwrap_or_default(),
+            ),
             (Stage::Reading(after, end), _) => {
-                let (last, used) =
-                    store::of_deliveries(&mut *single(pool).await?, (after, end), DELIVERIES_A_STEP).await?;
+                let (last, used) = store::of_deliveries(
+                    &mut *single(pool).await?,
+                    (after, end),
+                    DELIVERIES_A_STEP,
+                )
+                .await?;
                 for source in used {
                     self.candidates.remove(&source);
                 }
                 last.map_or(Stage::Deleting, |last| Stage::Reading(last, end))
             }
             (Stage::Deleting, _) => {
-                let ids: Vec<i32> = self.candidates.iter().copied().take(SOURCES_A_STEP as usize).collect();
+                let ids: Vec<i32> = self
+                    .candidates
+                    .iter()
+                    .copied()
+                    .take(SOURCES_A_STEP as usize)
+                    .collect();
                 delete(pool, &ids, age).await?;
                 self.candidates.retain(|id| !ids.contains(id));
                 Stage::Deleting

@@ -62,7 +62,9 @@ pub(super) async fn drop_days(
     let mut outcome = Ok(());
     for class in RetentionClass::ALL {
         let horizon = TimeDelta::from_std(retention.of(class)).unwrap_or(TimeDelta::MAX);
-        let Some(end) = now.checked_sub_signed(horizon) else { continue };
+        let Some(end) = now.checked_sub_signed(horizon) else {
+            continue;
+        };
         // Don't inline this query into the `for` line below. The query's connection would then stay checked out for the
         // whole loop, while the loop body waits for a second connection.
         let days = expired::days(&mut *single(pool).await?, class.as_str(), end).await?;
@@ -72,7 +74,9 @@ pub(super) async fn drop_days(
                 None => drop_day_with_retries(pool, &day, held, None).await,
             };
             match expiry {
-                Ok(Expiry::Dropped) => tracing::info!(class = day.class, day = %day.day, "retention.dropped"),
+                Ok(Expiry::Dropped) => {
+                    tracing::info!(class = day.class, day = %day.day, "retention.dropped")
+                }
                 Ok(Expiry::Kept) if asks => {
                     let handlers = day.wanted_by(&mut *single(pool).await?).await?;
                     kept.push((day, handlers));
@@ -87,8 +91,17 @@ pub(super) async fn drop_days(
             }
         }
     }
-    let news = if asks { told.news(kept, Instant::now()) } else { Vec::new() };
-    for Keeper { handler, days, oldest } in news {
+    let news = if asks {
+        told.news(kept, Instant::now())
+    } else {
+        Vec::new()
+    };
+    for Keeper {
+        handler,
+        days,
+        oldest,
+    } in news
+    {
         tracing::warn!(
             handler, days, class = oldest.class, oldest = %oldest.day,
             "retention.kept_for_unfinished_work: this handler's jobs still need expired payloads; if the handler was \
@@ -100,14 +113,26 @@ pub(super) async fn drop_days(
 
 /// Whether the error is a lock or statement timeout, which means that another session uses the partition.
 fn is_in_use(error: &sqlx::Error) -> bool {
-    matches!(ErrorClass::of(error), Some(ErrorClass::Locked | ErrorClass::Canceled))
+    matches!(
+        ErrorClass::of(error),
+        Some(ErrorClass::Locked | ErrorClass::Canceled)
+    )
 }
 
 /// Tries to drop a day, and writes what the archive lacks of it in between.
-async fn archive_and_drop(pool: &PgPool, day: &Day, held: &mut HeldDays, pass: &mut Pass<'_>) -> sqlx::Result<Expiry> {
+async fn archive_and_drop(
+    pool: &PgPool,
+    day: &Day,
+    held: &mut HeldDays,
+    pass: &mut Pass<'_>,
+) -> sqlx::Result<Expiry> {
     // A gateway was killed while it had the day detached.
-    if let Some(attachment) = attachment_of(pool, day, PARENTS[0]).await?.filter(|it| *it != Attachment::Attached) {
-        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment).await?;
+    if let Some(attachment) = attachment_of(pool, day, PARENTS[0])
+        .await?
+        .filter(|it| *it != Attachment::Attached)
+    {
+        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment)
+            .await?;
         attach_again(pool, day, Some(pass)).await?;
     }
     let mut writings = 0;
@@ -124,7 +149,9 @@ async fn archive_and_drop(pool: &PgPool, day: &Day, held: &mut HeldDays, pass: &
 /// Attaches a day's deliveries that can't be dropped after all. A pass has them detached for long enough that an erasure
 /// may have missed them.
 async fn attach_again(pool: &PgPool, day: &Day, pass: Option<&Pass<'_>>) -> sqlx::Result<()> {
-    let Some(pass) = pass else { return day.attach(&mut *pool.acquire().await?, PARENTS[0]).await };
+    let Some(pass) = pass else {
+        return day.attach(&mut *pool.acquire().await?, PARENTS[0]).await;
+    };
     // Transaction: the erasures go back together with the day's return.
     let mut tx = begin(pool).await?;
     pass.check_lease(&mut tx).await?;
@@ -147,16 +174,26 @@ async fn drop_day_with_retries(
     for _ in 0..STATEMENTS {
         let expiry = drop_day(pool, day, held, pass).await;
         // Don't retry after a lock or statement timeout: the retry would only block again.
-        if !expiry.as_ref().is_err_and(|error| ErrorClass::of(error).is_some() && !is_in_use(error)) {
+        if !expiry
+            .as_ref()
+            .is_err_and(|error| ErrorClass::of(error).is_some() && !is_in_use(error))
+        {
             return expiry;
         }
     }
     drop_day(pool, day, held, pass).await
 }
 
-async fn drop_day(pool: &PgPool, day: &Day, held: &mut HeldDays, pass: Option<&Pass<'_>>) -> sqlx::Result<Expiry> {
+async fn drop_day(
+    pool: &PgPool,
+    day: &Day,
+    held: &mut HeldDays,
+    pass: Option<&Pass<'_>>,
+) -> sqlx::Result<Expiry> {
     if unless_restored(pool, day).await?.is_none() {
-        return archive::reattach(pool, day).await.map(|()| Expiry::Restored);
+        return archive::reattach(pool, day)
+            .await
+            .map(|()| Expiry::Restored);
     }
     if let Some(attachment) = attachment_of(pool, day, PARENTS[0]).await? {
         if attachment == Attachment::Attached && is_wanted(pool, day).await? {
@@ -174,12 +211,14 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut HeldDays, pass: Option<&P
         };
         if let Some(expiry) = stays {
             if attachment != Attachment::Attached {
-                day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment).await?;
+                day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment)
+                    .await?;
                 attach_again(pool, day, pass).await?;
             }
             return Ok(expiry);
         }
-        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment).await?;
+        day.detach(&mut *pool.acquire().await?, PARENTS[0], attachment)
+            .await?;
         // Check again for unfinished jobs, because a replay may have queued one since the check above. `detach` waits
         // until running replays have committed, so any such job is visible now.
         let expiry = if is_wanted(pool, day).await? {
@@ -200,7 +239,9 @@ async fn drop_day(pool: &PgPool, day: &Day, held: &mut HeldDays, pass: Option<&P
     if drop_history(pool, day).await? {
         return Ok(Expiry::Dropped);
     }
-    archive::reattach(pool, day).await.map(|()| Expiry::Restored)
+    archive::reattach(pool, day)
+        .await
+        .map(|()| Expiry::Restored)
 }
 
 /// Deletes the rows and partitions that are of no use without the day's deliveries. Returns `false` if a restore of the
@@ -209,15 +250,20 @@ async fn drop_history(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
     for table in expired::COMPANIONS {
         let mut gone = BATCH as u64;
         while gone == BATCH as u64 {
-            let Some(mut tx) = unless_restored(pool, day).await? else { return Ok(false) };
+            let Some(mut tx) = unless_restored(pool, day).await? else {
+                return Ok(false);
+            };
             gone = day.purge(&mut tx, table, BATCH).await?;
             tx.commit().await?;
         }
     }
     for parent in &PARENTS[1..] {
         if let Some(attachment) = attachment_of(pool, day, parent).await? {
-            day.detach(&mut *pool.acquire().await?, parent, attachment).await?;
-            let Some(mut tx) = unless_restored(pool, day).await? else { return Ok(false) };
+            day.detach(&mut *pool.acquire().await?, parent, attachment)
+                .await?;
+            let Some(mut tx) = unless_restored(pool, day).await? else {
+                return Ok(false);
+            };
             day.drop(&mut tx, parent).await?;
             tx.commit().await?;
         }
@@ -226,7 +272,10 @@ async fn drop_history(pool: &PgPool, day: &Day) -> sqlx::Result<bool> {
 }
 
 /// Begins a transaction that new restores wait for, unless a restore keeps the day.
-async fn unless_restored(pool: &PgPool, day: &Day) -> sqlx::Result<Option<Transaction<'static, Postgres>>> {
+async fn unless_restored(
+    pool: &PgPool,
+    day: &Day,
+) -> sqlx::Result<Option<Transaction<'static, Postgres>>> {
     let mut tx = begin(pool).await?;
     Ok((!restored::keeps(&mut tx, day).await?).then_some(tx))
 }
@@ -239,7 +288,9 @@ async fn drop_unless_held(
     holds: HoldCounts,
     pass: Option<&Pass<'_>>,
 ) -> sqlx::Result<Expiry> {
-    let Some(mut tx) = unless_restored(pool, day).await? else { return Ok(Expiry::Restored) };
+    let Some(mut tx) = unless_restored(pool, day).await? else {
+        return Ok(Expiry::Restored);
+    };
     // A restore that is over already may have attached the day again.
     if day.attachment(&mut tx, PARENTS[0]).await? == Some(Attachment::Attached) {
         return Ok(Expiry::Restored);

@@ -8,7 +8,9 @@ use hookgate_base::sealing::DataKeys;
 use hookgate_base::sqlstate::ErrorClass;
 use hookgate_config::Retention;
 use hookgate_proxy::sql::{proxy_holds, proxy_keys};
-use hookgate_store::database::{Pools, begin, partition_creation, query, single, with_timeout, without_rows};
+use hookgate_store::database::{
+    Pools, begin, partition_creation, query, single, with_timeout, without_rows,
+};
 use hookgate_store::outage;
 use hookgate_store::sql::{
     breakers, compensations, configuration, erasures, lanes, pages, refusals, request_keys, scripts,
@@ -51,31 +53,55 @@ impl Round {
     }
 
     /// Like [`Self::run`], for a task that has nothing to do if `tables` are empty.
-    async fn run_on<T>(&mut self, tables: &[&str], task: &'static str, work: impl Future<Output = sqlx::Result<T>>) {
-        if !tables.iter().all(|table| self.empty.iter().any(|name| name == table)) {
+    async fn run_on<T>(
+        &mut self,
+        tables: &[&str],
+        task: &'static str,
+        work: impl Future<Output = sqlx::Result<T>>,
+    ) {
+        if !tables
+            .iter()
+            .all(|table| self.empty.iter().any(|name| name == table))
+        {
             self.run(task, work).await;
         }
     }
 
     pub(super) fn note<T>(&mut self, task: &'static str, outcome: &sqlx::Result<T>) {
         outage::noted(task, outcome);
-        let Err(error) = outcome else { return self.passed.push(task) };
+        let Err(error) = outcome else {
+            return self.passed.push(task);
+        };
         if let Some(refusal) = ErrorClass::of(error).filter(|refusal| !refusal.is_outage()) {
-            let is_timeout = matches!(refusal, ErrorClass::Locked | ErrorClass::Canceled | ErrorClass::Conflict);
-            self.failed.push(FailingStep { step: task.to_owned(), error: without_rows(error), is_timeout });
+            let is_timeout = matches!(
+                refusal,
+                ErrorClass::Locked | ErrorClass::Canceled | ErrorClass::Conflict
+            );
+            self.failed.push(FailingStep {
+                step: task.to_owned(),
+                error: without_rows(error),
+                is_timeout,
+            });
         }
     }
 
     /// Notes the outcome of a task that needs more than the database.
     pub(super) fn note_failure(&mut self, task: &'static str, error: Option<String>) {
         match error {
-            Some(error) => self.failed.push(FailingStep { step: task.to_owned(), error, is_timeout: false }),
+            Some(error) => self.failed.push(FailingStep {
+                step: task.to_owned(),
+                error,
+                is_timeout: false,
+            }),
             None => self.passed.push(task),
         }
     }
 
     pub(super) async fn store(&self, pool: &PgPool) -> sqlx::Result<()> {
-        query(pool, async |conn| failing_steps::store(conn, &self.passed, &self.failed).await).await
+        query(pool, async |conn| {
+            failing_steps::store(conn, &self.passed, &self.failed).await
+        })
+        .await
     }
 
     /// Like [`Self::store`], with a timeout. Logs the result, and returns whether the outcomes are stored.
@@ -89,7 +115,11 @@ impl Round {
 /// Runs a round at each tick, and whenever the retention in force has changed. While there is an archive, it leaves
 /// the days to whoever waits for `archiving_due`.
 pub(super) async fn run_forever(
-    Pools { operator: pool, continuity, .. }: &Pools,
+    Pools {
+        operator: pool,
+        continuity,
+        ..
+    }: &Pools,
     data_keys: &Arc<DataKeys>,
     retention_changed: &Notify,
     (has_archive, archiving_due): (bool, &Notify),
@@ -116,48 +146,135 @@ pub(super) async fn run_forever(
         }
         let empty = round.empty.clone();
         // A failed task does not stop the others.
-        round.run("partitions", partition_creation::ensure(pool)).await;
-        round.run("lanes", async { rows.lanes(pool, in_force(pool).await?.receipts).await }).await;
-        let breakers = query(pool, async |conn| breakers::forget_unused(conn, UNUSED_BREAKER).await);
+        round
+            .run("partitions", partition_creation::ensure(pool))
+            .await;
+        round
+            .run("lanes", async {
+                rows.lanes(pool, in_force(pool).await?.receipts).await
+            })
+            .await;
+        let breakers = query(pool, async |conn| {
+            breakers::forget_unused(conn, UNUSED_BREAKER).await
+        });
         round.run_on(&["breakers"], "breakers", breakers).await;
         round.run("audit", correct_lane_counters(pool)).await;
-        round.run("retired", crate::features::handlers::retire::sweep(pool)).await;
-        round.run_on(&["compensations"], "compensations", publish_compensations(pool)).await;
+        round
+            .run("retired", crate::features::handlers::retire::sweep(pool))
+            .await;
+        round
+            .run_on(
+                &["compensations"],
+                "compensations",
+                publish_compensations(pool),
+            )
+            .await;
         let limits = async { configuration::limits(&mut *single(pool).await?).await };
         match with_timeout(TIME_LIMIT, limits).await {
             Ok(limits) if has_archive || limits.archives() => archiving_due.notify_one(),
             Ok(limits) => {
-                round.run("days", retention::drop_days(pool, &limits.retention(), &mut kept, &mut held, None)).await;
+                round
+                    .run(
+                        "days",
+                        retention::drop_days(pool, &limits.retention(), &mut kept, &mut held, None),
+                    )
+                    .await;
                 round.note_failure(archiving::STEP, None);
             }
             unread => round.note("days", &unread),
         }
-        round.run_on(&["refusals"], "refusals", purge_refusals(pool)).await;
-        round.run_on(&["calls"], "calls", async { rows.calls(pool, in_force(pool).await?.receipts).await }).await;
-        round.run_on(&["erasures"], "erasures", keep_erasures(pool)).await;
-        round.run_on(&["request_keys"], "request_keys", purge_request_keys(pool)).await;
-        round.run_on(&["proxy_keys", "proxy_holds"], "proxy_keys", purge_proxy_keys(pool)).await;
         round
-            .run("files_seen", query(pool, async |conn| hookgate_store::sql::marks::note_files(conn, false).await))
+            .run_on(&["refusals"], "refusals", purge_refusals(pool))
             .await;
-        round.run("guards", async { rows.guards(pool, links_kept(pool).await?, &empty).await }).await;
-        round.run_on(&["receipts"], "receipts", async { rows.receipts(pool, links_kept(pool).await?).await }).await;
-        round.run_on(&["expired_receipts"], "expired_receipts", rows.expired_receipts(pool)).await;
-        round.run_on(&["erased_events"], "erased_events", rows.erased_events(pool)).await;
-        let replays = async { rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT)).await };
-        round.run_on(&["replays", "bulk_replays"], "replays", replays).await;
-        round.run("former_secrets", async { rows.secret_uses(pool, in_force(pool).await?.receipts).await }).await;
-        round.run("removed_sources", async { removed.run(pool, links_kept(pool).await?).await }).await;
-        round.run_on(&["scripts"], "scripts", query(pool, async |conn| scripts::forget_unused(conn).await)).await;
+        round
+            .run_on(&["calls"], "calls", async {
+                rows.calls(pool, in_force(pool).await?.receipts).await
+            })
+            .await;
+        round
+            .run_on(&["erasures"], "erasures", keep_erasures(pool))
+            .await;
+        round
+            .run_on(&["request_keys"], "request_keys", purge_request_keys(pool))
+            .await;
+        round
+            .run_on(
+                &["proxy_keys", "proxy_holds"],
+                "proxy_keys",
+                purge_proxy_keys(pool),
+            )
+            .await;
+        round
+            .run(
+                "files_seen",
+                query(pool, async |conn| {
+                    hookgate_store::sql::marks::note_files(conn, false).await
+                }),
+            )
+            .await;
+        round
+            .run("guards", async {
+                rows.guards(pool, links_kept(pool).await?, &empty).await
+            })
+            .await;
+        round
+            .run_on(&["receipts"], "receipts", async {
+                rows.receipts(pool, links_kept(pool).await?).await
+            })
+            .await;
+        round
+            .run_on(
+                &["expired_receipts"],
+                "expired_receipts",
+                rows.expired_receipts(pool),
+            )
+            .await;
+        round
+            .run_on(
+                &["erased_events"],
+                "erased_events",
+                rows.erased_events(pool),
+            )
+            .await;
+        let replays = async {
+            rows.replays(pool, in_force(pool).await?.receipts.max(ANSWER_KEPT))
+                .await
+        };
+        round
+            .run_on(&["replays", "bulk_replays"], "replays", replays)
+            .await;
+        round
+            .run("former_secrets", async {
+                rows.secret_uses(pool, in_force(pool).await?.receipts).await
+            })
+            .await;
+        round
+            .run("removed_sources", async {
+                removed.run(pool, links_kept(pool).await?).await
+            })
+            .await;
+        round
+            .run_on(
+                &["scripts"],
+                "scripts",
+                query(pool, async |conn| scripts::forget_unused(conn).await),
+            )
+            .await;
         // A task that has failed is tried again, whatever its table holds.
-        rounds = if round.failed.is_empty() { rounds + 1 } else { 0 };
+        rounds = if round.failed.is_empty() {
+            rounds + 1
+        } else {
+            0
+        };
         round.end(pool).await;
     }
 }
 
 /// Reads the retention in force. Each task that deletes reads it anew, because an earlier task may have taken a minute.
 async fn in_force(pool: &PgPool) -> sqlx::Result<Retention> {
-    Ok(configuration::limits(&mut *single(pool).await?).await?.retention())
+    Ok(configuration::limits(&mut *single(pool).await?)
+        .await?
+        .retention())
 }
 
 /// How long receipts and guards are kept. They link deliveries to their messages, and the archive must still find these
@@ -165,8 +282,17 @@ async fn in_force(pool: &PgPool) -> sqlx::Result<Retention> {
 async fn links_kept(pool: &PgPool) -> sqlx::Result<Duration> {
     const UNTIL_ARCHIVED: Duration = Duration::from_secs(2 * 86_400);
     let limits = configuration::limits(&mut *single(pool).await?).await?;
-    let Retention { receipts, short, standard, long } = limits.retention();
-    Ok(if limits.archives() { receipts.max(short.max(standard).max(long) + UNTIL_ARCHIVED) } else { receipts })
+    let Retention {
+        receipts,
+        short,
+        standard,
+        long,
+    } = limits.retention();
+    Ok(if limits.archives() {
+        receipts.max(short.max(standard).max(long) + UNTIL_ARCHIVED)
+    } else {
+        receipts
+    })
 }
 
 /// Publishes the missing compensations of dead jobs. Compensations are normally published when a job is marked dead. A
@@ -202,7 +328,11 @@ async fn purge_request_keys(pool: &PgPool) -> sqlx::Result<()> {
 async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
     let retention = &in_force(pool).await?;
     let began = tokio::time::Instant::now();
-    while query(pool, async |conn| proxy_keys::purge(conn, KEYS_A_BATCH).await).await? >= KEYS_A_BATCH
+    while query(pool, async |conn| {
+        proxy_keys::purge(conn, KEYS_A_BATCH).await
+    })
+    .await?
+        >= KEYS_A_BATCH
         && began.elapsed() < TIME_LIMIT / 2
     {}
     query(pool, async |conn| proxy_holds::purge(conn, retention).await).await
@@ -211,7 +341,12 @@ async fn purge_proxy_keys(pool: &PgPool) -> sqlx::Result<()> {
 async fn purge_refusals(pool: &PgPool) -> sqlx::Result<()> {
     let retention = &in_force(pool).await?;
     let limit = REFUSALS_A_BATCH as i64;
-    while query(pool, async |conn| refusals::purge(conn, retention, limit).await).await? >= REFUSALS_A_BATCH {}
+    while query(pool, async |conn| {
+        refusals::purge(conn, retention, limit).await
+    })
+    .await?
+        >= REFUSALS_A_BATCH
+    {}
     Ok(())
 }
 

@@ -32,7 +32,10 @@ const RECHECK: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs until the future is dropped.
 pub(super) async fn run_forever(pool: &PgPool) {
-    tokio::join!(repeat(pool, "indexes", || index_days(pool)), repeat(pool, "sums", || sum_hours(pool)));
+    tokio::join!(
+        repeat(pool, "indexes", || index_days(pool)),
+        repeat(pool, "sums", || sum_hours(pool))
+    );
 }
 
 async fn repeat<Work>(pool: &PgPool, step: &'static str, work: impl Fn() -> Work)
@@ -54,12 +57,22 @@ where
 async fn index_days(pool: &PgPool) -> sqlx::Result<()> {
     let mut outcome = Ok(());
     for (partition, index) in with_timeout(TIME_LIMIT, missing_indexes(pool)).await? {
-        if !with_timeout(TIME_LIMIT, query(pool, async |conn| days::reserve(conn, RESERVED).await)).await? {
+        if !with_timeout(
+            TIME_LIMIT,
+            query(pool, async |conn| days::reserve(conn, RESERVED).await),
+        )
+        .await?
+        {
             break;
         }
         let began = Instant::now();
-        outcome = outcome.and(with_timeout(BUILDING + TIME_LIMIT, build(pool, &partition, index)).await);
-        with_timeout(TIME_LIMIT, query(pool, async |conn| days::release(conn).await)).await?;
+        outcome =
+            outcome.and(with_timeout(BUILDING + TIME_LIMIT, build(pool, &partition, index)).await);
+        with_timeout(
+            TIME_LIMIT,
+            query(pool, async |conn| days::release(conn).await),
+        )
+        .await?;
         rest(began).await;
     }
     outcome
@@ -68,17 +81,27 @@ async fn index_days(pool: &PgPool) -> sqlx::Result<()> {
 async fn missing_indexes(pool: &PgPool) -> sqlx::Result<Vec<(Partition, Index)>> {
     let mut conn = single(pool).await?;
     let now = partitions::now(&mut conn).await?;
-    let open = now.checked_sub_signed(TimeDelta::from_std(SETTLED).unwrap_or_default()).unwrap_or(now).date_naive();
-    let closed = days::partitions(&mut conn).await?.into_iter().rev().filter(|partition| partition.day < open);
+    let open = now
+        .checked_sub_signed(TimeDelta::from_std(SETTLED).unwrap_or_default())
+        .unwrap_or(now)
+        .date_naive();
+    let closed = days::partitions(&mut conn)
+        .await?
+        .into_iter()
+        .rev()
+        .filter(|partition| partition.day < open);
     let all = closed.flat_map(|partition| Index::ALL.map(|index| (partition.clone(), index)));
-    Ok(all.filter(|(partition, index)| partition.lacks(*index)).collect())
+    Ok(all
+        .filter(|(partition, index)| partition.lacks(*index))
+        .collect())
 }
 
 /// Builds an index on a connection that leaves the pool, so that heartbeats and the API do not wait for it.
 async fn build(pool: &PgPool, partition: &Partition, index: Index) -> sqlx::Result<()> {
     // Another gateway may have built it, or dropped the day.
-    let is_it =
-        |(other, its): &(Partition, Index)| (&other.class, other.day, *its) == (&partition.class, partition.day, index);
+    let is_it = |(other, its): &(Partition, Index)| {
+        (&other.class, other.day, *its) == (&partition.class, partition.day, index)
+    };
     if !missing_indexes(pool).await?.iter().any(is_it) {
         return Ok(());
     }
@@ -130,8 +153,10 @@ async fn check(pool: &PgPool, due: &Due) -> sqlx::Result<()> {
         traffic::sums::store(&mut tx, due.hour).await?;
     }
     let has_other_deliveries = due.is_invalid || counts.first() != due.counts.first();
-    let may_lack_keys = !was_always_empty && (has_other_deliveries || due.has_new_places || due.has_unread_keys);
-    let has_unread_keys = may_lack_keys && ordering_keys::any_unread(&mut tx, due.hour.range()).await?;
+    let may_lack_keys =
+        !was_always_empty && (has_other_deliveries || due.has_new_places || due.has_unread_keys);
+    let has_unread_keys =
+        may_lack_keys && ordering_keys::any_unread(&mut tx, due.hour.range()).await?;
     due.checked(&mut tx, &counts, has_unread_keys).await?;
     tx.commit().await
 }

@@ -40,7 +40,11 @@ pub(super) struct Sweep {
 impl Sweep {
     /// The sweep of one of the `tables` that share a maintenance task.
     pub(super) fn one_of(tables: u32) -> Self {
-        Self { rows: 10 * ROWS.0, longest: LONGEST / tables, page: rand::random::<u32>().into() }
+        Self {
+            rows: 10 * ROWS.0,
+            longest: LONGEST / tables,
+            page: rand::random::<u32>().into(),
+        }
     }
 
     /// Sweeps a table in which an index finds the expired rows. `purge` deletes up to the given number, and returns how
@@ -71,7 +75,10 @@ impl Sweep {
             // The pages are limited too, because a step that finds no rows must not take too long either.
             let end = all.min(first + left.min(self.rows / 2));
             self.page = first;
-            if self.step(pool, &mut run, &purge, (first..end, self.rows)).await? {
+            if self
+                .step(pool, &mut run, &purge, (first..end, self.rows))
+                .await?
+            {
                 (self.page, left) = (end, left - (end - first));
             }
         }
@@ -100,7 +107,11 @@ impl Sweep {
                 }
                 Ok(!is_full)
             }
-            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::Canceled) && self.rows < limit => Ok(false),
+            Err(error)
+                if ErrorClass::of(&error) == Some(ErrorClass::Canceled) && self.rows < limit =>
+            {
+                Ok(false)
+            }
             Err(error) => Err(error),
         }
     }
@@ -121,7 +132,12 @@ struct Run {
 
 impl Run {
     fn new(longest: Duration) -> Self {
-        Self { began: Instant::now(), longest, deleted: 0, busy: Duration::ZERO }
+        Self {
+            began: Instant::now(),
+            longest,
+            deleted: 0,
+            busy: Duration::ZERO,
+        }
     }
 
     fn allowed(&self) -> Duration {
@@ -140,14 +156,38 @@ mod tests {
     #[test]
     fn a_step_follows_the_time_that_the_last_one_took() {
         let after = |rows, ms| resized(rows, Duration::from_millis(ms));
-        assert_eq!([after(1000, 0), after(1000, 200), after(1000, 500)], [2000, 1250, 500]);
-        assert_eq!([after(8000, 10), after(10_000, 5000), after(150, 5000)], [10_000, 500, 100]);
+        assert_eq!(
+            [after(1000, 0), after(1000, 200), after(1000, 500)],
+            [2000, 1250, 500]
+        );
+        assert_eq!(
+            [after(8000, 10), after(10_000, 5000), after(150, 5000)],
+            [10_000, 500, 100]
+        );
     }
 
     #[test]
     fn a_run_earns_its_time_by_deleting() {
-        let seconds = |deleted| Run { deleted, ..Run::new(LONGEST) }.allowed().as_secs();
-        assert_eq!([seconds(0), seconds(10_500), seconds(1_000_000)], [2, 12, 45]);
-        assert_eq!(Run { busy: Duration::from_secs(30), ..Run::new(LONGEST) }.allowed().as_secs(), 32);
+        let seconds = |deleted| {
+            Run {
+                deleted,
+                ..Run::new(LONGEST)
+            }
+            .allowed()
+            .as_secs()
+        };
+        assert_eq!(
+            [seconds(0), seconds(10_500), seconds(1_000_000)],
+            [2, 12, 45]
+        );
+        assert_eq!(
+            Run {
+                busy: Duration::from_secs(30),
+                ..Run::new(LONGEST)
+            }
+            .allowed()
+            .as_secs(),
+            32
+        );
     }
 }

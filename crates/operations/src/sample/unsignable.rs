@@ -8,7 +8,10 @@ use crate::terminal::Failure;
 
 /// Converts a signing error to a CLI failure. For some errors, adds advice on another way to test the source.
 pub fn failure(provider: &Provider, error: SignError) -> Failure {
-    let failure = Failure::no(format!("a request of {} cannot be signed: {error}", provider.title));
+    let failure = Failure::no(format!(
+        "a request of {} cannot be signed: {error}",
+        provider.title
+    ));
     match error {
         SignError::Secret(_) | SignError::PublicKey | SignError::UnusableId => failure,
         SignError::SignedHeaderMissing => Failure::no(format!(
@@ -51,7 +54,9 @@ pub fn private_key(scheme: &Scheme) -> Option<&'static str> {
             Some(JwtAlgorithm::Es256) => Some(P256),
             _ => None,
         },
-        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => schemes.first().and_then(private_key),
+        Scheme::FirstCarried(schemes) | Scheme::OnlyCarried(schemes) => {
+            schemes.first().and_then(private_key)
+        }
         _ => None,
     }
 }
@@ -64,7 +69,11 @@ mod tests {
 
     #[test]
     fn what_a_signature_lacks_may_be_a_field() {
-        let said = failure(find("mailgun").expect("built in"), SignError::SignedHeaderMissing).to_string();
+        let said = failure(
+            find("mailgun").expect("built in"),
+            SignError::SignedHeaderMissing,
+        )
+        .to_string();
         assert!(said.contains("a field or header"), "{said}");
     }
 

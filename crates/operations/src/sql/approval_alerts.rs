@@ -27,7 +27,9 @@ pub(crate) struct Unalerted {
 
 /// Makes this transaction the only one that sends alerts. Returns `false` if another one is.
 pub(crate) async fn take_turn(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    sql!("select pg_try_advisory_xact_lock(hashtextextended('hookgate approval alerts', 0))").value(conn).await
+    sql!("select pg_try_advisory_xact_lock(hashtextextended('hookgate approval alerts', 0))")
+        .value(conn)
+        .await
 }
 
 /// The oldest holds without an alert. Jobs and proxied requests take their ids from one sequence.

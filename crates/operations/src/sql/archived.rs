@@ -17,8 +17,15 @@ const GIVEN: &str = "(
     left join hookgate.sources s on s.id = d.source";
 
 /// Returns those of the deliveries that may have a handler's key which is not stored.
-pub(crate) async fn unread(conn: &mut PgConnection, deliveries: &Value) -> sqlx::Result<Vec<Unread>> {
-    let query = format!("select d.id, d.retention, {} from {GIVEN} where {}", places(), is_unread());
+pub(crate) async fn unread(
+    conn: &mut PgConnection,
+    deliveries: &Value,
+) -> sqlx::Result<Vec<Unread>> {
+    let query = format!(
+        "select d.id, d.retention, {} from {GIVEN} where {}",
+        places(),
+        is_unread()
+    );
     sql!(AssertSqlSafe(query), deliveries).all(conn).await
 }
 
@@ -53,11 +60,16 @@ pub(crate) async fn describe(
         kind(),
         given(2)
     );
-    sql!(AssertSqlSafe(query), deliveries, scope, first, last).all(conn).await
+    sql!(AssertSqlSafe(query), deliveries, scope, first, last)
+        .all(conn)
+        .await
 }
 
 /// Returns the source and the id of each delivery that a receipt with this key names, or named not long ago.
-pub(crate) async fn once_received(conn: &mut PgConnection, key: &[u8; 16]) -> sqlx::Result<Vec<(String, Uuid)>> {
+pub(crate) async fn once_received(
+    conn: &mut PgConnection,
+    key: &[u8; 16],
+) -> sqlx::Result<Vec<(String, Uuid)>> {
     let query = "\
          select s.name, r.delivery from hookgate.sources s join hookgate.receipts r on r.source = s.id and r.key = $1
           union

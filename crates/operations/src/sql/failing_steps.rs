@@ -19,7 +19,11 @@ pub(crate) struct FailingStep {
 }
 
 /// Stores the outcome of a run: deletes the rows of the steps in `passed`, and writes those of `failed`.
-pub(crate) async fn store(conn: &mut PgConnection, passed: &[&str], failed: &[FailingStep]) -> sqlx::Result<()> {
+pub(crate) async fn store(
+    conn: &mut PgConnection,
+    passed: &[&str],
+    failed: &[FailingStep],
+) -> sqlx::Result<()> {
     let query = "\
          with passed as (delete from hookgate.failing_steps where step = any($1))
          insert into hookgate.failing_steps (step, error, is_timeout)

@@ -23,7 +23,9 @@ pub(crate) async fn add(conn: &mut PgConnection, login: &Login) -> sqlx::Result<
     let insert = "\
          insert into hookgate.logouts (login, token, expires_at) values ($1, $2, to_timestamp($3::bigint))
              on conflict do nothing";
-    sql!(insert, login.id.as_slice(), login.token.as_str(), login.end).run(conn).await?;
+    sql!(insert, login.id.as_slice(), login.token.as_str(), login.end)
+        .run(conn)
+        .await?;
     let purge = "\
          delete from hookgate.logouts
           where expires_at < now() - interval '1 hour'
@@ -36,5 +38,13 @@ pub(crate) async fn has(conn: &mut PgConnection, login: &Login) -> sqlx::Result<
     let query = "\
          select exists (select from hookgate.logouts where login = $1)
              or (select count(*) >= $4 from hookgate.logouts where token = $2 and expires_at >= to_timestamp($3::bigint))";
-    sql!(query, login.id.as_slice(), login.token.as_str(), login.end, MOST).value(conn).await
+    sql!(
+        query,
+        login.id.as_slice(),
+        login.token.as_str(),
+        login.end,
+        MOST
+    )
+    .value(conn)
+    .await
 }

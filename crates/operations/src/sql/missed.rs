@@ -13,7 +13,11 @@ use uuid::Uuid;
 pub(crate) type Found<'a> = (&'a Candidate, i32, Option<&'a str>);
 
 /// Notes that these events missed a gap's handler.
-pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[Found<'_>]) -> sqlx::Result<()> {
+pub(crate) async fn add(
+    conn: &mut PgConnection,
+    gap: &Gap,
+    events: &[Found<'_>],
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.missed_jobs (handler, delivery, event, received_at, is_doubtful, event_type)
          select $1, * from unnest($2::uuid[], $3::int[], $4::timestamptz[], $5::bool[], $6::text[]) on conflict do nothing";
@@ -29,8 +33,7 @@ pub(crate) async fn add(conn: &mut PgConnection, gap: &Gap, events: &[Found<'_>]
 
 /// Takes those events of these deliveries off the lists that an earlier file has put there by its own types.
 pub(crate) async fn forget_retyped(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
-    let query =
-        "delete from hookgate.missed_jobs where delivery = any($1) and event_type is not null and closed_at is null";
+    let query = "delete from hookgate.missed_jobs where delivery = any($1) and event_type is not null and closed_at is null";
     sql!(query, ids).run(conn).await
 }
 
@@ -63,7 +66,11 @@ fn adding_dropped(condition: &str) -> AssertSqlSafe<String> {
 }
 
 /// Lists the events of these deliveries that other treatments have dropped for a gap's handler.
-pub(crate) async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<()> {
+pub(crate) async fn add_dropped(
+    conn: &mut PgConnection,
+    gap: &Gap,
+    ids: &[Uuid],
+) -> sqlx::Result<()> {
     let query = adding_dropped(
         "exists (select from hookgate.selection_gaps g
                   where g.id = $2 and g.handler = u.handler and a.ended_at >= g.dropped_since
@@ -76,12 +83,23 @@ pub(crate) async fn add_dropped(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]
 }
 
 /// Lists the events of these deliveries that have given way to a newer one since this time.
-pub(crate) async fn add_replaced(conn: &mut PgConnection, ids: &[Uuid], since: DateTime<Utc>) -> sqlx::Result<()> {
-    sql!(adding_dropped("a.outcome in ('superseded', 'stale') and a.ended_at >= $2"), ids, since).run(conn).await
+pub(crate) async fn add_replaced(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+    since: DateTime<Utc>,
+) -> sqlx::Result<()> {
+    sql!(
+        adding_dropped("a.outcome in ('superseded', 'stale') and a.ended_at >= $2"),
+        ids,
+        since
+    )
+    .run(conn)
+    .await
 }
 
 /// SQL condition: the row is an open one of the handler named `$1`.
-const OPEN: &str = "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
+const OPEN: &str =
+    "handler = (select id from hookgate.handlers where name = $1) and closed_at is null";
 
 /// The oldest `limit` deliveries that missed a handler. Only a replay runs those that were dropped.
 pub(crate) async fn oldest(
@@ -94,7 +112,15 @@ pub(crate) async fn oldest(
         "select distinct delivery from hookgate.missed_jobs where {OPEN} and ($2 or not is_doubtful) and ($4 or not is_dropped)
           order by 1 limit $3"
     );
-    sql!(AssertSqlSafe(query), handler, with_doubtful, limit, with_dropped).values(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        handler,
+        with_doubtful,
+        limit,
+        with_dropped
+    )
+    .values(conn)
+    .await
 }
 
 /// Takes these deliveries off a handler's list, and returns their events in order, with any new type. The caller has locked them.
@@ -123,7 +149,11 @@ pub(crate) async fn close_gone(conn: &mut PgConnection, handler: &str) -> sqlx::
 
 /// The place of a missed event's job: that of its receipt.
 pub(crate) fn place(received_at: DateTime<Utc>) -> Place {
-    Place { received_at, answered_at: received_at, is_unsure: true }
+    Place {
+        received_at,
+        answered_at: received_at,
+        is_unsure: true,
+    }
 }
 
 /// Takes the events of these new jobs off the list.

@@ -38,7 +38,12 @@ pub(crate) async fn unmark(conn: &mut PgConnection, names: &[&str]) -> sqlx::Res
 }
 
 /// Up to `limit` ids above `after`, in order, of sources that were removed or deleted more than `age` ago.
-pub(crate) async fn older(conn: &mut PgConnection, age: Duration, after: i32, limit: i64) -> sqlx::Result<Vec<i32>> {
+pub(crate) async fn older(
+    conn: &mut PgConnection,
+    age: Duration,
+    after: i32,
+    limit: i64,
+) -> sqlx::Result<Vec<i32>> {
     let query = "\
          (select source from hookgate.endpoints
            where state = 'deleted' and source > $2 and now() - changed_at > make_interval(secs => $1)
@@ -47,19 +52,32 @@ pub(crate) async fn older(conn: &mut PgConnection, age: Duration, after: i32, li
          select id from hookgate.sources
           where removed_at is not null and id > $2 and now() - removed_at > make_interval(secs => $1)
           order by 1 limit $3";
-    sql!(query, age.as_secs_f64(), after, limit).values(conn).await
+    sql!(query, age.as_secs_f64(), after, limit)
+        .values(conn)
+        .await
 }
 
 /// Those of `ids` that were removed or deleted more than `age` ago, and that nothing needs, apart from deliveries. Each
 /// large table is looked up by an index.
 ///
 /// The expired receipts of a source for commands never go, and so neither does the source.
-pub(crate) async fn unneeded(conn: &mut PgConnection, ids: &[i32], age: Duration) -> sqlx::Result<Vec<i32>> {
+pub(crate) async fn unneeded(
+    conn: &mut PgConnection,
+    ids: &[i32],
+    age: Duration,
+) -> sqlx::Result<Vec<i32>> {
     // With `exists`, Postgres would scan a table in which a few sources have most rows. The order makes it use the index.
     let none_in = |(table, order): (&str, &str)| {
-        format!("(select true from hookgate.{table} where source = s.id order by {order} limit 1) is null")
+        format!(
+            "(select true from hookgate.{table} where source = s.id order by {order} limit 1) is null"
+        )
     };
-    let guards = [("receipts", "key"), ("expired_receipts", "key"), ("erased_events", "key"), ("refusals", "id")];
+    let guards = [
+        ("receipts", "key"),
+        ("expired_receipts", "key"),
+        ("erased_events", "key"),
+        ("refusals", "id"),
+    ];
     let guards = guards.map(none_in).join(" and ");
     let of_it = hookgate_store::sql::sources::under("e.template", "s.id");
     let query = format!(
@@ -82,7 +100,9 @@ pub(crate) async fn unneeded(conn: &mut PgConnection, ids: &[i32], age: Duration
                                 and exists (select from hookgate.subscriptions where id = l.subscription))
           order by s.id"
     );
-    sql!(AssertSqlSafe(query), ids, age.as_secs_f64()).values(conn).await
+    sql!(AssertSqlSafe(query), ids, age.as_secs_f64())
+        .values(conn)
+        .await
 }
 
 /// Reads up to `limit` deliveries with ids between `after` and `end`. Returns the last id, and their sources.
@@ -119,9 +139,14 @@ const OWNED: [&str; 14] = [
 /// and has found them [`unneeded`] since.
 pub(crate) async fn delete(conn: &mut PgConnection, ids: &[i32]) -> sqlx::Result<bool> {
     for table in OWNED {
-        sql!(AssertSqlSafe(format!("delete from hookgate.{table} where source = any($1)")), ids)
-            .run(&mut *conn)
-            .await?;
+        sql!(
+            AssertSqlSafe(format!(
+                "delete from hookgate.{table} where source = any($1)"
+            )),
+            ids
+        )
+        .run(&mut *conn)
+        .await?;
     }
     let query = "\
          with gone as (delete from hookgate.endpoints where source = any($1) returning version)

@@ -14,7 +14,14 @@ pub(crate) struct ValidToken {
     pub(crate) role: String,
 }
 
-pub(crate) async fn valid(conn: &mut PgConnection, hash: &[u8; 32]) -> sqlx::Result<Option<ValidToken>> {
-    let query = format!("select tenant, name, role from hookgate.tenant_tokens where hash = $1 and {IS_VALID}");
-    sql!(sqlx::AssertSqlSafe(query), hash.as_slice()).optional(conn).await
+pub(crate) async fn valid(
+    conn: &mut PgConnection,
+    hash: &[u8; 32],
+) -> sqlx::Result<Option<ValidToken>> {
+    let query = format!(
+        "select tenant, name, role from hookgate.tenant_tokens where hash = $1 and {IS_VALID}"
+    );
+    sql!(sqlx::AssertSqlSafe(query), hash.as_slice())
+        .optional(conn)
+        .await
 }

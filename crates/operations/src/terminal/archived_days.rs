@@ -24,10 +24,18 @@ struct ArchivedDay {
 pub(crate) async fn mention(client: &Client, selection: &[(&'static str, String)]) {
     let mut range = selection.to_vec();
     range.retain(|(name, _)| ["source", "after", "before"].contains(name));
-    let Ok((mut days, next)) = client.list::<ArchivedDay>("archive", &range, MOST).await else { return };
+    let Ok((mut days, next)) = client.list::<ArchivedDay>("archive", &range, MOST).await else {
+        return;
+    };
     days.retain(|day| day.restored_until.is_none());
-    let (Some(newest), Some(oldest)) = (days.first(), days.last()) else { return };
-    let deliveries = counted(days.iter().map(|day| day.deliveries).sum::<i64>(), "delivery", "deliveries");
+    let (Some(newest), Some(oldest)) = (days.first(), days.last()) else {
+        return;
+    };
+    let deliveries = counted(
+        days.iter().map(|day| day.deliveries).sum::<i64>(),
+        "delivery",
+        "deliveries",
+    );
     let at_least = if next.is_some() { "at least " } else { "" };
     let when = match (&oldest.day, &newest.day) {
         (first, last) if first == last => first.clone(),
@@ -42,7 +50,12 @@ pub(crate) async fn mention(client: &Client, selection: &[(&'static str, String)
 
 /// Says how to restore the delivery with this id, if the archive has its day. An older gateway has no archive.
 pub(crate) async fn how_to_restore(client: &Client, id: &str) -> Option<String> {
-    let (days, _) = client.list::<ArchivedDay>("archive", &[("id", id.to_owned())], 1).await.ok()?;
+    let (days, _) = client
+        .list::<ArchivedDay>("archive", &[("id", id.to_owned())], 1)
+        .await
+        .ok()?;
     let ArchivedDay { source, day, .. } = &**days.first()?;
-    Some(sanitize(&format!("`hookgate archive restore --source {source} --day {day}` brings it back")))
+    Some(sanitize(&format!(
+        "`hookgate archive restore --source {source} --day {day}` brings it back"
+    )))
 }

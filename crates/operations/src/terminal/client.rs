@@ -76,7 +76,10 @@ impl<T> Serialize for ApiResponse<T> {
 impl<'de, T: DeserializeOwned> Deserialize<'de> for ApiResponse<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let json = Value::deserialize(deserializer)?;
-        Ok(Self { typed: serde_json::from_value(json.clone()).map_err(D::Error::custom)?, json })
+        Ok(Self {
+            typed: serde_json::from_value(json.clone()).map_err(D::Error::custom)?,
+            json,
+        })
     }
 }
 
@@ -92,10 +95,16 @@ impl Client {
     pub fn new(base: Url, token: Option<String>) -> Result<Self, Failure> {
         let base = ApiUrl::new(base)?;
         if base.has_credentials() && token.is_some() {
-            return Err(Failure::usage("--api has a user or password, but the token needs the Authorization header")
-                .advise(PAST_BASIC));
+            return Err(Failure::usage(
+                "--api has a user or password, but the token needs the Authorization header",
+            )
+            .advise(PAST_BASIC));
         }
-        Ok(Self { http: Arc::new(http_client(&base.of("")?)?), base, token })
+        Ok(Self {
+            http: Arc::new(http_client(&base.of("")?)?),
+            base,
+            token,
+        })
     }
 
     /// Builds the client from the command line, the environment and the configuration.
@@ -107,7 +116,9 @@ impl Client {
         let variable = api.token_env.as_deref().unwrap_or(TOKEN);
         let token = match &api.token_env {
             Some(variable) => Some(invocation.variable_named_by("--token-env", variable)?),
-            None => invocation.needed_variable(TOKEN)?.or_else(|| found_token(invocation, api)),
+            None => invocation
+                .needed_variable(TOKEN)?
+                .or_else(|| found_token(invocation, api)),
         };
         if let Some(fault) = token.and_then(|token| fault(token, Some(variable))) {
             return Err(Failure::usage(format!("{variable} {fault}")));
@@ -124,7 +135,10 @@ impl Client {
     }
 
     /// Fetches the items of a list that has only one page.
-    pub async fn all<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<ApiResponse<T>>, Failure> {
+    pub async fn all<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Vec<ApiResponse<T>>, Failure> {
         Ok(json::<Page<ApiResponse<T>>>(&self.send(path, &[], None).await?)?.items)
     }
 
@@ -177,7 +191,12 @@ impl Client {
     }
 
     /// Gets `path`, which is relative to `/api/v1/`, or posts `json` to it. Returns the body of a successful answer.
-    async fn send(&self, path: &str, query: &[(&str, String)], json: Option<Vec<u8>>) -> Result<Bytes, Failure> {
+    async fn send(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+        json: Option<Vec<u8>>,
+    ) -> Result<Bytes, Failure> {
         let mut url = self.base.of(path)?;
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
@@ -189,7 +208,9 @@ impl Client {
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
-        let request = request.body(json.unwrap_or_default()).map_err(|error| broken(&error))?;
+        let request = request
+            .body(json.unwrap_or_default())
+            .map_err(|error| broken(&error))?;
         let response = self.http.call(request).await.map_err(|error| match error {
             CallError::BrokenOff(_) => broken(&error),
             _ => {
@@ -202,7 +223,10 @@ impl Client {
         if status.is_success() {
             return Ok(response.into_body());
         }
-        let mut failure = refused(status, serde_json::from_slice(response.body()).unwrap_or_default());
+        let mut failure = refused(
+            status,
+            serde_json::from_slice(response.body()).unwrap_or_default(),
+        );
         if status == StatusCode::UNAUTHORIZED
             && self.token.is_none()
             && let Some(file) = env_file::beside(None).get(TOKEN)
@@ -216,24 +240,56 @@ impl Client {
     }
 
     /// What happened and what to do, if the refusal is not the gateway's.
-    fn refused_on_the_way(&self, url: &Url, response: &Response<Bytes>) -> Option<(String, &'static str)> {
+    fn refused_on_the_way(
+        &self,
+        url: &Url,
+        response: &Response<Bytes>,
+    ) -> Option<(String, &'static str)> {
         let base = &self.base;
         let status = response.status();
-        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let header = |name| {
+            response
+                .headers()
+                .get(name)
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default()
+        };
         if status.is_redirection() {
             let target = url.join(header(LOCATION)).ok();
-            let target = target.map(|url| format!(" to {}{}", url.origin().ascii_serialization(), url.path()));
-            let sentence = format!("{base} redirects{}, and the token does not follow", target.unwrap_or_default());
-            Some((sentence, "if the gateway is there, name its address with --api URL"))
-        } else if header(WWW_AUTHENTICATE).to_ascii_lowercase().starts_with("basic") {
-            Some((format!("a proxy at {base} asks for Basic authentication"), PAST_BASIC))
+            let target = target
+                .map(|url| format!(" to {}{}", url.origin().ascii_serialization(), url.path()));
+            let sentence = format!(
+                "{base} redirects{}, and the token does not follow",
+                target.unwrap_or_default()
+            );
+            Some((
+                sentence,
+                "if the gateway is there, name its address with --api URL",
+            ))
+        } else if header(WWW_AUTHENTICATE)
+            .to_ascii_lowercase()
+            .starts_with("basic")
+        {
+            Some((
+                format!("a proxy at {base} asks for Basic authentication"),
+                PAST_BASIC,
+            ))
         } else if status == StatusCode::NOT_FOUND && !header(CONTENT_TYPE).contains("json") {
             let advice = "check that --api is the operator listener of a hookgate, with the proxy's path prefix if any; \
                           with `server.platform`, there is an API only if an [[operator.token]] is configured";
-            Some((format!("{base} answered {status}, but not as a gateway's API does"), advice))
-        } else if matches!(status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT) {
+            Some((
+                format!("{base} answered {status}, but not as a gateway's API does"),
+                advice,
+            ))
+        } else if matches!(
+            status,
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT
+        ) {
             let advice = "check that the gateway runs; if you asked for a change, it may still have been made";
-            Some((format!("a proxy at {base} got no answer from the gateway ({status})"), advice))
+            Some((
+                format!("a proxy at {base} got no answer from the gateway ({status})"),
+                advice,
+            ))
         } else {
             None
         }
@@ -246,17 +302,26 @@ pub(crate) fn segment(name: &str) -> String {
     if let Some(mut segments) = url.as_mut().and_then(|url| url.path_segments_mut().ok()) {
         segments.pop_if_empty().push(name);
     }
-    url.map(|url| url.path().trim_start_matches('/').to_owned()).unwrap_or_default()
+    url.map(|url| url.path().trim_start_matches('/').to_owned())
+        .unwrap_or_default()
 }
 
 /// The URL of the operator listener if `--api` is not given.
 fn default_address(invocation: &Invocation) -> Result<Url, Failure> {
-    if let Some(url) = invocation.needed_variable(ADDRESS)?.filter(|url| !url.is_empty()) {
+    if let Some(url) = invocation
+        .needed_variable(ADDRESS)?
+        .filter(|url| !url.is_empty())
+    {
         let url = Url::parse(url).ok().filter(Url::has_host);
-        return url.ok_or_else(|| Failure::usage(format!("{ADDRESS} is not a URL, such as http://127.0.0.1:8081")));
+        return url.ok_or_else(|| {
+            Failure::usage(format!(
+                "{ADDRESS} is not a URL, such as http://127.0.0.1:8081"
+            ))
+        });
     }
-    let address = Settings::operator_address(&invocation.options)
-        .map_err(|refused| Failure::from(refused).advise("correct it, or give the gateway's address with --api URL"))?;
+    let address = Settings::operator_address(&invocation.options).map_err(|refused| {
+        Failure::from(refused).advise("correct it, or give the gateway's address with --api URL")
+    })?;
     Ok(super::local_url(address))
 }
 
@@ -271,7 +336,11 @@ fn found_token<'i>(invocation: &'i Invocation, api: &Api) -> Option<&'i str> {
 /// A command's client for the server of `url`. It follows no redirects, so that a token reaches only the gateway it was
 /// meant for. The user has named the server, so `[outbound]` does not apply.
 pub fn http_client(url: &Url) -> Result<Caller, Failure> {
-    caller(url, Limits::within(Duration::from_secs(60)), &Dialer::direct())
+    caller(
+        url,
+        Limits::within(Duration::from_secs(60)),
+        &Dialer::direct(),
+    )
 }
 
 pub fn caller(url: &Url, limits: Limits, dialer: &Dialer) -> Result<Caller, Failure> {
@@ -281,11 +350,15 @@ pub fn caller(url: &Url, limits: Limits, dialer: &Dialer) -> Result<Caller, Fail
 /// Turns a problem document (RFC 9457) into a failure.
 fn refused(status: StatusCode, problem: Value) -> Failure {
     let said = |key: &str| problem.get(key).and_then(Value::as_str).map(str::to_owned);
-    let sentence = said("detail").or_else(|| said("title")).unwrap_or_else(|| format!("the gateway answered {status}"));
+    let sentence = said("detail")
+        .or_else(|| said("title"))
+        .unwrap_or_else(|| format!("the gateway answered {status}"));
     let action = said("action").as_deref().and_then(without_http);
     let (exit, advice) = match status {
         StatusCode::UNAUTHORIZED => {
-            let advice = format!("put an operator token into {TOKEN}, or name its variable with --token-env");
+            let advice = format!(
+                "put an operator token into {TOKEN}, or name its variable with --token-env"
+            );
             (Exit::NotAllowed, Some(advice))
         }
         // No role helps a token that is confined to a tenant.
@@ -300,13 +373,20 @@ fn refused(status: StatusCode, problem: Value) -> Failure {
         }
         _ => (Exit::No, action),
     };
-    Failure { exit, sentence, advice }
+    Failure {
+        exit,
+        sentence,
+        advice,
+    }
 }
 
 /// The sentences of a problem's `action` that don't speak of HTTP, which the user of a command does not see.
 fn without_http(action: &str) -> Option<String> {
     let is_of_http = |sentence: &str| sentence.contains("GET") || sentence.contains("header");
-    let kept: String = action.split_inclusive(". ").filter(|sentence| !is_of_http(sentence)).collect();
+    let kept: String = action
+        .split_inclusive(". ")
+        .filter(|sentence| !is_of_http(sentence))
+        .collect();
     (!kept.is_empty()).then(|| kept.trim_end().to_owned())
 }
 
@@ -337,14 +417,23 @@ fn broken(error: &dyn std::error::Error) -> Failure {
 }
 
 fn unreadable(cause: &str) -> Failure {
-    Failure::new(Exit::Unreachable, format!("the gateway's answer cannot be read: {cause}"))
+    Failure::new(
+        Exit::Unreachable,
+        format!("the gateway's answer cannot be read: {cause}"),
+    )
 }
 
 /// Fails if the source does not exist. Commands call this when they find nothing, because the user may have misspelt
 /// `--source`.
-pub(crate) async fn refuse_unknown_source(client: &Client, source: Option<&str>) -> Result<(), Failure> {
+pub(crate) async fn refuse_unknown_source(
+    client: &Client,
+    source: Option<&str>,
+) -> Result<(), Failure> {
     let Some(source) = source else { return Ok(()) };
-    match client.get::<IgnoredAny>(&format!("sources/{}", segment(source)), &[]).await {
+    match client
+        .get::<IgnoredAny>(&format!("sources/{}", segment(source)), &[])
+        .await
+    {
         // A token that is confined to a tenant may not ask which sources exist.
         Err(failure) if failure.exit != Exit::NotAllowed => Err(failure),
         _ => Ok(()),
@@ -375,9 +464,18 @@ mod tests {
     #[test]
     fn advice_about_http_is_left_out() {
         let advice = |action: &str| refused(StatusCode::CONFLICT, json!({"action": action})).advice;
-        assert_eq!(advice("Read the current state with GET, and resolve the conflict."), None);
-        assert_eq!(advice("Retry later. GET /readyz shows which check fails.").as_deref(), Some("Retry later."));
-        assert_eq!(advice("Nothing has changed. Reload again.").as_deref(), Some("Nothing has changed. Reload again."));
+        assert_eq!(
+            advice("Read the current state with GET, and resolve the conflict."),
+            None
+        );
+        assert_eq!(
+            advice("Retry later. GET /readyz shows which check fails.").as_deref(),
+            Some("Retry later.")
+        );
+        assert_eq!(
+            advice("Nothing has changed. Reload again.").as_deref(),
+            Some("Nothing has changed. Reload again.")
+        );
     }
 
     #[test]

@@ -17,7 +17,14 @@ pub enum Exit {
 }
 
 impl Exit {
-    pub const ALL: [Exit; 6] = [Self::Done, Self::No, Self::Usage, Self::Unreachable, Self::NotAllowed, Self::NotFound];
+    pub const ALL: [Exit; 6] = [
+        Self::Done,
+        Self::No,
+        Self::Usage,
+        Self::Unreachable,
+        Self::NotAllowed,
+        Self::NotFound,
+    ];
 
     pub fn code(self) -> u8 {
         self as u8
@@ -26,7 +33,9 @@ impl Exit {
     pub fn meaning(self) -> &'static str {
         match self {
             Self::Done => "success",
-            Self::No => "failure: a request or the configuration was rejected, or a check did not pass",
+            Self::No => {
+                "failure: a request or the configuration was rejected, or a check did not pass"
+            }
             Self::Usage => "the command line is invalid, or the probe's scenario can't be run",
             Self::Unreachable => "the gateway or the database cannot be reached",
             Self::NotAllowed => "the gateway denied access (401, 403)",
@@ -36,9 +45,11 @@ impl Exit {
 
     /// Formats the table of exit codes for `--help`.
     pub fn table() -> String {
-        Self::ALL.iter().fold(String::from("Exit codes:\n"), |table, exit| {
-            table + &format!("  {}  {}\n", exit.code(), exit.meaning())
-        })
+        Self::ALL
+            .iter()
+            .fold(String::from("Exit codes:\n"), |table, exit| {
+                table + &format!("  {}  {}\n", exit.code(), exit.meaning())
+            })
     }
 }
 
@@ -58,7 +69,11 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(exit: Exit, sentence: impl Into<String>) -> Self {
-        Self { exit, sentence: sentence.into(), advice: None }
+        Self {
+            exit,
+            sentence: sentence.into(),
+            advice: None,
+        }
     }
 
     pub fn no(sentence: impl Into<String>) -> Self {
@@ -89,7 +104,9 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "error: {}", self.sentence)?;
-        self.advice.iter().try_for_each(|advice| write!(f, "\n  → {advice}"))
+        self.advice
+            .iter()
+            .try_for_each(|advice| write!(f, "\n  → {advice}"))
     }
 }
 
@@ -97,7 +114,10 @@ impl fmt::Display for Failure {
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         let sentences: Vec<String> = error.sentences().collect();
-        Self::no(format!("the configuration is invalid:\n  {}", sentences.join("\n  ")))
+        Self::no(format!(
+            "the configuration is invalid:\n  {}",
+            sentences.join("\n  ")
+        ))
     }
 }
 
@@ -110,12 +130,18 @@ mod tests {
         let codes: Vec<u8> = Exit::ALL.iter().map(|exit| exit.code()).collect();
         assert_eq!(codes, [0, 1, 2, 3, 4, 5]);
         let table = Exit::table();
-        assert!(Exit::ALL.iter().all(|exit| table.contains(exit.meaning())), "{table}");
+        assert!(
+            Exit::ALL.iter().all(|exit| table.contains(exit.meaning())),
+            "{table}"
+        );
     }
 
     #[test]
     fn a_failure_is_one_sentence_and_what_to_do() {
         let failure = Failure::no("the port is taken").advise("choose another");
-        assert_eq!(failure.to_string(), "error: the port is taken\n  → choose another");
+        assert_eq!(
+            failure.to_string(),
+            "error: the port is taken\n  → choose another"
+        );
     }
 }

@@ -72,7 +72,11 @@ impl Invocation {
     pub fn new(config: Option<PathBuf>, json: bool) -> Self {
         let options = LoadOptions::of_process(config, Mode::Serve);
         let screen = Screen::new(json, options.env.get("COLUMNS").map(String::as_str));
-        Self { options, env_file: None, screen }
+        Self {
+            options,
+            env_file: None,
+            screen,
+        }
     }
 
     /// Adds the variables of the file named by `--env-file`.
@@ -96,21 +100,35 @@ impl Invocation {
 
     /// The env file that a reload reads.
     pub fn env_file(&self) -> Option<PathBuf> {
-        self.env_file.clone().or_else(|| env_file::found::path(&self.options.env))
+        self.env_file
+            .clone()
+            .or_else(|| env_file::found::path(&self.options.env))
     }
 
     /// Returns a function that loads the configuration, and reads the env file anew each time.
-    pub fn reloader(&self, mode: Mode) -> impl Fn() -> Result<Settings, ConfigError> + Send + Sync + use<> {
+    pub fn reloader(
+        &self,
+        mode: Mode,
+    ) -> impl Fn() -> Result<Settings, ConfigError> + Send + Sync + use<> {
         let reader = self.rereader(mode);
         move || reader.load()
     }
 
     pub fn rereader(&self, mode: Mode) -> Rereader {
-        Rereader::new(LoadOptions { mode, ..self.options.clone() }, self.env_file.clone())
+        Rereader::new(
+            LoadOptions {
+                mode,
+                ..self.options.clone()
+            },
+            self.env_file.clone(),
+        )
     }
 
     pub fn config(&self, mode: Mode) -> Result<Settings, Failure> {
-        Ok(Settings::load(&LoadOptions { mode, ..self.options.clone() })?)
+        Ok(Settings::load(&LoadOptions {
+            mode,
+            ..self.options.clone()
+        })?)
     }
 
     pub fn variable(&self, name: &str) -> Option<&str> {
@@ -124,7 +142,8 @@ impl Invocation {
 
     /// The value of the variable that an option such as `--token-env` names.
     pub fn variable_named_by(&self, option: &str, name: &str) -> Result<&str, Failure> {
-        let value = env_file::found::named(&self.options.env, name).map_err(|error| Failure::no(error.to_string()))?;
+        let value = env_file::found::named(&self.options.env, name)
+            .map_err(|error| Failure::no(error.to_string()))?;
         value.ok_or_else(|| {
             let unset = Failure::usage(format!("{option} names {name}, which is not set"));
             match env_file::advice(&self.options.env, &env_file::beside(None), name) {

@@ -44,7 +44,11 @@ impl Screen {
 
     /// Prints a table, or the line `otherwise` if the table has no rows.
     pub(crate) fn table_or(&self, table: &Table, otherwise: &str) {
-        if table.is_empty() { self.line(otherwise) } else { self.table(table) }
+        if table.is_empty() {
+            self.line(otherwise)
+        } else {
+            self.table(table)
+        }
     }
 
     /// Prints the command's result as JSON if `--json` was given. Called at most once per command.

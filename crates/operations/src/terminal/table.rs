@@ -13,7 +13,10 @@ const GAP: &str = "  ";
 
 impl Table {
     pub fn new<const N: usize>(head: [&'static str; N]) -> Self {
-        Self { head: head.into(), rows: Vec::new() }
+        Self {
+            head: head.into(),
+            rows: Vec::new(),
+        }
     }
 
     /// Adds a row. An empty cell is shown as `-`, so that people and `awk` can count the columns.
@@ -31,8 +34,9 @@ impl Table {
     pub fn lines(&self, width: Option<usize>) -> Vec<String> {
         let head: Vec<String> = self.head.iter().map(|name| (*name).to_owned()).collect();
         let all = || std::iter::once(&head).chain(&self.rows);
-        let widths: Vec<usize> =
-            (0..head.len()).map(|column| all().map(|row| columns(&row[column])).max().unwrap_or(0)).collect();
+        let widths: Vec<usize> = (0..head.len())
+            .map(|column| all().map(|row| columns(&row[column])).max().unwrap_or(0))
+            .collect();
         all().map(|row| line(row, &widths, width)).collect()
     }
 }
@@ -46,7 +50,13 @@ pub(crate) struct Columns<'a, T> {
 impl<'a, T> Columns<'a, T> {
     pub(crate) fn of(items: impl IntoIterator<Item = &'a T>) -> Self {
         let items = Vec::from_iter(items);
-        Self { table: Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] }, items }
+        Self {
+            table: Table {
+                head: Vec::new(),
+                rows: vec![Vec::new(); items.len()],
+            },
+            items,
+        }
     }
 
     pub(crate) fn column(mut self, name: &'static str, cell: impl Fn(&T) -> String) -> Self {
@@ -57,8 +67,17 @@ impl<'a, T> Columns<'a, T> {
         self
     }
 
-    pub(crate) fn column_if(self, is_shown: bool, name: &'static str, cell: impl Fn(&T) -> String) -> Self {
-        if is_shown { self.column(name, cell) } else { self }
+    pub(crate) fn column_if(
+        self,
+        is_shown: bool,
+        name: &'static str,
+        cell: impl Fn(&T) -> String,
+    ) -> Self {
+        if is_shown {
+            self.column(name, cell)
+        } else {
+            self
+        }
     }
 
     pub(crate) fn table(self) -> Table {
@@ -67,13 +86,19 @@ impl<'a, T> Columns<'a, T> {
 }
 
 fn shown(cell: String) -> String {
-    if cell.is_empty() { "-".to_owned() } else { sanitize(&cell) }
+    if cell.is_empty() {
+        "-".to_owned()
+    } else {
+        sanitize(&cell)
+    }
 }
 
 /// Replaces characters that could move a terminal's cursor or reverse the text direction. Event types, ids and errors
 /// are untrusted input, and may contain such characters.
 pub fn sanitize(text: &str) -> String {
-    text.chars().map(|c| if misleads(c) { ' ' } else { c }).collect()
+    text.chars()
+        .map(|c| if misleads(c) { ' ' } else { c })
+        .collect()
 }
 
 fn columns(text: &str) -> usize {
@@ -88,7 +113,12 @@ fn line(row: &[String], widths: &[usize], width: Option<usize>) -> String {
         line.push_str(GAP);
     }
     let line = line.trim_end();
-    let fixed: usize = widths.iter().rev().skip(1).map(|width| width + GAP.len()).sum();
+    let fixed: usize = widths
+        .iter()
+        .rev()
+        .skip(1)
+        .map(|width| width + GAP.len())
+        .sum();
     match width {
         Some(width) if columns(line) > width && width > fixed + 8 => {
             line.chars().take(width - 1).chain(['…']).collect()
@@ -103,7 +133,11 @@ mod tests {
 
     fn table() -> Table {
         let mut table = Table::new(["SOURCE", "STATE", "ERROR"]);
-        table.row(["stripe".into(), "dead".into(), "connection refused by the destination".into()]);
+        table.row([
+            "stripe".into(),
+            "dead".into(),
+            "connection refused by the destination".into(),
+        ]);
         table.row(["standard-webhooks".into(), "done".into(), String::new()]);
         table
     }
@@ -124,7 +158,11 @@ mod tests {
     fn a_narrow_terminal_cuts_the_last_column_only() {
         let lines = table().lines(Some(40));
         assert_eq!(lines[1], "stripe             dead   connection re…");
-        assert_eq!(table().lines(Some(20)), table().lines(None), "too narrow for the others: left whole");
+        assert_eq!(
+            table().lines(Some(20)),
+            table().lines(None),
+            "too narrow for the others: left whole"
+        );
     }
 
     #[test]

@@ -24,12 +24,22 @@ async fn order(
     headers: HeaderMap,
     Json(wanted): Json<Value>,
 ) -> (StatusCode, Json<Value>) {
-    let Some(key) = headers.get("idempotency-key").and_then(|key| key.to_str().ok()) else {
-        return (StatusCode::BAD_REQUEST, Json(json!("Idempotency-Key is missing")));
+    let Some(key) = headers
+        .get("idempotency-key")
+        .and_then(|key| key.to_str().ok())
+    else {
+        return (
+            StatusCode::BAD_REQUEST,
+            Json(json!("Idempotency-Key is missing")),
+        );
     };
     // Step 1: check whether an order with this key exists.
     if let Some(order) = orders.lock().await.iter().find(|order| order["key"] == key) {
-        let status = if order["wanted"] == wanted { StatusCode::CREATED } else { StatusCode::UNPROCESSABLE_ENTITY };
+        let status = if order["wanted"] == wanted {
+            StatusCode::CREATED
+        } else {
+            StatusCode::UNPROCESSABLE_ENTITY
+        };
         return (status, Json(order.clone()));
     }
     charge_card().await;
@@ -50,8 +60,16 @@ async fn list(State(orders): State<Orders>) -> Json<Vec<Value>> {
 
 #[tokio::main]
 async fn main() -> std::io::Result<()> {
-    let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:4000".to_owned());
+    let address = std::env::args()
+        .nth(1)
+        .unwrap_or_else(|| "127.0.0.1:4000".to_owned());
     let listener = TcpListener::bind(address).await?;
     println!("http://{}", listener.local_addr()?);
-    axum::serve(listener, Router::new().route("/orders", get(list).post(order)).with_state(Orders::default())).await
+    axum::serve(
+        listener,
+        Router::new()
+            .route("/orders", get(list).post(order))
+            .with_state(Orders::default()),
+    )
+    .await
 }

@@ -14,7 +14,10 @@ use serde_json::{Value, json};
 use sqlx::PgPool;
 use tokio::net::TcpListener;
 
-async fn pay(mut claim: Claim, Json(payment): Json<Value>) -> Result<(StatusCode, Json<Value>), StatusCode> {
+async fn pay(
+    mut claim: Claim,
+    Json(payment): Json<Value>,
+) -> Result<(StatusCode, Json<Value>), StatusCode> {
     let id: i64 = sqlx::query_scalar("insert into payments (cents) values ($1) returning id")
         .bind(payment["cents"].as_i64())
         .fetch_one(claim.tx())
@@ -38,7 +41,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     sqlx::query("create table if not exists payments (id bigint generated always as identity, cents bigint)")
         .execute(&pool)
         .await?;
-    let address = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:4000".to_owned());
+    let address = std::env::args()
+        .nth(1)
+        .unwrap_or_else(|| "127.0.0.1:4000".to_owned());
     let listener = TcpListener::bind(address).await?;
     println!("http://{}", listener.local_addr()?);
     let router = Router::new()

@@ -71,15 +71,28 @@ impl Handler {
             has_rolled_back: false,
         };
         if let Some(routes) = &self.routes {
-            let here = (Ipv4Addr::LOCALHOST, if self.command.is_empty() { MOCK_PORT } else { 0 }).into();
+            let here = (
+                Ipv4Addr::LOCALHOST,
+                if self.command.is_empty() {
+                    MOCK_PORT
+                } else {
+                    0
+                },
+            )
+                .into();
             let mock = Mock::start(routes.clone().losing_nothing(), here, |_| {}).await;
-            stage.mock = Some(mock.map_err(|error| Trouble::new(format!("the mock can't listen at {here}: {error}")))?);
+            stage.mock = Some(mock.map_err(|error| {
+                Trouble::new(format!("the mock can't listen at {here}: {error}"))
+            })?);
         }
         stage.restart().await?;
         let first = stage.play(Play::Clean).await?;
         let before = stage.calls().len();
         let clean = stage.play(Play::Clean).await?;
-        let (calls, usual) = (stage.calls().len() - before, *hookgate_base::locked(&stage.usual));
+        let (calls, usual) = (
+            stage.calls().len() - before,
+            *hookgate_base::locked(&stage.usual),
+        );
         if first != clean {
             let (first, clean) = (first.join("; "), clean.join("; "));
             return Err(Trouble::new(format!(
@@ -88,38 +101,79 @@ impl Handler {
             )));
         }
         if calls == 0 && stage.mock.is_some() {
-            return Err(Trouble::new("the handler never called the mock: give it {url} in `handler.env`"));
+            return Err(Trouble::new(
+                "the handler never called the mock: give it {url} in `handler.env`",
+            ));
         }
         let mut findings = vec![finding(Check::Once, Ok(clean.join("; ")), begun.elapsed())];
         for check in &self.checks {
             let begun = Instant::now();
-            findings.push(finding(*check, stage.check(*check, calls, usual).await, begun.elapsed()));
+            findings.push(finding(
+                *check,
+                stage.check(*check, calls, usual).await,
+                begun.elapsed(),
+            ));
         }
         let is_direct = self.sender.target.url() == self.plan.target.url();
-        let caveat =
-            if is_direct { "" } else { " (the gateway absorbs repeats, but makes its own: also probe without it)" };
-        Ok(Report { subject: format!("POST {}{}{caveat}", self.sender.target.url(), self.sender.path), findings })
+        let caveat = if is_direct {
+            ""
+        } else {
+            " (the gateway absorbs repeats, but makes its own: also probe without it)"
+        };
+        Ok(Report {
+            subject: format!(
+                "POST {}{}{caveat}",
+                self.sender.target.url(),
+                self.sender.path
+            ),
+            findings,
+        })
     }
 }
 
 impl Stage<'_> {
-    async fn check(&mut self, check: Check, calls: usize, usual: Duration) -> Result<String, Trouble> {
+    async fn check(
+        &mut self,
+        check: Check,
+        calls: usize,
+        usual: Duration,
+    ) -> Result<String, Trouble> {
         use Play::*;
         // An older event may be skipped or take effect, as long as the newer one has the last word.
         let (fault, plays, references): (_, Vec<Play>, &[Play]) = match check {
             Check::Race => ("two attempts at once", vec![Raced; RACES], &[Clean]),
-            Check::LostAnswer => ("a lost answer", vec![Lost(Cut::After(usual / 2)), Lost(Cut::AtAnswer)], &[Clean]),
-            Check::ForcedReplay => ("a forced replay and its retry", vec![ReplayRetried], &[Replayed]),
-            Check::Swapped => ("two events in the wrong order", vec![Swapped], &[InOrder, OnlyNewer]),
+            Check::LostAnswer => (
+                "a lost answer",
+                vec![Lost(Cut::After(usual / 2)), Lost(Cut::AtAnswer)],
+                &[Clean],
+            ),
+            Check::ForcedReplay => (
+                "a forced replay and its retry",
+                vec![ReplayRetried],
+                &[Replayed],
+            ),
+            Check::Swapped => (
+                "two events in the wrong order",
+                vec![Swapped],
+                &[InOrder, OnlyNewer],
+            ),
             Check::LateAttempt => {
                 let plays = (0..calls).map(|call| Hanging { call }).chain([Delayed]);
-                ("an attempt that a newer event overtook", plays.collect(), &[InOrder, OnlyNewer])
+                (
+                    "an attempt that a newer event overtook",
+                    plays.collect(),
+                    &[InOrder, OnlyNewer],
+                )
             }
             Check::Kill => {
-                let plays = (0..calls).flat_map(|call| [Killed { call }, Failed { call }]).chain([Restarted]);
+                let plays = (0..calls)
+                    .flat_map(|call| [Killed { call }, Failed { call }])
+                    .chain([Restarted]);
                 ("a kill or a failed call", plays.collect(), &[Clean])
             }
-            Check::Repeat | Check::Once | Check::OtherBody => ("a repeat", vec![Repeated], &[Clean]),
+            Check::Repeat | Check::Once | Check::OtherBody => {
+                ("a repeat", vec![Repeated], &[Clean])
+            }
         };
         let mut right = Vec::new();
         for reference in references {
@@ -128,23 +182,33 @@ impl Stage<'_> {
         if let [in_order, only_newer] = &right[..] {
             let only_older = self.play(Clean).await?;
             if only_older == *only_newer {
-                return Err(Trouble::new("no [[state]] shows which event came last: add one with kind = \"value\""));
+                return Err(Trouble::new(
+                    "no [[state]] shows which event came last: add one with kind = \"value\"",
+                ));
             }
             if only_older == *in_order {
-                return Err(Trouble::new("the newer event changed nothing, even in the right order"));
+                return Err(Trouble::new(
+                    "the newer event changed nothing, even in the right order",
+                ));
             }
         }
         let (mut or_waits, most) = ("", self.effects);
         for play in plays {
             let found = self.play(play).await?;
             // That is the right end of a call to a system that ignores keys.
-            if matches!(play, Killed { .. } | Failed { .. }) && *self.has_asked.get_mut() && self.effects <= most {
+            if matches!(play, Killed { .. } | Failed { .. })
+                && *self.has_asked.get_mut()
+                && self.effects <= most
+            {
                 or_waits = ", or waits for a person";
                 continue;
             }
             for (n, found) in found.iter().enumerate() {
                 if right.iter().all(|right| right[n] != *found) {
-                    return Err(Trouble::new(format!("after {fault}, {found}; in a clean run, {}", right[0][n])));
+                    return Err(Trouble::new(format!(
+                        "after {fault}, {found}; in a clean run, {}",
+                        right[0][n]
+                    )));
                 }
             }
         }
@@ -161,7 +225,11 @@ impl Stage<'_> {
             if !self.has_rolled_back {
                 break;
             }
-            if let Some((found, expected)) = states.iter().zip(clean).find(|(found, expected)| found != expected) {
+            if let Some((found, expected)) = states
+                .iter()
+                .zip(clean)
+                .find(|(found, expected)| found != expected)
+            {
                 return Err(Trouble::new(format!(
                     "after transaction {transaction} was rolled back and retried, {found}; in a clean run, {expected}. \
                      Write only through the `tx` that cx.tx() provides, and call other systems in cx.step()"
@@ -179,22 +247,45 @@ impl Stage<'_> {
         *self.has_asked.get_mut() = false;
         self.perform(play, &event, &newer).await?;
         let changes = plan.changes(&event.intent, before).await?;
-        let effects = self.calls()[calls..].iter().filter(|call| call.effect).count();
+        let effects = self.calls()[calls..]
+            .iter()
+            .filter(|call| call.effect)
+            .count();
         self.effects = effects;
         if matches!(play, Play::Clean) && changes.iter().all(|change| change.made() == 0) {
             return Err(Trouble::new(
                 "an event changed no [[state]]: check its type, put {key} and {random} into it, or set `wait`",
             ));
         }
-        let states = changes.iter().zip(1..).map(|(change, n)| match &change.after {
-            Reading::Count(_) => format!("state {n} ({}) grew by {}", change.label, change.made()),
-            value => format!("state {n} ({}) was {value}", change.label),
+        let states = changes
+            .iter()
+            .zip(1..)
+            .map(|(change, n)| match &change.after {
+                Reading::Count(_) => {
+                    format!("state {n} ({}) grew by {}", change.label, change.made())
+                }
+                value => format!("state {n} ({}) was {value}", change.label),
+            });
+        let states = states.map(|text| {
+            newer
+                .intent
+                .unfill(&event.intent.unfill(&text, "{key}"), "{newer key}")
         });
-        let states = states.map(|text| newer.intent.unfill(&event.intent.unfill(&text, "{key}"), "{newer key}"));
-        Ok(states.chain(self.mock.iter().map(|_| format!("the mock's effects grew by {effects}"))).collect())
+        Ok(states
+            .chain(
+                self.mock
+                    .iter()
+                    .map(|_| format!("the mock's effects grew by {effects}")),
+            )
+            .collect())
     }
 
-    async fn perform(&mut self, play: Play, event: &Webhook, newer: &Webhook) -> Result<(), Trouble> {
+    async fn perform(
+        &mut self,
+        play: Play,
+        event: &Webhook,
+        newer: &Webhook,
+    ) -> Result<(), Trouble> {
         let handler = self.handler;
         let first = handler.request(event)?;
         match play {
@@ -212,11 +303,19 @@ impl Stage<'_> {
                 self.deliver(&[event]).await
             }
             Play::RolledBack { transaction } => {
-                self.has_rolled_back = !attempt(handler, handler.request(&event.rolling_back(transaction))?).await;
-                if self.has_rolled_back { self.deliver(&[event]).await } else { Ok(()) }
+                self.has_rolled_back =
+                    !attempt(handler, handler.request(&event.rolling_back(transaction))?).await;
+                if self.has_rolled_back {
+                    self.deliver(&[event]).await
+                } else {
+                    Ok(())
+                }
             }
             Play::Replayed => self.deliver(&[event, &event.replayed()]).await,
-            Play::ReplayRetried => self.deliver(&[event, &event.replayed(), &event.replayed()]).await,
+            Play::ReplayRetried => {
+                self.deliver(&[event, &event.replayed(), &event.replayed()])
+                    .await
+            }
             Play::Swapped => self.deliver(&[newer, &event.overtaken()]).await,
             Play::Restarted => {
                 self.deliver(&[event]).await?;
@@ -232,7 +331,15 @@ impl Stage<'_> {
             Play::Lost(cut) => {
                 handler.sender.send_and_cut(first, cut).await?;
                 // The first attempt gets the time to end, since rivals are another check's business.
-                sleep(PAUSE + if let Cut::After(half) = cut { half * 4 } else { Duration::ZERO }).await;
+                sleep(
+                    PAUSE
+                        + if let Cut::After(half) = cut {
+                            half * 4
+                        } else {
+                            Duration::ZERO
+                        },
+                )
+                .await;
                 self.deliver(&[event]).await
             }
             Play::Delayed => {
@@ -248,7 +355,11 @@ impl Stage<'_> {
                     let mut delivering = std::pin::pin!(self.deliver(&newer));
                     let early = timeout(OVERTAKING, &mut delivering).await;
                     drop(held);
-                    if let Ok(ended) = early { ended } else { delivering.await }
+                    if let Ok(ended) = early {
+                        ended
+                    } else {
+                        delivering.await
+                    }
                 };
                 tokio::join!(attempt(handler, first), overtaking).1
             }
@@ -275,9 +386,13 @@ impl Stage<'_> {
             let until = Instant::now() + sender.timeout;
             loop {
                 let begun = Instant::now();
-                let answer = sender.send(sender.open().await?, self.handler.request(event)?).await?;
+                let answer = sender
+                    .send(sender.open().await?, self.handler.request(event)?)
+                    .await?;
                 if UnhandledJobs::of(&answer.headers).contains(0) {
-                    return Err(Trouble::new("the application has no handler for the event: check its `type`"));
+                    return Err(Trouble::new(
+                        "the application has no handler for the event: check its `type`",
+                    ));
                 }
                 let stated = answer.headers.get("hookgate-outcome");
                 if answer.status.is_success() && stated.is_none() {
@@ -288,7 +403,8 @@ impl Stage<'_> {
                     self.has_asked.store(true, Ordering::Relaxed);
                     break;
                 }
-                let is_final = stated.is_some_and(|it| it != "later") || matches!(answer.status.as_u16(), 401 | 404);
+                let is_final = stated.is_some_and(|it| it != "later")
+                    || matches!(answer.status.as_u16(), 401 | 404);
                 if is_final || Instant::now() > until {
                     return Err(Trouble::new(format!(
                         "an event was not accepted, but answered {}",
@@ -302,18 +418,37 @@ impl Stage<'_> {
     }
 
     /// The result comes once this call has had its effect, and keeps its answer back until it is dropped.
-    fn hold(&self, call: usize) -> impl Future<Output = Result<crate::mock::Held, Trouble>> + use<> {
-        let waiting = self.mock.as_ref().map(|mock| timeout(self.handler.plan.timeout, mock.hold(call)));
+    fn hold(
+        &self,
+        call: usize,
+    ) -> impl Future<Output = Result<crate::mock::Held, Trouble>> + use<> {
+        let waiting = self
+            .mock
+            .as_ref()
+            .map(|mock| timeout(self.handler.plan.timeout, mock.hold(call)));
         async move {
-            let missed = || Trouble::new(format!("the handler did not make its call number {} again", call + 1));
-            waiting.ok_or_else(missed)?.await.ok().and_then(Result::ok).ok_or_else(missed)
+            let missed = || {
+                Trouble::new(format!(
+                    "the handler did not make its call number {} again",
+                    call + 1
+                ))
+            };
+            waiting
+                .ok_or_else(missed)?
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .ok_or_else(missed)
         }
     }
 
     async fn restart(&mut self) -> Result<(), Trouble> {
         self.application = None;
-        self.application =
-            Application::start(self.handler, &self.mock.as_ref().map(Mock::url).unwrap_or_default()).await?;
+        self.application = Application::start(
+            self.handler,
+            &self.mock.as_ref().map(Mock::url).unwrap_or_default(),
+        )
+        .await?;
         Ok(())
     }
 
@@ -328,7 +463,12 @@ async fn attempt(Handler { sender, .. }: &Handler, request: Outgoing) -> bool {
     while let Ok(connection) = sender.open().await
         && let Ok(answer) = sender.send(connection, request.clone()).await
     {
-        if answer.headers.get("hookgate-outcome").is_none_or(|it| it != "later") || Instant::now() > until {
+        if answer
+            .headers
+            .get("hookgate-outcome")
+            .is_none_or(|it| it != "later")
+            || Instant::now() > until
+        {
             return answer.status.is_success();
         }
         sleep(PAUSE).await;

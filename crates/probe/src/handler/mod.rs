@@ -51,7 +51,9 @@ pub(crate) struct Handler {
 /// Leaves out the secret and the environment.
 impl std::fmt::Debug for Handler {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handler").field("checks", &self.checks).finish_non_exhaustive()
+        f.debug_struct("Handler")
+            .field("checks", &self.checks)
+            .finish_non_exhaustive()
     }
 }
 
@@ -61,7 +63,9 @@ impl HandlerSettings {
         match check {
             Check::OtherBody => Some("a [request] in place of [handler]"),
             Check::LateAttempt | Check::Swapped if self.newer.is_none() => Some("`handler.newer`"),
-            Check::ForcedReplay if self.provider.is_some() => Some("a scenario without `handler.provider`"),
+            Check::ForcedReplay if self.provider.is_some() => {
+                Some("a scenario without `handler.provider`")
+            }
             Check::Kill if self.command.is_empty() => Some("`handler.command`"),
             _ => None,
         }
@@ -77,10 +81,23 @@ impl Handler {
         use Check::{ForcedReplay, Kill, LateAttempt, LostAnswer, Race, Repeat, Swapped};
         let refused = |sentence: String| Refused::Settings(vec![sentence]);
         let checks = settings.checks.replace(Vec::new()).unwrap_or_else(|| {
-            let all = [Repeat, Race, LostAnswer, LateAttempt, ForcedReplay, Swapped, Kill];
-            all.into_iter().filter(|check| own.lacks(*check).is_none()).collect()
+            let all = [
+                Repeat,
+                Race,
+                LostAnswer,
+                LateAttempt,
+                ForcedReplay,
+                Swapped,
+                Kill,
+            ];
+            all.into_iter()
+                .filter(|check| own.lacks(*check).is_none())
+                .collect()
         });
-        if let Some((check, lacking)) = checks.iter().find_map(|check| Some((check.name(), own.lacks(*check)?))) {
+        if let Some((check, lacking)) = checks
+            .iter()
+            .find_map(|check| Some((check.name(), own.lacks(*check)?)))
+        {
             return Err(refused(format!("the check {check} needs {lacking}")));
         }
         if own.gateway.is_some() && (own.provider.is_none() || settings.wait.is_zero()) {
@@ -92,16 +109,39 @@ impl Handler {
         }
         settings.request = Some(RequestSettings::webhook(own.path));
         let mut plan = Plan::new(settings, surroundings)?;
-        let signer =
-            Signer::new(&own.secret, own.provider.as_deref(), &surroundings.env, &mut plan.secrets).map_err(refused)?;
+        let signer = Signer::new(
+            &own.secret,
+            own.provider.as_deref(),
+            &surroundings.env,
+            &mut plan.secrets,
+        )
+        .map_err(refused)?;
         let mut sender = plan.clone();
         if let Some(url) = &own.gateway {
             let target = Target::new(url, &surroundings.allowed_hosts);
-            sender.target = target.map_err(|why| refused(why.replace("`url`", "`handler.gateway`")))?;
+            sender.target =
+                target.map_err(|why| refused(why.replace("`url`", "`handler.gateway`")))?;
         }
-        let routes =
-            own.mock.map(|file| Routes::of_file("handler.mock", &surroundings.folder.join(file))).transpose()?;
-        let env = surroundings.env.clone().into_iter().chain(own.env).collect();
-        Ok(Self { plan, sender, signer, event: own.event, newer: own.newer, command: own.command, env, routes, checks })
+        let routes = own
+            .mock
+            .map(|file| Routes::of_file("handler.mock", &surroundings.folder.join(file)))
+            .transpose()?;
+        let env = surroundings
+            .env
+            .clone()
+            .into_iter()
+            .chain(own.env)
+            .collect();
+        Ok(Self {
+            plan,
+            sender,
+            signer,
+            event: own.event,
+            newer: own.newer,
+            command: own.command,
+            env,
+            routes,
+            checks,
+        })
     }
 }

@@ -38,17 +38,28 @@ impl Signer {
         env: &BTreeMap<String, String>,
         secrets: &mut Secrets,
     ) -> Result<Self, String> {
-        let name = written.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
-        let name = name.ok_or("`handler.secret` must name an environment variable, as in \"${APP_SECRET}\"")?;
-        let secret = env.get(name).map(|it| it.trim()).filter(|it| !it.is_empty());
-        let secret = secret.ok_or_else(|| format!("`handler.secret` refers to {name}, which is not set"))?;
+        let name = written
+            .strip_prefix("${")
+            .and_then(|rest| rest.strip_suffix('}'));
+        let name = name
+            .ok_or("`handler.secret` must name an environment variable, as in \"${APP_SECRET}\"")?;
+        let secret = env
+            .get(name)
+            .map(|it| it.trim())
+            .filter(|it| !it.is_empty());
+        let secret =
+            secret.ok_or_else(|| format!("`handler.secret` refers to {name}, which is not set"))?;
         secrets.add(name, secret);
         match provider.map(find) {
-            Some(Some(provider)) => {
-                Secret::new(secret).map(|it| Self::Provider(provider, it)).map_err(|why| format!("{name}: {why}"))
-            }
-            Some(None) => Err("`handler.provider` is unknown: `hookgate providers` lists the names".to_owned()),
-            None => SharedKey::parse(secret.as_bytes()).map(Self::Forward).map_err(|why| format!("{name}: {why}")),
+            Some(Some(provider)) => Secret::new(secret)
+                .map(|it| Self::Provider(provider, it))
+                .map_err(|why| format!("{name}: {why}")),
+            Some(None) => Err(
+                "`handler.provider` is unknown: `hookgate providers` lists the names".to_owned(),
+            ),
+            None => SharedKey::parse(secret.as_bytes())
+                .map(Self::Forward)
+                .map_err(|why| format!("{name}: {why}")),
         }
     }
 }
@@ -82,60 +93,139 @@ impl Webhook {
     }
 
     pub(super) fn newer(&self) -> Self {
-        Self { intent: self.intent.with_new_key(), key: Uuid::new_v4(), is_newer: true, ..self.clone() }
+        Self {
+            intent: self.intent.with_new_key(),
+            key: Uuid::new_v4(),
+            is_newer: true,
+            ..self.clone()
+        }
     }
 
     pub(super) fn replayed(&self) -> Self {
-        Self { is_replay: true, ..self.clone() }
+        Self {
+            is_replay: true,
+            ..self.clone()
+        }
     }
 
     pub(super) fn rolling_back(&self, transaction: usize) -> Self {
-        Self { rolls_back: Some(transaction), ..self.clone() }
+        Self {
+            rolls_back: Some(transaction),
+            ..self.clone()
+        }
     }
 
     pub(super) fn overtaken(&self) -> Self {
-        Self { is_overtaken: true, ..self.clone() }
+        Self {
+            is_overtaken: true,
+            ..self.clone()
+        }
     }
 }
 
 impl Handler {
     pub(super) fn request(&self, webhook: &Webhook) -> Result<Outgoing, Trouble> {
-        let event = self.newer.as_ref().filter(|_| webhook.is_newer).unwrap_or(&self.event);
+        let event = self
+            .newer
+            .as_ref()
+            .filter(|_| webhook.is_newer)
+            .unwrap_or(&self.event);
         let body = webhook.intent.fill(&Template::new(&event.body, is_place));
         let (mut parts, _) = self.sender.request(&webhook.intent, false)?.into_parts();
         let headers = &mut parts.headers;
-        headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
-        let (id, now) = (webhook.key.to_string(), UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed());
+        headers
+            .entry(header::CONTENT_TYPE)
+            .or_insert(HeaderValue::from_static("application/json"));
+        let (id, now) = (
+            webhook.key.to_string(),
+            UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs()
+                .cast_signed(),
+        );
         match &self.signer {
             Signer::Provider(provider, secret) => {
-                let url = format!("{}{}", self.sender.target.url(), webhook.intent.fill(&self.sender.path));
-                let lines = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-                let unsigned =
-                    Unsigned { method: "POST", url: &url, headers: &lines, body: body.as_bytes(), id: &id, now };
+                let url = format!(
+                    "{}{}",
+                    self.sender.target.url(),
+                    webhook.intent.fill(&self.sender.path)
+                );
+                let lines = headers
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), value.as_bytes()))
+                    .collect();
+                let unsigned = Unsigned {
+                    method: "POST",
+                    url: &url,
+                    headers: &lines,
+                    body: body.as_bytes(),
+                    id: &id,
+                    now,
+                };
                 let added = sign(provider, &unsigned, secret);
-                add(headers, added.map_err(|why| Trouble::new(format!("the event can't be signed: {why}")))?.iter());
-            }
-            Signer::Forward(key) => {
-                add(headers, ["webhook-id", "idempotency-key", "hookgate-delivery-id"].map(|name| (name, &id)));
-                add(headers, ["webhook-timestamp", "hookgate-received-at"].map(|name| (name, now.to_string())));
-                add(headers, [("webhook-signature", key.sign(&id, now, body.as_bytes()))]);
                 add(
                     headers,
-                    [("hookgate-source", "probe"), ("hookgate-event", &percent_encoded(&event.r#type, IN_HEADER))],
+                    added
+                        .map_err(|why| Trouble::new(format!("the event can't be signed: {why}")))?
+                        .iter(),
                 );
-                add(headers, [("hookgate-replay", webhook.is_replay.to_string())]);
+            }
+            Signer::Forward(key) => {
+                add(
+                    headers,
+                    ["webhook-id", "idempotency-key", "hookgate-delivery-id"]
+                        .map(|name| (name, &id)),
+                );
+                add(
+                    headers,
+                    ["webhook-timestamp", "hookgate-received-at"]
+                        .map(|name| (name, now.to_string())),
+                );
+                add(
+                    headers,
+                    [("webhook-signature", key.sign(&id, now, body.as_bytes()))],
+                );
+                add(
+                    headers,
+                    [
+                        ("hookgate-source", "probe"),
+                        ("hookgate-event", &percent_encoded(&event.r#type, IN_HEADER)),
+                    ],
+                );
+                add(
+                    headers,
+                    [("hookgate-replay", webhook.is_replay.to_string())],
+                );
                 add(headers, webhook.is_replay.then_some(("hookgate-run", "1")));
-                add(headers, webhook.is_overtaken.then_some(("hookgate-out-of-order", "true")));
-                add(headers, webhook.rolls_back.map(|number| ("hookgate-probe-rollback", number.to_string())));
+                add(
+                    headers,
+                    webhook
+                        .is_overtaken
+                        .then_some(("hookgate-out-of-order", "true")),
+                );
+                add(
+                    headers,
+                    webhook
+                        .rolls_back
+                        .map(|number| ("hookgate-probe-rollback", number.to_string())),
+                );
                 if self.newer.is_some() {
                     let place = if webhook.is_newer { "2" } else { "1" };
                     add(
                         headers,
-                        [("hookgate-order", "latest"), ("hookgate-sequence", place), ("hookgate-version", place)],
+                        [
+                            ("hookgate-order", "latest"),
+                            ("hookgate-sequence", place),
+                            ("hookgate-version", place),
+                        ],
                     );
                     add(
                         headers,
-                        [("hookgate-lane", webhook.intent.random()), ("hookgate-lane-id", &webhook.lane.to_string())],
+                        [
+                            ("hookgate-lane", webhook.intent.random()),
+                            ("hookgate-lane-id", &webhook.lane.to_string()),
+                        ],
                     );
                 }
                 sign_headers(key, headers, now);
@@ -147,6 +237,10 @@ impl Handler {
 
 fn add<'a>(headers: &mut HeaderMap, lines: impl IntoIterator<Item = (&'a str, impl AsRef<[u8]>)>) {
     for (name, value) in lines {
-        headers.extend(name.parse::<HeaderName>().ok().zip(HeaderValue::from_bytes(value.as_ref()).ok()));
+        headers.extend(
+            name.parse::<HeaderName>()
+                .ok()
+                .zip(HeaderValue::from_bytes(value.as_ref()).ok()),
+        );
     }
 }

@@ -24,24 +24,41 @@ const LONGEST: usize = 1 << 20;
 #[error("the answer is lost")]
 pub(super) struct Lost;
 
-pub(super) async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Response, Lost> {
+pub(super) async fn answer(
+    shared: Arc<Shared>,
+    request: Request<Incoming>,
+) -> Result<Response, Lost> {
     let (parts, body) = request.into_parts();
     if parts.method == Method::GET && parts.uri.path() == STATE {
-        return Ok(json_answer(StatusCode::OK, &shared.memory.state(&shared.routes)));
+        return Ok(json_answer(
+            StatusCode::OK,
+            &shared.memory.state(&shared.routes),
+        ));
     }
     let body = to_bytes(Body::new(body), LONGEST).await;
     // Spawn a task, so that the request completes and is logged even if the caller disconnects.
     let task = tokio::spawn(logged(shared, parts, body));
-    task.await.unwrap_or_else(|_| Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response()))
+    task.await
+        .unwrap_or_else(|_| Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response()))
 }
 
-async fn logged(shared: Arc<Shared>, parts: Parts, body: Result<Bytes, axum::Error>) -> Result<Response, Lost> {
+async fn logged(
+    shared: Arc<Shared>,
+    parts: Parts,
+    body: Result<Bytes, axum::Error>,
+) -> Result<Response, Lost> {
     let (call, response) = match body {
-        _ if shared.is_to_fail() => (call(&parts), StatusCode::SERVICE_UNAVAILABLE.into_response()),
+        _ if shared.is_to_fail() => (
+            call(&parts),
+            StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        ),
         Ok(body) => routed(&shared, &parts, &body).await,
         Err(_) => (call(&parts), Problem::BodyTooLarge(LONGEST).into_response()),
     };
-    let call = Call { status: response.status().as_u16(), ..call };
+    let call = Call {
+        status: response.status().as_u16(),
+        ..call
+    };
     shared.memory.record(call.clone());
     (shared.watch)(&call);
     shared.pass_trap().await;
@@ -64,15 +81,31 @@ fn call(parts: &Parts) -> Call {
 async fn routed(shared: &Shared, parts: &Parts, body: &[u8]) -> (Call, Response) {
     let call = call(parts);
     let Some((number, route, names)) = shared.routes.find(&parts.method, parts.uri.path()) else {
-        let known: Vec<_> =
-            shared.routes.routes.iter().map(|route| format!("{} {}", route.method, route.path)).collect();
-        let detail = format!("the mock has no route {} {}; it has {}", call.method, call.path, known.join(", "));
+        let known: Vec<_> = shared
+            .routes
+            .routes
+            .iter()
+            .map(|route| format!("{} {}", route.method, route.path))
+            .collect();
+        let detail = format!(
+            "the mock has no route {} {}; it has {}",
+            call.method,
+            call.path,
+            known.join(", ")
+        );
         return (
             call,
-            json_answer(StatusCode::NOT_FOUND, &json!({"title": "Not found", "status": 404, "detail": detail})),
+            json_answer(
+                StatusCode::NOT_FOUND,
+                &json!({"title": "Not found", "status": 404, "detail": detail}),
+            ),
         );
     };
-    let facts = Facts { key: call.key.clone(), names, body: serde_json::from_slice(body).unwrap_or_default() };
+    let facts = Facts {
+        key: call.key.clone(),
+        names,
+        body: serde_json::from_slice(body).unwrap_or_default(),
+    };
     if parts.method == Method::GET {
         return (call, route.answer(0, &facts).into_response());
     }
@@ -81,18 +114,44 @@ async fn routed(shared: &Shared, parts: &Parts, body: &[u8]) -> (Call, Response)
         Err(Problem::KeyMissing) if route.key == Key::Optional => None,
         Err(problem) => return (call, problem.into_response()),
     };
-    let attempt = shared.memory.count_try(&scope.clone().unwrap_or((number, String::new())));
-    let lost = route.lose.loses(shared.routes.seed, call.key.as_deref().unwrap_or_default(), attempt);
+    let attempt = shared
+        .memory
+        .count_try(&scope.clone().unwrap_or((number, String::new())));
+    let lost = route.lose.loses(
+        shared.routes.seed,
+        call.key.as_deref().unwrap_or_default(),
+        attempt,
+    );
     let fingerprint = Covers::default().of(parts, body);
     if let Some(scope) = &scope {
-        match shared.memory.claim(scope, fingerprint, preferred_wait(&parts.headers)).await {
+        match shared
+            .memory
+            .claim(scope, fingerprint, preferred_wait(&parts.headers))
+            .await
+        {
             None => {}
-            Some(Taken::Replay(response)) => return (Call { replayed: true, lost, ..call }, response),
+            Some(Taken::Replay(response)) => {
+                return (
+                    Call {
+                        replayed: true,
+                        lost,
+                        ..call
+                    },
+                    response,
+                );
+            }
             Some(taken) => return (call, taken.into_response()),
         }
     }
     let stored = run(shared, number, route, facts, scope, fingerprint).await;
-    (Call { effect: has_effect(stored.status), lost, ..call }, stored.into_response())
+    (
+        Call {
+            effect: has_effect(stored.status),
+            lost,
+            ..call
+        },
+        stored.into_response(),
+    )
 }
 
 /// Returns whether a request with this response status took effect. A 4xx or 5xx request has no effect and does not use
@@ -111,10 +170,16 @@ async fn run(
 ) -> Stored {
     tokio::time::sleep(route.delay).await;
     let effect = has_effect(route.status);
-    let id = if effect { shared.memory.count_effect(number) } else { 0 };
+    let id = if effect {
+        shared.memory.count_effect(number)
+    } else {
+        0
+    };
     let stored = route.answer(id, &facts);
     if let Some(scope) = scope {
-        shared.memory.finish(scope, fingerprint, effect.then(|| stored.clone()));
+        shared
+            .memory
+            .finish(scope, fingerprint, effect.then(|| stored.clone()));
     }
     stored
 }
@@ -156,7 +221,10 @@ impl Route {
         };
         let mut headers = HeaderMap::new();
         if !self.body.is_empty() {
-            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            headers.insert(
+                header::CONTENT_TYPE,
+                HeaderValue::from_static("application/json"),
+            );
         }
         for (name, value) in &self.headers {
             // A placeholder's value comes from the request and may contain a line break, which is invalid in a header.
@@ -165,7 +233,11 @@ impl Route {
                 headers.insert(name, value);
             }
         }
-        Stored { status: self.status, headers, body: self.body.fill(in_json).into() }
+        Stored {
+            status: self.status,
+            headers,
+            body: self.body.fill(in_json).into(),
+        }
     }
 }
 
@@ -179,5 +251,10 @@ impl IntoResponse for Stored {
 }
 
 fn json_answer(status: StatusCode, value: &Value) -> Response {
-    (status, [(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
+    (
+        status,
+        [(header::CONTENT_TYPE, "application/json")],
+        value.to_string(),
+    )
+        .into_response()
 }

@@ -40,17 +40,30 @@ const EXPECTED: &str = "\"first\" or a share from 0 to 1";
 
 impl<'de> Deserialize<'de> for Lose {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
-        Written { expected: EXPECTED, text: Self::named, number: Some(Self::share) }.read(input)
+        Written {
+            expected: EXPECTED,
+            text: Self::named,
+            number: Some(Self::share),
+        }
+        .read(input)
     }
 }
 
 impl Lose {
     fn named(text: &str) -> Result<Self, String> {
-        if text == "first" { Ok(Self::First) } else { Err(format!("`lose` is {EXPECTED}")) }
+        if text == "first" {
+            Ok(Self::First)
+        } else {
+            Err(format!("`lose` is {EXPECTED}"))
+        }
     }
 
     fn share(rate: f64) -> Result<Self, String> {
-        if (0.0..=1.0).contains(&rate) { Ok(Self::Rate(rate)) } else { Err(format!("`lose` is {EXPECTED}")) }
+        if (0.0..=1.0).contains(&rate) {
+            Ok(Self::Rate(rate))
+        } else {
+            Err(format!("`lose` is {EXPECTED}"))
+        }
     }
 }
 

@@ -70,8 +70,14 @@ struct Inner {
 
 impl Memory {
     pub(super) fn new(routes: &Routes) -> Self {
-        let inner = Inner { effects: vec![0; routes.routes.len()], ..Inner::default() };
-        Self { inner: Mutex::new(inner), finished: Notify::new() }
+        let inner = Inner {
+            effects: vec![0; routes.routes.len()],
+            ..Inner::default()
+        };
+        Self {
+            inner: Mutex::new(inner),
+            finished: Notify::new(),
+        }
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -80,7 +86,12 @@ impl Memory {
 
     /// Tries to claim the key. If another request with the key is running, waits up to `time_limit` for it to finish.
     /// After `None`, the request holds the key until it calls [`Self::finish`].
-    pub(super) async fn claim(&self, scope: &Scope, fingerprint: Fingerprint, time_limit: Duration) -> Option<Taken> {
+    pub(super) async fn claim(
+        &self,
+        scope: &Scope,
+        fingerprint: Fingerprint,
+        time_limit: Duration,
+    ) -> Option<Taken> {
         let until = Instant::now() + time_limit;
         loop {
             // Create the future before checking the key, so that a notification sent in between is not missed.
@@ -96,17 +107,35 @@ impl Memory {
     fn claim_now(&self, scope: &Scope, fingerprint: Fingerprint) -> Option<Taken> {
         let mut inner = self.inner();
         let Some(first) = inner.keys.get(scope) else {
-            inner.keys.insert(scope.clone(), Entry { fingerprint, answer: None });
+            inner.keys.insert(
+                scope.clone(),
+                Entry {
+                    fingerprint,
+                    answer: None,
+                },
+            );
             return None;
         };
-        Some(first.answer.clone().map_or(Taken::Running, Taken::answered).if_same(&first.fingerprint, fingerprint))
+        Some(
+            first
+                .answer
+                .clone()
+                .map_or(Taken::Running, Taken::answered)
+                .if_same(&first.fingerprint, fingerprint),
+        )
     }
 
     /// Stores the response for a claimed key. If `answer` is `None`, releases the key instead.
     pub(super) fn finish(&self, scope: Scope, fingerprint: Fingerprint, answer: Option<Stored>) {
         let mut inner = self.inner();
         match answer {
-            Some(_) => inner.keys.insert(scope, Entry { fingerprint, answer }),
+            Some(_) => inner.keys.insert(
+                scope,
+                Entry {
+                    fingerprint,
+                    answer,
+                },
+            ),
             None => inner.keys.remove(&scope),
         };
         drop(inner);

@@ -67,7 +67,9 @@ impl Shared {
 
 impl std::fmt::Debug for Shared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shared").field("routes", &self.routes).finish_non_exhaustive()
+        f.debug_struct("Shared")
+            .field("routes", &self.routes)
+            .finish_non_exhaustive()
     }
 }
 
@@ -92,7 +94,11 @@ impl Mock {
             failure: Mutex::default(),
         });
         let server = tokio::spawn(serve(listener, Arc::clone(&shared)));
-        Ok(Self { address, shared, server })
+        Ok(Self {
+            address,
+            shared,
+            server,
+        })
     }
 
     /// The base URL of the mock.
@@ -140,7 +146,9 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>) {
         connections.spawn(async move {
             let service = service_fn(move |request| answer::answer(Arc::clone(&shared), request));
             // To drop a response, `answer` returns an error, which makes hyper close the connection.
-            let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
+            let _ = http1::Builder::new()
+                .serve_connection(TokioIo::new(stream), service)
+                .await;
         });
     }
 }

@@ -77,15 +77,22 @@ pub(super) struct Route {
 
 impl Routes {
     pub(crate) fn losing_nothing(mut self) -> Self {
-        self.routes.iter_mut().for_each(|route| route.lose = Lose::default());
+        self.routes
+            .iter_mut()
+            .for_each(|route| route.lose = Lose::default());
         self
     }
 
     /// Reads the file that a scenario's `setting` names.
     pub(crate) fn of_file(setting: &str, path: &std::path::Path) -> Result<Self, Refused> {
-        let refused =
-            |why: String| Refused::Settings(vec![format!("`{setting}` names the file {}{why}", path.display())]);
-        let text = std::fs::read_to_string(path).map_err(|error| refused(format!(", which can't be read: {error}")))?;
+        let refused = |why: String| {
+            Refused::Settings(vec![format!(
+                "`{setting}` names the file {}{why}",
+                path.display()
+            )])
+        };
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| refused(format!(", which can't be read: {error}")))?;
         Self::read(&text).map_err(|error| refused(format!(": {error}")))
     }
 
@@ -98,19 +105,26 @@ impl Routes {
         let settings: Settings = parse(text)?;
         let (mut complaints, mut seen) = (Vec::new(), BTreeSet::new());
         if settings.route.is_empty() {
-            complaints.push("there is no [[route]]: write one with its `path` and `body`".to_owned());
+            complaints
+                .push("there is no [[route]]: write one with its `path` and `body`".to_owned());
         }
         let mut routes = Vec::with_capacity(settings.route.len());
         for route in settings.route {
             let path = route.path.clone();
             match Route::new(route) {
                 Ok(route) if seen.insert(format!("{} {path}", route.method)) => routes.push(route),
-                Ok(route) => complaints.push(format!("there are two routes {} {path}: leave one out", route.method)),
+                Ok(route) => complaints.push(format!(
+                    "there are two routes {} {path}: leave one out",
+                    route.method
+                )),
                 Err(trouble) => complaints.push(format!("the route `{path}` {trouble}")),
             }
         }
         if complaints.is_empty() {
-            Ok(Self { seed: settings.seed, routes })
+            Ok(Self {
+                seed: settings.seed,
+                routes,
+            })
         } else {
             Err(Refused::Settings(complaints))
         }
@@ -118,15 +132,27 @@ impl Routes {
 
     /// Sets `lose = "first"` on every route that has no `lose` setting.
     pub(crate) fn losing_first_answers(mut self) -> Self {
-        for route in self.routes.iter_mut().filter(|route| route.lose == Lose::Nothing) {
+        for route in self
+            .routes
+            .iter_mut()
+            .filter(|route| route.lose == Lose::Nothing)
+        {
             route.lose = Lose::First;
         }
         self
     }
 
     /// Finds the route that matches a request. Returns its index, the route and the path parameters.
-    pub(super) fn find(&self, method: &Method, path: &str) -> Option<(usize, &Route, BTreeMap<String, String>)> {
-        let mut routes = self.routes.iter().enumerate().filter(|(_, route)| route.method == *method);
+    pub(super) fn find(
+        &self,
+        method: &Method,
+        path: &str,
+    ) -> Option<(usize, &Route, BTreeMap<String, String>)> {
+        let mut routes = self
+            .routes
+            .iter()
+            .enumerate()
+            .filter(|(_, route)| route.method == *method);
         routes.find_map(|(at, route)| Some((at, route, route.parts(path)?)))
     }
 }
@@ -138,7 +164,11 @@ impl Route {
             Some(name @ ("GET" | "POST" | "PUT" | "PATCH" | "DELETE")) => {
                 Method::from_bytes(name.as_bytes()).unwrap_or_default()
             }
-            Some(name) => return Err(format!("has the method `{name}`: write GET, POST, PUT, PATCH or DELETE")),
+            Some(name) => {
+                return Err(format!(
+                    "has the method `{name}`: write GET, POST, PUT, PATCH or DELETE"
+                ));
+            }
         };
         if !settings.path.starts_with('/') || settings.path.contains(['?', '#', ' ']) {
             return Err("must begin with / and have no query".to_owned());
@@ -146,18 +176,31 @@ impl Route {
         if settings.path == STATE {
             return Err("is reserved by the mock: choose another path".to_owned());
         }
-        let status = StatusCode::from_u16(settings.status).ok().filter(|status| (200..600).contains(&status.as_u16()));
-        let status = status.ok_or_else(|| format!("has the status {}: write one from 200 to 599", settings.status))?;
+        let status = StatusCode::from_u16(settings.status)
+            .ok()
+            .filter(|status| (200..600).contains(&status.as_u16()));
+        let status = status.ok_or_else(|| {
+            format!(
+                "has the status {}: write one from 200 to 599",
+                settings.status
+            )
+        })?;
         let needs_key = [Method::POST, Method::PATCH].contains(&method);
         let names: Vec<&str> = settings.path.split('/').filter_map(name).collect();
-        let is_place = |place: &str| ["id", "key"].contains(&place) || place.starts_with('/') || names.contains(&place);
+        let is_place = |place: &str| {
+            ["id", "key"].contains(&place) || place.starts_with('/') || names.contains(&place)
+        };
         let headers = settings.headers.iter().map(|(name, value)| {
             let header = HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| format!("has a header `{name}`, whose name is invalid"))?;
             Ok((header, Template::new(value, is_place)))
         });
         Ok(Self {
-            key: settings.key.unwrap_or(if needs_key { Key::Required } else { Key::Optional }),
+            key: settings.key.unwrap_or(if needs_key {
+                Key::Required
+            } else {
+                Key::Optional
+            }),
             status,
             headers: headers.collect::<Result<_, String>>()?,
             body: Template::new(&settings.body, is_place),
@@ -200,12 +243,17 @@ mod tests {
 
     #[test]
     fn a_path_finds_its_route_and_its_variable_parts() {
-        let routes =
-            "[[route]]\npath = '/orders/{order}/payments'\n[[route]]\nmethod = 'GET'\npath = '/orders/{order}'\n";
+        let routes = "[[route]]\npath = '/orders/{order}/payments'\n[[route]]\nmethod = 'GET'\npath = '/orders/{order}'\n";
         let routes = Routes::read(routes).unwrap();
-        let find =
-            |method: Method, path: &str| routes.find(&method, path).map(|(at, _, parts)| (at, parts["order"].clone()));
-        assert_eq!(find(Method::POST, "/orders/7/payments"), Some((0, "7".to_owned())));
+        let find = |method: Method, path: &str| {
+            routes
+                .find(&method, path)
+                .map(|(at, _, parts)| (at, parts["order"].clone()))
+        };
+        assert_eq!(
+            find(Method::POST, "/orders/7/payments"),
+            Some((0, "7".to_owned()))
+        );
         assert_eq!(find(Method::GET, "/orders/7"), Some((1, "7".to_owned())));
         for (method, path) in [
             (Method::GET, "/orders/7/payments"),
@@ -231,9 +279,16 @@ mod tests {
             ("path = '/x'\ndelay = '1 day'", "is not a duration"),
             ("path = '/x'\ndelay = 5", "a duration in quotes"),
         ] {
-            let refused = Routes::read(&format!("[[route]]\n{route}\n")).unwrap_err().to_string();
+            let refused = Routes::read(&format!("[[route]]\n{route}\n"))
+                .unwrap_err()
+                .to_string();
             assert!(refused.contains(part), "{route}: {refused}");
         }
-        assert!(Routes::read("").unwrap_err().to_string().contains("[[route]]"));
+        assert!(
+            Routes::read("")
+                .unwrap_err()
+                .to_string()
+                .contains("[[route]]")
+        );
     }
 }

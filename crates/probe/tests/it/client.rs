@@ -12,10 +12,19 @@ async fn probed(arguments: &str, timeout: &str) -> Result<Report, Trouble> {
     let scenario = read_to_string(example.join("probe.toml")).expect("the scenario");
     let built = program("new_key_each_try");
     // The scenario hard-codes `target/debug`, so substitute the path where the example was actually built.
-    let scenario = scenario.replace("target/debug/examples/new_key_each_try", built.to_str().expect("a path"));
+    let scenario = scenario.replace(
+        "target/debug/examples/new_key_each_try",
+        built.to_str().expect("a path"),
+    );
     let scenario = format!("{timeout}\n{}", scenario.replace("\"{url}\"", arguments));
-    let surroundings = Surroundings { folder: example, ..Surroundings::default() };
-    Scenario::read(&scenario, &surroundings).expect("a scenario").run().await
+    let surroundings = Surroundings {
+        folder: example,
+        ..Surroundings::default()
+    };
+    Scenario::read(&scenario, &surroundings)
+        .expect("a scenario")
+        .run()
+        .await
 }
 
 #[tokio::test]
@@ -23,7 +32,11 @@ async fn a_key_made_anew_at_each_try_is_caught() {
     let report = probed(r#""{url}""#, "").await.expect("it runs");
     let (outcome, detail) = found(&report, "lost_answer");
     assert_eq!(outcome, Outcome::Failed);
-    assert!(detail.starts_with("the client made a new key for its next try: POST /payments came under "), "{detail}");
+    assert!(
+        detail
+            .starts_with("the client made a new key for its next try: POST /payments came under "),
+        "{detail}"
+    );
     assert!(detail.ends_with(" and had 3 effects"), "{detail}");
 }
 
@@ -32,7 +45,10 @@ async fn a_client_with_one_key_for_all_tries_passes() {
     let report = probed(r#""{url}", "order-7""#, "").await.expect("it runs");
     assert_eq!(
         found(&report, "lost_answer"),
-        (Outcome::Passed, "the client lost an answer and tried again under the same key")
+        (
+            Outcome::Passed,
+            "the client lost an answer and tried again under the same key"
+        )
     );
 }
 
@@ -40,20 +56,38 @@ async fn a_client_with_one_key_for_all_tries_passes() {
 async fn a_client_that_shows_nothing_is_no_success() {
     // Point the client at a path that the mock does not serve, so that no response is dropped and nothing can be
     // checked.
-    let trouble = probed(r#""{url}/other""#, "").await.expect_err("nothing was checked").to_string();
-    assert!(trouble.contains("no answer was lost") && trouble.contains("POST /other/payments"), "{trouble}");
+    let trouble = probed(r#""{url}/other""#, "")
+        .await
+        .expect_err("nothing was checked")
+        .to_string();
+    assert!(
+        trouble.contains("no answer was lost") && trouble.contains("POST /other/payments"),
+        "{trouble}"
+    );
 
     let scenario = |command: &str, timeout: &str| {
         format!("timeout = '{timeout}'\n[client]\ncommand = {command}\nmock = 'payments.toml'\n")
     };
-    let surroundings = Surroundings { folder: folder("new_key_each_try"), ..Surroundings::default() };
+    let surroundings = Surroundings {
+        folder: folder("new_key_each_try"),
+        ..Surroundings::default()
+    };
     for (command, timeout, part) in [
         ("['true', '{url}']", "20s", "sent no request"),
         ("['no-such-client', '{url}']", "20s", "can't be run"),
-        ("['sh', '-c', 'sleep 60', '{url}']", "200ms", "did not end within 200ms"),
+        (
+            "['sh', '-c', 'sleep 60', '{url}']",
+            "200ms",
+            "did not end within 200ms",
+        ),
     ] {
-        let scenario = Scenario::read(&scenario(command, timeout), &surroundings).expect("a scenario");
-        let trouble = scenario.run().await.expect_err("nothing was checked").to_string();
+        let scenario =
+            Scenario::read(&scenario(command, timeout), &surroundings).expect("a scenario");
+        let trouble = scenario
+            .run()
+            .await
+            .expect_err("nothing was checked")
+            .to_string();
         assert!(trouble.contains(part), "{command}: {trouble}");
     }
 }

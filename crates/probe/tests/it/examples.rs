@@ -13,7 +13,9 @@ use crate::support::{Service, folder, found, probe};
 async fn probed(example: &str, variables: &[(&str, &str)]) -> Report {
     let service = Service::start(example, variables);
     let scenario = read_to_string(folder(example).join("probe.toml")).expect("the scenario");
-    probe(&service.url, &scenario).await.expect("the scenario runs")
+    probe(&service.url, &scenario)
+        .await
+        .expect("the scenario runs")
 }
 
 #[tokio::test]
@@ -21,7 +23,10 @@ async fn a_race_between_check_and_act_is_caught() {
     let report = probed("check_then_act", &[]).await;
     let (outcome, detail) = found(&report, "race");
     assert_eq!(outcome, Outcome::Failed, "{report:?}");
-    assert!(detail.starts_with("two identical requests at once made 2 records: /orders went from "), "{detail}");
+    assert!(
+        detail.starts_with("two identical requests at once made 2 records: /orders went from "),
+        "{detail}"
+    );
     // The bug needs concurrent requests, so the checks that send one request at a time pass.
     for check in ["once", "repeat", "other_body"] {
         assert_eq!(found(&report, check).0, Outcome::Passed, "{report:?}");
@@ -33,10 +38,18 @@ async fn a_put_that_publishes_at_each_try_is_caught() {
     let report = probed("put_that_publishes", &[]).await;
     assert_eq!(
         found(&report, "repeat"),
-        (Outcome::Failed, "the second identical request made a second record: /published went from 1 to 2")
+        (
+            Outcome::Failed,
+            "the second identical request made a second record: /published went from 1 to 2"
+        )
     );
     // The `other_body` check must not run, because this PUT has no idempotency key to reuse.
-    assert!(report.findings.iter().all(|finding| finding.check.name() != "other_body"));
+    assert!(
+        report
+            .findings
+            .iter()
+            .all(|finding| finding.check.name() != "other_body")
+    );
 }
 
 #[tokio::test]
@@ -52,9 +65,14 @@ fn the_page_shows_the_scenarios_that_are_tested() {
     let page = include_str!("../../../../docs/apis/testing.md");
     for example in ["check_then_act", "new_key_each_try"] {
         let scenario = read_to_string(folder(example).join("probe.toml")).expect("the scenario");
-        assert!(page.contains(&scenario), "copy the scenario of {example} into its page");
+        assert!(
+            page.contains(&scenario),
+            "copy the scenario of {example} into its page"
+        );
     }
-    let routes =
-        page.split("```toml\n").find(|block| block.contains("[[route]]")).and_then(|block| block.split("```").next());
+    let routes = page
+        .split("```toml\n")
+        .find(|block| block.contains("[[route]]"))
+        .and_then(|block| block.split("```").next());
     assert!(Routes::read(routes.expect("a mock's file")).is_ok());
 }

@@ -9,13 +9,22 @@ use serde_json::{Value, json};
 
 async fn mock(routes: &str) -> Mock {
     let here = "127.0.0.1:0".parse().expect("an address");
-    Mock::start(Routes::read(routes).expect("routes"), here, |_| {}).await.expect("a port")
+    Mock::start(Routes::read(routes).expect("routes"), here, |_| {})
+        .await
+        .expect("a port")
 }
 
 /// Sends a request. Returns an error if the response is lost.
-async fn send(mock: &Mock, line: &str, key: &str, body: &str) -> Result<(StatusCode, HeaderMap, Value), String> {
+async fn send(
+    mock: &Mock,
+    line: &str,
+    key: &str,
+    body: &str,
+) -> Result<(StatusCode, HeaderMap, Value), String> {
     let (method, path) = line.split_once(' ').expect("a method and a path");
-    let mut request = Request::builder().method(method).uri(format!("{}{path}", mock.url()));
+    let mut request = Request::builder()
+        .method(method)
+        .uri(format!("{}{path}", mock.url()));
     if !key.is_empty() {
         request = request.header("idempotency-key", key);
     }
@@ -23,10 +32,24 @@ async fn send(mock: &Mock, line: &str, key: &str, body: &str) -> Result<(StatusC
         request = request.header("prefer", "wait=10");
     }
     let client = Client::builder(TokioExecutor::new()).build_http::<Full<bytes::Bytes>>();
-    let request = request.body(Full::from(body.to_owned())).expect("a request");
-    let (parts, body) = client.request(request).await.map_err(|error| error.to_string())?.into_parts();
-    let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-    Ok((parts.status, parts.headers, serde_json::from_slice(&body).unwrap_or_default()))
+    let request = request
+        .body(Full::from(body.to_owned()))
+        .expect("a request");
+    let (parts, body) = client
+        .request(request)
+        .await
+        .map_err(|error| error.to_string())?
+        .into_parts();
+    let body = body
+        .collect()
+        .await
+        .map_err(|error| error.to_string())?
+        .to_bytes();
+    Ok((
+        parts.status,
+        parts.headers,
+        serde_json::from_slice(&body).unwrap_or_default(),
+    ))
 }
 
 const PAYMENTS: &str = r#"
@@ -41,13 +64,21 @@ body    = '{"id": {id}, "order": "{order}", "key": "{key}", "cents": {/cents}, "
 async fn the_same_request_gets_the_same_answer_and_another_one_is_refused() {
     let mock = mock(PAYMENTS).await;
     let line = "POST /orders/7/payments";
-    let (status, headers, first) =
-        send(&mock, line, r#"a"b"#, r#"{"cents": 5, "note": "x\"y"}"#).await.expect("an answer");
-    assert_eq!((status, headers["location"].as_bytes()), (StatusCode::CREATED, &b"/payments/1"[..]));
-    assert_eq!(first, json!({"id": 1, "order": "7", "key": "a\"b", "cents": 5, "note": "x\"y"}));
+    let (status, headers, first) = send(&mock, line, r#"a"b"#, r#"{"cents": 5, "note": "x\"y"}"#)
+        .await
+        .expect("an answer");
+    assert_eq!(
+        (status, headers["location"].as_bytes()),
+        (StatusCode::CREATED, &b"/payments/1"[..])
+    );
+    assert_eq!(
+        first,
+        json!({"id": 1, "order": "7", "key": "a\"b", "cents": 5, "note": "x\"y"})
+    );
     assert!(!headers.contains_key("idempotent-replayed"));
-    let (status, headers, again) =
-        send(&mock, line, r#"a"b"#, r#"{"note":"x\"y","cents":5}"#).await.expect("an answer");
+    let (status, headers, again) = send(&mock, line, r#"a"b"#, r#"{"note":"x\"y","cents":5}"#)
+        .await
+        .expect("an answer");
     assert_eq!(
         (status, &again, headers["idempotent-replayed"].as_bytes()),
         (StatusCode::CREATED, &first, &b"true"[..])
@@ -55,17 +86,31 @@ async fn the_same_request_gets_the_same_answer_and_another_one_is_refused() {
 
     for (line, key, body, status, kind) in [
         (line, r#"a"b"#, r#"{"cents": 6}"#, 422, "key-reused"),
-        ("POST /orders/8/payments", r#"a"b"#, r#"{"cents": 5, "note": "x\"y"}"#, 422, "key-reused"),
+        (
+            "POST /orders/8/payments",
+            r#"a"b"#,
+            r#"{"cents": 5, "note": "x\"y"}"#,
+            422,
+            "key-reused",
+        ),
         (line, "", "{}", 400, "key-missing"),
         (line, "\"open", "{}", 400, "key-invalid"),
     ] {
         let (answered, headers, problem) = send(&mock, line, key, body).await.expect("an answer");
-        assert_eq!((answered.as_u16(), headers["content-type"].as_bytes()), (status, &b"application/problem+json"[..]));
+        assert_eq!(
+            (answered.as_u16(), headers["content-type"].as_bytes()),
+            (status, &b"application/problem+json"[..])
+        );
         assert_eq!(problem["type"], format!("urn:hookgate:idempotency:{kind}"));
     }
-    let (_, _, state) = send(&mock, "GET /mock/state", "", "").await.expect("the state");
+    let (_, _, state) = send(&mock, "GET /mock/state", "", "")
+        .await
+        .expect("the state");
     assert_eq!(state["effects"], 1);
-    assert_eq!(state["routes"], json!([{"method": "POST", "path": "/orders/{order}/payments", "effects": 1}]));
+    assert_eq!(
+        state["routes"],
+        json!([{"method": "POST", "path": "/orders/{order}/payments", "effects": 1}])
+    );
     assert_eq!(state["calls"].as_array().map(Vec::len), Some(6));
     assert_eq!(
         state["calls"][1],
@@ -77,7 +122,10 @@ async fn the_same_request_gets_the_same_answer_and_another_one_is_refused() {
 async fn while_a_request_runs_its_copies_are_refused_or_wait() {
     let mock = mock("[[route]]\npath = '/payments'\ndelay = '300ms'\nbody = '{id}'\n").await;
     for (key, statuses) in [("k", [200, 409]), ("patient", [200, 200])] {
-        let (one, other) = tokio::join!(send(&mock, "POST /payments", key, ""), send(&mock, "POST /payments", key, ""));
+        let (one, other) = tokio::join!(
+            send(&mock, "POST /payments", key, ""),
+            send(&mock, "POST /payments", key, "")
+        );
         let mut answered = [one, other].map(|answer| answer.expect("an answer").0.as_u16());
         answered.sort_unstable();
         assert_eq!(answered, statuses, "{key}");
@@ -92,10 +140,23 @@ async fn a_caller_that_disconnects_does_not_stop_its_request() {
     let hasty = || send(&mock, "POST /payments", "\"patient\"", "");
     let refused = tokio::select! { answer = hasty() => answer, answer = hasty() => answer };
     assert_eq!(refused.expect("an answer").0, StatusCode::CONFLICT);
-    let (_, headers, id) = send(&mock, "POST /payments", "patient", "").await.expect("an answer");
-    assert_eq!((id, headers.contains_key("idempotent-replayed")), (json!(1), true));
-    let logged: Vec<_> = mock.calls().iter().map(|call| (call.effect, call.replayed)).collect();
-    assert_eq!(logged, [(false, false), (true, false), (false, true)], "the disconnected request is logged too");
+    let (_, headers, id) = send(&mock, "POST /payments", "patient", "")
+        .await
+        .expect("an answer");
+    assert_eq!(
+        (id, headers.contains_key("idempotent-replayed")),
+        (json!(1), true)
+    );
+    let logged: Vec<_> = mock
+        .calls()
+        .iter()
+        .map(|call| (call.effect, call.replayed))
+        .collect();
+    assert_eq!(
+        logged,
+        [(false, false), (true, false), (false, true)],
+        "the disconnected request is logged too"
+    );
 }
 
 #[tokio::test]
@@ -104,8 +165,13 @@ async fn a_lost_answer_has_had_its_effect() {
     for (key, id) in [("a", 1), ("b", 2)] {
         let lost = send(&mock, "POST /payments", key, "").await;
         assert!(lost.is_err(), "{lost:?}");
-        let (_, headers, answer) = send(&mock, "POST /payments", key, "").await.expect("an answer");
-        assert_eq!((answer, headers["idempotent-replayed"].as_bytes()), (json!(id), &b"true"[..]));
+        let (_, headers, answer) = send(&mock, "POST /payments", key, "")
+            .await
+            .expect("an answer");
+        assert_eq!(
+            (answer, headers["idempotent-replayed"].as_bytes()),
+            (json!(id), &b"true"[..])
+        );
     }
     assert_eq!(mock.calls().iter().filter(|call| call.lost).count(), 2);
 }
@@ -117,13 +183,38 @@ async fn a_failed_request_frees_its_key_and_an_optional_key_may_be_missing() {
         [[route]]\nmethod = 'GET'\npath = '/notes/{id}'\nbody = '{\"id\": \"{id}\"}'\n";
     let mock = mock(routes).await;
     for body in ["1", "2"] {
-        assert_eq!(send(&mock, "POST /down", "k", body).await.expect("an answer").0, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(
+            send(&mock, "POST /down", "k", body)
+                .await
+                .expect("an answer")
+                .0,
+            StatusCode::SERVICE_UNAVAILABLE
+        );
     }
     for (key, id) in [("", 1), ("", 2), ("k", 3), ("k", 3)] {
-        assert_eq!(send(&mock, "POST /notes", key, "").await.expect("an answer").2, id);
+        assert_eq!(
+            send(&mock, "POST /notes", key, "")
+                .await
+                .expect("an answer")
+                .2,
+            id
+        );
     }
-    assert_eq!(send(&mock, "GET /notes/7", "", "").await.expect("an answer").2, json!({"id": "7"}));
-    let (status, _, problem) = send(&mock, "POST /other", "k", "").await.expect("an answer");
+    assert_eq!(
+        send(&mock, "GET /notes/7", "", "")
+            .await
+            .expect("an answer")
+            .2,
+        json!({"id": "7"})
+    );
+    let (status, _, problem) = send(&mock, "POST /other", "k", "")
+        .await
+        .expect("an answer");
     assert_eq!(status, StatusCode::NOT_FOUND);
-    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("POST /notes")), "{problem}");
+    assert!(
+        problem["detail"]
+            .as_str()
+            .is_some_and(|detail| detail.contains("POST /notes")),
+        "{problem}"
+    );
 }

@@ -31,7 +31,10 @@ async fn orders(post: impl Fn(usize) -> (u16, usize) + Clone + Send + Sync + 'st
     let order = async move || {
         let (status, made) = post(requests.fetch_add(1, SeqCst));
         let id = records.fetch_add(made, SeqCst);
-        (StatusCode::from_u16(status).expect("a status"), Json(json!({ "id": id })))
+        (
+            StatusCode::from_u16(status).expect("a status"),
+            Json(json!({ "id": id })),
+        )
     };
     let list = async move || Json(vec![0; counted.load(SeqCst)]);
     serve(Router::new().route("/orders", get(list).post(order))).await
@@ -39,12 +42,26 @@ async fn orders(post: impl Fn(usize) -> (u16, usize) + Clone + Send + Sync + 'st
 
 #[tokio::test]
 async fn a_service_that_ignores_keys_fails_every_check() {
-    let report = probe(&orders(|_| (201, 1)).await, SCENARIO).await.expect("it runs");
+    let report = probe(&orders(|_| (201, 1)).await, SCENARIO)
+        .await
+        .expect("it runs");
     for (check, detail) in [
-        ("once", "one request made one record: /orders went from 0 to 1"),
-        ("repeat", "the second identical request made a second record: /orders went from 1 to 2"),
-        ("other_body", "another body under the same key made a second record: /orders went from 2 to 3"),
-        ("race", "two identical requests at once made 2 records: /orders went from 3 to 5"),
+        (
+            "once",
+            "one request made one record: /orders went from 0 to 1",
+        ),
+        (
+            "repeat",
+            "the second identical request made a second record: /orders went from 1 to 2",
+        ),
+        (
+            "other_body",
+            "another body under the same key made a second record: /orders went from 2 to 3",
+        ),
+        (
+            "race",
+            "two identical requests at once made 2 records: /orders went from 3 to 5",
+        ),
         (
             "lost_answer",
             "a request that was sent again after its answer was lost made 2 records: /orders went from 5 to 7",
@@ -52,7 +69,10 @@ async fn a_service_that_ignores_keys_fails_every_check() {
     ] {
         assert_eq!(found(&report, check).1, detail);
     }
-    let failed = report.findings.iter().filter(|finding| finding.outcome == Outcome::Failed);
+    let failed = report
+        .findings
+        .iter()
+        .filter(|finding| finding.outcome == Outcome::Failed);
     assert_eq!(failed.count(), 4);
     assert_eq!(report.to_json()["checks"][1]["outcome"], "failed");
 }
@@ -60,20 +80,41 @@ async fn a_service_that_ignores_keys_fails_every_check() {
 #[tokio::test]
 async fn a_request_that_the_service_dropped_does_not_count_as_a_lost_answer() {
     // This service ignores keys. It also closes the connection at every second request, without making a record.
-    let url = orders(|request| if request % 2 == 0 { (201, 1) } else { std::panic::resume_unwind(Box::new(())) }).await;
-    let report = probe(&url, &format!("checks = ['lost_answer']\n{SCENARIO}")).await.expect("it runs");
+    let url = orders(|request| {
+        if request % 2 == 0 {
+            (201, 1)
+        } else {
+            std::panic::resume_unwind(Box::new(()))
+        }
+    })
+    .await;
+    let report = probe(&url, &format!("checks = ['lost_answer']\n{SCENARIO}"))
+        .await
+        .expect("it runs");
     let (outcome, detail) = found(&report, "lost_answer");
-    assert_eq!((outcome, detail.starts_with("POST /orders got no answer")), (Outcome::Failed, true), "{detail}");
+    assert_eq!(
+        (outcome, detail.starts_with("POST /orders got no answer")),
+        (Outcome::Failed, true),
+        "{detail}"
+    );
 }
 
 #[tokio::test]
 async fn the_answers_count_too() {
     // This service creates no duplicate, but responds to a repeated request with 500 and a different id.
     let url = orders(|request| if request == 0 { (201, 1) } else { (500, 0) }).await;
-    let report = probe(&url, &format!("checks = ['repeat', 'other_body']\n{SCENARIO}")).await.expect("it runs");
+    let report = probe(
+        &url,
+        &format!("checks = ['repeat', 'other_body']\n{SCENARIO}"),
+    )
+    .await
+    .expect("it runs");
     assert_eq!(
         found(&report, "repeat"),
-        (Outcome::Failed, r#"the second identical request must succeed, but was answered 500: {"id":1}"#)
+        (
+            Outcome::Failed,
+            r#"the second identical request must succeed, but was answered 500: {"id":1}"#
+        )
     );
     assert_eq!(
         found(&report, "other_body").1,
@@ -81,13 +122,18 @@ async fn the_answers_count_too() {
     );
     // A service that rejects repeats with 409 passes if the scenario declares that status under `[expect]`.
     let url = orders(|request| if request == 0 { (201, 1) } else { (409, 0) }).await;
-    let contract = format!("checks = ['repeat', 'other_body']\n{SCENARIO}\n[expect]\nrepeat = 409\nother_body = 409\n");
+    let contract = format!(
+        "checks = ['repeat', 'other_body']\n{SCENARIO}\n[expect]\nrepeat = 409\nother_body = 409\n"
+    );
     assert!(probe(&url, &contract).await.expect("it runs").passed());
 
     let url = orders(|request| (201, usize::from(request == 0))).await;
     let ids = format!("checks = ['repeat']\n{SCENARIO}\n[expect]\nid = '/id'\n");
     let report = probe(&url, &ids).await.expect("it runs");
-    assert_eq!(found(&report, "repeat").1, "two identical requests got two ids at /id: 0 and 1");
+    assert_eq!(
+        found(&report, "repeat").1,
+        "two identical requests got two ids at /id: 0 and 1"
+    );
 }
 
 #[tokio::test]
@@ -96,9 +142,14 @@ async fn if_one_request_has_a_wrong_effect_nothing_is_compared_with_it() {
         (0, "one request made no record: /orders stayed at 0"),
         (2, "one request made 2 records: /orders went from 0 to 2"),
     ] {
-        let report = probe(&orders(move |_| (200, made)).await, SCENARIO).await.expect("it runs");
+        let report = probe(&orders(move |_| (200, made)).await, SCENARIO)
+            .await
+            .expect("it runs");
         let (outcome, told) = found(&report, "once");
-        assert!(outcome == Outcome::Failed && told.starts_with(detail), "{told}");
+        assert!(
+            outcome == Outcome::Failed && told.starts_with(detail),
+            "{told}"
+        );
         assert_eq!(found(&report, "race").0, Outcome::Skipped);
         assert!(!report.passed());
     }
@@ -110,15 +161,25 @@ async fn a_running_request_is_waited_for() {
     // different body.
     let routes = "[[route]]\npath = '/orders'\ndelay = '100ms'\nbody = '{\"id\": {id}}'\n";
     let here = "127.0.0.1:0".parse().expect("an address");
-    let mock = Mock::start(Routes::read(routes).expect("routes"), here, |_| {}).await.expect("a port");
-    let scenario = SCENARIO.replace("get = \"/orders\"", "get = \"/mock/state\"\npointer = \"/effects\"");
-    let report = probe(&mock.url(), &format!("{scenario}\n[expect]\nid = '/id'\n")).await.expect("it runs");
+    let mock = Mock::start(Routes::read(routes).expect("routes"), here, |_| {})
+        .await
+        .expect("a port");
+    let scenario = SCENARIO.replace(
+        "get = \"/orders\"",
+        "get = \"/mock/state\"\npointer = \"/effects\"",
+    );
+    let report = probe(&mock.url(), &format!("{scenario}\n[expect]\nid = '/id'\n"))
+        .await
+        .expect("it runs");
     assert!(report.passed(), "{report:#?}");
     assert_eq!(
         found(&report, "repeat").1,
         "the second identical request changed nothing: /mock/state#/effects stayed at 1"
     );
-    assert!(mock.calls().iter().any(|call| call.status == 409), "no two requests ran at once");
+    assert!(
+        mock.calls().iter().any(|call| call.status == 409),
+        "no two requests ran at once"
+    );
     // A full run creates eight records (1 in `once`, 5 in `race`, 2 in `lost_answer`). Keep the total in sync with
     // docs/apis/testing.md#test-an-api.
     assert_eq!(mock.calls().iter().filter(|call| call.effect).count(), 8);
@@ -129,20 +190,38 @@ async fn state_can_be_an_id_or_the_output_of_a_command() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let path = file.path().to_owned();
     let order = async move || {
-        let before: usize = std::fs::read_to_string(&path).expect("the file").trim().parse().unwrap_or(0);
+        let before: usize = std::fs::read_to_string(&path)
+            .expect("the file")
+            .trim()
+            .parse()
+            .unwrap_or(0);
         std::fs::write(&path, format!("{}\n", before + 1)).expect("write");
     };
     let url = serve(Router::new().route("/orders", post(order))).await;
     let command = format!("command = ['cat', {:?}]", file.path());
     std::fs::write(&file, "0\n").expect("write");
-    for (kind, last) in [("count", "`cat` went from 1 to 2"), ("id", "`cat` went from 3 to 4")] {
+    for (kind, last) in [
+        ("count", "`cat` went from 1 to 2"),
+        ("id", "`cat` went from 3 to 4"),
+    ] {
         let state = SCENARIO.replace("get = \"/orders\"", &format!("{command}\nkind = '{kind}'"));
-        let report = probe(&url, &format!("checks = ['repeat']\n{state}")).await.expect("it runs");
-        assert_eq!(found(&report, "repeat").1, format!("the second identical request made a second record: {last}"));
+        let report = probe(&url, &format!("checks = ['repeat']\n{state}"))
+            .await
+            .expect("it runs");
+        assert_eq!(
+            found(&report, "repeat").1,
+            format!("the second identical request made a second record: {last}")
+        );
     }
     let broken = SCENARIO.replace("get = \"/orders\"", "command = ['false']");
-    let trouble = probe(&url, &broken).await.expect_err("no state").to_string();
-    assert_eq!(trouble, "the state can't be read: `false` ended with exit status: 1");
+    let trouble = probe(&url, &broken)
+        .await
+        .expect_err("no state")
+        .to_string();
+    assert_eq!(
+        trouble,
+        "the state can't be read: `false` ended with exit status: 1"
+    );
 }
 
 #[tokio::test]
@@ -151,21 +230,45 @@ async fn no_redirect_is_followed() {
     let seen = reached.clone();
     let other = serve(Router::new().fallback(async move || seen.store(true, SeqCst))).await;
     let away = format!("{other}/orders");
-    let answer = async move || (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, away)]).into_response();
-    let url =
-        serve(Router::new().route("/orders", get(async || "[]").post(answer.clone())).route("/moved", get(answer)))
-            .await;
-    let trouble = probe(&url, SCENARIO).await.expect_err("refused").to_string();
-    assert!(trouble.contains("answered 307") && trouble.contains("redirects are not followed"), "{trouble}");
-    let trouble = probe(&url, &SCENARIO.replace("get = \"/orders\"", "get = \"/moved\"")).await.expect_err("no state");
-    assert!(trouble.to_string().contains(&format!("Location: {other}/orders")), "{trouble}");
+    let answer =
+        async move || (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, away)]).into_response();
+    let url = serve(
+        Router::new()
+            .route("/orders", get(async || "[]").post(answer.clone()))
+            .route("/moved", get(answer)),
+    )
+    .await;
+    let trouble = probe(&url, SCENARIO)
+        .await
+        .expect_err("refused")
+        .to_string();
+    assert!(
+        trouble.contains("answered 307") && trouble.contains("redirects are not followed"),
+        "{trouble}"
+    );
+    let trouble = probe(
+        &url,
+        &SCENARIO.replace("get = \"/orders\"", "get = \"/moved\""),
+    )
+    .await
+    .expect_err("no state");
+    assert!(
+        trouble
+            .to_string()
+            .contains(&format!("Location: {other}/orders")),
+        "{trouble}"
+    );
     assert!(!reached.load(SeqCst));
 }
 
 #[tokio::test]
 async fn secrets_reach_the_service_and_no_report() {
     let echo = async |headers: HeaderMap| {
-        let sent = headers.get("authorization").and_then(|value| value.to_str().ok()).unwrap_or("nothing").to_owned();
+        let sent = headers
+            .get("authorization")
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or("nothing")
+            .to_owned();
         (StatusCode::UNAUTHORIZED, format!("{sent} is not allowed"))
     };
     let url = serve(Router::new().route("/orders", get(async || "[]").post(echo))).await;
@@ -178,26 +281,53 @@ async fn secrets_reach_the_service_and_no_report() {
     let scenario = hookgate_probe::Scenario::read(&scenario, &surroundings).expect("a scenario");
     assert!(!format!("{scenario:?}").contains("s3cret"));
     let trouble = scenario.run().await.expect_err("refused").to_string();
-    assert_eq!(trouble, "the first request must succeed, but was answered 401: Bearer ${TOKEN} is not allowed");
+    assert_eq!(
+        trouble,
+        "the first request must succeed, but was answered 401: Bearer ${TOKEN} is not allowed"
+    );
 }
 
 #[tokio::test]
 async fn a_service_that_is_away_or_hangs_is_named() {
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr()).expect("a port");
-    let trouble = probe(&format!("http://{closed}"), SCENARIO).await.expect_err("nobody").to_string();
-    assert!(trouble.starts_with(&format!("http://{closed} can't be reached: ")), "{trouble}");
+    let closed = std::net::TcpListener::bind("127.0.0.1:0")
+        .and_then(|port| port.local_addr())
+        .expect("a port");
+    let trouble = probe(&format!("http://{closed}"), SCENARIO)
+        .await
+        .expect_err("nobody")
+        .to_string();
+    assert!(
+        trouble.starts_with(&format!("http://{closed} can't be reached: ")),
+        "{trouble}"
+    );
 
-    let hanging = post(async || tokio::time::sleep(Duration::from_secs(60)).await).get(async || "[]");
+    let hanging =
+        post(async || tokio::time::sleep(Duration::from_secs(60)).await).get(async || "[]");
     let url = serve(Router::new().route("/orders", hanging)).await;
-    let trouble = probe(&url, &format!("timeout = '200ms'\n{SCENARIO}")).await.expect_err("no answer").to_string();
+    let trouble = probe(&url, &format!("timeout = '200ms'\n{SCENARIO}"))
+        .await
+        .expect_err("no answer")
+        .to_string();
     assert_eq!(trouble, "POST /orders got no answer within 200ms");
 }
 
 #[tokio::test]
 async fn a_service_that_dies_during_a_check_fails_it() {
     // This service drops the connection of every request except the first.
-    let url = orders(|request| if request == 0 { (201, 1) } else { panic!("on purpose") }).await;
-    let report = probe(&url, &format!("checks = ['repeat']\n{SCENARIO}")).await.expect("it runs");
+    let url = orders(|request| {
+        if request == 0 {
+            (201, 1)
+        } else {
+            panic!("on purpose")
+        }
+    })
+    .await;
+    let report = probe(&url, &format!("checks = ['repeat']\n{SCENARIO}"))
+        .await
+        .expect("it runs");
     let (outcome, detail) = found(&report, Check::Repeat.name());
-    assert!(outcome == Outcome::Failed && detail.starts_with("POST /orders got no answer: "), "{detail}");
+    assert!(
+        outcome == Outcome::Failed && detail.starts_with("POST /orders got no answer: "),
+        "{detail}"
+    );
 }

@@ -16,7 +16,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 impl Attempt<'_> {
     /// Whether the breaker lets this request through. By default, it stops only requests that would need a review.
     pub(crate) async fn is_admitted(&self) -> bool {
-        if !self.proxy.settings.breaker.unwrap_or(!self.settles_itself()) {
+        if !self
+            .proxy
+            .settings
+            .breaker
+            .unwrap_or(!self.settles_itself())
+        {
             return true;
         }
         match self.proxy.health.breaker.admit(Instant::now()) {
@@ -43,8 +48,12 @@ impl Attempt<'_> {
         if let Some(host) = self.parts.headers.get(HOST) {
             headers.insert(HOST, host.clone());
         }
-        let Some(request) = message::outgoing(Method::HEAD, self.proxy.settings.to.as_str(), headers, Body::empty())
-        else {
+        let Some(request) = message::outgoing(
+            Method::HEAD,
+            self.proxy.settings.to.as_str(),
+            headers,
+            Body::empty(),
+        ) else {
             return true;
         };
 

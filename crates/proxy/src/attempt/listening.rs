@@ -72,14 +72,21 @@ impl Attempt<'_> {
         sending: impl Future<Output = Sent>,
         reply: &mut Reply,
     ) -> Option<Sent> {
-        self.proxy.note_silence(Silence::TimedOut, Silence::TimedOut.why());
+        self.proxy
+            .note_silence(Silence::TimedOut, Silence::TimedOut.why());
         self.log_doubt(claimed, Failure::Unavailable, Silence::TimedOut.why());
-        let why =
-            format!("{}, and may be working on it still: its answer counts for five minutes", Silence::TimedOut.why());
+        let why = format!(
+            "{}, and may be working on it still: its answer counts for five minutes",
+            Silence::TimedOut.why()
+        );
         claimed.keep_open(&why, UNATTENDED).await;
         reply.send(self.no_answer());
         let _place = self.shared.listeners.try_acquire().ok()?;
-        let sent = self.shared.stop.run_until_cancelled(timeout(UNATTENDED, sending)).await?;
+        let sent = self
+            .shared
+            .stop
+            .run_until_cancelled(timeout(UNATTENDED, sending))
+            .await?;
         let sent = sent.unwrap_or(Err(Silence::TimedOut));
         let taking_back = async {
             loop {
@@ -89,7 +96,13 @@ impl Attempt<'_> {
                 }
             }
         };
-        if self.shared.stop.run_until_cancelled(timeout(UNATTENDED, taking_back)).await == Some(Ok(true)) {
+        if self
+            .shared
+            .stop
+            .run_until_cancelled(timeout(UNATTENDED, taking_back))
+            .await
+            == Some(Ok(true))
+        {
             return Some(sent);
         }
         self.tell_of_late(claimed, sent.ok()?).await;
@@ -99,20 +112,33 @@ impl Attempt<'_> {
     /// An answer that has come too late to be stored may show that a person has confirmed what never happened.
     async fn tell_of_late(&self, claimed: &Claimed, response: http::Response<Incoming>) {
         let (head, mut rest) = response.into_parts();
-        let (proxy, downstream_key, status) = (self.proxy.name.as_str(), claimed.downstream, head.status.as_u16());
+        let (proxy, downstream_key, status) = (
+            self.proxy.name.as_str(),
+            claimed.downstream,
+            head.status.as_u16(),
+        );
         tracing::warn!(
             proxy, %downstream_key, status,
             "proxy.late_answer: the API answered after the request was confirmed or repeated, or while the \
              database was away, so this is not stored"
         );
         let mut body = Vec::new();
-        let extent = gather(&mut rest, &mut body, END, Instant::now() + self.applied.timeout).await;
+        let extent = gather(
+            &mut rest,
+            &mut body,
+            END,
+            Instant::now() + self.applied.timeout,
+        )
+        .await;
         let verdict = self.judge_call(&head, &body, extent.unwrap_or(Extent::Cut));
         if verdict.meaning != Meaning::Done
             && let Some(hold) = claimed.confirmed_as().await
         {
             let detail = format!("number {hold} with {}", verdict.with_status(status));
-            self.shared.keys.notice(notices::LATE_ANSWER, proxy, &detail).await;
+            self.shared
+                .keys
+                .notice(notices::LATE_ANSWER, proxy, &detail)
+                .await;
         }
     }
 
@@ -131,9 +157,14 @@ impl Attempt<'_> {
         let is_of_events = stream::is_of_events(&head.headers);
         if !is_of_events
             && body.size_hint().lower() <= longest as u64
-            && let Some(extent @ (Extent::Whole | Extent::Cut)) = gather(&mut body, &mut start, longest, deadline).await
+            && let Some(extent @ (Extent::Whole | Extent::Cut)) =
+                gather(&mut body, &mut start, longest, deadline).await
         {
-            return Read { start, extent, caller: Streamed(None) };
+            return Read {
+                start,
+                extent,
+                caller: Streamed(None),
+            };
         }
         let (caller, streamed) = stream::channel();
         stream_to(streamed);
@@ -143,12 +174,24 @@ impl Attempt<'_> {
                 if !piece.is_empty() {
                     let _ = caller.send(Some(piece)).await;
                 }
-                let silence = if is_of_events { Duration::MAX } else { UNATTENDED.max(self.applied.timeout) };
-                let Ok(frame) = timeout(silence, body.frame()).await else { return Extent::Cut };
+                let silence = if is_of_events {
+                    Duration::MAX
+                } else {
+                    UNATTENDED.max(self.applied.timeout)
+                };
+                let Ok(frame) = timeout(silence, body.frame()).await else {
+                    return Extent::Cut;
+                };
                 piece = match frame {
                     Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                     Some(Err(_)) => return Extent::Cut,
-                    None => return if start.len() > longest { Extent::Ends } else { Extent::Whole },
+                    None => {
+                        return if start.len() > longest {
+                            Extent::Ends
+                        } else {
+                            Extent::Whole
+                        };
+                    }
                 };
                 start.extend_from_slice(&piece);
                 if start.len().saturating_sub(longest) > 2 * END {
@@ -172,6 +215,10 @@ impl Attempt<'_> {
             () = abandoned => Extent::Cut,
             never = renewing => never,
         };
-        Read { start, extent, caller: Streamed(Some(caller)) }
+        Read {
+            start,
+            extent,
+            caller: Streamed(Some(caller)),
+        }
     }
 }

@@ -27,32 +27,60 @@ enum Looked {
 
 impl Attempt<'_> {
     /// Sends the request again if the earlier attempt has left nothing. That ended `ago`, or is still open.
-    pub(crate) async fn look_up(&self, mut claimed: Claimed, ago: Option<Duration>, reply: &mut Reply) -> Answer {
+    pub(crate) async fn look_up(
+        &self,
+        mut claimed: Claimed,
+        ago: Option<Duration>,
+        reply: &mut Reply,
+    ) -> Answer {
         let answer = match (self.ask(&claimed).await, ago) {
             (Looked::Found(found), _) => {
-                let mut response = claimed.finish(found, true, self.proxy.settings.max_response.0).await;
-                response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
+                let mut response = claimed
+                    .finish(found, true, self.proxy.settings.max_response.0)
+                    .await;
+                response
+                    .headers_mut()
+                    .insert(REPLAYED, HeaderValue::from_static("true"));
                 response.extensions_mut().insert(Judged::as_(Meaning::Done));
                 return (RequestOutcome::Found, response);
             }
             (Looked::Missing, None) => outcome::still_open(),
-            (Looked::Missing, Some(ago)) => match lookup_wait::left(self.applied.lookup_wait, ago.as_secs_f64()) {
-                None => match claimed.renewed().await
-                    && self.shared.keys.note_resent(self.proxy.name.as_str(), claimed.downstream).await
-                {
-                    true => return self.send(claimed, Earlier::NotFound, reply).await,
-                    false => outcome::unsettled("this gateway was held up while it asked `lookup`", None),
-                },
-                wait => outcome::unsettled("`lookup` finds nothing, but the API may still be working on it", wait),
-            },
+            (Looked::Missing, Some(ago)) => {
+                match lookup_wait::left(self.applied.lookup_wait, ago.as_secs_f64()) {
+                    None => match claimed.renewed().await
+                        && self
+                            .shared
+                            .keys
+                            .note_resent(self.proxy.name.as_str(), claimed.downstream)
+                            .await
+                    {
+                        true => return self.send(claimed, Earlier::NotFound, reply).await,
+                        false => outcome::unsettled(
+                            "this gateway was held up while it asked `lookup`",
+                            None,
+                        ),
+                    },
+                    wait => outcome::unsettled(
+                        "`lookup` finds nothing, but the API may still be working on it",
+                        wait,
+                    ),
+                }
+            }
             (Looked::Unclear(why, challenge), _) => {
                 let proxy = self.proxy.name.as_str();
-                tracing::warn!(proxy, why, "proxy.lookup_failed: the request stays uncertain");
+                tracing::warn!(
+                    proxy,
+                    why,
+                    "proxy.lookup_failed: the request stays uncertain"
+                );
                 let mut answer = outcome::unsettled(&why, None);
                 // A client renews its token only after a 401.
                 for value in challenge.iter().flat_map(|challenge| &challenge.0) {
                     *answer.1.status_mut() = StatusCode::UNAUTHORIZED;
-                    answer.1.headers_mut().append(WWW_AUTHENTICATE, value.clone());
+                    answer
+                        .1
+                        .headers_mut()
+                        .append(WWW_AUTHENTICATE, value.clone());
                 }
                 challenge.map(|challenge| answer.1.extensions_mut().insert(challenge));
                 answer
@@ -69,10 +97,13 @@ impl Attempt<'_> {
     /// Such as `/plans/7`, for a POST to `/plans/7/cancel` or a DELETE of it.
     fn is_of_what_is_changed(&self, lookup: &str) -> bool {
         let url = self.proxy.url(&self.parts.uri);
-        let rest =
-            url.split('?').next().and_then(|url| url.trim_end_matches('/').strip_prefix(lookup.trim_end_matches('/')));
+        let rest = url.split('?').next().and_then(|url| {
+            url.trim_end_matches('/')
+                .strip_prefix(lookup.trim_end_matches('/'))
+        });
         rest.is_some_and(|rest| {
-            rest.starts_with('/') || rest.is_empty() && matches!(self.parts.method, Method::DELETE | Method::PATCH)
+            rest.starts_with('/')
+                || rest.is_empty() && matches!(self.parts.method, Method::DELETE | Method::PATCH)
         })
     }
 
@@ -81,54 +112,93 @@ impl Attempt<'_> {
         let all = fields::of(&self.parts.headers, self.parts.uri.query(), &self.body);
         let value = |field: &KeyField| match field {
             KeyField::Other(field) => fields::text(&all, field).ok().map(String::from),
-            KeyField::Path(name) => self.named.iter().find(|it| it.0 == format!("path:{name}")).map(|it| it.1.clone()),
+            KeyField::Path(name) => self
+                .named
+                .iter()
+                .find(|it| it.0 == format!("path:{name}"))
+                .map(|it| it.1.clone()),
         };
         let values: Vec<String> = match self.route.and_then(|route| route.key.as_ref()) {
             Some(key) => key.iter().filter_map(value).collect(),
-            None => self.parts.extensions.get::<DerivedKey>().map(|it| it.0.clone()).unwrap_or_default(),
+            None => self
+                .parts
+                .extensions
+                .get::<DerivedKey>()
+                .map(|it| it.0.clone())
+                .unwrap_or_default(),
         };
-        let asked = percent_decode_str(url.splitn(4, '/').last().unwrap_or(url)).decode_utf8_lossy();
+        let asked =
+            percent_decode_str(url.splitn(4, '/').last().unwrap_or(url)).decode_utf8_lossy();
         let text = format!("{asked} {}", String::from_utf8_lossy(found));
         let is_word = |(at, word): (usize, &str)| {
-            !text[..at].ends_with(char::is_alphanumeric) && !text[at + word.len()..].starts_with(char::is_alphanumeric)
+            !text[..at].ends_with(char::is_alphanumeric)
+                && !text[at + word.len()..].starts_with(char::is_alphanumeric)
         };
         values.iter().all(|value| {
-            text.match_indices(value.as_str()).any(is_word) || self.parts.headers.values().any(|it| it == value)
+            text.match_indices(value.as_str()).any(is_word)
+                || self.parts.headers.values().any(|it| it == value)
         })
     }
 
     async fn ask(&self, claimed: &Claimed) -> Looked {
-        self.try_to_ask(claimed).await.unwrap_or_else(|why| Looked::Unclear(why, None))
+        self.try_to_ask(claimed)
+            .await
+            .unwrap_or_else(|why| Looked::Unclear(why, None))
     }
 
     async fn try_to_ask(&self, claimed: &Claimed) -> Result<Looked, String> {
-        let written = self.route.and_then(|route| route.lookup.as_deref()).ok_or("the route has no `lookup`")?;
+        let written = self
+            .route
+            .and_then(|route| route.lookup.as_deref())
+            .ok_or("the route has no `lookup`")?;
         let parameters: Vec<&str> = self.parameters.iter().map(String::as_str).collect();
         let url = self.place(written, &self.key(claimed), &parameters)?;
         let mut headers = self.headers(claimed);
         // These describe the request's body or method, or would change the form of the result.
         let is_unfit = |name: &str| {
-            ["content-", "if-", "x-http-method", "x-method-"].iter().any(|start| name.starts_with(start))
+            ["content-", "if-", "x-http-method", "x-method-"]
+                .iter()
+                .any(|start| name.starts_with(start))
                 || name == "range"
         };
-        for name in self.parts.headers.keys().filter(|name| is_unfit(name.as_str())) {
+        for name in self
+            .parts
+            .headers
+            .keys()
+            .filter(|name| is_unfit(name.as_str()))
+        {
             headers.remove(name);
         }
         // A cache in between must not answer with an earlier 404.
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        let request = message::outgoing(Method::GET, &url, headers, Body::empty()).ok_or("`lookup` is too long")?;
+        let request = message::outgoing(Method::GET, &url, headers, Body::empty())
+            .ok_or("`lookup` is too long")?;
         let deadline = Instant::now() + self.applied.timeout;
         let sent = self.proxy.send(request, self.applied.timeout).await;
-        let (head, mut rest) = sent.map_err(|silence| format!("`lookup`: {}", silence.why()))?.into_parts();
+        let (head, mut rest) = sent
+            .map_err(|silence| format!("`lookup`: {}", silence.why()))?
+            .into_parts();
         let mut body = Vec::new();
-        let extent = gather(&mut rest, &mut body, self.proxy.settings.max_response.0, deadline).await;
+        let extent = gather(
+            &mut rest,
+            &mut body,
+            self.proxy.settings.max_response.0,
+            deadline,
+        )
+        .await;
         let extent = extent.unwrap_or(Extent::Cut);
         let verdict = self.judge(Asked::Lookup, &head, &body, extent);
-        let is_by_downstream_key = written.contains("{key}") && self.key(claimed) == claimed.downstream.to_string();
+        let is_by_downstream_key =
+            written.contains("{key}") && self.key(claimed) == claimed.downstream.to_string();
         if verdict.meaning == Meaning::Done && claimed.follows_other_work && !is_by_downstream_key {
-            return Err("`lookup` may have found what an earlier request with this key made".to_owned());
+            return Err(
+                "`lookup` may have found what an earlier request with this key made".to_owned(),
+            );
         }
-        if verdict.meaning == Meaning::Done && !verdict.is_by_rule && self.is_of_what_is_changed(&url) {
+        if verdict.meaning == Meaning::Done
+            && !verdict.is_by_rule
+            && self.is_of_what_is_changed(&url)
+        {
             return Err(
                 "`lookup` finds what the request changes, whether or not it did: say in `answers` what is `found`"
                     .into(),
@@ -146,13 +216,30 @@ impl Attempt<'_> {
             );
         }
         Ok(match verdict.meaning {
-            Meaning::Done if extent == Extent::Whole => Looked::Found(Response::from_parts(head, Body::from(body))),
-            Meaning::Done => Looked::Found(Response::from_parts(head, crate::stream::unknown_length())),
+            Meaning::Done if extent == Extent::Whole => {
+                Looked::Found(Response::from_parts(head, Body::from(body)))
+            }
+            Meaning::Done => {
+                Looked::Found(Response::from_parts(head, crate::stream::unknown_length()))
+            }
             Meaning::Refused => Looked::Missing,
             _ => {
-                let challenge = (head.status == StatusCode::UNAUTHORIZED)
-                    .then(|| Challenge(head.headers.get_all(WWW_AUTHENTICATE).iter().cloned().collect()));
-                Looked::Unclear(format!("`lookup` answered {}", verdict.with_status(head.status.as_u16())), challenge)
+                let challenge = (head.status == StatusCode::UNAUTHORIZED).then(|| {
+                    Challenge(
+                        head.headers
+                            .get_all(WWW_AUTHENTICATE)
+                            .iter()
+                            .cloned()
+                            .collect(),
+                    )
+                });
+                Looked::Unclear(
+                    format!(
+                        "`lookup` answered {}",
+                        verdict.with_status(head.status.as_u16())
+                    ),
+                    challenge,
+                )
             }
         })
     }

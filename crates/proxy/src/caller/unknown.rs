@@ -50,32 +50,64 @@ impl UnknownHeaders {
             proxy.credentials().has_header(name)
                 || chooses_an_account(name)
                 || proxy.key_header.0 == name
-                || proxy.pass_key.as_ref().is_some_and(|header| header.0 == name)
+                || proxy
+                    .pass_key
+                    .as_ref()
+                    .is_some_and(|header| header.0 == name)
                 || OF_ONE_TRY.iter().any(|start| name.starts_with(start))
                 || SURELY_OF_A_TRY.iter().any(|part| name.contains(part))
         };
         let header = |name: &str| {
-            let values = headers.get_all(name).iter().map(|value| value.as_bytes().escape_ascii().to_string());
+            let values = headers
+                .get_all(name)
+                .iter()
+                .map(|value| value.as_bytes().escape_ascii().to_string());
             let value = values.collect::<Vec<_>>().join(", ");
             let hash = hex::encode(&key_id(key, name, &value).as_bytes()[..6]);
-            Header { name: name.to_owned(), stored: format!("{name} {hash}") }
+            Header {
+                name: name.to_owned(),
+                stored: format!("{name} {hash}"),
+            }
         };
-        Self(headers.keys().map(http::HeaderName::as_str).filter(|name| !is_known(name)).map(header).collect())
+        Self(
+            headers
+                .keys()
+                .map(http::HeaderName::as_str)
+                .filter(|name| !is_known(name))
+                .map(header)
+                .collect(),
+        )
     }
 
     /// One line for each.
     pub(crate) fn stored(&self) -> String {
-        self.0.iter().map(|header| header.stored.as_str()).collect::<Vec<_>>().join("\n")
+        self.0
+            .iter()
+            .map(|header| header.stored.as_str())
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     pub(crate) fn difference(&self, first: &[String]) -> Option<Difference> {
-        let former = first.iter().filter(|stored| self.0.iter().all(|header| header.stored != **stored));
-        let mut names: Vec<String> = former.filter_map(|stored| Some(stored.split_once(' ')?.0.to_owned())).collect();
-        let new = || self.0.iter().filter(|header| !first.contains(&header.stored));
-        let is_other_caller = new().any(|header| header.name == "origin" && names.contains(&header.name));
+        let former = first
+            .iter()
+            .filter(|stored| self.0.iter().all(|header| header.stored != **stored));
+        let mut names: Vec<String> = former
+            .filter_map(|stored| Some(stored.split_once(' ')?.0.to_owned()))
+            .collect();
+        let new = || {
+            self.0
+                .iter()
+                .filter(|header| !first.contains(&header.stored))
+        };
+        let is_other_caller =
+            new().any(|header| header.name == "origin" && names.contains(&header.name));
         names.extend(new().map(|header| header.name.clone()));
         names.sort();
         names.dedup();
-        (!names.is_empty()).then_some(Difference { names, is_other_caller })
+        (!names.is_empty()).then_some(Difference {
+            names,
+            is_other_caller,
+        })
     }
 }

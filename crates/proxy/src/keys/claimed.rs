@@ -35,11 +35,18 @@ pub(crate) struct Fence {
 impl Fence {
     /// For a lease that the database is about to grant.
     pub(super) fn within(lease: Duration) -> Self {
-        Self { made: (Instant::now(), SystemTime::now()), time: lease.saturating_sub(TO_STORE / 2) }
+        Self {
+            made: (Instant::now(), SystemTime::now()),
+            time: lease.saturating_sub(TO_STORE / 2),
+        }
     }
 
     pub(crate) fn holds(self) -> bool {
-        self.made.0.elapsed().max(self.made.1.elapsed().unwrap_or_default()) < self.time
+        self.made
+            .0
+            .elapsed()
+            .max(self.made.1.elapsed().unwrap_or_default())
+            < self.time
     }
 }
 
@@ -75,7 +82,9 @@ pub(super) enum Before {
 /// Leaves out the credentials.
 impl fmt::Debug for Claimed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Claimed").field("attempt", &self.attempt).finish_non_exhaustive()
+        f.debug_struct("Claimed")
+            .field("attempt", &self.attempt)
+            .finish_non_exhaustive()
     }
 }
 
@@ -83,7 +92,9 @@ impl Claimed {
     /// Begins the lease anew. Returns whether this attempt certainly still has it.
     pub(crate) async fn renew(&self) -> bool {
         let (attempt, lease) = (self.attempt, store::seconds(self.lease));
-        let renewed = query(self.keys.0.writers.pool(), async move |conn| store::renew(conn, attempt, lease).await);
+        let renewed = query(self.keys.0.writers.pool(), async move |conn| {
+            store::renew(conn, attempt, lease).await
+        });
         polled(renewed).await.unwrap_or(false)
     }
 
@@ -101,23 +112,30 @@ impl Claimed {
     /// Gives the attempt its key back after [`Self::keep_open`], unless the request has been settled or sent since.
     pub(crate) async fn take_back(&self) -> sqlx::Result<bool> {
         let (attempt, lease) = (self.attempt, store::seconds(self.lease));
-        let taken = query(self.keys.0.writers.pool(), async move |conn| store::take_back(conn, attempt, lease).await);
+        let taken = query(self.keys.0.writers.pool(), async move |conn| {
+            store::take_back(conn, attempt, lease).await
+        });
         polled(taken).await
     }
 
     /// The number of the hold in which a person has confirmed this attempt.
     pub(crate) async fn confirmed_as(&self) -> Option<i64> {
         let owner = self.attempt.owner;
-        polled(query(self.keys.0.writers.pool(), async move |conn| proxy_holds::confirmed(conn, owner).await))
-            .await
-            .ok()?
+        polled(query(self.keys.0.writers.pool(), async move |conn| {
+            proxy_holds::confirmed(conn, owner).await
+        }))
+        .await
+        .ok()?
     }
 
     /// Makes the key count for the operation to which the request is redirected.
     pub(crate) async fn note_move(&self, operation: &str) -> sqlx::Result<()> {
         let attempt = self.attempt;
         let scope = super::request::scope(operation);
-        polled(query(self.keys.0.writers.pool(), async move |conn| store::note_move(conn, attempt, scope).await)).await
+        polled(query(self.keys.0.writers.pool(), async move |conn| {
+            store::note_move(conn, attempt, scope).await
+        }))
+        .await
     }
 
     /// Whether an earlier attempt may have taken effect.
@@ -138,17 +156,29 @@ impl Claimed {
             shared.continuity.forget_proxy_key(attempt.key);
         }
         let status = kept.status;
-        let is_spent = self.is_derived && !is_done && response.headers().get(REPLAYED).is_some_and(|it| it == "true");
+        let is_spent = self.is_derived
+            && !is_done
+            && response
+                .headers()
+                .get(REPLAYED)
+                .is_some_and(|it| it == "true");
         let kept = stored::response(&shared.data_keys, attempt.key, kept, &self.credentials);
         let end = Arc::new(End {
             attempt,
-            kept: kept.unwrap_or(Kept { status, answer: None, location: None }),
+            kept: kept.unwrap_or(Kept {
+                status,
+                answer: None,
+                location: None,
+            }),
             is_done,
             is_spent,
             caller: (!self.is_former).then_some(self.caller),
         });
         let keys = self.keys.clone();
-        ended(persist(move || async move { keys.0.writers.finish(end).await })).await;
+        ended(persist(
+            move || async move { keys.0.writers.finish(end).await },
+        ))
+        .await;
         response
     }
 
@@ -167,7 +197,9 @@ impl Claimed {
                 Before::Approved { held, until } => {
                     store::park(conn, attempt, held, until, store::Parked::Approved).await
                 }
-                Before::Uncertain { earlier, ended } => store::restore_doubt(conn, attempt, earlier, ended).await,
+                Before::Uncertain { earlier, ended } => {
+                    store::restore_doubt(conn, attempt, earlier, ended).await
+                }
             });
             polled(restored).await
         }))

@@ -96,21 +96,32 @@ impl ProxyKeys {
     ///
     /// Dropping this future while it waits is safe. Use a [`Claimed`] in a task that outlives the caller's connection,
     /// because one that is dropped leaves its key uncertain.
-    pub async fn claim(&self, request: &Request, guards_seen: Option<Uuid>, stop: &CancellationToken) -> Found {
+    pub async fn claim(
+        &self,
+        request: &Request,
+        guards_seen: Option<Uuid>,
+        stop: &CancellationToken,
+    ) -> Found {
         if !self.0.startup.is_complete() {
             return Found::Unavailable;
         }
-        let Ok(claim) = request.claim(&self.0.data_keys, guards_seen).map(Arc::new) else { return Found::Unavailable };
+        let Ok(claim) = request.claim(&self.0.data_keys, guards_seen).map(Arc::new) else {
+            return Found::Unavailable;
+        };
         let mut for_rival = Patience::new(request.wait, &self.0.waiters);
         let mut for_approval = Patience::new(request.wait_for_approval, &self.0.waiters);
         loop {
             let fence = Fence::within(request.lease);
-            let Some(outcome) = self.0.writers.claim(claim.clone()).await else { return Found::Unavailable };
+            let Some(outcome) = self.0.writers.claim(claim.clone()).await else {
+                return Found::Unavailable;
+            };
             let headers = request.unknown.as_ref().zip(outcome.first_headers.as_ref());
             let difference = headers.and_then(|(own, first)| own.difference(first));
             let mut found = self.found(request, &claim, fence, outcome).await;
             if let Some(difference) = difference {
-                found = self.unless_other_caller(&request.proxy, found, difference).await;
+                found = self
+                    .unless_other_caller(&request.proxy, found, difference)
+                    .await;
             }
             let waits = match found {
                 Found::Taken(Taken::Running) => for_rival.pause().await,
@@ -124,11 +135,26 @@ impl ProxyKeys {
     }
 
     /// Reports that a request would get the response or the approval of one with other headers, and may refuse that.
-    async fn unless_other_caller(&self, proxy: &str, found: Found, difference: Difference) -> Found {
-        if !matches!(found, Found::Send(_) | Found::Doubt(..) | Found::Replay(..) | Found::Taken(Taken::Gone { .. })) {
+    async fn unless_other_caller(
+        &self,
+        proxy: &str,
+        found: Found,
+        difference: Difference,
+    ) -> Found {
+        if !matches!(
+            found,
+            Found::Send(_)
+                | Found::Doubt(..)
+                | Found::Replay(..)
+                | Found::Taken(Taken::Gone { .. })
+        ) {
             return found;
         }
-        if locked(&self.0.other_headers).entry(proxy.to_owned()).or_default().take_turn() {
+        if locked(&self.0.other_headers)
+            .entry(proxy.to_owned())
+            .or_default()
+            .take_turn()
+        {
             let headers = storable(&difference.names.join(", "), 200);
             tracing::warn!(
                 proxy,
@@ -155,27 +181,61 @@ impl ProxyKeys {
     /// Tells `status` of something that the caller has logged.
     pub(crate) async fn notice(&self, kind: &str, proxy: &str, detail: &str) {
         let about = format!("proxy.{proxy}");
-        let noted = query(self.0.writers.pool(), async |conn| notices::note(conn, kind, &about, detail).await);
+        let noted = query(self.0.writers.pool(), async |conn| {
+            notices::note(conn, kind, &about, detail).await
+        });
         hookgate_store::outage::noted("notices", &polled(noted).await);
     }
 
     /// Returns whether it is noted.
     pub(crate) async fn note_resent(&self, proxy: &str, downstream: Uuid) -> bool {
         let (about, key) = (format!("proxy.{proxy}"), downstream.to_string());
-        let noted = query(self.0.writers.pool(), async |conn| notices::note_resent(conn, &about, &key).await);
+        let noted = query(self.0.writers.pool(), async |conn| {
+            notices::note_resent(conn, &about, &key).await
+        });
         let noted = polled(noted).await;
         hookgate_store::outage::noted("notices", &noted);
         noted.is_ok()
     }
 
-    async fn found(&self, request: &Request, claim: &Claim, fence: Fence, outcome: ClaimRow) -> Found {
-        let ClaimRow { id, state, status, answer, location, downstream, hold, was_owner, was_until, .. } = outcome;
-        let ClaimRow { ago, is_done, is_former, generation, .. } = outcome;
+    async fn found(
+        &self,
+        request: &Request,
+        claim: &Claim,
+        fence: Fence,
+        outcome: ClaimRow,
+    ) -> Found {
+        let ClaimRow {
+            id,
+            state,
+            status,
+            answer,
+            location,
+            downstream,
+            hold,
+            was_owner,
+            was_until,
+            ..
+        } = outcome;
+        let ClaimRow {
+            ago,
+            is_done,
+            is_former,
+            generation,
+            ..
+        } = outcome;
         let id = id.unwrap_or(claim.id);
-        let credentials = if is_former { &request.former.1 } else { &request.credentials };
+        let credentials = if is_former {
+            &request.former.1
+        } else {
+            &request.credentials
+        };
         let claimed = |before| Claimed {
             keys: self.clone(),
-            attempt: Attempt { key: id, owner: claim.owner },
+            attempt: Attempt {
+                key: id,
+                owner: claim.owner,
+            },
             lease: request.lease,
             fence,
             is_former,
@@ -192,14 +252,27 @@ impl ProxyKeys {
                 self.0.continuity.note_proxy_key(id);
                 Found::Send(claimed(Before::Free))
             }
-            ("approved", Some((held, until))) => self.use_approval(claimed(Before::Approved { held, until })).await,
-            ("again", Some((earlier, ended))) => Found::Send(claimed(Before::Uncertain { earlier, ended })),
+            ("approved", Some((held, until))) => {
+                self.use_approval(claimed(Before::Approved { held, until }))
+                    .await
+            }
+            ("again", Some((earlier, ended))) => {
+                Found::Send(claimed(Before::Uncertain { earlier, ended }))
+            }
             ("doubt", Some((earlier, ended))) => {
                 let ago = ago.map(|ago| Duration::try_from_secs_f64(ago).unwrap_or_default());
                 Found::Doubt(claimed(Before::Uncertain { earlier, ended }), ago)
             }
             ("finished", _) => {
-                match self.replay(id, credentials, status.unwrap_or(0), &answer.unwrap_or_default()).await {
+                match self
+                    .replay(
+                        id,
+                        credentials,
+                        status.unwrap_or(0),
+                        &answer.unwrap_or_default(),
+                    )
+                    .await
+                {
                     Found::Taken(Taken::Replay(response)) => Found::Replay(response, is_done),
                     other => other,
                 }
@@ -208,7 +281,9 @@ impl ProxyKeys {
             ("stale", _) => serde_json::from_slice(&answer.unwrap_or_default())
                 .map_or(Found::Unavailable, |it| Found::Stale(Arc::new((id, it)))),
             ("open", _) => Found::Open,
-            ("approved_otherwise", _) => hold.map_or(Found::Taken(Taken::Reused), Found::ApprovedOtherwise),
+            ("approved_otherwise", _) => {
+                hold.map_or(Found::Taken(Taken::Reused), Found::ApprovedOtherwise)
+            }
             ("held", _) => hold.map_or(Found::Taken(Taken::Uncertain), Found::Held),
             ("rejected", _) => Found::Rejected,
             ("other_caller", _) => Found::OtherCaller,
@@ -231,10 +306,18 @@ impl ProxyKeys {
         let keys = &*self.0.data_keys;
         let opened = match stored::open_known(keys, id, answer) {
             Some(opened) => opened,
-            None => polled(query(self.0.writers.pool(), async |conn| stored::open(conn, keys, id, answer).await)).await,
+            None => {
+                polled(query(self.0.writers.pool(), async |conn| {
+                    stored::open(conn, keys, id, answer).await
+                }))
+                .await
+            }
         };
         match opened {
-            Ok(answer) => Found::Taken(Taken::kept(status, &stored::with_credentials(answer, id, credentials))),
+            Ok(answer) => Found::Taken(Taken::kept(
+                status,
+                &stored::with_credentials(answer, id, credentials),
+            )),
             // Its data key was deleted.
             Err(sqlx::Error::Decode(_)) => Found::Taken(Taken::Gone { location: None }),
             Err(error) => {
@@ -246,11 +329,21 @@ impl ProxyKeys {
 
     async fn gone(&self, id: Uuid, credentials: &[Vec<u8>], mut location: Option<String>) -> Found {
         let keys = &*self.0.data_keys;
-        if let Some((number, sealed)) = location.as_deref().and_then(hookgate_base::sealing::sealed_text) {
-            let cipher = query(self.0.writers.pool(), async |conn| data_keys::cipher(conn, keys, number).await);
-            location = polled(cipher).await.ok().and_then(|cipher| cipher.open_text(id, &sealed).ok());
+        if let Some((number, sealed)) = location
+            .as_deref()
+            .and_then(hookgate_base::sealing::sealed_text)
+        {
+            let cipher = query(self.0.writers.pool(), async |conn| {
+                data_keys::cipher(conn, keys, number).await
+            });
+            location = polled(cipher)
+                .await
+                .ok()
+                .and_then(|cipher| cipher.open_text(id, &sealed).ok());
         }
         let restored = |text: String| stored::with_credentials(text.into_bytes(), id, credentials);
-        Found::Taken(Taken::Gone { location: location.and_then(|text| String::from_utf8(restored(text)).ok()) })
+        Found::Taken(Taken::Gone {
+            location: location.and_then(|text| String::from_utf8(restored(text)).ok()),
+        })
     }
 }

@@ -127,7 +127,10 @@ impl Request {
     /// What identifies the caller when the key has been used with other credentials. `None` if nothing does.
     fn anchor(&self, is_random: bool) -> Option<&String> {
         if !self.rotates {
-            return self.anchor.as_ref().filter(|anchor| is_random || !anchor.is_empty());
+            return self
+                .anchor
+                .as_ref()
+                .filter(|anchor| is_random || !anchor.is_empty());
         }
         // A refreshed token is far more likely than two callers who chose the same random key.
         if is_random && self.has_token {
@@ -137,21 +140,35 @@ impl Request {
         Some(lasting.or(self.holder.as_ref()).unwrap_or(&self.caller))
     }
 
-    pub(super) fn claim(&self, keys: &DataKeys, guards_seen: Option<Uuid>) -> Result<Claim, TooLarge> {
+    pub(super) fn claim(
+        &self,
+        keys: &DataKeys,
+        guards_seen: Option<Uuid>,
+    ) -> Result<Claim, TooLarge> {
         let id = self.id();
         let content = hex::encode(self.fingerprint);
         let own = key_id(&self.caller, &self.proxy, &self.key);
         let scope = scope(&self.operation);
         let context = key_id("context", &self.proxy, &self.context);
-        let hashed = |kind: &str, text: &str| (!text.is_empty()).then(|| key_id(kind, &self.proxy, text));
-        let lasting = self.holder.as_ref().map_or(own, |holder| key_id(holder, &self.proxy, &self.key));
-        let at_host = if self.host.is_empty() { lasting } else { key_id(&lasting.to_string(), "host", &self.host) };
+        let hashed =
+            |kind: &str, text: &str| (!text.is_empty()).then(|| key_id(kind, &self.proxy, text));
+        let lasting = self
+            .holder
+            .as_ref()
+            .map_or(own, |holder| key_id(holder, &self.proxy, &self.key));
+        let at_host = if self.host.is_empty() {
+            lasting
+        } else {
+            key_id(&lasting.to_string(), "host", &self.host)
+        };
         let twin = if self.is_derived {
             derived_twin(&self.proxy, &self.key)
         } else {
             key_id(&content, &self.proxy, &self.key)
         };
-        let body = self.is_held.then(|| stored::seal(keys, id, &stored::masked(&self.content, &self.secrets)));
+        let body = self
+            .is_held
+            .then(|| stored::seal(keys, id, &stored::masked(&self.content, &self.secrets)));
         let is_random = !self.is_derived && looks_random(&self.key);
         Ok(Claim {
             id,
@@ -162,13 +179,22 @@ impl Request {
             host: hashed("host", &self.host),
             context,
             account: hashed("account", &self.account),
-            holder: self.holder.as_ref().and_then(|holder| hashed("holder", holder)),
+            holder: self
+                .holder
+                .as_ref()
+                .and_then(|holder| hashed("holder", holder)),
             rotates: self.rotates,
             guards_seen,
             passed_as: hashed("passed", &self.passed_as),
             is_random,
-            headers: self.unknown.as_ref().filter(|_| !is_random).map(UnknownHeaders::stored),
-            anchor: self.anchor(is_random).map(|anchor| key_id(anchor, &self.proxy, &self.key)),
+            headers: self
+                .unknown
+                .as_ref()
+                .filter(|_| !is_random)
+                .map(UnknownHeaders::stored),
+            anchor: self
+                .anchor(is_random)
+                .map(|anchor| key_id(anchor, &self.proxy, &self.key)),
             owner: Uuid::new_v4(),
             keep_for: self.keep_for.map(seconds),
             fingerprint: self.fingerprint,
@@ -196,6 +222,9 @@ impl Request {
 /// letters more often than `Invoice-2026-1001` does.
 fn looks_random(key: &str) -> bool {
     let letters = key.bytes().filter(u8::is_ascii_alphanumeric);
-    let kinds: Vec<_> = letters.map(|byte| (byte.is_ascii_digit(), byte.is_ascii_uppercase())).collect();
-    Uuid::try_parse(key).is_ok() || kinds.len() >= 20 && kinds.windows(2).filter(|two| two[0] != two[1]).count() >= 8
+    let kinds: Vec<_> = letters
+        .map(|byte| (byte.is_ascii_digit(), byte.is_ascii_uppercase()))
+        .collect();
+    Uuid::try_parse(key).is_ok()
+        || kinds.len() >= 20 && kinds.windows(2).filter(|two| two[0] != two[1]).count() >= 8
 }

@@ -35,17 +35,29 @@ pub struct Shown {
 
 impl Shown {
     pub(super) fn of(request: &Request) -> Self {
-        let clean = |text: &str| String::from_utf8_lossy(&masked(text.as_bytes(), &request.secrets)).into_owned();
+        let clean = |text: &str| {
+            String::from_utf8_lossy(&masked(text.as_bytes(), &request.secrets)).into_owned()
+        };
         let parameter = |pair: &str| match pair.split_once('=') {
             Some((name, _)) if is_surely_secret(name) => format!("{name}={MASK}"),
             _ => pair.to_owned(),
         };
         let target = match request.target.split_once('?') {
-            Some((path, query)) => format!("{path}?{}", query.split('&').map(parameter).collect::<Vec<_>>().join("&")),
+            Some((path, query)) => format!(
+                "{path}?{}",
+                query
+                    .split('&')
+                    .map(parameter)
+                    .collect::<Vec<_>>()
+                    .join("&")
+            ),
             None => request.target.clone(),
         };
         // More is masked than is kept, so that the cut leaves no half of a credential.
-        let start = masked(&request.content[..request.content.len().min(4 * START)], &request.secrets);
+        let start = masked(
+            &request.content[..request.content.len().min(4 * START)],
+            &request.secrets,
+        );
         Self {
             method: request.method.to_string(),
             target: clean(&target),
@@ -63,31 +75,62 @@ impl Shown {
 }
 
 /// A response as it is stored under the key `id`. Each credential gives way to a mark that [`with_credentials`] knows.
-pub fn response(keys: &DataKeys, id: Uuid, kept: Kept, credentials: &[Vec<u8>]) -> Result<Kept, TooLarge> {
+pub fn response(
+    keys: &DataKeys,
+    id: Uuid,
+    kept: Kept,
+    credentials: &[Vec<u8>],
+) -> Result<Kept, TooLarge> {
     let cut = |bytes: Vec<u8>| {
-        longest_first(credentials).into_iter().fold(bytes, |bytes, n| replaced(bytes, &credentials[n], &mark(id, n)))
+        longest_first(credentials)
+            .into_iter()
+            .fold(bytes, |bytes, n| {
+                replaced(bytes, &credentials[n], &mark(id, n))
+            })
     };
-    let location = |text: String| keys.seal_whole_text(id, &String::from_utf8_lossy(&cut(text.into_bytes())));
-    let answer = kept.answer.map(|answer| seal(keys, id, &cut(answer))).transpose()?;
-    Ok(Kept { status: kept.status, answer, location: kept.location.map(location) })
+    let location =
+        |text: String| keys.seal_whole_text(id, &String::from_utf8_lossy(&cut(text.into_bytes())));
+    let answer = kept
+        .answer
+        .map(|answer| seal(keys, id, &cut(answer)))
+        .transpose()?;
+    Ok(Kept {
+        status: kept.status,
+        answer,
+        location: kept.location.map(location),
+    })
 }
 
 /// Puts a caller's credentials where the stored response had them.
 pub(super) fn with_credentials(stored: Vec<u8>, id: Uuid, credentials: &[Vec<u8>]) -> Vec<u8> {
-    longest_first(credentials).into_iter().rev().fold(stored, |bytes, n| replaced(bytes, &mark(id, n), &credentials[n]))
+    longest_first(credentials)
+        .into_iter()
+        .rev()
+        .fold(stored, |bytes, n| {
+            replaced(bytes, &mark(id, n), &credentials[n])
+        })
 }
 
 /// Hides credentials in what a person is shown. A caller chooses its own credentials and could thus hide part of a request,
 /// so the gap is spelled out.
 pub(super) fn masked(bytes: &[u8], credentials: &[Vec<u8>]) -> Vec<u8> {
-    let gap = |n: usize| format!("[{} bytes hidden: they are also in the caller's credentials]", credentials[n].len());
+    let gap = |n: usize| {
+        format!(
+            "[{} bytes hidden: they are also in the caller's credentials]",
+            credentials[n].len()
+        )
+    };
     let mask = |bytes, n: usize| replaced(bytes, &credentials[n], gap(n).as_bytes());
-    longest_first(credentials).into_iter().fold(bytes.to_vec(), mask)
+    longest_first(credentials)
+        .into_iter()
+        .fold(bytes.to_vec(), mask)
 }
 
 /// The indexes of the credentials to look for. One may contain another.
 fn longest_first(credentials: &[Vec<u8>]) -> Vec<usize> {
-    let mut indexes: Vec<_> = (0..credentials.len()).filter(|n| credentials[*n].len() >= SHORTEST).collect();
+    let mut indexes: Vec<_> = (0..credentials.len())
+        .filter(|n| credentials[*n].len() >= SHORTEST)
+        .collect();
     indexes.sort_by_key(|n| std::cmp::Reverse(credentials[*n].len()));
     indexes
 }
@@ -98,7 +141,10 @@ fn mark(id: Uuid, n: usize) -> Vec<u8> {
 
 /// `from` must not be empty.
 fn replaced(bytes: Vec<u8>, from: &[u8], to: &[u8]) -> Vec<u8> {
-    let find = |rest: &[u8]| rest.windows(from.len()).position(|part| part[0] == from[0] && part == from);
+    let find = |rest: &[u8]| {
+        rest.windows(from.len())
+            .position(|part| part[0] == from[0] && part == from)
+    };
     let mut changed = Vec::new();
     let mut rest = bytes.as_slice();
     while let Some(at) = find(rest) {
@@ -116,7 +162,11 @@ fn replaced(bytes: Vec<u8>, from: &[u8], to: &[u8]) -> Vec<u8> {
 /// The number of the data key in four bytes, or 0 if payloads are not sealed, and then the content.
 pub(super) fn seal(keys: &DataKeys, id: Uuid, plain: &[u8]) -> Result<Vec<u8>, TooLarge> {
     let (number, content) = keys.seal_result(id, plain)?;
-    Ok([number.unwrap_or(0).to_be_bytes().as_slice(), content.as_slice()].concat())
+    Ok([
+        number.unwrap_or(0).to_be_bytes().as_slice(),
+        content.as_slice(),
+    ]
+    .concat())
 }
 
 fn parts(stored: &[u8]) -> Result<(i32, &[u8]), Unopened> {
@@ -125,17 +175,31 @@ fn parts(stored: &[u8]) -> Result<(i32, &[u8]), Unopened> {
 }
 
 /// Opens a stored response or body.
-pub async fn open(conn: &mut PgConnection, keys: &DataKeys, id: Uuid, stored: &[u8]) -> sqlx::Result<Vec<u8>> {
+pub async fn open(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+    stored: &[u8],
+) -> sqlx::Result<Vec<u8>> {
     match parts(stored)? {
         (0, plain) => Ok(plain.to_vec()),
-        (number, sealed) => Ok(data_keys::cipher(conn, keys, number).await?.open_result(id, sealed)?),
+        (number, sealed) => Ok(data_keys::cipher(conn, keys, number)
+            .await?
+            .open_result(id, sealed)?),
     }
 }
 
 /// Like [`open`], but returns `None` if the data key must be read from the database.
-pub(super) fn open_known(keys: &DataKeys, id: Uuid, stored: &[u8]) -> Option<sqlx::Result<Vec<u8>>> {
+pub(super) fn open_known(
+    keys: &DataKeys,
+    id: Uuid,
+    stored: &[u8],
+) -> Option<sqlx::Result<Vec<u8>>> {
     Some(match parts(stored).ok()? {
         (0, plain) => Ok(plain.to_vec()),
-        (number, sealed) => keys.known(number)?.open_result(id, sealed).map_err(Into::into),
+        (number, sealed) => keys
+            .known(number)?
+            .open_result(id, sealed)
+            .map_err(Into::into),
     })
 }

@@ -33,7 +33,10 @@ const QUEUED: Duration = Duration::from_secs(4);
 /// How long the retention in force is used before it is read again.
 const FRESH: Duration = Duration::from_secs(5);
 /// How often, and after which first and longest pause, a write that ends an attempt is tried.
-const RETRIES: (u32, Backoff) = (200, Backoff::doubling(Duration::from_millis(50), Duration::from_secs(3)));
+const RETRIES: (u32, Backoff) = (
+    200,
+    Backoff::doubling(Duration::from_millis(50), Duration::from_secs(3)),
+);
 
 type End = Arc<store::End>;
 type Queue<T, R> = Arc<AsyncMutex<Batches<Awaited<T, R>>>>;
@@ -50,14 +53,25 @@ impl Writers {
     pub(super) fn start(pools: &Pools) -> Self {
         let (claims, claim_queue) = batcher::queue(UNLIMITED, MOST);
         let (ends, end_queue) = batcher::queue(UNLIMITED, MOST);
-        let (claim_queue, end_queue) = (Arc::new(AsyncMutex::new(claim_queue)), Arc::new(AsyncMutex::new(end_queue)));
-        let session = || Session { pool: pools.proxy.clone(), replication: pools.replication.clone(), conn: None };
+        let (claim_queue, end_queue) = (
+            Arc::new(AsyncMutex::new(claim_queue)),
+            Arc::new(AsyncMutex::new(end_queue)),
+        );
+        let session = || Session {
+            pool: pools.proxy.clone(),
+            replication: pools.replication.clone(),
+            conn: None,
+        };
         let retention = KnownRetention::default();
         for _ in 0..TASKS {
             tokio::spawn(write_claims(session(), claim_queue.clone()));
             tokio::spawn(write_ends(session(), end_queue.clone(), retention.clone()));
         }
-        Self { pool: pools.proxy.clone(), claims, ends }
+        Self {
+            pool: pools.proxy.clone(),
+            claims,
+            ends,
+        }
     }
 
     pub(super) fn pool(&self) -> &PgPool {
@@ -74,7 +88,9 @@ impl Writers {
             return Err(sqlx::Error::PoolClosed);
         }
         let stored = self.ends.submit(end).map_err(|_| sqlx::Error::PoolClosed)?;
-        stored.await.map_err(|_| io::Error::other("the response of a proxied request is not stored yet").into())
+        stored.await.map_err(|_| {
+            io::Error::other("the response of a proxied request is not stored yet").into()
+        })
     }
 }
 
@@ -82,16 +98,24 @@ async fn write_claims(mut session: Session, queue: Queue<(Arc<Claim>, Instant), 
     while let Some(mut batch) = session.next(&queue).await {
         batch.retain(|((_, since), reply)| !reply.is_closed() && since.elapsed() < QUEUED);
         batch.sort_by_key(|((claim, _), _)| claim.name);
-        for part in by_weight(batch, |((claim, _), _)| claim.request.len() + claim.body.as_ref().map_or(0, Vec::len)) {
+        for part in by_weight(batch, |((claim, _), _)| {
+            claim.request.len() + claim.body.as_ref().map_or(0, Vec::len)
+        }) {
             let claims: Vec<&Claim> = part.iter().map(|((claim, _), _)| &**claim).collect();
             if !session.connect().await {
                 continue;
             }
-            let mut outcomes = session.write(Write::Claims(&claims)).await.unwrap_or_default().into_iter();
+            let mut outcomes = session
+                .write(Write::Claims(&claims))
+                .await
+                .unwrap_or_default()
+                .into_iter();
             let mut unsent = Vec::new();
             for ((claim, _), reply) in part {
                 let is_told = match outcomes.next() {
-                    Some(outcome) => reply.send(outcome).map_or_else(|outcome| outcome.state != "claimed", |()| true),
+                    Some(outcome) => reply
+                        .send(outcome)
+                        .map_or_else(|outcome| outcome.state != "claimed", |()| true),
                     None => false,
                 };
                 unsent.extend((!is_told).then_some((claim.name, claim.owner, claim.lease)));
@@ -106,9 +130,12 @@ fn take_back(pool: &PgPool, unsent: Vec<(Uuid, Uuid, f64)>) {
     for (name, owner, lease) in unsent {
         let pool = pool.clone();
         drop(persist(move || {
-            polled(
-                async move { query(&pool, async move |conn| store::delete_if_new(conn, name, owner, lease).await).await },
-            )
+            polled(async move {
+                query(&pool, async move |conn| {
+                    store::delete_if_new(conn, name, owner, lease).await
+                })
+                .await
+            })
         }));
     }
 }
@@ -116,9 +143,16 @@ fn take_back(pool: &PgPool, unsent: Vec<(Uuid, Uuid, f64)>) {
 async fn write_ends(mut session: Session, queue: Queue<End, ()>, retention: KnownRetention) {
     while let Some(mut batch) = session.next(&queue).await {
         batch.sort_by_key(|(end, _)| end.attempt.key);
-        for part in by_weight(batch, |(end, _)| end.kept.answer.as_ref().map_or(0, Vec::len)) {
+        for part in by_weight(batch, |(end, _)| {
+            end.kept.answer.as_ref().map_or(0, Vec::len)
+        }) {
             let ends: Vec<&store::End> = part.iter().map(|(end, _)| &**end).collect();
-            if session.connect().await && session.write(Write::Ends(&ends, &retention)).await.is_some() {
+            if session.connect().await
+                && session
+                    .write(Write::Ends(&ends, &retention))
+                    .await
+                    .is_some()
+            {
                 for (_, reply) in part {
                     let _ = reply.send(());
                 }
@@ -167,7 +201,10 @@ impl Write<'_> {
             }
         };
         let owners = store::finish(conn, ends, &retention).await?;
-        for store::End { attempt, .. } in ends.iter().filter(|end| !owners.contains(&end.attempt.owner)) {
+        for store::End { attempt, .. } in ends
+            .iter()
+            .filter(|end| !owners.contains(&end.attempt.owner))
+        {
             tracing::warn!(id = %attempt.key, "proxy.fenced: a response is not stored, because its key was settled or taken over");
         }
         Ok(Vec::new())
@@ -211,7 +248,10 @@ impl Session {
             let examined = self.replication.examine(&mut session).await?;
             let outcomes = write.run(&mut session).await?;
             session.done().await?;
-            self.replication.confirm(&self.pool, &mut conn, examined).await.map(|()| outcomes)
+            self.replication
+                .confirm(&self.pool, &mut conn, examined)
+                .await
+                .map(|()| outcomes)
         })
         .await;
         outage::noted(STEP, &written);
@@ -225,7 +265,9 @@ impl Session {
 
 /// Repeats a write in a task of its own until it succeeds, for some minutes. If it never does, the key's lease ends,
 /// and the key is uncertain. Each try gets a clone of `write`.
-pub(super) fn persist<F>(write: impl FnOnce() -> F + Clone + Send + 'static) -> oneshot::Receiver<()>
+pub(super) fn persist<F>(
+    write: impl FnOnce() -> F + Clone + Send + 'static,
+) -> oneshot::Receiver<()>
 where
     F: Future<Output = sqlx::Result<()>> + Send,
 {

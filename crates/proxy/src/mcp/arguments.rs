@@ -26,7 +26,16 @@ impl Arguments {
         let mut faults = Vec::new();
         value.sort_all_objects();
         whole_numbers(&mut value, "", &mut faults);
-        compare(&value, schema, Root { schema, followed: 0 }, "", &mut faults);
+        compare(
+            &value,
+            schema,
+            Root {
+                schema,
+                followed: 0,
+            },
+            "",
+            &mut faults,
+        );
         faults.truncate(MOST_FAULTS);
         match value {
             Value::Object(members) if faults.is_empty() => Ok(Self(members)),
@@ -56,16 +65,23 @@ fn whole_numbers(value: &mut Value, at: &str, faults: &mut Vec<String>) {
     match value {
         Value::Number(number) if number.is_f64() => match number.as_f64() {
             Some(float) if float.abs() >= EXACT_BELOW => {
-                faults.push(format!("`{at}` is a number that is too large to be passed on exactly"));
+                faults.push(format!(
+                    "`{at}` is a number that is too large to be passed on exactly"
+                ));
             }
             Some(float) if float.fract() == 0.0 => *value = (float as i64).into(),
             _ => {}
         },
         Value::Array(items) => {
-            items.iter_mut().enumerate().for_each(|(n, item)| whole_numbers(item, &format!("{at}[{n}]"), faults));
+            items
+                .iter_mut()
+                .enumerate()
+                .for_each(|(n, item)| whole_numbers(item, &format!("{at}[{n}]"), faults));
         }
         Value::Object(members) => {
-            members.iter_mut().for_each(|(name, member)| whole_numbers(member, &inside(at, name), faults));
+            members
+                .iter_mut()
+                .for_each(|(name, member)| whole_numbers(member, &inside(at, name), faults));
         }
         _ => {}
     }
@@ -73,7 +89,11 @@ fn whole_numbers(value: &mut Value, at: &str, faults: &mut Vec<String>) {
 
 fn inside(at: &str, name: &str) -> String {
     let name: String = name.chars().take(LONGEST_NAME).collect();
-    if at.is_empty() { name } else { format!("{at}.{name}") }
+    if at.is_empty() {
+        name
+    } else {
+        format!("{at}.{name}")
+    }
 }
 
 fn kind_of(value: &Value) -> Kind {
@@ -101,7 +121,12 @@ fn named(kind: Kind) -> &'static str {
 }
 
 fn any_of(kinds: &[Kind]) -> String {
-    kinds.iter().copied().map(named).collect::<Vec<_>>().join(" or ")
+    kinds
+        .iter()
+        .copied()
+        .map(named)
+        .collect::<Vec<_>>()
+        .join(" or ")
 }
 
 /// The schema in which a `$ref` is looked up.
@@ -113,21 +138,51 @@ struct Root<'a> {
 }
 
 fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mut Vec<String>) {
-    let referred = schema.reference.as_ref().and_then(|it| root.schema.referred(it)).filter(|_| root.followed < 8);
+    let referred = schema
+        .reference
+        .as_ref()
+        .and_then(|it| root.schema.referred(it))
+        .filter(|_| root.followed < 8);
     if let Some(referred) = referred {
-        compare(value, referred, Root { followed: root.followed + 1, ..root }, at, faults);
+        compare(
+            value,
+            referred,
+            Root {
+                followed: root.followed + 1,
+                ..root
+            },
+            at,
+            faults,
+        );
     }
-    schema.all_of.iter().for_each(|part| compare(value, part, root, at, faults));
-    let inner = Root { followed: 0, ..root };
+    schema
+        .all_of
+        .iter()
+        .for_each(|part| compare(value, part, root, at, faults));
+    let inner = Root {
+        followed: 0,
+        ..root
+    };
     let kinds = schema.kinds();
     let kind = kind_of(value);
-    let is_allowed = |allowed: &Kind| *allowed == kind || (*allowed, kind) == (Kind::Number, Kind::Integer);
+    let is_allowed =
+        |allowed: &Kind| *allowed == kind || (*allowed, kind) == (Kind::Number, Kind::Integer);
     if !kinds.is_empty() && !kinds.iter().any(is_allowed) {
-        faults.push(format!("`{at}` must be {}, not {}", any_of(kinds), named(kind)));
+        faults.push(format!(
+            "`{at}` must be {}, not {}",
+            any_of(kinds),
+            named(kind)
+        ));
         return;
     }
-    let is_same = |choice: &Value| choice == value || choice.is_f64() && choice.as_f64() == value.as_f64();
-    for choices in [schema.choices.as_deref(), schema.constant.as_ref().map(std::slice::from_ref)].into_iter().flatten()
+    let is_same =
+        |choice: &Value| choice == value || choice.is_f64() && choice.as_f64() == value.as_f64();
+    for choices in [
+        schema.choices.as_deref(),
+        schema.constant.as_ref().map(std::slice::from_ref),
+    ]
+    .into_iter()
+    .flatten()
     {
         if !choices.iter().any(is_same) {
             let choices: Vec<String> = choices.iter().map(Value::to_string).collect();
@@ -139,23 +194,41 @@ fn compare(value: &Value, schema: &Schema, root: Root<'_>, at: &str, faults: &mu
         compare(value, alternative, root, at, &mut faults);
         faults.into_iter().next()
     });
-    if let Some(each) = alternatives.collect::<Option<Vec<String>>>().filter(|each| !each.is_empty()) {
+    if let Some(each) = alternatives
+        .collect::<Option<Vec<String>>>()
+        .filter(|each| !each.is_empty())
+    {
         faults.push(each.join(", or else "));
     }
     match value {
         Value::Number(number) => compare_number(number, schema, at, faults),
         Value::String(text) => {
-            compare_length(text.chars().count(), (schema.min_length, schema.max_length), at, "characters", faults);
-            let unmatched = schema.pattern.as_ref().filter(|pattern| pattern.refuses(text));
-            faults.extend(unmatched.map(|pattern| format!("`{at}` must match {}", pattern.written)));
+            compare_length(
+                text.chars().count(),
+                (schema.min_length, schema.max_length),
+                at,
+                "characters",
+                faults,
+            );
+            let unmatched = schema
+                .pattern
+                .as_ref()
+                .filter(|pattern| pattern.refuses(text));
+            faults
+                .extend(unmatched.map(|pattern| format!("`{at}` must match {}", pattern.written)));
         }
         Value::Array(items) => {
-            compare_length(items.len(), (schema.min_items, schema.max_items), at, "items", faults);
+            compare_length(
+                items.len(),
+                (schema.min_items, schema.max_items),
+                at,
+                "items",
+                faults,
+            );
             if let Some(schema) = &schema.items {
-                items
-                    .iter()
-                    .enumerate()
-                    .for_each(|(n, item)| compare(item, schema, inner, &format!("{at}[{n}]"), faults));
+                items.iter().enumerate().for_each(|(n, item)| {
+                    compare(item, schema, inner, &format!("{at}[{n}]"), faults)
+                });
             }
         }
         Value::Object(members) => compare_members(members, schema, inner, at, faults),
@@ -167,15 +240,46 @@ fn compare_number(number: &Number, schema: &Schema, at: &str, faults: &mut Vec<S
     // As floats, neighbouring integers of 19 digits would be equal.
     let against = |bound: &Number| match number.as_i128().zip(bound.as_i128()) {
         Some((number, bound)) => number.cmp(&bound),
-        None => number.as_f64().partial_cmp(&bound.as_f64()).unwrap_or(Ordering::Equal),
+        None => number
+            .as_f64()
+            .partial_cmp(&bound.as_f64())
+            .unwrap_or(Ordering::Equal),
     };
     let broken = [
-        ("at least", schema.minimum.as_ref().filter(|bound| against(bound).is_lt())),
-        ("at most", schema.maximum.as_ref().filter(|bound| against(bound).is_gt())),
-        ("above", schema.exclusive_minimum.as_ref().filter(|bound| against(bound).is_le())),
-        ("below", schema.exclusive_maximum.as_ref().filter(|bound| against(bound).is_ge())),
+        (
+            "at least",
+            schema
+                .minimum
+                .as_ref()
+                .filter(|bound| against(bound).is_lt()),
+        ),
+        (
+            "at most",
+            schema
+                .maximum
+                .as_ref()
+                .filter(|bound| against(bound).is_gt()),
+        ),
+        (
+            "above",
+            schema
+                .exclusive_minimum
+                .as_ref()
+                .filter(|bound| against(bound).is_le()),
+        ),
+        (
+            "below",
+            schema
+                .exclusive_maximum
+                .as_ref()
+                .filter(|bound| against(bound).is_ge()),
+        ),
     ];
-    faults.extend(broken.into_iter().filter_map(|(how, bound)| Some(format!("`{at}` must be {how} {}", bound?))));
+    faults.extend(
+        broken
+            .into_iter()
+            .filter_map(|(how, bound)| Some(format!("`{at}` must be {how} {}", bound?))),
+    );
 }
 
 fn compare_length(
@@ -185,22 +289,50 @@ fn compare_length(
     unit: &str,
     faults: &mut Vec<String>,
 ) {
-    faults.extend(least.filter(|least| length < *least).map(|least| format!("`{at}` needs at least {least} {unit}")));
-    faults.extend(most.filter(|most| length > *most).map(|most| format!("`{at}` may have at most {most} {unit}")));
+    faults.extend(
+        least
+            .filter(|least| length < *least)
+            .map(|least| format!("`{at}` needs at least {least} {unit}")),
+    );
+    faults.extend(
+        most.filter(|most| length > *most)
+            .map(|most| format!("`{at}` may have at most {most} {unit}")),
+    );
 }
 
-fn compare_members(members: &Map<String, Value>, schema: &Schema, root: Root<'_>, at: &str, faults: &mut Vec<String>) {
-    for name in schema.required.iter().filter(|name| !members.contains_key(*name)) {
-        let kinds = schema.properties.get(name).map(Schema::kinds).filter(|kinds| !kinds.is_empty());
-        let kinds = kinds.map(|kinds| format!(" ({})", any_of(kinds))).unwrap_or_default();
+fn compare_members(
+    members: &Map<String, Value>,
+    schema: &Schema,
+    root: Root<'_>,
+    at: &str,
+    faults: &mut Vec<String>,
+) {
+    for name in schema
+        .required
+        .iter()
+        .filter(|name| !members.contains_key(*name))
+    {
+        let kinds = schema
+            .properties
+            .get(name)
+            .map(Schema::kinds)
+            .filter(|kinds| !kinds.is_empty());
+        let kinds = kinds
+            .map(|kinds| format!(" ({})", any_of(kinds)))
+            .unwrap_or_default();
         faults.push(format!("`{}` is missing{kinds}", inside(at, name)));
     }
     for (name, member) in members {
         match (schema.properties.get(name), &schema.additional_properties) {
             (Some(schema), _) => compare(member, schema, root, &inside(at, name), faults),
-            (None, Some(Additional::Like(schema))) => compare(member, schema, root, &inside(at, name), faults),
+            (None, Some(Additional::Like(schema))) => {
+                compare(member, schema, root, &inside(at, name), faults)
+            }
             (None, Some(Additional::Allowed(false))) => {
-                faults.push(format!("`{}` is not an argument of this tool: leave it out", inside(at, name)));
+                faults.push(format!(
+                    "`{}` is not an argument of this tool: leave it out",
+                    inside(at, name)
+                ));
             }
             (None, _) => {}
         }
@@ -216,40 +348,130 @@ mod tests {
     use super::*;
 
     fn read(schema: Value, text: &str) -> Result<Arguments, String> {
-        Arguments::of(serde_json::from_str(text).unwrap(), &serde_json::from_value(schema).unwrap())
+        Arguments::of(
+            serde_json::from_str(text).unwrap(),
+            &serde_json::from_value(schema).unwrap(),
+        )
     }
 
     #[test]
     fn each_keyword_refuses_with_what_to_change() {
         for (schema, fits, unfit, fault) in [
-            (json!({"type": "integer"}), "7.0", "\"7\"", "`a` must be an integer, not a string"),
-            (json!({"type": "integer"}), "-7", "7.5", "`a` must be an integer, not a number"),
-            (json!({"type": ["number", "null"]}), "7", "[]", "`a` must be a number or null, not an array"),
-            (json!({"enum": ["eur", 2.0]}), "2", "\"usd\"", "`a` must be \"eur\" or 2.0"),
+            (
+                json!({"type": "integer"}),
+                "7.0",
+                "\"7\"",
+                "`a` must be an integer, not a string",
+            ),
+            (
+                json!({"type": "integer"}),
+                "-7",
+                "7.5",
+                "`a` must be an integer, not a number",
+            ),
+            (
+                json!({"type": ["number", "null"]}),
+                "7",
+                "[]",
+                "`a` must be a number or null, not an array",
+            ),
+            (
+                json!({"enum": ["eur", 2.0]}),
+                "2",
+                "\"usd\"",
+                "`a` must be \"eur\" or 2.0",
+            ),
             (json!({"const": true}), "true", "false", "`a` must be true"),
             (json!({"minimum": 1}), "1", "0", "`a` must be at least 1"),
             (json!({"maximum": 1}), "1", "1.5", "`a` must be at most 1"),
-            (json!({"exclusiveMinimum": 0}), "0.1", "0", "`a` must be above 0"),
-            (json!({"exclusiveMaximum": 2}), "1", "2", "`a` must be below 2"),
-            (json!({"maximum": 1_u64 << 62}), "4611686018427387904", "4611686018427387905", "`a` must be at most 46"),
-            (json!({"maxLength": 2}), "\"äö\"", "\"abc\"", "`a` may have at most 2 characters"),
-            (json!({"pattern": "^A-[0-9]+$"}), "\"A-7\"", "\"A-7\\n\"", "`a` must match ^A-[0-9]+$"),
-            (json!({"minItems": 2}), "[1, 2]", "[1]", "`a` needs at least 2 items"),
-            (json!({"items": {"required": ["b"]}}), "[{\"b\": 1}]", "[{\"b\": 1}, {}]", "`a[1].b` is missing"),
-            (json!({"additionalProperties": {"const": 1}}), "{\"b\": 1}", "{\"b\": 2}", "`a.b` must be 1"),
-            (json!({"anyOf": [{"const": 1}, {"const": 2}]}), "2", "3", "`a` must be 1, or else `a` must be 2"),
-            (json!({"allOf": [{"minimum": 1}, {"maximum": 2}]}), "2", "3", "`a` must be at most 2"),
-            (json!({"$ref": "#/$defs/Line"}), "{\"b\": 1}", "{\"b\": 1, \"next\": {}}", "`a.next.b` is missing"),
+            (
+                json!({"exclusiveMinimum": 0}),
+                "0.1",
+                "0",
+                "`a` must be above 0",
+            ),
+            (
+                json!({"exclusiveMaximum": 2}),
+                "1",
+                "2",
+                "`a` must be below 2",
+            ),
+            (
+                json!({"maximum": 1_u64 << 62}),
+                "4611686018427387904",
+                "4611686018427387905",
+                "`a` must be at most 46",
+            ),
+            (
+                json!({"maxLength": 2}),
+                "\"äö\"",
+                "\"abc\"",
+                "`a` may have at most 2 characters",
+            ),
+            (
+                json!({"pattern": "^A-[0-9]+$"}),
+                "\"A-7\"",
+                "\"A-7\\n\"",
+                "`a` must match ^A-[0-9]+$",
+            ),
+            (
+                json!({"minItems": 2}),
+                "[1, 2]",
+                "[1]",
+                "`a` needs at least 2 items",
+            ),
+            (
+                json!({"items": {"required": ["b"]}}),
+                "[{\"b\": 1}]",
+                "[{\"b\": 1}, {}]",
+                "`a[1].b` is missing",
+            ),
+            (
+                json!({"additionalProperties": {"const": 1}}),
+                "{\"b\": 1}",
+                "{\"b\": 2}",
+                "`a.b` must be 1",
+            ),
+            (
+                json!({"anyOf": [{"const": 1}, {"const": 2}]}),
+                "2",
+                "3",
+                "`a` must be 1, or else `a` must be 2",
+            ),
+            (
+                json!({"allOf": [{"minimum": 1}, {"maximum": 2}]}),
+                "2",
+                "3",
+                "`a` must be at most 2",
+            ),
+            (
+                json!({"$ref": "#/$defs/Line"}),
+                "{\"b\": 1}",
+                "{\"b\": 1, \"next\": {}}",
+                "`a.next.b` is missing",
+            ),
             (json!({"$ref": "#/$defs/Circle"}), "1", "0", "`a` must be 1"),
-            (json!({}), "18446744073709551615", "18446744073709551617", "`a` is a number that is too large"),
+            (
+                json!({}),
+                "18446744073709551615",
+                "18446744073709551617",
+                "`a` is a number that is too large",
+            ),
         ] {
             let line = json!({"required": ["b"], "properties": {"next": {"$ref": "#/$defs/Line"}}});
             let defined = json!({"Line": line, "Circle": {"$ref": "#/$defs/Circle", "const": 1}});
             let with = |value: &str| {
-                read(json!({"properties": {"a": schema}, "$defs": defined}), &format!("{{\"a\": {value}}}"))
+                read(
+                    json!({"properties": {"a": schema}, "$defs": defined}),
+                    &format!("{{\"a\": {value}}}"),
+                )
             };
             assert!(with(fits).is_ok(), "{schema}: {:?}", with(fits));
-            assert!(with(unfit).is_err_and(|said| said.starts_with(fault)), "{schema}: {:?}", with(unfit));
+            assert!(
+                with(unfit).is_err_and(|said| said.starts_with(fault)),
+                "{schema}: {:?}",
+                with(unfit)
+            );
         }
     }
 
@@ -293,7 +515,13 @@ mod tests {
     /// an earlier call would then have another key, or another fingerprint.
     #[test]
     fn a_long_fraction_is_read_as_in_stored_keys() {
-        assert_eq!(read(json!({}), r#"{"a": 90.42225290942383}"#).unwrap().text("a").unwrap(), "90.42225290942385");
+        assert_eq!(
+            read(json!({}), r#"{"a": 90.42225290942383}"#)
+                .unwrap()
+                .text("a")
+                .unwrap(),
+            "90.42225290942385"
+        );
     }
 
     proptest! {

@@ -18,13 +18,26 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn of(parts: &Parts) -> Self {
-        let kept = parts.headers.iter().filter(|(name, _)| !is_of_message(name));
-        let headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-        Self { headers, peer: parts.extensions.get().copied() }
+        let kept = parts
+            .headers
+            .iter()
+            .filter(|(name, _)| !is_of_message(name));
+        let headers = kept
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect();
+        Self {
+            headers,
+            peer: parts.extensions.get().copied(),
+        }
     }
 
     /// `None` if `target` is no valid request target.
-    pub(super) fn request(&self, method: Method, target: &str, place: &TaskStep) -> Option<Request> {
+    pub(super) fn request(
+        &self,
+        method: Method,
+        target: &str,
+        place: &TaskStep,
+    ) -> Option<Request> {
         let mut request = Request::new(Body::empty());
         *request.method_mut() = method;
         *request.uri_mut() = target.parse().ok()?;
@@ -34,7 +47,9 @@ impl Caller {
         }
         for (header, name) in [(TASK, &place.task), (STEP, &place.step)] {
             match name {
-                Some(name) => request.headers_mut().insert(header, HeaderValue::from_bytes(name.as_bytes()).ok()?),
+                Some(name) => request
+                    .headers_mut()
+                    .insert(header, HeaderValue::from_bytes(name.as_bytes()).ok()?),
                 None => request.headers_mut().remove(header),
             };
         }
@@ -44,7 +59,14 @@ impl Caller {
 
 /// Whether a header is about the message of MCP, and would be wrong in another request.
 fn is_of_message(name: &HeaderName) -> bool {
-    const NAMES: [&str; 6] = ["accept", "accept-encoding", "transfer-encoding", "expect", "prefer", "idempotency-key"];
+    const NAMES: [&str; 6] = [
+        "accept",
+        "accept-encoding",
+        "transfer-encoding",
+        "expect",
+        "prefer",
+        "idempotency-key",
+    ];
     let name = name.as_str();
     NAMES.contains(&name) || name.starts_with("mcp-") || name.starts_with("content-")
 }

@@ -8,18 +8,28 @@ use serde_json::{Map, Value};
 use super::arguments::Arguments;
 
 /// Returns the path with an argument in place of each `{NAME}`, and the other arguments.
-pub(super) fn path(pattern: &str, arguments: &Arguments) -> Result<(String, Map<String, Value>), String> {
+pub(super) fn path(
+    pattern: &str,
+    arguments: &Arguments,
+) -> Result<(String, Map<String, Value>), String> {
     let mut rest = arguments.members().clone();
     let mut segments = Vec::new();
     for segment in pattern.split('/') {
-        let Some(name) = segment.strip_prefix('{').and_then(|name| name.strip_suffix('}')) else {
+        let Some(name) = segment
+            .strip_prefix('{')
+            .and_then(|name| name.strip_suffix('}'))
+        else {
             segments.push(segment.to_owned());
             continue;
         };
         // Some servers remove the escapes before they split a path, and some drop what follows a semicolon.
-        let stays = |text: &String| !text.contains(['/', '\\', ';']) && !matches!(text.as_str(), "." | "..");
+        let stays = |text: &String| {
+            !text.contains(['/', '\\', ';']) && !matches!(text.as_str(), "." | "..")
+        };
         let text = arguments.text(name).filter(stays);
-        let text = text.ok_or_else(|| format!("`{name}` must not be empty or only dots, nor have / \\ or ; in it"))?;
+        let text = text.ok_or_else(|| {
+            format!("`{name}` must not be empty or only dots, nor have / \\ or ; in it")
+        })?;
         segments.push(percent_encoded(&text, RESERVED));
         rest.retain(|member, _| member != name);
     }
@@ -30,7 +40,9 @@ pub(super) fn path(pattern: &str, arguments: &Arguments) -> Result<(String, Map<
 /// <https://docs.stripe.com/api/metadata>
 pub(super) fn form(members: &Map<String, Value>) -> String {
     let mut pairs = Vec::new();
-    members.iter().for_each(|(name, value)| add(name, value, &mut pairs));
+    members
+        .iter()
+        .for_each(|(name, value)| add(name, value, &mut pairs));
     pairs.join("&")
 }
 
@@ -38,15 +50,24 @@ fn add(name: &str, value: &Value, pairs: &mut Vec<String>) {
     let text = match value {
         Value::Null => return,
         Value::Object(members) => {
-            return members.iter().for_each(|(key, it)| add(&format!("{name}[{key}]"), it, pairs));
+            return members
+                .iter()
+                .for_each(|(key, it)| add(&format!("{name}[{key}]"), it, pairs));
         }
         Value::Array(items) => {
-            return items.iter().enumerate().for_each(|(n, it)| add(&format!("{name}[{n}]"), it, pairs));
+            return items
+                .iter()
+                .enumerate()
+                .for_each(|(n, it)| add(&format!("{name}[{n}]"), it, pairs));
         }
         Value::String(text) => text.clone(),
         other => other.to_string(),
     };
-    pairs.push(format!("{}={}", percent_encoded(name, RESERVED), percent_encoded(&text, RESERVED)));
+    pairs.push(format!(
+        "{}={}",
+        percent_encoded(name, RESERVED),
+        percent_encoded(&text, RESERVED)
+    ));
 }
 
 #[cfg(test)]

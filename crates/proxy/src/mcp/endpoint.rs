@@ -40,32 +40,66 @@ struct Sources {
 type InForce = Arc<ArcSwap<BTreeMap<String, Guards>>>;
 
 /// Adds `/mcp/SOURCE` to the router of `/in/SOURCE`.
-pub fn beside_sources(router: Router, tools: Arc<Tools>, limits: BodyLimits, in_force: InForce) -> Router {
-    let sources = Sources { router: router.clone(), tools, limits, in_force };
+pub fn beside_sources(
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+    in_force: InForce,
+) -> Router {
+    let sources = Sources {
+        router: router.clone(),
+        tools,
+        limits,
+        in_force,
+    };
     router.route("/mcp/{*address}", any(of_source).with_state(sources))
 }
 
 async fn of_source(State(sources): State<Sources>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     // The source's name, and its URL key if it has one.
-    let address = parts.uri.path().strip_prefix("/mcp/").unwrap_or_default().trim_end_matches('/');
+    let address = parts
+        .uri
+        .path()
+        .strip_prefix("/mcp/")
+        .unwrap_or_default()
+        .trim_end_matches('/');
     let name = address.split('/').next().unwrap_or_default();
     let offered = sources.tools.0.load_full();
-    let Some(tools) = offered.by_source.get(declared_name(name)).cloned() else { return reply::unknown_source() };
+    let Some(tools) = offered.by_source.get(declared_name(name)).cloned() else {
+        return reply::unknown_source();
+    };
     let guarded = tools_of(declared_name(name));
     let in_force = sources.in_force.load_full();
     let guards = offered.guards.get(&guarded).zip(in_force.get(&guarded));
-    let is_outdated = |tool: &String| guards.is_some_and(|(own, in_force)| own.tool_falls_short_of(in_force, tool));
-    let outdated = tools.iter().map(|tool| tool.name.to_string()).filter(is_outdated).collect();
+    let is_outdated = |tool: &String| {
+        guards.is_some_and(|(own, in_force)| own.tool_falls_short_of(in_force, tool))
+    };
+    let outdated = tools
+        .iter()
+        .map(|tool| tool.name.to_string())
+        .filter(is_outdated)
+        .collect();
     let source = Source::new(sources.router, address, &parts);
     match source.admit().await {
         Ok(max_body) => {
-            serve(Server { tools, outdated, target: Target::Source(source) }, (parts, body), &sources.limits, max_body)
-                .await
+            serve(
+                Server {
+                    tools,
+                    outdated,
+                    target: Target::Source(source),
+                },
+                (parts, body),
+                &sources.limits,
+                max_body,
+            )
+            .await
         }
         Err(mut refusal) => {
             if refusal.status() == StatusCode::UNAUTHORIZED {
-                refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+                refusal
+                    .headers_mut()
+                    .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             }
             *refusal
         }
@@ -76,10 +110,24 @@ async fn of_source(State(sources): State<Sources>, request: Request) -> Response
 ///
 /// They are not served beside the sources, whose port is open to the internet. An API that trusts its network would
 /// then be open too.
-pub fn beside_proxy(name: &str, router: Router, tools: Arc<Tools>, limits: BodyLimits, ingest: Weak<Ingest>) -> Router {
-    let proxied = Arc::new(Proxied { name: name.to_owned(), router: router.clone(), tools, limits, ingest });
+pub fn beside_proxy(
+    name: &str,
+    router: Router,
+    tools: Arc<Tools>,
+    limits: BodyLimits,
+    ingest: Weak<Ingest>,
+) -> Router {
+    let proxied = Arc::new(Proxied {
+        name: name.to_owned(),
+        router: router.clone(),
+        tools,
+        limits,
+        ingest,
+    });
     let answer = any(of_proxy).with_state(proxied);
-    router.route(&format!("/mcp/{name}"), answer.clone()).route(&format!("/mcp/{name}/"), answer)
+    router
+        .route(&format!("/mcp/{name}"), answer.clone())
+        .route(&format!("/mcp/{name}/"), answer)
 }
 
 struct Proxied {
@@ -98,10 +146,18 @@ async fn of_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Resp
         return response;
     };
     let (parts, body) = request.into_parts();
-    let proxy =
-        Proxy { name: proxied.name.clone(), router, caller: Caller::of(&parts), ingest: proxied.ingest.clone() };
+    let proxy = Proxy {
+        name: proxied.name.clone(),
+        router,
+        caller: Caller::of(&parts),
+        ingest: proxied.ingest.clone(),
+    };
     serve(
-        Server { tools, outdated: Vec::new(), target: Target::Proxy(proxy) },
+        Server {
+            tools,
+            outdated: Vec::new(),
+            target: Target::Proxy(proxy),
+        },
         (parts, body),
         &proxied.limits,
         offered.max_body,
@@ -109,7 +165,12 @@ async fn of_proxy(State(proxied): State<Arc<Proxied>>, request: Request) -> Resp
     .await
 }
 
-async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLimits, max_body: usize) -> Response {
+async fn serve(
+    server: Server,
+    (mut parts, body): (Parts, Body),
+    limits: &BodyLimits,
+    max_body: usize,
+) -> Response {
     if !has_own_origin(&parts) {
         let why = "web pages of other sites can't call these tools: send the request without the header Origin";
         return (StatusCode::FORBIDDEN, why).into_response();
@@ -121,20 +182,36 @@ async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLi
     parts.extensions.insert(Message(body.clone()));
     let unauthorized = Unauthorized::default();
     parts.extensions.insert(unauthorized.clone());
-    parts.headers.entry(HOST).or_insert(HeaderValue::from_static("localhost"));
+    parts
+        .headers
+        .entry(HOST)
+        .or_insert(HeaderValue::from_static("localhost"));
     let config = StreamableHttpServerConfig::default()
         .with_legacy_session_mode(false)
         .with_json_response(true)
         .disable_allowed_hosts()
         .with_max_request_body_bytes(max_body);
-    let service =
-        StreamableHttpService::new(move || Ok(server.clone()), Arc::new(NeverSessionManager::default()), config);
-    let mut response = service.handle(http::Request::from_parts(parts, Full::new(body))).await.map(Body::new);
+    let service = StreamableHttpService::new(
+        move || Ok(server.clone()),
+        Arc::new(NeverSessionManager::default()),
+        config,
+    );
+    let mut response = service
+        .handle(http::Request::from_parts(parts, Full::new(body)))
+        .await
+        .map(Body::new);
     // Only this makes a client renew its token: <https://modelcontextprotocol.io/specification/2025-11-25/basic/authorization>
     if let Some(Challenge(challenges)) = unauthorized.0.get() {
         *response.status_mut() = StatusCode::UNAUTHORIZED;
-        response.headers_mut().extend(challenges.iter().map(|challenge| (WWW_AUTHENTICATE, challenge.clone())));
-        response.headers_mut().entry(WWW_AUTHENTICATE).or_insert(HeaderValue::from_static("Bearer"));
+        response.headers_mut().extend(
+            challenges
+                .iter()
+                .map(|challenge| (WWW_AUTHENTICATE, challenge.clone())),
+        );
+        response
+            .headers_mut()
+            .entry(WWW_AUTHENTICATE)
+            .or_insert(HeaderValue::from_static("Bearer"));
     }
     response
 }
@@ -142,12 +219,27 @@ async fn serve(server: Server, (mut parts, body): (Parts, Body), limits: &BodyLi
 /// The specification demands a check of `Origin` against DNS rebinding. Such a page has its own name in `Host` too, so
 /// that proves something only for an address, for `localhost`, or with TLS.
 fn has_own_origin(parts: &Parts) -> bool {
-    let Some(origin) = parts.headers.get(ORIGIN) else { return true };
-    let host =
-        parts.headers.get(HOST).and_then(|host| host.to_str().ok()).or(parts.uri.authority().map(|it| it.as_str()));
-    let Some(origin) = origin.to_str().ok().and_then(|origin| origin.parse::<http::Uri>().ok()) else { return false };
+    let Some(origin) = parts.headers.get(ORIGIN) else {
+        return true;
+    };
+    let host = parts
+        .headers
+        .get(HOST)
+        .and_then(|host| host.to_str().ok())
+        .or(parts.uri.authority().map(|it| it.as_str()));
+    let Some(origin) = origin
+        .to_str()
+        .ok()
+        .and_then(|origin| origin.parse::<http::Uri>().ok())
+    else {
+        return false;
+    };
     let name = origin.host().unwrap_or_default();
-    let is_fixed = name == "localhost" || name.starts_with('[') || name.parse::<std::net::IpAddr>().is_ok();
-    origin.authority().zip(host).is_some_and(|(own, host)| own == host)
+    let is_fixed =
+        name == "localhost" || name.starts_with('[') || name.parse::<std::net::IpAddr>().is_ok();
+    origin
+        .authority()
+        .zip(host)
+        .is_some_and(|(own, host)| own == host)
         && (is_fixed || origin.scheme_str() == Some("https"))
 }

@@ -32,17 +32,24 @@ impl TaskStep {
                 Some(Value::Number(number)) => number.to_string(),
                 None | Some(Value::Null) => match headers.get(header) {
                     // Some clients send Latin-1. A lossy reading would give different steps one key.
-                    Some(value) => String::from_utf8(value.as_bytes().to_vec())
-                        .unwrap_or_else(|_| value.as_bytes().iter().copied().map(char::from).collect()),
+                    Some(value) => {
+                        String::from_utf8(value.as_bytes().to_vec()).unwrap_or_else(|_| {
+                            value.as_bytes().iter().copied().map(char::from).collect()
+                        })
+                    }
                     None => String::new(),
                 },
                 Some(_) => return Err(format!("`{member}` in the call's _meta must be a string")),
             };
-            HeaderValue::from_bytes(name.as_bytes())
-                .map_err(|_| format!("`{member}` in the call's _meta must not have control characters"))?;
+            HeaderValue::from_bytes(name.as_bytes()).map_err(|_| {
+                format!("`{member}` in the call's _meta must not have control characters")
+            })?;
             Ok(Some(name).filter(|name| !name.is_empty()))
         };
-        Ok(Self { task: named(TASK)?, step: named(STEP)? })
+        Ok(Self {
+            task: named(TASK)?,
+            step: named(STEP)?,
+        })
     }
 
     /// The same key as the wrappers in `examples/agents` derive.
@@ -53,12 +60,18 @@ impl TaskStep {
 
 /// The key of the arguments `names`, in whatever order the configuration lists them.
 pub(super) fn of_arguments(names: &[String], arguments: &Arguments) -> Result<String, String> {
-    let values = names.iter().collect::<BTreeSet<_>>().into_iter().map(|name| {
-        arguments
-            .text(name)
-            .ok_or_else(|| format!("`{name}` must not be empty, because it tells one call from another"))
-    });
-    Ok(hashed(&json!({ "key": values.collect::<Result<Vec<_>, _>>()? })))
+    let values = names
+        .iter()
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .map(|name| {
+            arguments.text(name).ok_or_else(|| {
+                format!("`{name}` must not be empty, because it tells one call from another")
+            })
+        });
+    Ok(hashed(
+        &json!({ "key": values.collect::<Result<Vec<_>, _>>()? }),
+    ))
 }
 
 pub(super) fn hashed(value: &Value) -> String {
@@ -70,18 +83,30 @@ mod tests {
     use super::*;
 
     fn key(names: &[&str], text: &str) -> Result<String, String> {
-        let arguments = Arguments::of(serde_json::from_str(text).unwrap(), &Default::default()).unwrap();
-        of_arguments(&names.iter().map(ToString::to_string).collect::<Vec<_>>(), &arguments)
+        let arguments =
+            Arguments::of(serde_json::from_str(text).unwrap(), &Default::default()).unwrap();
+        of_arguments(
+            &names.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            &arguments,
+        )
     }
 
     #[test]
     fn a_key_follows_the_named_values_however_they_are_written() {
         let seven = key(&["a", "b"], r#"{"a": 7, "b": "x"}"#).unwrap();
-        assert_eq!(seven, hex::encode(Sha256::digest(r#"{"key":["7","x"]}"#)), "stored keys would be lost");
+        assert_eq!(
+            seven,
+            hex::encode(Sha256::digest(r#"{"key":["7","x"]}"#)),
+            "stored keys would be lost"
+        );
         for same in [r#"{"b": "x", "a": "7"}"#, r#"{"a": 7.0, "b": "x", "c": 1}"#] {
             assert_eq!(key(&["b", "a"], same).unwrap(), seven, "{same}");
         }
-        for other in [r#"{"a": "x", "b": 7}"#, r#"{"a": "07", "b": "x"}"#, r#"{"a": 7.5, "b": "x"}"#] {
+        for other in [
+            r#"{"a": "x", "b": 7}"#,
+            r#"{"a": "07", "b": "x"}"#,
+            r#"{"a": 7.5, "b": "x"}"#,
+        ] {
             assert_ne!(key(&["a", "b"], other).unwrap(), seven, "{other}");
         }
         assert!(key(&["a"], r#"{"a": ""}"#).is_err() && key(&["a"], r#"{"a": null}"#).is_err());

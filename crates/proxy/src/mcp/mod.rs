@@ -70,15 +70,24 @@ impl Tools {
 
 impl Offered {
     fn by(config: &Settings) -> Self {
-        let mut offered = Self { max_body: config.server.max_body, guards: config.guards(), ..Self::default() };
+        let mut offered = Self {
+            max_body: config.server.max_body,
+            guards: config.guards(),
+            ..Self::default()
+        };
         for tool in &config.tools {
-            let route = config.route_of(tool).map(|(proxy, route)| Route::of(proxy, route));
+            let route = config
+                .route_of(tool)
+                .map(|(proxy, route)| Route::of(proxy, route));
             let (list, name) = match (&tool.source, &tool.proxy) {
                 (Some(source), _) => (&mut offered.by_source, source),
                 (None, Some(proxy)) => (&mut offered.by_proxy, proxy),
                 (None, None) => continue,
             };
-            Arc::make_mut(list.entry(name.to_string()).or_default()).push(Tool { settings: tool.clone(), route });
+            Arc::make_mut(list.entry(name.to_string()).or_default()).push(Tool {
+                settings: tool.clone(),
+                route,
+            });
         }
         offered
     }

@@ -54,11 +54,22 @@ pub(super) struct ToolResult {
 
 impl ToolResult {
     pub(super) fn new(state: State) -> Self {
-        Self { state, is_repeated: false, id: None, detail: None, result: None, rounded: None, challenge: None }
+        Self {
+            state,
+            is_repeated: false,
+            id: None,
+            detail: None,
+            result: None,
+            rounded: None,
+            challenge: None,
+        }
     }
 
     pub(super) fn because(self, detail: impl Into<String>) -> Self {
-        Self { detail: Some(detail.into()), ..self }
+        Self {
+            detail: Some(detail.into()),
+            ..self
+        }
     }
 
     /// `same` says what makes the tool's key.
@@ -122,7 +133,9 @@ impl ToolResult {
             }
         };
         let said = match &self.rounded {
-            Some(number) => &format!("{said}\nA number in the arguments has too many digits, and counts as {number}."),
+            Some(number) => &format!(
+                "{said}\nA number in the arguments has too many digits, and counts as {number}."
+            ),
             None => said,
         };
         match &self.detail {

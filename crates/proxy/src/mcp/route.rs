@@ -50,7 +50,10 @@ impl Route {
     }
 
     fn method(&self) -> Method {
-        self.settings.method.as_ref().map_or(Method::POST, |method| method.0.clone())
+        self.settings
+            .method
+            .as_ref()
+            .map_or(Method::POST, |method| method.0.clone())
     }
 
     pub(super) fn only_reads(&self) -> bool {
@@ -68,7 +71,12 @@ pub(super) struct Logged {
 
 impl Logged {
     pub(super) fn refused(why: &'static str) -> Self {
-        Self { key: None, outcome: why, status: None, hold: None }
+        Self {
+            key: None,
+            outcome: why,
+            status: None,
+            hold: None,
+        }
     }
 }
 
@@ -85,32 +93,70 @@ pub(super) struct Proxy {
 impl Proxy {
     pub(super) async fn send(&self, call: &Call<'_>, route: &Route) -> ToolResult {
         // All routes of a proxy share their keys, and to charge an order is not to refund it.
-        let scoped = |key: &String| key::hashed(&json!([route.method().as_str(), route.settings.path.shape(), key]));
+        let scoped = |key: &String| {
+            key::hashed(&json!([
+                route.method().as_str(),
+                route.settings.path.shape(),
+                key
+            ]))
+        };
         let key = call.key.as_ref().map(scoped);
         let request = match self.request(call, route, key.as_deref()) {
             Ok(request) => request,
             Err(why) => {
-                self.log(call.tool, call.place, Logged::refused("arguments_invalid")).await;
+                self.log(call.tool, call.place, Logged::refused("arguments_invalid"))
+                    .await;
                 return ToolResult::new(State::Invalid).because(why);
             }
         };
         let path = request.uri().path().to_owned();
         let Ok(response) = self.router.clone().oneshot(request).await;
         let (parts, body) = response.into_parts();
-        let proxied = parts.extensions.get().copied().unwrap_or(Proxied::Uncertain);
+        let proxied = parts
+            .extensions
+            .get()
+            .copied()
+            .unwrap_or(Proxied::Uncertain);
         let ended = to_its_end(body, route.timeout).await;
         // The proxy reads on.
-        let proxied = if ended.is_none() && proxied == Proxied::Streamed { Proxied::Running } else { proxied };
+        let proxied = if ended.is_none() && proxied == Proxied::Streamed {
+            Proxied::Running
+        } else {
+            proxied
+        };
         let (body, extent) = ended.unwrap_or((Vec::new(), Extent::Cut));
-        let meaning = parts.extensions.get().map(Judged::meaning).unwrap_or_else(|| {
-            let status = parts.status.as_u16();
-            let heard = Heard { status, headers: &parts.headers, body: &body, extent, may_be_a_proxys: false };
-            // A read has no effect that could be uncertain.
-            let only_shows = route.only_reads() && parts.status.is_success() && extent != Extent::Cut;
-            let asked = if only_shows { Asked::Event } else { Asked::Call { path: &path, is_json: false } };
-            judge(asked, &heard, &route.answers).meaning
-        });
-        let mut outcome = read(proxied, parts.status, meaning, (extent == Extent::Whole).then(|| body.into()));
+        let meaning = parts
+            .extensions
+            .get()
+            .map(Judged::meaning)
+            .unwrap_or_else(|| {
+                let status = parts.status.as_u16();
+                let heard = Heard {
+                    status,
+                    headers: &parts.headers,
+                    body: &body,
+                    extent,
+                    may_be_a_proxys: false,
+                };
+                // A read has no effect that could be uncertain.
+                let only_shows =
+                    route.only_reads() && parts.status.is_success() && extent != Extent::Cut;
+                let asked = if only_shows {
+                    Asked::Event
+                } else {
+                    Asked::Call {
+                        path: &path,
+                        is_json: false,
+                    }
+                };
+                judge(asked, &heard, &route.answers).meaning
+            });
+        let mut outcome = read(
+            proxied,
+            parts.status,
+            meaning,
+            (extent == Extent::Whole).then(|| body.into()),
+        );
         outcome.challenge = parts.extensions.get().cloned().or_else(|| {
             let challenges = parts.headers.get_all(WWW_AUTHENTICATE).iter().cloned();
             (parts.status == StatusCode::UNAUTHORIZED).then(|| Challenge(challenges.collect()))
@@ -125,14 +171,29 @@ impl Proxy {
         outcome
     }
 
-    fn request(&self, call: &Call<'_>, route: &Route, key: Option<&str>) -> Result<axum::extract::Request, String> {
+    fn request(
+        &self,
+        call: &Call<'_>,
+        route: &Route,
+        key: Option<&str>,
+    ) -> Result<axum::extract::Request, String> {
         let method = route.method();
         let (path, rest) = encoding::path(route.settings.path.as_str(), &call.arguments)?;
         let has_body = !method.is_safe() && method != Method::DELETE;
-        let query = if has_body { String::new() } else { encoding::form(&rest) };
-        let target = if query.is_empty() { path } else { format!("{path}?{query}") };
-        let mut request =
-            self.caller.request(method, &target, &TaskStep::default()).ok_or("the arguments are too long")?;
+        let query = if has_body {
+            String::new()
+        } else {
+            encoding::form(&rest)
+        };
+        let target = if query.is_empty() {
+            path
+        } else {
+            format!("{path}?{query}")
+        };
+        let mut request = self
+            .caller
+            .request(method, &target, &TaskStep::default())
+            .ok_or("the arguments are too long")?;
         let headers = request.headers_mut();
         headers.remove(&route.key_header);
         if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
@@ -146,19 +207,49 @@ impl Proxy {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
             *request.body_mut() = body.into();
         }
-        let values = call.tool.key.iter().filter_map(|name| call.arguments.text(name));
-        request.extensions_mut().insert(DerivedKey(values.collect()));
+        let values = call
+            .tool
+            .key
+            .iter()
+            .filter_map(|name| call.arguments.text(name));
+        request
+            .extensions_mut()
+            .insert(DerivedKey(values.collect()));
         call.ask_for_approval(&self.caller, &mut request);
         Ok(request)
     }
 
-    pub(super) async fn log(&self, tool: &Tool, place: &TaskStep, Logged { key, outcome, status, hold }: Logged) {
-        let Some(ingest) = self.ingest.upgrade() else { return };
+    pub(super) async fn log(
+        &self,
+        tool: &Tool,
+        place: &TaskStep,
+        Logged {
+            key,
+            outcome,
+            status,
+            hold,
+        }: Logged,
+    ) {
+        let Some(ingest) = self.ingest.upgrade() else {
+            return;
+        };
         let (task, step) = (place.task.as_deref(), place.step.as_deref());
         let proxy = self.name.as_str();
         let route = tool.operation();
         let tool = Some(tool.name.as_str());
-        ProxiedCall { proxy, route, tool, task, step, key, outcome, status, hold }.keep(&ingest).await;
+        ProxiedCall {
+            proxy,
+            route,
+            tool,
+            task,
+            step,
+            key,
+            outcome,
+            status,
+            hold,
+        }
+        .keep(&ingest)
+        .await;
     }
 }
 
@@ -167,12 +258,18 @@ async fn to_its_end(mut body: Body, silence: Duration) -> Option<(Vec<u8>, Exten
     let mut start = Vec::new();
     while let Some(frame) = tokio::time::timeout(silence, body.frame()).await.ok()? {
         match frame {
-            Ok(frame) if start.len() <= LARGEST => start.extend_from_slice(&frame.into_data().unwrap_or_default()),
+            Ok(frame) if start.len() <= LARGEST => {
+                start.extend_from_slice(&frame.into_data().unwrap_or_default())
+            }
             Ok(_) => {}
             Err(_) => return Some((start, Extent::Cut)),
         }
     }
-    let extent = if start.len() > LARGEST { Extent::Start } else { Extent::Whole };
+    let extent = if start.len() > LARGEST {
+        Extent::Start
+    } else {
+        Extent::Whole
+    };
     Some((start, extent))
 }
 
@@ -187,9 +284,19 @@ fn read(proxied: Proxied, status: StatusCode, meaning: Meaning, body: Option<Byt
             (_, State::Completed) => None,
             _ => Some(format!("the API answered {status}")),
         };
-        ToolResult { detail, result: body.as_deref().and_then(as_json), ..ToolResult::new(state) }
+        ToolResult {
+            detail,
+            result: body.as_deref().and_then(as_json),
+            ..ToolResult::new(state)
+        }
     };
-    let explained = || Some(serde_json::from_slice::<Value>(body.as_ref()?).ok()?["detail"].as_str()?.to_owned());
+    let explained = || {
+        Some(
+            serde_json::from_slice::<Value>(body.as_ref()?).ok()?["detail"]
+                .as_str()?
+                .to_owned(),
+        )
+    };
     let needs_login = matches!(status.as_u16(), 301..=303 | 401 | 403 | 407);
     match proxied {
         Proxied::Passed
@@ -201,30 +308,54 @@ fn read(proxied: Proxied, status: StatusCode, meaning: Meaning, body: Option<Byt
             let state = match meaning {
                 Meaning::Done => State::Completed,
                 Meaning::Refused => State::Failed,
-                Meaning::NotNow if proxied == Proxied::Passed && status == StatusCode::NOT_FOUND => State::Failed,
+                Meaning::NotNow
+                    if proxied == Proxied::Passed && status == StatusCode::NOT_FOUND =>
+                {
+                    State::Failed
+                }
                 Meaning::NotNow if needs_login => State::Refused,
                 Meaning::NotNow => State::Unavailable,
                 // A read changes nothing, so what it got is only shown.
                 Meaning::Unknown if proxied != Proxied::Passed => State::Uncertain,
-                Meaning::Unknown if status.is_server_error() || body.is_none() => State::Unavailable,
+                Meaning::Unknown if status.is_server_error() || body.is_none() => {
+                    State::Unavailable
+                }
                 Meaning::Unknown => State::Failed,
             };
-            ToolResult { is_repeated: matches!(proxied, Proxied::Replayed | Proxied::Found), ..answered(state) }
+            ToolResult {
+                is_repeated: matches!(proxied, Proxied::Replayed | Proxied::Found),
+                ..answered(state)
+            }
         }
-        Proxied::Held(hold) => ToolResult { id: Some(hold.to_string()), ..ToolResult::new(State::Held) }
-            .because("it is carried out only when this call is repeated after the approval"),
+        Proxied::Held(hold) => ToolResult {
+            id: Some(hold.to_string()),
+            ..ToolResult::new(State::Held)
+        }
+        .because("it is carried out only when this call is repeated after the approval"),
         Proxied::Rejected => ToolResult::new(State::Rejected),
-        Proxied::Running => ToolResult { is_repeated: true, ..ToolResult::new(State::Pending) },
+        Proxied::Running => ToolResult {
+            is_repeated: true,
+            ..ToolResult::new(State::Pending)
+        },
         Proxied::Uncertain => ToolResult::new(State::Uncertain),
         Proxied::OtherCaller => ToolResult::new(State::OtherCaller),
         Proxied::Reused => ToolResult::new(State::KeyReused),
-        Proxied::ApprovedOtherwise(hold) => {
-            ToolResult { id: Some(hold.to_string()), ..ToolResult::new(State::KeyReused) }
-                .because("a person has approved that earlier call, and it has not been carried out yet")
+        Proxied::ApprovedOtherwise(hold) => ToolResult {
+            id: Some(hold.to_string()),
+            ..ToolResult::new(State::KeyReused)
         }
-        Proxied::Gone => ToolResult { is_repeated: true, ..ToolResult::new(State::Gone) },
-        Proxied::Unavailable | Proxied::Unreachable | Proxied::Unanswered => ToolResult::new(State::Unavailable),
-        Proxied::Invalid => ToolResult { detail: explained(), ..ToolResult::new(State::Invalid) },
+        .because("a person has approved that earlier call, and it has not been carried out yet"),
+        Proxied::Gone => ToolResult {
+            is_repeated: true,
+            ..ToolResult::new(State::Gone)
+        },
+        Proxied::Unavailable | Proxied::Unreachable | Proxied::Unanswered => {
+            ToolResult::new(State::Unavailable)
+        }
+        Proxied::Invalid => ToolResult {
+            detail: explained(),
+            ..ToolResult::new(State::Invalid)
+        },
     }
 }
 
@@ -234,7 +365,10 @@ fn as_json(body: &[u8]) -> Option<String> {
         Ok(json) => Some(json.get().to_owned()),
         Err(_) if body.is_empty() => None,
         Err(_) => Some(
-            Value::from(str::from_utf8(body).map_or_else(|_| BASE64_STANDARD.encode(body), str::to_owned)).to_string(),
+            Value::from(
+                str::from_utf8(body).map_or_else(|_| BASE64_STANDARD.encode(body), str::to_owned),
+            )
+            .to_string(),
         ),
     }
 }

@@ -10,8 +10,8 @@ use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use rmcp::model::{
-    CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation, ListToolsResult,
-    PaginatedRequestParams, ServerCapabilities, ServerConfig, ToolAnnotations,
+    CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation,
+    ListToolsResult, PaginatedRequestParams, ServerCapabilities, ServerConfig, ToolAnnotations,
 };
 use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler};
@@ -95,42 +95,78 @@ impl<'a> Call<'a> {
         let arguments = Arguments::of(given, &tool.input_schema.rules).map_err(invalid)?;
         let key = match Keyed::of(tool) {
             Keyed::ByArguments => Some(key::of_arguments(&tool.key, &arguments).map_err(invalid)?),
-            Keyed::ByStep => Some(place.key().ok_or_else(|| ("key_missing", State::Refused, NO_STEP.to_owned()))?),
+            Keyed::ByStep => Some(
+                place
+                    .key()
+                    .ok_or_else(|| ("key_missing", State::Refused, NO_STEP.to_owned()))?,
+            ),
             Keyed::ByRoute | Keyed::Not => None,
         };
-        Ok(Self { tool, place, arguments, key })
+        Ok(Self {
+            tool,
+            place,
+            arguments,
+            key,
+        })
     }
 
     /// Makes the call's request wait for a person, if the tool's own condition says so.
     pub(super) fn ask_for_approval(&self, caller: &Caller, request: &mut Request) {
-        let Some(when) = &self.tool.hold_when else { return };
+        let Some(when) = &self.tool.hold_when else {
+            return;
+        };
         let mut headers = caller.headers.clone();
         let body = self.arguments.to_json();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        if when.applies(Some(self.tool.operation()), &fields::of(&headers, None, body.as_bytes())) {
-            request.extensions_mut().insert(AskApproval { hold_for: self.tool.hold_for });
+        if when.applies(
+            Some(self.tool.operation()),
+            &fields::of(&headers, None, body.as_bytes()),
+        ) {
+            request.extensions_mut().insert(AskApproval {
+                hold_for: self.tool.hold_for,
+            });
         }
     }
 }
 
 impl Server {
-    async fn call(&self, tool: &Tool, given: Map<String, Value>, place: Result<TaskStep, String>) -> ToolResult {
+    async fn call(
+        &self,
+        tool: &Tool,
+        given: Map<String, Value>,
+        place: Result<TaskStep, String>,
+    ) -> ToolResult {
         if self.outdated.iter().any(|name| name == tool.name.as_str()) {
             return ToolResult::new(State::Unavailable).because(crate::outcome::OUTDATED);
         }
         let place = match place {
             Ok(place) => place,
-            Err(why) => return self.refuse(tool, &TaskStep::default(), ("key_invalid", State::Refused, why)).await,
+            Err(why) => {
+                return self
+                    .refuse(
+                        tool,
+                        &TaskStep::default(),
+                        ("key_invalid", State::Refused, why),
+                    )
+                    .await;
+            }
         };
         match (Call::of(tool, &place, given), &self.target, &tool.route) {
             (Err(refusal), ..) => self.refuse(tool, &place, refusal).await,
             (Ok(call), Target::Source(source), _) => source.send(&call).await,
             (Ok(call), Target::Proxy(proxy), Some(route)) => proxy.send(&call, route).await,
-            (Ok(_), Target::Proxy(_), None) => ToolResult::new(State::Refused).because("the tool has no route"),
+            (Ok(_), Target::Proxy(_), None) => {
+                ToolResult::new(State::Refused).because("the tool has no route")
+            }
         }
     }
 
-    async fn refuse(&self, tool: &Tool, place: &TaskStep, (word, state, why): Refusal) -> ToolResult {
+    async fn refuse(
+        &self,
+        tool: &Tool,
+        place: &TaskStep,
+        (word, state, why): Refusal,
+    ) -> ToolResult {
         match &self.target {
             Target::Source(source) => source.log_refusal(tool, place, word).await,
             Target::Proxy(proxy) => proxy.log(tool, place, Logged::refused(word)).await,
@@ -143,8 +179,11 @@ fn listed(tool: &Tool) -> rmcp::model::Tool {
     let keyed = Keyed::of(tool);
     let schema = Arc::new(tool.input_schema.json.clone());
     // Under another step, the same arguments take effect again.
-    let hints = ToolAnnotations::new().read_only(keyed == Keyed::Not).idempotent(keyed != Keyed::ByStep);
-    rmcp::model::Tool::new(tool.name.to_string(), tool.description.clone(), schema).with_annotations(hints)
+    let hints = ToolAnnotations::new()
+        .read_only(keyed == Keyed::Not)
+        .idempotent(keyed != Keyed::ByStep);
+    rmcp::model::Tool::new(tool.name.to_string(), tool.description.clone(), schema)
+        .with_annotations(hints)
 }
 
 impl ServerHandler for Server {
@@ -159,12 +198,17 @@ impl ServerHandler for Server {
         _: Option<PaginatedRequestParams>,
         _: RequestContext<RoleServer>,
     ) -> Result<ListToolsResult, ErrorData> {
-        Ok(ListToolsResult::with_all_items(self.tools.iter().map(listed).collect()))
+        Ok(ListToolsResult::with_all_items(
+            self.tools.iter().map(listed).collect(),
+        ))
     }
 
     /// With this, the SDK compares the headers that `x-mcp-header` names with the arguments.
     fn get_tool(&self, name: &str) -> Option<rmcp::model::Tool> {
-        self.tools.iter().find(|tool| tool.name.as_str() == name).map(listed)
+        self.tools
+            .iter()
+            .find(|tool| tool.name.as_str() == name)
+            .map(listed)
     }
 
     async fn call_tool(
@@ -172,20 +216,32 @@ impl ServerHandler for Server {
         request: CallToolRequestParams,
         context: RequestContext<RoleServer>,
     ) -> Result<CallToolResponse, ErrorData> {
-        let Some(tool) = self.tools.iter().find(|tool| tool.name.as_str() == &*request.name) else {
+        let Some(tool) = self
+            .tools
+            .iter()
+            .find(|tool| tool.name.as_str() == &*request.name)
+        else {
             let names: Vec<&str> = self.tools.iter().map(|tool| tool.name.as_str()).collect();
-            return Err(ErrorData::invalid_params(format!("there is no such tool: use {}", names.join(" or ")), None));
+            return Err(ErrorData::invalid_params(
+                format!("there is no such tool: use {}", names.join(" or ")),
+                None,
+            ));
         };
         let parts = context.extensions.get::<Parts>();
         let headers = parts.map(|parts| parts.headers.clone()).unwrap_or_default();
         let place = TaskStep::of(&context.meta.0.0, &headers);
-        let mut outcome = self.call(tool, request.arguments.unwrap_or_default(), place).await;
-        if let Some((Unauthorized(noted), challenge)) =
-            parts.and_then(|it| it.extensions.get()).zip(outcome.challenge.take())
+        let mut outcome = self
+            .call(tool, request.arguments.unwrap_or_default(), place)
+            .await;
+        if let Some((Unauthorized(noted), challenge)) = parts
+            .and_then(|it| it.extensions.get())
+            .zip(outcome.challenge.take())
         {
             let _ = noted.set(challenge);
         }
-        let message = parts.and_then(|parts| parts.extensions.get()).filter(|_| outcome.state != State::Invalid);
+        let message = parts
+            .and_then(|parts| parts.extensions.get())
+            .filter(|_| outcome.state != State::Invalid);
         outcome.rounded = message.and_then(|Message(body)| first_rounded(body));
         if outcome.rounded.is_some() {
             tracing::warn!(

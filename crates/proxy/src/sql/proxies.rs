@@ -13,8 +13,13 @@ pub const DECLARED: &str = " (by a start or a reload)";
 /// The release and the guards of each proxy.
 pub async fn in_force(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, (i64, Guards)>> {
     let rows: Vec<(String, i64, Json<Guards>)> =
-        sql!("select name, release, guards from hookgate.proxies").all(conn).await?;
-    Ok(rows.into_iter().map(|(name, release, Json(guards))| (name, (release, guards))).collect())
+        sql!("select name, release, guards from hookgate.proxies")
+            .all(conn)
+            .await?;
+    Ok(rows
+        .into_iter()
+        .map(|(name, release, Json(guards))| (name, (release, guards)))
+        .collect())
 }
 
 /// The caller must have locked the registry. `rekeyed` names the options that give requests other keys from now on.
@@ -31,7 +36,9 @@ pub async fn put(
             set release = excluded.release, guards = excluded.guards, version = excluded.version,
                 rekeyed = coalesce(excluded.rekeyed, p.rekeyed),
                 rekeyed_at = coalesce(excluded.rekeyed_at, p.rekeyed_at)";
-    sql!(query, name, release, Json(guards), rekeyed).run(conn).await
+    sql!(query, name, release, Json(guards), rekeyed)
+        .run(conn)
+        .await
 }
 
 /// The proxies whose keys have changed within a day, with the options, and whether that was within the hour.
@@ -43,7 +50,11 @@ pub async fn rekeyed(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, Vec<S
 }
 
 /// Notes why a proxy's API can't be reached, or with `None` that it can.
-pub(crate) async fn note_fault(conn: &mut PgConnection, proxy: &str, why: Option<&str>) -> sqlx::Result<()> {
+pub(crate) async fn note_fault(
+    conn: &mut PgConnection,
+    proxy: &str,
+    why: Option<&str>,
+) -> sqlx::Result<()> {
     let query = "\
          with cleared as (delete from hookgate.proxy_faults where proxy = $1 and $2::text is null)
          insert into hookgate.proxy_faults (proxy, why) select $1, $2 where $2 is not null

@@ -35,7 +35,12 @@ const ANSWERS: &str = "\
      (k.id = h.key and k.status is not null and h.request is not null and (h.decided_at < k.received_at) is not true)";
 
 /// The next rows with content, after the id `after`. A key of an earlier release has no time, and counts as one of the upgrade.
-pub async fn page(conn: &mut PgConnection, table: Table, after: Uuid, limit: i64) -> sqlx::Result<Vec<Content>> {
+pub async fn page(
+    conn: &mut PgConnection,
+    table: Table,
+    after: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Content>> {
     let rows = match table {
         Table::Keys => format!(
             "select id, case when status is null then coalesce(sealed_as, id) else id end as sealed_as,
@@ -56,8 +61,9 @@ pub async fn page(conn: &mut PgConnection, table: Table, after: Uuid, limit: i64
                from hookgate.proxy_holds h left join hookgate.proxy_keys k on {ANSWERS}"
         ),
     };
-    let query =
-        format!("select * from ({rows}) r where id > $1 and num_nonnulls(text, bytes) > 0 order by id limit $2");
+    let query = format!(
+        "select * from ({rows}) r where id > $1 and num_nonnulls(text, bytes) > 0 order by id limit $2"
+    );
     sql!(AssertSqlSafe(query), after, limit).all(conn).await
 }
 
@@ -74,5 +80,10 @@ pub async fn erase(conn: &mut PgConnection, table: Table, ids: &[Uuid]) -> sqlx:
           where h.attempt = any($1) and k.id = h.key and (k.status is null or {ANSWERS})"
     );
     sql!(AssertSqlSafe(query), ids).run(conn).await?;
-    sql!("update hookgate.proxy_holds set request = null, body = null where attempt = any($1)", ids).run(conn).await
+    sql!(
+        "update hookgate.proxy_holds set request = null, body = null where attempt = any($1)",
+        ids
+    )
+    .run(conn)
+    .await
 }

@@ -10,7 +10,11 @@ use uuid::Uuid;
 use super::proxy_keys::{Attempt, seconds};
 
 /// Opens a hold for each uncertain key that has none, or only for the key `only`. `why` is stored in the clear.
-pub async fn open_uncertain(conn: &mut PgConnection, only: Option<Uuid>, why: &str) -> sqlx::Result<()> {
+pub async fn open_uncertain(
+    conn: &mut PgConnection,
+    only: Option<Uuid>,
+    why: &str,
+) -> sqlx::Result<()> {
     macro_rules! opening {
         ($keys:literal) => {
             concat!(
@@ -26,12 +30,20 @@ pub async fn open_uncertain(conn: &mut PgConnection, only: Option<Uuid>, why: &s
             )
         };
     }
-    let query = if only.is_some() { opening!("k.id = $1") } else { opening!("$1::uuid is null") };
+    let query = if only.is_some() {
+        opening!("k.id = $1")
+    } else {
+        opening!("$1::uuid is null")
+    };
     sql!(query, only, why).run(conn).await
 }
 
 /// Postpones alerts about an uncertain key until this many seconds after its first attempt.
-pub(crate) async fn expect_retry(conn: &mut PgConnection, key: Uuid, seconds: f64) -> sqlx::Result<()> {
+pub(crate) async fn expect_retry(
+    conn: &mut PgConnection,
+    key: Uuid,
+    seconds: f64,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.proxy_holds h set retry_expected_until = k.began_at + make_interval(secs => $2)
            from hookgate.proxy_keys k where k.id = $1 and h.attempt = k.owner and h.decision is null";
@@ -87,7 +99,11 @@ pub async fn decide(
     replaces_approval: bool,
 ) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "select 1 from hookgate.proxy_keys where id = $1 and owner = $2 and status is null for update";
-    if sql!(query, attempt.key, attempt.owner).optional_value::<i32>(conn).await?.is_none() {
+    if sql!(query, attempt.key, attempt.owner)
+        .optional_value::<i32>(conn)
+        .await?
+        .is_none()
+    {
         return Ok(None);
     }
     let query = "\
@@ -96,7 +112,16 @@ pub async fn decide(
           where attempt = $1 and case when $5 then decision = 'approved'
                                       else decision is null or decision = 'expired' and why is not null and $2 <> 'expired' end
          returning decided_at";
-    sql!(query, attempt.owner, decision, by, reason, replaces_approval).optional_value(conn).await
+    sql!(
+        query,
+        attempt.owner,
+        decision,
+        by,
+        reason,
+        replaces_approval
+    )
+    .optional_value(conn)
+    .await
 }
 
 /// The condition that the hold `h` waits for a person.

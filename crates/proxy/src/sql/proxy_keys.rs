@@ -94,7 +94,10 @@ pub(crate) struct ClaimRow {
 }
 
 /// Claims keys and begins their attempts. Returns one outcome for each, in their order.
-pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::Result<Vec<ClaimRow>> {
+pub(crate) async fn claim(
+    conn: &mut PgConnection,
+    claims: &[&Claim],
+) -> sqlx::Result<Vec<ClaimRow>> {
     let query = "\
          select c.*, hookgate.first_headers(c.id, a.owner, string_to_array(a.headers, chr(10)))
                     from unnest($1::uuid[], $2::uuid[], $3::uuid[], $4::uuid[], $5::uuid[], $6::uuid[], $7::bool[],
@@ -146,7 +149,11 @@ pub(crate) async fn claim(conn: &mut PgConnection, claims: &[&Claim]) -> sqlx::R
 
 /// Stores responses for `retention.short`, and keeps their keys for `retention.receipts` or their own time. Returns the
 /// attempts that still owned their keys.
-pub async fn finish(conn: &mut PgConnection, ends: &[&End], retention: &Retention) -> sqlx::Result<Vec<Uuid>> {
+pub async fn finish(
+    conn: &mut PgConnection,
+    ends: &[&End],
+    retention: &Retention,
+) -> sqlx::Result<Vec<Uuid>> {
     // A request without its text was erased, so its response is not kept either.
     // A late refusal would soon free the key, so it does not replace a person's rejection.
     // The last condition keeps a plan that was made for an empty table on the primary key.
@@ -182,13 +189,22 @@ pub async fn finish(conn: &mut PgConnection, ends: &[&End], retention: &Retentio
 
 /// Ends the lease of an attempt that may have taken effect, so that its key is uncertain. With `open_for`, the attempt
 /// goes on waiting for its answer.
-pub(crate) async fn give_back(conn: &mut PgConnection, attempt: Attempt, open_for: Option<f64>) -> sqlx::Result<()> {
+pub(crate) async fn give_back(
+    conn: &mut PgConnection,
+    attempt: Attempt,
+    open_for: Option<f64>,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.proxy_keys
             set lease_until = clock_timestamp(), listener = case when $3::float8 is not null then owner end,
                 open_until = clock_timestamp() + make_interval(secs => $3)
           where id = $1 and owner = $2 and status is null and began_at is not null";
-    if sql!(query, attempt.key, attempt.owner, open_for).affected(conn).await? > 0 || open_for.is_some() {
+    if sql!(query, attempt.key, attempt.owner, open_for)
+        .affected(conn)
+        .await?
+        > 0
+        || open_for.is_some()
+    {
         return Ok(());
     }
     // A person has approved a repeat while the API was still working. What they checked is outdated, so ask again.
@@ -202,22 +218,39 @@ pub(crate) async fn give_back(conn: &mut PgConnection, attempt: Attempt, open_fo
 }
 
 /// Begins a lease anew, unless another attempt or a person has had the key since.
-pub(crate) async fn renew(conn: &mut PgConnection, attempt: Attempt, lease: f64) -> sqlx::Result<bool> {
+pub(crate) async fn renew(
+    conn: &mut PgConnection,
+    attempt: Attempt,
+    lease: f64,
+) -> sqlx::Result<bool> {
     let query = "\
          update hookgate.proxy_keys set lease_until = clock_timestamp() + make_interval(secs => $3)
           where id = $1 and owner = $2 and status is null and began_at is not null";
-    Ok(sql!(query, attempt.key, attempt.owner, lease).affected(conn).await? > 0)
+    Ok(sql!(query, attempt.key, attempt.owner, lease)
+        .affected(conn)
+        .await?
+        > 0)
 }
 
 /// Makes a key count for a second operation.
-pub(crate) async fn note_move(conn: &mut PgConnection, attempt: Attempt, scope: Uuid) -> sqlx::Result<()> {
+pub(crate) async fn note_move(
+    conn: &mut PgConnection,
+    attempt: Attempt,
+    scope: Uuid,
+) -> sqlx::Result<()> {
     let query = "update hookgate.proxy_keys set moved_to = $3 where id = $1 and owner = $2";
-    sql!(query, attempt.key, attempt.owner, scope).run(conn).await
+    sql!(query, attempt.key, attempt.owner, scope)
+        .run(conn)
+        .await
 }
 
 /// Gives a key back to the attempt that has listened on, also from a repeat that asks the lookup. A key on which a person
 /// has decided stays parked, and counts as open until the answer is stored.
-pub(crate) async fn take_back(conn: &mut PgConnection, attempt: Attempt, lease: f64) -> sqlx::Result<bool> {
+pub(crate) async fn take_back(
+    conn: &mut PgConnection,
+    attempt: Attempt,
+    lease: f64,
+) -> sqlx::Result<bool> {
     let query = "\
          update hookgate.proxy_keys
             set owner = $2, listener = null,
@@ -225,7 +258,10 @@ pub(crate) async fn take_back(conn: &mut PgConnection, attempt: Attempt, lease: 
                 lease_until = case when began_at is null then lease_until
                                    else clock_timestamp() + make_interval(secs => $3) end
           where id = $1 and coalesce(listener, owner) = $2 and status is null and (began_at is not null or owner = $2)";
-    Ok(sql!(query, attempt.key, attempt.owner, lease).affected(conn).await? > 0)
+    Ok(sql!(query, attempt.key, attempt.owner, lease)
+        .affected(conn)
+        .await?
+        > 0)
 }
 
 /// Deletes the key of a first attempt that had no effect. If a person has rejected it meanwhile, only the doubt ends.
@@ -235,7 +271,11 @@ pub(crate) async fn delete(conn: &mut PgConnection, attempt: Attempt) -> sqlx::R
           where id = $1 and owner = $2 and status is null
             and (began_at is not null
                  or (select decision from hookgate.proxy_holds where attempt = $2) is not distinct from 'approved')";
-    if sql!(query, attempt.key, attempt.owner).affected(conn).await? > 0 {
+    if sql!(query, attempt.key, attempt.owner)
+        .affected(conn)
+        .await?
+        > 0
+    {
         return Ok(());
     }
     let query = "update hookgate.proxy_holds set why = null where attempt = $1 and decision in ('rejected', 'expired')";
@@ -244,7 +284,12 @@ pub(crate) async fn delete(conn: &mut PgConnection, attempt: Attempt) -> sqlx::R
 
 /// Deletes the key of a claim whose outcome never arrived, if the claim made it. `lease` is the claim's, in seconds. A
 /// key that was uncertain or approved before stays, and is uncertain when the lease ends.
-pub(crate) async fn delete_if_new(conn: &mut PgConnection, name: Uuid, owner: Uuid, lease: f64) -> sqlx::Result<()> {
+pub(crate) async fn delete_if_new(
+    conn: &mut PgConnection,
+    name: Uuid,
+    owner: Uuid,
+    lease: f64,
+) -> sqlx::Result<()> {
     let query = "\
          delete from hookgate.proxy_keys k
           where name = $1 and owner = $2 and status is null and lease_until = began_at + make_interval(secs => $3)
@@ -262,7 +307,9 @@ pub(crate) async fn restore_doubt(
     let query = "\
          update hookgate.proxy_keys set owner = $3, lease_until = $4
           where id = $1 and owner = $2 and status is null and began_at is not null";
-    sql!(query, attempt.key, attempt.owner, earlier, ended).run(conn).await
+    sql!(query, attempt.key, attempt.owner, earlier, ended)
+        .run(conn)
+        .await
 }
 
 /// Why a key is parked.
@@ -289,9 +336,17 @@ pub async fn park(
                 due_at = $4 + make_interval(days => case when $5 then 30 else 0 end),
                 twin = case when name is not null or $5 or $6 then twin end
           where id = $1 and owner = $2 and status is null and (owner = $3 or began_at is not null)";
-    sql!(query, attempt.key, attempt.owner, held, until, why == Parked::Approved, why == Parked::InDoubt)
-        .run(conn)
-        .await
+    sql!(
+        query,
+        attempt.key,
+        attempt.owner,
+        held,
+        until,
+        why == Parked::Approved,
+        why == Parked::InDoubt
+    )
+    .run(conn)
+    .await
 }
 
 /// A finished key, as a person sees it before freeing it.
@@ -306,7 +361,11 @@ pub struct Finished {
 }
 
 /// Locks the finished and the rejected rows of a key, of all its callers.
-pub async fn finished(conn: &mut PgConnection, name: Uuid, twin: Uuid) -> sqlx::Result<Vec<Finished>> {
+pub async fn finished(
+    conn: &mut PgConnection,
+    name: Uuid,
+    twin: Uuid,
+) -> sqlx::Result<Vec<Finished>> {
     let query = "\
          select k.id, coalesce(status, case when h.why is null then 403 else 409 end)::int2 as status,
                 coalesce(is_done, status < 400, false) as is_done, h.why is not null as is_uncertain, received_at
@@ -319,12 +378,16 @@ pub async fn finished(conn: &mut PgConnection, name: Uuid, twin: Uuid) -> sqlx::
 
 /// Makes the next request under these keys new work, which gets another downstream key.
 pub async fn free(conn: &mut PgConnection, name: Uuid, ids: &[Uuid]) -> sqlx::Result<()> {
-    sql!("select hookgate.retire_keys($1, $2)", name, ids).run(conn).await
+    sql!("select hookgate.retire_keys($1, $2)", name, ids)
+        .run(conn)
+        .await
 }
 
 /// Deletes expired keys and clears expired responses, in at most `limit` rows. Returns how many it changed.
 pub async fn purge(conn: &mut PgConnection, limit: i64) -> sqlx::Result<i64> {
-    sql!(AssertSqlSafe(statements::purge(TABLE)), limit).value(conn).await
+    sql!(AssertSqlSafe(statements::purge(TABLE)), limit)
+        .value(conn)
+        .await
 }
 
 /// Whether any key or held request is stored.
@@ -336,5 +399,6 @@ pub async fn any(conn: &mut PgConnection) -> sqlx::Result<bool> {
 
 /// A time in seconds, cut to what Postgres can add to a date.
 pub fn seconds(time: Duration) -> f64 {
-    time.min(Duration::from_secs(1000 * 366 * 24 * 3600)).as_secs_f64()
+    time.min(Duration::from_secs(1000 * 366 * 24 * 3600))
+        .as_secs_f64()
 }

@@ -28,7 +28,9 @@ impl Arrival {
     /// The settings by which the request is recorded. `None` if the database lacks its source, or its endpoint's ids are
     /// not known.
     pub(crate) fn routed_by<'t>(&self, table: &'t RoutingTable) -> Option<&'t RoutedSource> {
-        table.declared(&self.source).filter(|_| self.endpoint.is_some() || !self.is_at_endpoint())
+        table
+            .declared(&self.source)
+            .filter(|_| self.endpoint.is_some() || !self.is_at_endpoint())
     }
 
     /// The source's id in the request's rows. `source` must come from [`Self::routed_by`].
@@ -49,7 +51,11 @@ impl Arrival {
     pub(super) fn describe_batch(&mut self) {
         let mut batch = describe(&self.events);
         for event in batch.iter_mut().flat_map(|batch| &mut batch.0) {
-            event.filtered = event.filtered.iter().filter_map(|routed| self.subscription_id(*routed)).collect();
+            event.filtered = event
+                .filtered
+                .iter()
+                .filter_map(|routed| self.subscription_id(*routed))
+                .collect();
         }
         self.batch = batch;
     }

@@ -11,8 +11,16 @@ use crate::command::{AskApproval, Command};
 impl Arrival {
     /// Identifies the request by the caller's idempotency key. The path after the source's name, if any, becomes the
     /// event type.
-    pub(crate) fn commanded(mut self, Command { pointer, fingerprint, form }: &Command) -> Self {
-        self.sender.get_or_insert_default().caller = Some(pointer.tenant.clone()).filter(|name| !name.is_empty());
+    pub(crate) fn commanded(
+        mut self,
+        Command {
+            pointer,
+            fingerprint,
+            form,
+        }: &Command,
+    ) -> Self {
+        self.sender.get_or_insert_default().caller =
+            Some(pointer.tenant.clone()).filter(|name| !name.is_empty());
         self.form = *form;
         for event in &mut self.events {
             event.key = receipt_key(&pointer.identity());

@@ -125,8 +125,15 @@ impl Occasion {
     fn of(event: &Event) -> Option<Self> {
         let former = event.former_key.as_ref()?;
         Some(Self {
-            former_keys: [receipt_key(&former.dedup_key), object_key(&former.dedup_key, &event.fingerprint)],
-            header: headers::encode(&[(former.header, former.value.as_str())].into_iter().collect()),
+            former_keys: [
+                receipt_key(&former.dedup_key),
+                object_key(&former.dedup_key, &event.fingerprint),
+            ],
+            header: headers::encode(
+                &[(former.header, former.value.as_str())]
+                    .into_iter()
+                    .collect(),
+            ),
         })
     }
 }
@@ -134,7 +141,10 @@ impl Occasion {
 impl Arrival {
     /// The receipts that older gateways may have stored for this request's events at `source`.
     pub(crate) fn object_receipts(&self, source: i32) -> impl Iterator<Item = ObjectReceipt<'_>> {
-        let occasions = self.events.iter().filter_map(|event| Some((event, event.occasion.as_ref()?)));
+        let occasions = self
+            .events
+            .iter()
+            .filter_map(|event| Some((event, event.occasion.as_ref()?)));
         occasions.flat_map(move |(event, occasion)| {
             occasion.former_keys.map(|former_key| ObjectReceipt {
                 source,

@@ -17,7 +17,11 @@ impl Arrival {
     /// A write that was given up needs this as much as its copy in the intake log, because it may still reach the
     /// database first.
     pub(crate) fn answered_at(&mut self, answered_at: DateTime<Utc>) {
-        self.place = Some(Place { received_at: self.received_at, answered_at, is_unsure: false });
+        self.place = Some(Place {
+            received_at: self.received_at,
+            answered_at,
+            is_unsure: false,
+        });
     }
 
     /// Notes that the sender has its answer within this time of the receipt.
@@ -31,7 +35,11 @@ impl Arrival {
     /// Notes that the request comes from the quarantine.
     pub(crate) fn mark_released(&mut self) {
         self.is_late = true;
-        self.place = Some(Place { received_at: self.received_at, answered_at: self.received_at, is_unsure: true });
+        self.place = Some(Place {
+            received_at: self.received_at,
+            answered_at: self.received_at,
+            is_unsure: true,
+        });
     }
 }
 
@@ -45,7 +53,9 @@ pub(crate) async fn doubt_old_places<'a>(
 ) -> sqlx::Result<()> {
     let forgotten = now - IDLE_LANE;
     let places = arrivals.filter_map(|arrival| arrival.place.as_mut());
-    let old: Vec<_> = places.filter(|place| !place.is_unsure && place.answered_at < forgotten).collect();
+    let old: Vec<_> = places
+        .filter(|place| !place.is_unsure && place.answered_at < forgotten)
+        .collect();
     if old.is_empty() {
         return Ok(());
     }

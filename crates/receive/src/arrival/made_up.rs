@@ -14,7 +14,11 @@ impl Arrival {
         stamp @ (id, _): (Uuid, DateTime<Utc>),
         source: Arc<str>,
         wire: RawRequest,
-        Verification { provider, verified, secret }: Verification<'_>,
+        Verification {
+            provider,
+            verified,
+            secret,
+        }: Verification<'_>,
     ) -> Self {
         let mut events = verified.events().to_vec();
         for event in &mut events {

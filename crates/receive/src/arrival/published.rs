@@ -17,7 +17,11 @@ use super::{Arrival, RawRequest};
 impl Arrival {
     /// Builds an arrival from a published message. No verification is needed, because only handlers, and roles that may
     /// call `hookgate.publish`, write messages to the outbox table.
-    pub(crate) fn published(stamp: (Uuid, DateTime<Utc>), source: Arc<str>, message: Message) -> Self {
+    pub(crate) fn published(
+        stamp: (Uuid, DateTime<Utc>),
+        source: Arc<str>,
+        message: Message,
+    ) -> Self {
         let name = message.id.to_string();
         let mut stored = Headers::new();
         stored.push("content-type", "application/json");

@@ -48,7 +48,11 @@ impl Arrival {
     fn place_at(&mut self, at: DateTime<Utc>) {
         // The provider's clock may be ahead.
         let at = at.min(self.received_at);
-        self.place = Some(Place { received_at: at, answered_at: at, is_unsure: false });
+        self.place = Some(Place {
+            received_at: at,
+            answered_at: at,
+            is_unsure: false,
+        });
     }
 
     /// Whether the event's origin follows from its id alone, so that it is the same if a restored backup loses the
@@ -71,7 +75,9 @@ impl Arrival {
 
     /// The source's id and the receipt key under which repair may await this webhook.
     fn awaited_as(&self, table: &RoutingTable) -> Option<(i32, [u8; 16])> {
-        let source = self.routed_by(table).filter(|source| source.repaired_since.is_some())?;
+        let source = self
+            .routed_by(table)
+            .filter(|source| source.repaired_since.is_some())?;
         match &self.events[..] {
             [event] if self.happened_at.is_none() => Some((self.source_id(source), event.key)),
             _ => None,
@@ -86,7 +92,10 @@ pub(crate) async fn find_missed(
     arrivals: &mut [&mut Arrival],
     table: &RoutingTable,
 ) -> sqlx::Result<()> {
-    let keys: Vec<_> = arrivals.iter().filter_map(|arrival| arrival.awaited_as(table)).collect();
+    let keys: Vec<_> = arrivals
+        .iter()
+        .filter_map(|arrival| arrival.awaited_as(table))
+        .collect();
     if keys.is_empty() && arrivals.iter().all(|arrival| arrival.happened_at.is_none()) {
         return Ok(());
     }
@@ -97,10 +106,15 @@ pub(crate) async fn find_missed(
             arrival.mark_missed(*happened_at);
         }
     }
-    let (events, missed): (Vec<_>, Vec<_>) =
-        arrivals.iter_mut().filter_map(|arrival| Some((arrival.recovered(table)?, arrival))).unzip();
+    let (events, missed): (Vec<_>, Vec<_>) = arrivals
+        .iter_mut()
+        .filter_map(|arrival| Some((arrival.recovered(table)?, arrival)))
+        .unzip();
     if !events.is_empty() {
-        for (arrival, place) in missed.into_iter().zip(listed_order::places(&mut single, &events).await?) {
+        for (arrival, place) in missed
+            .into_iter()
+            .zip(listed_order::places(&mut single, &events).await?)
+        {
             place.into_iter().for_each(|at| arrival.place_at(at));
         }
     }

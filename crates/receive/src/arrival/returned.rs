@@ -16,10 +16,15 @@ impl Arrival {
     /// Of a batch, only the repeated event may be recorded.
     pub(crate) fn returned(&self, key: [u8; 16], copy: &Mistaken, stored: Stored) -> Self {
         // Two gateways that find the same copy at once derive the same id.
-        let hash =
-            short_hash(&[b"returned", stored.id.as_bytes(), &key, &copy.received_at.timestamp_micros().to_be_bytes()]);
+        let hash = short_hash(&[
+            b"returned",
+            stored.id.as_bytes(),
+            &key,
+            &copy.received_at.timestamp_micros().to_be_bytes(),
+        ]);
         let millis = copy.received_at.timestamp_millis().unsigned_abs();
-        let id = Builder::from_unix_timestamp_millis(millis, &std::array::from_fn(|n| hash[n])).into_uuid();
+        let id = Builder::from_unix_timestamp_millis(millis, &std::array::from_fn(|n| hash[n]))
+            .into_uuid();
         // Bodies are ordered by id, and both requests may have come in one millisecond.
         let id = id.max(Uuid::from_u128(self.id.as_u128() + 1));
         let only = RequestEvent {
@@ -41,16 +46,45 @@ impl Arrival {
             readable_key: event.key,
             ..ArrivedEvent::default()
         });
-        let Stored { method, target, headers, content_type, body, sender, .. } = stored;
-        let wire = RawRequest { method, target, headers, content_type, body: body.into() };
-        let arrival =
-            Self::of_events((id, copy.received_at), self.source.clone(), wire, self.provider, events.collect());
+        let Stored {
+            method,
+            target,
+            headers,
+            content_type,
+            body,
+            sender,
+            ..
+        } = stored;
+        let wire = RawRequest {
+            method,
+            target,
+            headers,
+            content_type,
+            body: body.into(),
+        };
+        let arrival = Self::of_events(
+            (id, copy.received_at),
+            self.source.clone(),
+            wire,
+            self.provider,
+            events.collect(),
+        );
         // It stays behind this request, even if it came before this request was answered.
         let place = self.place.map(|place| {
             let behind = place.answered_at + TimeDelta::microseconds(self.events.len() as i64);
-            Place { received_at: copy.received_at, answered_at: behind.max(copy.received_at), ..place }
+            Place {
+                received_at: copy.received_at,
+                answered_at: behind.max(copy.received_at),
+                ..place
+            }
         });
         let endpoint = self.endpoint.clone();
-        Self { endpoint, secret: copy.secret, sender: sender.map(|sender| sender.0), place, ..arrival }
+        Self {
+            endpoint,
+            secret: copy.secret,
+            sender: sender.map(|sender| sender.0),
+            place,
+            ..arrival
+        }
     }
 }

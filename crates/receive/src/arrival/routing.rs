@@ -16,7 +16,9 @@ use crate::reply::Status;
 impl Arrival {
     /// Extracts the events' ordering keys and versions for handlers that override where these values are found.
     pub fn find_custom_keys(&mut self, table: &RoutingTable) {
-        let Some(source) = table.declared(&self.source) else { return };
+        let Some(source) = table.declared(&self.source) else {
+            return;
+        };
         let placements = table.placements(source.id);
         let placed = self.placed_at(&placements);
         self.placed = placements.into_iter().cloned().zip(placed).collect();
@@ -25,17 +27,31 @@ impl Arrival {
 
     fn find_tenants(&mut self, source: &RoutedSource) {
         if self.tenants.as_ref().map(|(place, _)| place) != source.tenants.as_ref() {
-            let read = |place: &Arc<Placement>| (Arc::clone(place), Tenants::of(&self.placed_at(&[place]).concat()));
+            let read = |place: &Arc<Placement>| {
+                (
+                    Arc::clone(place),
+                    Tenants::of(&self.placed_at(&[place]).concat()),
+                )
+            };
             self.tenants = source.tenants.as_ref().map(read);
         }
     }
 
     fn parts(&self) -> RequestParts<'_> {
-        RequestParts { method: &self.method, target: &self.target, headers: &self.headers, body: &self.body }
+        RequestParts {
+            method: &self.method,
+            target: &self.target,
+            headers: &self.headers,
+            body: &self.body,
+        }
     }
 
     fn placed_at(&self, placements: &[&Placement]) -> Vec<Vec<Placed>> {
-        let pointers: Vec<_> = self.events.iter().map(|event| event.pointer.as_deref()).collect();
+        let pointers: Vec<_> = self
+            .events
+            .iter()
+            .map(|event| event.pointer.as_deref())
+            .collect();
         self.parts().place(&self.provider, &pointers, placements)
     }
 
@@ -47,15 +63,24 @@ impl Arrival {
     ) -> (Option<String>, Option<ObjectKey>, Option<i64>) {
         let event = &self.events[n];
         let own = self.placed_for(n, subscription);
-        let key = own.ordering_key.as_deref().map(storable_key).or_else(|| event.readable_key.clone());
+        let key = own
+            .ordering_key
+            .as_deref()
+            .map(storable_key)
+            .or_else(|| event.readable_key.clone());
 
         // The worker reads such a job's request, because it has to record the versions of all its events.
         let is_whole_batch = subscription.latest && subscription.whole && self.events.len() > 1;
-        let Some(object) = event.object.filter(|_| subscription.ordered && !is_whole_batch) else {
+        let Some(object) = event
+            .object
+            .filter(|_| subscription.ordered && !is_whole_batch)
+        else {
             return (key, None, own.version.or(event.version));
         };
 
-        let event_version = event.version.map(|version| self.provider.comparable_version(version));
+        let event_version = event
+            .version
+            .map(|version| self.provider.comparable_version(version));
         let (object, version) = object.for_job(&own, event_version, subscription.latest);
         (key, Some(object), version)
     }
@@ -70,7 +95,11 @@ impl Arrival {
             Some((_, placed)) => placed[n].clone(),
             // The handler was registered after `find_custom_keys` ran, so its ordering key and version must be
             // extracted now.
-            None => self.placed_at(&[placement]).pop().map(|mut placed| placed.swap_remove(n)).unwrap_or_default(),
+            None => self
+                .placed_at(&[placement])
+                .pop()
+                .map(|mut placed| placed.swap_remove(n))
+                .unwrap_or_default(),
         }
     }
 
@@ -80,19 +109,45 @@ impl Arrival {
         if self.routed == Some(table.generation) {
             return;
         }
-        let Some(source) = table.declared(&self.source) else { return };
+        let Some(source) = table.declared(&self.source) else {
+            return;
+        };
         self.routed = Some(table.generation);
         self.find_tenants(source);
         let was_filtered = self.is_filtered();
         // Fast path: for most sources, no handler has a filter condition.
-        if !was_filtered && table.on(source.id).iter().all(|subscription| subscription.filter.is_none()) {
+        if !was_filtered
+            && table
+                .on(source.id)
+                .iter()
+                .all(|subscription| subscription.filter.is_none())
+        {
             return;
         }
-        let array = self.events.first().and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
+        let array = self
+            .events
+            .first()
+            .and_then(|event| event.pointer.as_deref()?.rsplit_once('/'));
         let array = array.map(|(array, _)| array);
-        let types: Vec<_> = self.events.iter().map(|event| event.readable_type.as_deref()).collect();
-        let decide = || matching::filtered(&self.provider, self.parts(), array, &types, table.on(source.id));
-        let mut decided = aside(Packed::of_stored(&self.headers, &self.body).is_some(), decide).into_iter();
+        let types: Vec<_> = self
+            .events
+            .iter()
+            .map(|event| event.readable_type.as_deref())
+            .collect();
+        let decide = || {
+            matching::filtered(
+                &self.provider,
+                self.parts(),
+                array,
+                &types,
+                table.on(source.id),
+            )
+        };
+        let mut decided = aside(
+            Packed::of_stored(&self.headers, &self.body).is_some(),
+            decide,
+        )
+        .into_iter();
         for event in &mut self.events {
             event.filtered = decided.next().unwrap_or_default();
         }
@@ -108,7 +163,10 @@ impl Arrival {
     /// Yields the ids of the subscriptions whose conditions filtered out an event. Considers only the events whose
     /// index satisfies `is_meant`.
     pub(crate) fn kept_from(&self, is_meant: impl Fn(i32) -> bool) -> impl Iterator<Item = i32> {
-        self.events.iter().filter(move |event| is_meant(event.index)).flat_map(|event| event.filtered.iter().copied())
+        self.events
+            .iter()
+            .filter(move |event| is_meant(event.index))
+            .flat_map(|event| event.filtered.iter().copied())
     }
 
     /// Returns the status for the response to a new request. It is `Accepted` if any event has a handler. Otherwise it
@@ -129,11 +187,17 @@ impl Arrival {
     }
 
     /// Like [`Self::responder`], but with the id that the routing table has. So an endpoint's ids need not be known.
-    pub(crate) fn routed_responder(&self, source: &RoutedSource, table: &RoutingTable) -> Option<i32> {
+    pub(crate) fn routed_responder(
+        &self,
+        source: &RoutedSource,
+        table: &RoutingTable,
+    ) -> Option<i32> {
         if self.events.len() != 1 {
             return None;
         }
-        let responders = self.fan_out(source, table).filter(|(_, subscription)| subscription.routing.respond);
+        let responders = self
+            .fan_out(source, table)
+            .filter(|(_, subscription)| subscription.routing.respond);
         let first = responders.min_by(|(_, one), (_, other)| one.handler.cmp(&other.handler));
         first.map(|(_, subscription)| subscription.id)
     }

@@ -20,7 +20,11 @@ impl Arrival {
     pub(crate) fn origins(&self, by_id: bool) -> Vec<u8> {
         let origin = |event: &ArrivedEvent| {
             let fingerprint = self.form.unwrap_or(event.fingerprint);
-            let content: &[u8] = if by_id || &*self.source == OUTBOX { &[] } else { &fingerprint };
+            let content: &[u8] = if by_id || &*self.source == OUTBOX {
+                &[]
+            } else {
+                &fingerprint
+            };
             origins::of_event(&self.source, &event.key, content)
         };
         self.events.iter().flat_map(origin).collect()
@@ -28,11 +32,25 @@ impl Arrival {
 
     /// The keys that `find_custom_keys` found, for the column `handler_keys`.
     pub(super) fn handler_keys(&self) -> Option<serde_json::Value> {
-        let keyed = self.placed.iter().filter(|(placement, _)| !placement.ordering_key.is_empty());
-        let mut members: serde_json::Map<_, _> =
-            keyed.map(|(placement, placed)| stored_keys::member(&placement.written, placed, storable_key)).collect();
-        if let Some((place, tenants)) = self.tenants.as_ref().filter(|(place, _)| !place.written.is_empty()) {
-            members.extend(stored_keys::tenant_members(&place.written, tenants, storable_key));
+        let keyed = self
+            .placed
+            .iter()
+            .filter(|(placement, _)| !placement.ordering_key.is_empty());
+        let mut members: serde_json::Map<_, _> = keyed
+            .map(|(placement, placed)| {
+                stored_keys::member(&placement.written, placed, storable_key)
+            })
+            .collect();
+        if let Some((place, tenants)) = self
+            .tenants
+            .as_ref()
+            .filter(|(place, _)| !place.written.is_empty())
+        {
+            members.extend(stored_keys::tenant_members(
+                &place.written,
+                tenants,
+                storable_key,
+            ));
         }
         (!members.is_empty()).then_some(members.into())
     }
@@ -59,7 +77,11 @@ impl Arrival {
         let (target, headers, body) = match &self.sealed {
             // For an encrypted request, only the path is stored in plain text. The query string is cut off, because it
             // may hold secrets.
-            Some(sealed) => (self.target.split('?').next().unwrap_or_default(), &*sealed.head, &*sealed.body),
+            Some(sealed) => (
+                self.target.split('?').next().unwrap_or_default(),
+                &*sealed.head,
+                &*sealed.body,
+            ),
             None => (&*self.target, &*self.headers, &*self.body),
         };
         NewDelivery {
@@ -81,8 +103,10 @@ impl Arrival {
             batch: self.batch.as_ref(),
             no_dedup: first.is_some_and(|e| e.no_dedup),
             filtered: self.is_filtered().then(|| {
-                let mut kept: Vec<i32> =
-                    self.kept_from(|_| true).filter_map(|routed| self.subscription_id(routed)).collect();
+                let mut kept: Vec<i32> = self
+                    .kept_from(|_| true)
+                    .filter_map(|routed| self.subscription_id(routed))
+                    .collect();
                 kept.sort_unstable();
                 kept.dedup();
                 kept
@@ -96,8 +120,15 @@ impl Arrival {
     }
 
     /// Adds this request's rows to the write batch, assuming that none of its events is a duplicate.
-    pub fn push_into<'a>(&'a self, batch: &mut NewRows<'a>, source: &'a RoutedSource, table: &RoutingTable) {
-        batch.endpoints.extend(self.endpoint.as_deref().map(|ids| (&*self.source, ids)));
+    pub fn push_into<'a>(
+        &'a self,
+        batch: &mut NewRows<'a>,
+        source: &'a RoutedSource,
+        table: &RoutingTable,
+    ) {
+        batch
+            .endpoints
+            .extend(self.endpoint.as_deref().map(|ids| (&*self.source, ids)));
         batch.deliveries.push(self.row(source));
         batch.receipts.extend(self.receipts(source));
         batch.jobs.extend(self.jobs(source, table));
@@ -105,21 +136,32 @@ impl Arrival {
 
     /// Builds one job for each pair of an event and a matching subscription. If a subscription handles whole batches,
     /// its jobs are merged into one when they are written.
-    pub fn jobs<'a>(&'a self, source: &'a RoutedSource, table: &'a RoutingTable) -> impl Iterator<Item = NewJob> + 'a {
+    pub fn jobs<'a>(
+        &'a self,
+        source: &'a RoutedSource,
+        table: &'a RoutingTable,
+    ) -> impl Iterator<Item = NewJob> + 'a {
         let tenant_key = self.tenants.as_ref().map(|(_, tenants)| tenants.key());
-        self.fan_out(source, table).filter_map(move |(n, subscription)| {
-            let index = self.events[n].index;
-            let (key, object, version) = self.ordering(n, subscription);
-            let place = (key.as_deref(), version);
-            let options =
-                JobOptions::from(&**subscription).under(self.subscription_id(subscription.id)?).of_tenant(tenant_key);
-            let job = options.job((self.id, index), self.events.len() > 1, &source.retention, place);
-            Some(NewJob {
-                object,
-                wait_ms: subscription.routing.lane_wait_ms(),
-                is_delayed: subscription.routing.delay_ms > 0,
-                ..job
+        self.fan_out(source, table)
+            .filter_map(move |(n, subscription)| {
+                let index = self.events[n].index;
+                let (key, object, version) = self.ordering(n, subscription);
+                let place = (key.as_deref(), version);
+                let options = JobOptions::from(&**subscription)
+                    .under(self.subscription_id(subscription.id)?)
+                    .of_tenant(tenant_key);
+                let job = options.job(
+                    (self.id, index),
+                    self.events.len() > 1,
+                    &source.retention,
+                    place,
+                );
+                Some(NewJob {
+                    object,
+                    wait_ms: subscription.routing.lane_wait_ms(),
+                    is_delayed: subscription.routing.delay_ms > 0,
+                    ..job
+                })
             })
-        })
     }
 }

@@ -70,31 +70,52 @@ impl Arrival {
         };
         // `Facts` contains only numbers and text, so serializing it can't fail.
         let facts = serde_json::to_vec(&facts).unwrap_or_default();
-        let mut bytes = BytesMut::with_capacity(9 + facts.len() + self.headers.len() + self.body.len());
+        let mut bytes =
+            BytesMut::with_capacity(9 + facts.len() + self.headers.len() + self.body.len());
         bytes.put_u8(VERSION);
         for part in [&facts, &self.headers] {
             bytes.put_u32(part.len() as u32);
             bytes.put_slice(part);
         }
         bytes.put_slice(&self.body);
-        LogEntry { source: self.source.clone(), received_at: self.received_at, bytes: bytes.freeze() }
+        LogEntry {
+            source: self.source.clone(),
+            received_at: self.received_at,
+            bytes: bytes.freeze(),
+        }
     }
 
     /// Rebuilds a request from an entry of the intake log, or explains why the entry can't be read. The request is not
     /// verified again, because only verified requests are written to the log. `provider` is the source's provider, if
     /// the source is still configured.
-    pub(crate) fn from_log(kept: &StoredEntry, provider: Option<Provider>, keys: &DataKeys) -> Result<Self, String> {
-        let LogEntry { source, received_at, bytes } = kept.entry();
+    pub(crate) fn from_log(
+        kept: &StoredEntry,
+        provider: Option<Provider>,
+        keys: &DataKeys,
+    ) -> Result<Self, String> {
+        let LogEntry {
+            source,
+            received_at,
+            bytes,
+        } = kept.entry();
         let mut rest = opened(bytes, &name(source), keys)?;
         let version = take(&mut rest, 1).ok_or("the entry is empty")?[0];
         if version != VERSION {
-            return Err(format!("the entry has format version {version}, which this release does not know"));
+            return Err(format!(
+                "the entry has format version {version}, which this release does not know"
+            ));
         }
-        let (facts, headers) = part(&mut rest).zip(part(&mut rest)).ok_or("the entry is truncated")?;
+        let (facts, headers) = part(&mut rest)
+            .zip(part(&mut rest))
+            .ok_or("the entry is truncated")?;
         // Report only the error's position. serde's message would quote request metadata, which must not reach the
         // logs.
-        let unread =
-            |error: serde_json::Error| format!("the entry's metadata can't be read from byte {} on", error.column());
+        let unread = |error: serde_json::Error| {
+            format!(
+                "the entry's metadata can't be read from byte {} on",
+                error.column()
+            )
+        };
         let facts: Facts<'_> = serde_json::from_slice(&facts).map_err(unread)?;
         let known = provider.filter(|provider| provider.name == facts.provider);
         let known = known.or_else(|| hookgate_providers::find(&facts.provider).copied());
@@ -106,12 +127,30 @@ impl Arrival {
             content_type: facts.content_type.map(Cow::into_owned),
             body: rest,
         };
-        let arrival =
-            Self::of_events((facts.id, *received_at), source.clone(), wire, provider, facts.events.into_owned());
+        let arrival = Self::of_events(
+            (facts.id, *received_at),
+            source.clone(),
+            wire,
+            provider,
+            facts.events.into_owned(),
+        );
         let answered_at = facts.answered_at.unwrap_or(*received_at);
-        let place = Some(Place { received_at: *received_at, answered_at, is_unsure: false });
-        let tenant = facts.tenant.map(|tenant| tenant.into_owned().into_boxed_str());
-        Ok(Self { tenant, secret: facts.secret, sender: facts.sender, is_late: true, place, ..arrival })
+        let place = Some(Place {
+            received_at: *received_at,
+            answered_at,
+            is_unsure: false,
+        });
+        let tenant = facts
+            .tenant
+            .map(|tenant| tenant.into_owned().into_boxed_str());
+        Ok(Self {
+            tenant,
+            secret: facts.secret,
+            sender: facts.sender,
+            is_late: true,
+            place,
+            ..arrival
+        })
     }
 }
 
@@ -122,14 +161,24 @@ fn name(source: &str) -> String {
 }
 
 fn opened(bytes: &Bytes, name: &str, keys: &DataKeys) -> Result<Bytes, String> {
-    let Some((&SEALED, rest)) = bytes.split_first() else { return Ok(bytes.clone()) };
-    let (key, sealed) = rest.split_first_chunk::<{ size_of::<KeyId>() }>().ok_or("the entry is truncated")?;
-    Ok(keys.open_on_disk(key, sealed, name).map_err(|why| why.to_string())?.into())
+    let Some((&SEALED, rest)) = bytes.split_first() else {
+        return Ok(bytes.clone());
+    };
+    let (key, sealed) = rest
+        .split_first_chunk::<{ size_of::<KeyId>() }>()
+        .ok_or("the entry is truncated")?;
+    Ok(keys
+        .open_on_disk(key, sealed, name)
+        .map_err(|why| why.to_string())?
+        .into())
 }
 
 fn part(rest: &mut Bytes) -> Option<Bytes> {
     let length = take(rest, 4)?;
-    take(rest, u32::from_be_bytes(length[..].try_into().ok()?) as usize)
+    take(
+        rest,
+        u32::from_be_bytes(length[..].try_into().ok()?) as usize,
+    )
 }
 
 fn take(rest: &mut Bytes, length: usize) -> Option<Bytes> {

@@ -33,7 +33,10 @@ impl Calls {
         tasks.spawn(async move {
             while let Some(batch) = batches.next().await {
                 let (calls, told): (Vec<Called>, Vec<_>) = batch.into_iter().unzip();
-                outage::noted("calls", &ingest_query(&pool, async |conn| calls::insert(conn, &calls).await).await);
+                outage::noted(
+                    "calls",
+                    &ingest_query(&pool, async |conn| calls::insert(conn, &calls).await).await,
+                );
                 drop(told);
             }
         });

@@ -70,7 +70,9 @@ impl ProxiedCall<'_> {
             key: self.key,
             outcome: self.outcome,
             delivery: None,
-            status: self.status.and_then(|status| i16::try_from(status.as_u16()).ok()),
+            status: self
+                .status
+                .and_then(|status| i16::try_from(status.as_u16()).ok()),
             hold: self.hold,
         };
         ingest.commands.calls.keep(called).await;
@@ -87,13 +89,25 @@ impl ForTool {
     }
 
     /// Answers a GET whose caller is `tenant`, unless it asks for a state.
-    pub(super) async fn answer(&self, ingest: &Ingest, call: &SourceRequest<'_>, tenant: &str) -> Option<Response> {
+    pub(super) async fn answer(
+        &self,
+        ingest: &Ingest,
+        call: &SourceRequest<'_>,
+        tenant: &str,
+    ) -> Option<Response> {
         Some(match self {
-            Self::Admit if behind(call.source, &call.kept_target).is_empty() => {
-                (Extension(Admitted { max_body: call.source.max_body }), StatusCode::NO_CONTENT).into_response()
-            }
+            Self::Admit if behind(call.source, &call.kept_target).is_empty() => (
+                Extension(Admitted {
+                    max_body: call.source.max_body,
+                }),
+                StatusCode::NO_CONTENT,
+            )
+                .into_response(),
             Self::Refused(_, why) => {
-                ingest.commands.keep(call, ingest.clock.stamp(), tenant, None, (*why, None)).await;
+                ingest
+                    .commands
+                    .keep(call, ingest.clock.stamp(), tenant, None, (*why, None))
+                    .await;
                 StatusCode::NO_CONTENT.into_response()
             }
             Self::Admit => reply::unknown_source(),

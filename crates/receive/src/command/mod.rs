@@ -93,12 +93,22 @@ impl Commands {
     /// Spawns a background task in `tasks`. The task exits after the returned value is dropped.
     pub fn new(writer: Arc<Writer>, tasks: &mut JoinSet<()>) -> Self {
         let calls = Calls::start(writer.pool.clone(), tasks);
-        Self { writer, calls, state_readers: Semaphore::new(STATE_READERS), waiters: Semaphore::new(WAITERS) }
+        Self {
+            writer,
+            calls,
+            state_readers: Semaphore::new(STATE_READERS),
+            waiters: Semaphore::new(WAITERS),
+        }
     }
 
     /// Reads the state of a command. Polls for up to `wait`, until every handler has either finished or is waiting for
     /// an operator.
-    async fn poll_state(&self, source: &str, pointer: &Pointer, wait: Duration) -> Result<Lookup, Problem> {
+    async fn poll_state(
+        &self,
+        source: &str,
+        pointer: &Pointer,
+        wait: Duration,
+    ) -> Result<Lookup, Problem> {
         if !self.writer.startup.is_complete() {
             return Err(Problem::Unavailable);
         }
@@ -119,30 +129,48 @@ impl Commands {
             && status.is_rejected()
         {
             let delivery = status.delivery;
-            let dismissing =
-                query(&self.writer.pool, async move |conn| commands::dismiss_rejected(conn, delivery).await);
+            let dismissing = query(&self.writer.pool, async move |conn| {
+                commands::dismiss_rejected(conn, delivery).await
+            });
             outage::noted("rejected_commands", &polled(dismissing).await);
         }
     }
 
     async fn read_state(&self, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
         let place = tokio::time::timeout(TURN, self.state_readers.acquire()).await;
-        let _place = place.ok().and_then(Result::ok).ok_or(sqlx::Error::PoolTimedOut)?;
+        let _place = place
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(sqlx::Error::PoolTimedOut)?;
         confirmed_query(&self.writer.pool, &self.writer.replication, async |conn| {
             self.find(conn, source, pointer).await
         })
         .await
     }
 
-    async fn find(&self, conn: &mut PgConnection, source: &str, pointer: &Pointer) -> sqlx::Result<Lookup> {
-        let Some(source) = self.writer.source_id(&mut *conn, source).await? else { return Ok(Lookup::Unknown) };
-        let delivery = receipts::delivery(&mut *conn, source, &receipt_key(&pointer.identity())).await?;
+    async fn find(
+        &self,
+        conn: &mut PgConnection,
+        source: &str,
+        pointer: &Pointer,
+    ) -> sqlx::Result<Lookup> {
+        let Some(source) = self.writer.source_id(&mut *conn, source).await? else {
+            return Ok(Lookup::Unknown);
+        };
+        let delivery =
+            receipts::delivery(&mut *conn, source, &receipt_key(&pointer.identity())).await?;
         let Some(delivery) = delivery.filter(|delivery| !is_past(*delivery, &self.writer)) else {
             return Ok(Lookup::Unknown);
         };
-        let Some(received_at) = commands::received_at(&mut *conn, delivery).await? else { return Ok(Lookup::Gone) };
+        let Some(received_at) = commands::received_at(&mut *conn, delivery).await? else {
+            return Ok(Lookup::Gone);
+        };
         let works = commands::works(conn, &self.writer.data_keys, delivery).await?;
-        Ok(Lookup::Known(CommandStatus { delivery, received_at: Stamp(received_at), works }))
+        Ok(Lookup::Known(CommandStatus {
+            delivery,
+            received_at: Stamp(received_at),
+            works,
+        }))
     }
 
     /// Whether a command may be recorded with [`AskApproval`]. A worker of an earlier release would run it unasked.
@@ -150,10 +178,17 @@ impl Commands {
         if !self.writer.startup.is_complete() {
             return false;
         }
-        let Writer { pool, replication, .. } = &*self.writer;
-        let heeded = confirmed_query(pool, replication, async |conn| workers::all_heed_asking(conn).await).await;
+        let Writer {
+            pool, replication, ..
+        } = &*self.writer;
+        let heeded = confirmed_query(pool, replication, async |conn| {
+            workers::all_heed_asking(conn).await
+        })
+        .await;
         if matches!(heeded, Ok(false)) {
-            tracing::warn!("command.not_held: a command that needs approval gets 503 until every worker is upgraded");
+            tracing::warn!(
+                "command.not_held: a command that needs approval gets 503 until every worker is upgraded"
+            );
         }
         heeded.unwrap_or(false)
     }
@@ -172,7 +207,8 @@ impl Commands {
         }
         let named = |name: &str| {
             let value = call.headers.single(name).ok().flatten()?;
-            Some(storable(&String::from_utf8_lossy(value), LONGEST_NAME)).filter(|name| !name.is_empty())
+            Some(storable(&String::from_utf8_lossy(value), LONGEST_NAME))
+                .filter(|name| !name.is_empty())
         };
         let tool = ForTool::called(call.parts).map(str::to_owned);
         let task = named("hookgate-task").or_else(|| tool.is_some().then(String::new));
@@ -185,8 +221,20 @@ impl Commands {
         let tenant = tenant.to_owned();
         let key = key.map(str::to_owned);
         let source = Some(source);
-        let called =
-            Called { id, at, task, step, source, tool, tenant, operation, key, outcome, delivery, ..Called::default() };
+        let called = Called {
+            id,
+            at,
+            task,
+            step,
+            source,
+            tool,
+            tenant,
+            operation,
+            key,
+            outcome,
+            delivery,
+            ..Called::default()
+        };
         self.calls.keep(called).await;
     }
 }
@@ -203,7 +251,13 @@ pub(super) async fn post(
     let commands = &ingest.commands;
     let size = body.len();
     let tenant = call.source.caller(verification.secret);
-    let command = match parse(call.source, tenant, &call.kept_target, (&call.headers, &call.parts.headers), &body) {
+    let command = match parse(
+        call.source,
+        tenant,
+        &call.kept_target,
+        (&call.headers, &call.parts.headers),
+        &body,
+    ) {
         Ok(command) => command,
         Err(problem) => {
             let stamp = ingest.clock.stamp();
@@ -216,27 +270,52 @@ pub(super) async fn post(
     if asked.is_some() && !commands.can_ask().await {
         return (Problem::Unavailable.into_response(), "not_durable");
     }
-    let arrival = Box::new(ingest.build_arrival(call, body, verification).commanded(&command).asking(asked));
+    let arrival = Box::new(
+        ingest
+            .build_arrival(call, body, verification)
+            .commanded(&command)
+            .asking(asked),
+    );
     let stamp = (arrival.id, arrival.received_at);
     let pointer = command.pointer;
     let mut spans = Spans::begin(ingest.tracer.as_ref(), &arrival, Some(call.started));
     let recorded = ingest.intake.record_or_refuse(arrival, memory).await;
     spans.recorded(&recorded);
-    let Ok(recorded) = recorded else { return (Problem::Unavailable.into_response(), "not_durable") };
+    let Ok(recorded) = recorded else {
+        return (Problem::Unavailable.into_response(), "not_durable");
+    };
     if recorded.status == Status::Conflict {
         let word = word(&Problem::KeyReused);
-        commands.keep(call, stamp, tenant, Some(&pointer.key), (word, None)).await;
+        commands
+            .keep(call, stamp, tenant, Some(&pointer.key), (word, None))
+            .await;
         return ingest.refuse(call, Problem::KeyReused.into_response(), word, size);
     }
-    let outcome = if recorded.status == Status::Duplicate { "duplicate" } else { "accepted" };
-    commands.keep(call, stamp, tenant, Some(&pointer.key), (outcome, Some(recorded.delivery))).await;
-    if let Some(form) = command.form.filter(|_| recorded.status != Status::Duplicate) {
+    let outcome = if recorded.status == Status::Duplicate {
+        "duplicate"
+    } else {
+        "accepted"
+    };
+    commands
+        .keep(
+            call,
+            stamp,
+            tenant,
+            Some(&pointer.key),
+            (outcome, Some(recorded.delivery)),
+        )
+        .await;
+    if let Some(form) = command
+        .form
+        .filter(|_| recorded.status != Status::Duplicate)
+    {
         same_form::note(&commands.writer.pool, recorded.delivery, form).await;
     }
-    let mut response = match recorded.responder.is_some() && !call.parts.headers.contains_key("prefer") {
-        true => responded(ingest, call, &recorded, &pointer).await,
-        false => accepted(&recorded),
-    };
+    let mut response =
+        match recorded.responder.is_some() && !call.parts.headers.contains_key("prefer") {
+            true => responded(ingest, call, &recorded, &pointer).await,
+            false => accepted(&recorded),
+        };
     let wait = contract::preferred_wait(&call.parts.headers).min(call.source.respond_within);
     if !wait.is_zero() || ForTool::called(call.parts).is_some() {
         match commands.poll_state(&call.source.name, &pointer, wait).await {
@@ -247,7 +326,12 @@ pub(super) async fn post(
             Ok(Lookup::Unknown) | Err(_) => _ = response.extensions_mut().insert(NoState::Unread),
         }
     }
-    let location = format!("{}{}/{}", call.source.prefix(), call.parts.uri.path(), pointer.segment());
+    let location = format!(
+        "{}{}/{}",
+        call.source.prefix(),
+        call.parts.uri.path(),
+        pointer.segment()
+    );
     let headers = response.headers_mut();
     if let Ok(location) = HeaderValue::from_str(&location) {
         headers.insert(header::LOCATION, location);
@@ -259,11 +343,20 @@ pub(super) async fn post(
 }
 
 /// The response of the handler with `respond`. Its caller may read no state, so a failed command must not get a 2xx.
-async fn responded(ingest: &Ingest, call: &SourceRequest<'_>, recorded: &Recorded, pointer: &Pointer) -> Response {
+async fn responded(
+    ingest: &Ingest,
+    call: &SourceRequest<'_>,
+    recorded: &Recorded,
+    pointer: &Pointer,
+) -> Response {
     if let Some(answer) = respond::await_answer(&ingest.answers, call, recorded).await {
         return reply::handler_response(recorded, &answer);
     }
-    match ingest.commands.poll_state(&call.source.name, pointer, Duration::ZERO).await {
+    match ingest
+        .commands
+        .poll_state(&call.source.name, pointer, Duration::ZERO)
+        .await
+    {
         Ok(Lookup::Known(status)) if status.state() == "failed" => refusals::failed(&status),
         _ => accepted(recorded),
     }
@@ -272,9 +365,22 @@ async fn responded(ingest: &Ingest, call: &SourceRequest<'_>, recorded: &Recorde
 /// Answers with the state of a command and the results of its handlers.
 pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
     let source = call.source;
-    let request = hookgate_providers::Request { method: "GET", url: call.target, headers: &call.headers, body: b"" };
+    let request = hookgate_providers::Request {
+        method: "GET",
+        url: call.target,
+        headers: &call.headers,
+        body: b"",
+    };
     let now = ingest.clock.now();
-    let check = |live: &Live| authenticate(&source.provider, &request, live.secrets(), &Keys::new(), now.timestamp());
+    let check = |live: &Live| {
+        authenticate(
+            &source.provider,
+            &request,
+            live.secrets(),
+            &Keys::new(),
+            now.timestamp(),
+        )
+    };
     let mut live = source.secrets.now();
     if check(&live).is_err() && ingest.secrets_changed(source, &live, call.started).await {
         live = source.secrets.now();
@@ -287,7 +393,8 @@ pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
             source.caller(live.number(place))
         }
         Err(why) => {
-            let (response, _) = ingest.refuse(call, reply::refused(&source.refusal), why.as_str(), 0);
+            let (response, _) =
+                ingest.refuse(call, reply::refused(&source.refusal), why.as_str(), 0);
             return (response, "refused");
         }
     };
@@ -303,14 +410,27 @@ pub(super) async fn get(ingest: &Ingest, call: &SourceRequest<'_>) -> Answered {
     }
 }
 
-async fn state(ingest: &Ingest, call: &SourceRequest<'_>, tenant: &str, wait: Duration) -> Result<Response, Problem> {
+async fn state(
+    ingest: &Ingest,
+    call: &SourceRequest<'_>,
+    tenant: &str,
+    wait: Duration,
+) -> Result<Response, Problem> {
     let (operation, key) = pointer::asked(behind(call.source, &call.kept_target))?;
-    let pointer = Pointer { tenant: tenant.to_owned(), operation: operation.to_owned(), key };
-    match ingest.commands.poll_state(&call.source.name, &pointer, wait).await? {
+    let pointer = Pointer {
+        tenant: tenant.to_owned(),
+        operation: operation.to_owned(),
+        key,
+    };
+    match ingest
+        .commands
+        .poll_state(&call.source.name, &pointer, wait)
+        .await?
+    {
         Lookup::Unknown => Err(Problem::KeyUnknown),
-        Lookup::Gone => {
-            Err(Problem::AnswerGone { location: Some(format!("{}{}", call.source.prefix(), call.parts.uri.path())) })
-        }
+        Lookup::Gone => Err(Problem::AnswerGone {
+            location: Some(format!("{}{}", call.source.prefix(), call.parts.uri.path())),
+        }),
         Lookup::Known(status) => Ok(shown(&status, &pointer)),
     }
 }
@@ -331,18 +451,37 @@ pub(super) fn parse(
 ) -> Result<Command, Problem> {
     let operation = pointer::operation(behind(source, target))?.to_owned();
     let key = contract::key(map)?;
-    let query = target.split_once('?').map(|(_, query)| format!("?{query}")).unwrap_or_default();
-    let request = hookgate_providers::Request { method: "POST", url: "", headers, body };
+    let query = target
+        .split_once('?')
+        .map(|(_, query)| format!("?{query}"))
+        .unwrap_or_default();
+    let request = hookgate_providers::Request {
+        method: "POST",
+        url: "",
+        headers,
+        body,
+    };
     // The fingerprint leaves out the source's name and URL key. If an operator changed one of them, a retry of the same
     // command would otherwise look like a different request.
     let (mut parts, ()) = http::Request::new(()).into_parts();
     parts.method = Method::POST;
-    parts.uri =
-        format!("/{operation}{query}").parse().map_err(|_| Problem::OperationInvalid("the query string is invalid"))?;
+    parts.uri = format!("/{operation}{query}")
+        .parse()
+        .map_err(|_| Problem::OperationInvalid("the query string is invalid"))?;
     let body = decoded(&request);
-    let (fingerprint, form) =
-        (Covers::default().as_sent(&parts, &body), same_form::fingerprint(target, headers, &body));
-    Ok(Command { pointer: Pointer { tenant: tenant.to_owned(), operation, key }, fingerprint, form })
+    let (fingerprint, form) = (
+        Covers::default().as_sent(&parts, &body),
+        same_form::fingerprint(target, headers, &body),
+    );
+    Ok(Command {
+        pointer: Pointer {
+            tenant: tenant.to_owned(),
+            operation,
+            key,
+        },
+        fingerprint,
+        form,
+    })
 }
 
 /// The 202 response to a command. Retries of the command get the same response.
@@ -352,11 +491,23 @@ fn accepted(recorded: &Recorded) -> Response {
 }
 
 fn shown(status: &CommandStatus, pointer: &Pointer) -> Response {
-    json(StatusCode::OK, &status.delivery.to_string(), status.shown(pointer))
+    json(
+        StatusCode::OK,
+        &status.delivery.to_string(),
+        status.shown(pointer),
+    )
 }
 
 fn json(status: StatusCode, delivery: &str, body: String) -> Response {
-    (status, [("content-type", "application/json"), ("hookgate-delivery-id", delivery)], body).into_response()
+    (
+        status,
+        [
+            ("content-type", "application/json"),
+            ("hookgate-delivery-id", delivery),
+        ],
+        body,
+    )
+        .into_response()
 }
 
 /// Returns the label that appears in metrics and in the operator API.

@@ -42,14 +42,21 @@ impl Pointer {
 /// came from the caller, and stays in the result.
 pub(super) fn behind<'t>(target: &'t str, source: &str, has_url_key: bool) -> &'t str {
     let path = target.split('?').next().unwrap_or_default();
-    let behind = path.strip_prefix("/in/").and_then(|path| path.strip_prefix(source)).unwrap_or_default();
-    let behind_key = behind.strip_prefix('/').and_then(|rest| rest.strip_prefix(KEY_REMOVED));
+    let behind = path
+        .strip_prefix("/in/")
+        .and_then(|path| path.strip_prefix(source))
+        .unwrap_or_default();
+    let behind_key = behind
+        .strip_prefix('/')
+        .and_then(|rest| rest.strip_prefix(KEY_REMOVED));
     behind_key.filter(|_| has_url_key).unwrap_or(behind)
 }
 
 /// Validates the part of a POST request's path that follows the source's name, and returns it as the operation's name.
 pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
-    let Some(operation) = behind.strip_prefix('/') else { return Ok("") };
+    let Some(operation) = behind.strip_prefix('/') else {
+        return Ok("");
+    };
     if !is_operation(operation) {
         return Err(Problem::OperationInvalid(
             "the path after the source's name is the operation: use letters, digits, - _ . ~ : and /, at most 200 \
@@ -61,8 +68,13 @@ pub(super) fn operation(behind: &str) -> Result<&str, Problem> {
 
 /// Parses the operation and the idempotency key from the path of a status request.
 pub(super) fn asked(behind: &str) -> Result<(&str, String), Problem> {
-    let Some((before, segment)) = behind.rsplit_once('/').filter(|(_, segment)| !segment.is_empty()) else {
-        return Err(Problem::OperationInvalid("the path must end in the key: /in/SOURCE/OPERATION/KEY"));
+    let Some((before, segment)) = behind
+        .rsplit_once('/')
+        .filter(|(_, segment)| !segment.is_empty())
+    else {
+        return Err(Problem::OperationInvalid(
+            "the path must end in the key: /in/SOURCE/OPERATION/KEY",
+        ));
     };
     Ok((operation(before)?, key(segment).ok_or(Problem::KeyUnknown)?))
 }
@@ -83,7 +95,11 @@ mod tests {
     use super::*;
 
     fn pointer(tenant: &str, operation: &str, key: &str) -> Pointer {
-        Pointer { tenant: tenant.into(), operation: operation.into(), key: key.into() }
+        Pointer {
+            tenant: tenant.into(),
+            operation: operation.into(),
+            key: key.into(),
+        }
     }
 
     #[test]
@@ -96,9 +112,18 @@ mod tests {
             ("/in/pay/{url_key}", ""),
             ("/in/pay/{url_key}/charge", "charge"),
         ] {
-            assert_eq!(operation(behind(target, "pay", true)).unwrap(), expected, "{target}");
+            assert_eq!(
+                operation(behind(target, "pay", true)).unwrap(),
+                expected,
+                "{target}"
+            );
         }
-        for target in ["/in/pay/a%20b", "/in/pay/a//b", "/in/pay/=a", &format!("/in/pay/{}", "a".repeat(201))] {
+        for target in [
+            "/in/pay/a%20b",
+            "/in/pay/a//b",
+            "/in/pay/=a",
+            &format!("/in/pay/{}", "a".repeat(201)),
+        ] {
             assert!(operation(behind(target, "pay", true)).is_err(), "{target}");
         }
     }
@@ -113,7 +138,15 @@ mod tests {
         ] {
             assert_eq!(asked(path).unwrap(), (operation, key.to_owned()), "{path}");
         }
-        for path in ["", "/charge/", "/charge/%2", "/charge/%zz", "/charge/=?", "/charge/%ff", "/a b/k"] {
+        for path in [
+            "",
+            "/charge/",
+            "/charge/%2",
+            "/charge/%zz",
+            "/charge/=?",
+            "/charge/%ff",
+            "/a b/k",
+        ] {
             assert!(asked(path).is_err(), "{path}");
         }
     }

@@ -23,17 +23,28 @@ use crate::database_timeouts::with_ingest_timeout;
 /// is left out, because only commands of one operation are compared.
 pub(super) fn fingerprint(target: &str, headers: &Headers, body: &[u8]) -> Option<[u8; 16]> {
     let (mut parts, ()) = http::Request::new(()).into_parts();
-    parts.uri = format!("/?{}", target.split_once('?').unwrap_or_default().1).parse().ok()?;
+    parts.uri = format!("/?{}", target.split_once('?').unwrap_or_default().1)
+        .parse()
+        .ok()?;
     if let Ok(Some(content_type)) = headers.single("content-type") {
-        parts.headers.insert(CONTENT_TYPE, HeaderValue::from_bytes(content_type).ok()?);
+        parts
+            .headers
+            .insert(CONTENT_TYPE, HeaderValue::from_bytes(content_type).ok()?);
     }
     Covers::default().of_form(&parts, body)
 }
 
 fn of_stored(target: &str, headers: &[u8], body: &[u8]) -> Option<[u8; 16]> {
     let headers = headers::decode(headers);
-    let request = Request { method: "POST", url: "", headers: &headers, body };
-    aside(Packed::of(&headers, body).is_some(), || fingerprint(target, &headers, &decoded(&request)))
+    let request = Request {
+        method: "POST",
+        url: "",
+        headers: &headers,
+        body,
+    };
+    aside(Packed::of(&headers, body).is_some(), || {
+        fingerprint(target, &headers, &decoded(&request))
+    })
 }
 
 fn noted_as(delivery: Uuid, form: [u8; 16]) -> Uuid {
@@ -43,7 +54,9 @@ fn noted_as(delivery: Uuid, form: [u8; 16]) -> Uuid {
 /// Notes the form of a command that was just recorded. A failure is ignored, because the stored request serves until it
 /// expires.
 pub(super) async fn note(pool: &PgPool, delivery: Uuid, form: [u8; 16]) {
-    let noting = query(pool, async |conn| once::claim(conn, noted_as(delivery, form), delivery).await);
+    let noting = query(pool, async |conn| {
+        once::claim(conn, noted_as(delivery, form), delivery).await
+    });
     let _ = with_ingest_timeout(noting).await;
 }
 
@@ -54,10 +67,14 @@ pub(crate) async fn is_same(
     first: Uuid,
     retry: &Arrival,
 ) -> sqlx::Result<bool> {
-    let Some(form) = of_stored(&retry.target, &retry.headers, &retry.body) else { return Ok(false) };
+    let Some(form) = of_stored(&retry.target, &retry.headers, &retry.body) else {
+        return Ok(false);
+    };
     if once::is_known(&mut *conn, noted_as(first, form)).await? {
         return Ok(true);
     }
     let stored = deliveries::load(conn, keys, first, None).await?;
-    Ok(stored.is_some_and(|stored| of_stored(&stored.target, &stored.headers, &stored.body) == Some(form)))
+    Ok(stored.is_some_and(|stored| {
+        of_stored(&stored.target, &stored.headers, &stored.body) == Some(form)
+    }))
 }

@@ -57,7 +57,12 @@ impl CommandStatus {
             };
             work.reason.as_deref() == Some("permanent") && is_about_command
         };
-        self.state() == "failed" && self.works.iter().filter(|work| work.state != "skipped").all(has_rejected)
+        self.state() == "failed"
+            && self
+                .works
+                .iter()
+                .filter(|work| work.state != "skipped")
+                .all(has_rejected)
     }
 
     /// Whether every handler has either finished or is waiting for an operator.
@@ -69,7 +74,14 @@ impl CommandStatus {
     pub(super) fn shown(&self, Pointer { operation, key, .. }: &Pointer) -> String {
         let results = self.works.iter().map(HandlerResult::of).collect();
         let state = self.state();
-        let command = Command { id: self.delivery, operation, key, state, received_at: self.received_at, results };
+        let command = Command {
+            id: self.delivery,
+            operation,
+            key,
+            state,
+            received_at: self.received_at,
+            results,
+        };
         // Serialization can't fail, because the value contains only text and numbers.
         serde_json::to_string(&command).unwrap_or_default()
     }
@@ -118,7 +130,8 @@ enum ResultBody<'a> {
 impl<'a> HandlerResult<'a> {
     fn of(work: &'a HandlerProgress) -> Self {
         let result = work.result.as_ref();
-        let content_type = result.and_then(|answer| answer.headers.get(CONTENT_TYPE)?.to_str().ok());
+        let content_type =
+            result.and_then(|answer| answer.headers.get(CONTENT_TYPE)?.to_str().ok());
         let (encoding, body) = result.map(|answer| body(answer, content_type)).unzip();
         Self {
             handler: &work.handler,
@@ -126,7 +139,9 @@ impl<'a> HandlerResult<'a> {
             reason: work.reason.as_deref(),
             decision: work.decision.as_deref(),
             error: work.error.as_deref(),
-            status: result.map(|answer| answer.status.as_u16()).or(work.status.map(i16::unsigned_abs)),
+            status: result
+                .map(|answer| answer.status.as_u16())
+                .or(work.status.map(i16::unsigned_abs)),
             content_type,
             encoding,
             body,
@@ -135,9 +150,17 @@ impl<'a> HandlerResult<'a> {
 }
 
 fn body<'a>(answer: &'a Answer, content_type: Option<&str>) -> (&'static str, ResultBody<'a>) {
-    let essence = content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let essence = content_type
+        .unwrap_or_default()
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase();
     let is_json = essence == "application/json" || essence.ends_with("+json");
-    let json = is_json.then(|| serde_json::from_slice(&answer.body).ok()).flatten();
+    let json = is_json
+        .then(|| serde_json::from_slice(&answer.body).ok())
+        .flatten();
     match (json, std::str::from_utf8(&answer.body)) {
         (Some(json), _) => ("json", ResultBody::Json(json)),
         (None, Ok(text)) => ("utf-8", ResultBody::Text(text)),
@@ -154,13 +177,19 @@ mod tests {
     use super::*;
 
     fn status(works: Vec<HandlerProgress>) -> CommandStatus {
-        CommandStatus { delivery: Uuid::nil(), received_at: Stamp(DateTime::UNIX_EPOCH), works }
+        CommandStatus {
+            delivery: Uuid::nil(),
+            received_at: Stamp(DateTime::UNIX_EPOCH),
+            works,
+        }
     }
 
     fn work(state: &str, result: Option<(&'static str, &'static [u8])>) -> HandlerProgress {
         let result = result.map(|(content_type, body)| Answer {
             status: StatusCode::CREATED,
-            headers: [(CONTENT_TYPE, HeaderValue::from_static(content_type))].into_iter().collect(),
+            headers: [(CONTENT_TYPE, HeaderValue::from_static(content_type))]
+                .into_iter()
+                .collect(),
             body: Bytes::from_static(body),
         });
         HandlerProgress {
@@ -177,26 +206,38 @@ mod tests {
 
     #[test]
     fn a_command_is_settled_when_none_of_its_handlers_goes_on() {
-        let state = |states: &[&str]| status(states.iter().map(|state| work(state, None)).collect()).state();
+        let state = |states: &[&str]| {
+            status(states.iter().map(|state| work(state, None)).collect()).state()
+        };
         assert_eq!(state(&["completed", "completed"]), "completed");
         assert_eq!(state(&["completed", "pending", "failed"]), "pending");
         assert_eq!(state(&["failed", "uncertain"]), "uncertain");
         assert_eq!(state(&["failed", "completed"]), "uncertain");
         assert_eq!(state(&["failed", "failed"]), "failed");
         assert_eq!(state(&["uncertain", "held"]), "held");
-        assert_eq!([state(&["skipped", "completed"]), state(&["skipped"])], ["completed", "failed"]);
+        assert_eq!(
+            [state(&["skipped", "completed"]), state(&["skipped"])],
+            ["completed", "failed"]
+        );
         assert_eq!(state(&[]), "held", "no handler took it");
     }
 
     #[test]
     fn only_a_definite_rejection_of_the_command_is_the_callers_business() {
         let is_rejected = |state: &str, reason: &str, code: Option<i16>| {
-            status(vec![HandlerProgress { reason: Some(reason.into()), status: code, ..work(state, None) }])
-                .is_rejected()
+            status(vec![HandlerProgress {
+                reason: Some(reason.into()),
+                status: code,
+                ..work(state, None)
+            }])
+            .is_rejected()
         };
         assert!(is_rejected("failed", "permanent", Some(402)));
         assert!(!is_rejected("failed", "permanent", Some(401)));
-        assert!(!is_rejected("failed", "permanent", None), "the forward sent nothing");
+        assert!(
+            !is_rejected("failed", "permanent", None),
+            "the forward sent nothing"
+        );
         assert!(!is_rejected("failed", "exhausted", Some(402)));
         assert!(!is_rejected("uncertain", "permanent", Some(402)));
     }
@@ -204,13 +245,24 @@ mod tests {
     #[test]
     fn a_result_is_shown_as_what_it_is() {
         let shown = |content_type, body| {
-            let pointer = Pointer { tenant: "a".into(), operation: "charge".into(), key: "k".into() };
+            let pointer = Pointer {
+                tenant: "a".into(),
+                operation: "charge".into(),
+                key: "k".into(),
+            };
             let text = status(vec![work("completed", Some((content_type, body)))]).shown(&pointer);
             let json: serde_json::Value = serde_json::from_str(&text).unwrap();
-            (json["results"][0]["encoding"].as_str().unwrap().to_owned(), json["results"][0]["body"].to_string(), text)
+            (
+                json["results"][0]["encoding"].as_str().unwrap().to_owned(),
+                json["results"][0]["body"].to_string(),
+                text,
+            )
         };
         let (encoding, _, text) = shown("application/json; charset=utf-8", b"{\"cents\": 1.00}");
-        assert!(encoding == "json" && text.contains("{\"cents\": 1.00}"), "{text}");
+        assert!(
+            encoding == "json" && text.contains("{\"cents\": 1.00}"),
+            "{text}"
+        );
         assert_eq!(shown("application/json", b"{").0, "utf-8");
         assert_eq!(shown("text/plain", b"\"hi\"").1, r#""\"hi\"""#);
         assert_eq!(shown("image/png", b"\xff").0, "base64");

@@ -66,7 +66,10 @@ struct Cursor {
 
 impl Cursor {
     fn begin_again(&mut self) {
-        *self = Self { pass: self.pass.wrapping_add(1), ..Self::default() };
+        *self = Self {
+            pass: self.pass.wrapping_add(1),
+            ..Self::default()
+        };
     }
 }
 
@@ -78,7 +81,8 @@ impl Directory {
             return false;
         }
         let mut readings = self.follower.last.subscribe();
-        let is_recent = |reading: &Reading| matches!(reading, Reading::UpTo(began) if *began >= since);
+        let is_recent =
+            |reading: &Reading| matches!(reading, Reading::UpTo(began) if *began >= since);
         let ended = readings.wait_for(|reading| {
             let has_ended = is_recent(reading) || matches!(reading, Reading::Failed);
             if !has_ended {
@@ -86,13 +90,16 @@ impl Directory {
             }
             has_ended
         });
-        timeout(PATIENCE, ended).await.is_ok_and(|reading| reading.is_ok_and(|reading| is_recent(&reading)))
+        timeout(PATIENCE, ended)
+            .await
+            .is_ok_and(|reading| reading.is_ok_and(|reading| is_recent(&reading)))
     }
 
     /// Whether the endpoints were never read, and a request could not wait for that.
     pub(super) fn is_unread(&self) -> bool {
         !self.follower.is_filled.load(Ordering::Relaxed)
-            && (!self.writer.startup.is_complete() || matches!(*self.follower.last.borrow(), Reading::Failed))
+            && (!self.writer.startup.is_complete()
+                || matches!(*self.follower.last.borrow(), Reading::Failed))
     }
 
     /// Reads what has changed since the last call, and everything at the first. Without a template, it reads nothing.
@@ -110,7 +117,11 @@ impl Directory {
         let began = Instant::now();
         let read = self.read_changes(&mut cursor).await;
         outage::noted("endpoints", &read);
-        self.follower.last.send_replace(if read.is_ok() { Reading::UpTo(began) } else { Reading::Failed });
+        self.follower.last.send_replace(if read.is_ok() {
+            Reading::UpTo(began)
+        } else {
+            Reading::Failed
+        });
         read
     }
 
@@ -123,8 +134,8 @@ impl Directory {
         }
         while let Some(seen) = lookout.look(&[Sign::Endpoints], AT_REST).await {
             let cursor = self.follower.cursor.lock().await;
-            let is_current =
-                cursor.is_through && seen.sight.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
+            let is_current = cursor.is_through
+                && seen.sight.endpoints() == cursor.history.as_deref().zip(Some(cursor.version));
             if !is_current || is_used() || !self.sources.has_templates() {
                 return;
             }
@@ -133,20 +144,31 @@ impl Directory {
 
     async fn read_changes(&self, cursor: &mut Cursor) -> sqlx::Result<()> {
         let pool = &self.writer.pool;
-        let LastChange { history, version, forgotten } =
-            ingest_query(pool, async |conn| endpoints::last_change(conn).await).await?;
-        if cursor.history.as_ref() != Some(&history) || !(forgotten..=version).contains(&cursor.version) {
+        let LastChange {
+            history,
+            version,
+            forgotten,
+        } = ingest_query(pool, async |conn| endpoints::last_change(conn).await).await?;
+        if cursor.history.as_ref() != Some(&history)
+            || !(forgotten..=version).contains(&cursor.version)
+        {
             cursor.begin_again();
             cursor.history = Some(history);
         }
         let mut has_more = cursor.version < version || !cursor.is_through;
         while has_more {
             let after = cursor.version;
-            let rows = ingest_query(pool, async |conn| endpoints::changes(conn, after, PAGE as i64).await).await?;
-            let Some(last) = rows.last().map(|row| row.version) else { break };
+            let rows = ingest_query(pool, async |conn| {
+                endpoints::changes(conn, after, PAGE as i64).await
+            })
+            .await?;
+            let Some(last) = rows.last().map(|row| row.version) else {
+                break;
+            };
             // A pairing that commits between the two statements raises its endpoint's version again.
             let ids: Vec<i32> = rows.iter().map(|row| row.source).collect();
-            let paired = ingest_query(pool, async |conn| pairing::of_sources(conn, &ids).await).await?;
+            let paired =
+                ingest_query(pool, async |conn| pairing::of_sources(conn, &ids).await).await?;
             (has_more, cursor.version) = (rows.len() == PAGE, last);
             self.apply(rows, paired, cursor.pass);
         }

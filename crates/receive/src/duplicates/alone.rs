@@ -48,8 +48,15 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     let Some(source) = pending.arrival.routed_by(&table) else {
         return pending.answer(Err(NotDurable::Unstorable));
     };
-    let parts = Parts { writer, table: &table, source, arrival: &pending.arrival };
-    let look_up = async |conn: sqlx::Result<_>| on_connection(conn?, async |conn| transact(conn, &parts).await).await;
+    let parts = Parts {
+        writer,
+        table: &table,
+        source,
+        arrival: &pending.arrival,
+    };
+    let look_up = async |conn: sqlx::Result<_>| {
+        on_connection(conn?, async |conn| transact(conn, &parts).await).await
+    };
     // Retry once after any error. This is safe, because a failed transaction is rolled back.
     let mut outcome = look_up(acquire(&writer.pool).await).await;
     if outcome.is_err() {
@@ -68,10 +75,19 @@ pub(super) async fn process(writer: &Arc<Writer>, mut pending: Pending) {
     }
 }
 
-async fn identify(writer: &Writer, arrival: &mut Arrival, table: &RoutingTable) -> sqlx::Result<()> {
+async fn identify(
+    writer: &Writer,
+    arrival: &mut Arrival,
+    table: &RoutingTable,
+) -> sqlx::Result<()> {
     let mut conn = acquire(&writer.pool).await?;
-    let identified =
-        with_ingest_timeout(writer.endpoint_ids.identify(&writer.pool, &mut conn, &mut [arrival], table)).await;
+    let identified = with_ingest_timeout(writer.endpoint_ids.identify(
+        &writer.pool,
+        &mut conn,
+        &mut [arrival],
+        table,
+    ))
+    .await;
     give_back(conn, &identified);
     identified
 }
@@ -85,7 +101,12 @@ struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    async fn note_copy(&self, tx: &mut PgConnection, id: EventId, act: DuplicateAction) -> sqlx::Result<()> {
+    async fn note_copy(
+        &self,
+        tx: &mut PgConnection,
+        id: EventId,
+        act: DuplicateAction,
+    ) -> sqlx::Result<()> {
         copies::insert(tx, id, self.arrival.received_at, act, self.writer.gateway).await
     }
 
@@ -112,11 +133,16 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
     let examined = parts.writer.replication.examine(&mut tx).await?;
     let existing = receipts::find(&mut tx, wanted.iter()).await?;
     mark_returns(&mut tx, parts.arrival, &mut wanted, &existing).await?;
-    let Some(known) = Known::of(&wanted, &existing, |delivery| is_past(delivery, parts.writer)) else {
+    let Some(known) = Known::of(&wanted, &existing, |delivery| {
+        is_past(delivery, parts.writer)
+    }) else {
         return Ok(RequestOutcome::Expired);
     };
     if let Some(past) = known.past {
-        let former_key = wanted.iter().find(|event| event.key == past.key).and_then(|event| event.former_key);
+        let former_key = wanted
+            .iter()
+            .find(|event| event.key == past.key)
+            .and_then(|event| event.former_key);
         receipts::expire(&mut tx, past, former_key).await?;
         tx.commit().await?;
         return Ok(RequestOutcome::Expired);
@@ -125,7 +151,11 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
     let mut copied: Vec<_> = known.copies.iter().map(|receipt| receipt.id()).collect();
     let mut conflicts = Vec::new();
     for (event, receipt) in known.conflicts {
-        let stored = if parts.runs_conflicts() { receipts::find_conflict(&mut tx, event).await? } else { None };
+        let stored = if parts.runs_conflicts() {
+            receipts::find_conflict(&mut tx, event).await?
+        } else {
+            None
+        };
         match stored {
             Some(id) if id.0 != event.delivery => copied.push(id),
             _ => conflicts.push((event, receipt)),
@@ -135,7 +165,12 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
     copied.dedup();
     let mut by_id = Vec::new();
     for of_id in conflicts.chunk_by(|(one, _), (next, _)| one.key == next.key) {
-        let Parts { writer, table, source, arrival } = *parts;
+        let Parts {
+            writer,
+            table,
+            source,
+            arrival,
+        } = *parts;
         let returned = match of_id.last() {
             Some((last, _)) if arrival.is_late && parts.runs_conflicts() => {
                 late::returned(&mut tx, arrival, last, source, table, &writer.data_keys).await?
@@ -146,12 +181,19 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
     }
     let mut to_record = Vec::new();
     for (of_id, returned) in &by_id {
-        to_record.extend(of_id.iter().map(|&(event, receipt)| (*parts, event, receipt)));
+        to_record.extend(
+            of_id
+                .iter()
+                .map(|&(event, receipt)| (*parts, event, receipt)),
+        );
         if let Some((arrival, event)) = returned {
             to_record.push((Parts { arrival, ..*parts }, event, of_id[0].1));
         }
     }
-    let released: Vec<NewJob> = to_record.iter().flat_map(|(parts, event, ..)| released(parts, event)).collect();
+    let released: Vec<NewJob> = to_record
+        .iter()
+        .flat_map(|(parts, event, ..)| released(parts, event))
+        .collect();
     lanes::lock(&mut tx, &copied, &released.iter().collect::<Vec<_>>()).await?;
 
     // `released` holds the new jobs for the conflicting events. Wake the workers if there are any. The jobs are not
@@ -169,7 +211,11 @@ async fn transact(conn: &mut PgConnection, parts: &Parts<'_>) -> sqlx::Result<Re
         is_due |= act != DuplicateAction::Noted;
     }
     tx.commit().await?;
-    parts.writer.replication.confirm(&parts.writer.pool, conn, examined).await?;
+    parts
+        .writer
+        .replication
+        .confirm(&parts.writer.pool, conn, examined)
+        .await?;
     let recorded = DedupResult::recorded(found, parts.arrival, parts.source, parts.table);
     Ok(RequestOutcome::Recorded { recorded, is_due })
 }
@@ -182,14 +228,28 @@ async fn mark_returns(
     existing: &Receipts,
 ) -> sqlx::Result<()> {
     // A late request is compared with what came before it. Any other is the newest, whatever its gateway's clock says.
-    let before = if arrival.is_late { arrival.id } else { Uuid::max() };
+    let before = if arrival.is_late {
+        arrival.id
+    } else {
+        Uuid::max()
+    };
     for events in events.chunk_by_mut(|one, next| one.key == next.key) {
-        let NewReceipt { source, key, may_recur, .. } = events[0];
-        let Some(receipt) = existing.get(&(source, key)) else { continue };
+        let NewReceipt {
+            source,
+            key,
+            may_recur,
+            ..
+        } = events[0];
+        let Some(receipt) = existing.get(&(source, key)) else {
+            continue;
+        };
         if may_recur && (receipt.has_conflicts || events.len() > 1) {
             let fingerprints: Vec<_> = events.iter().map(|event| event.fingerprint).collect();
             let history = receipts::history(tx, receipt, &fingerprints, arrival.id, before).await?;
-            for (event, body) in events.iter_mut().zip(recurring::bodies(history, &fingerprints)) {
+            for (event, body) in events
+                .iter_mut()
+                .zip(recurring::bodies(history, &fingerprints))
+            {
                 event.turn = body.turn;
             }
         }
@@ -199,15 +259,33 @@ async fn mark_returns(
 
 /// Handles a duplicate of a known event. Requeues the event's dead jobs, unless they are cancelled or uncertain, and makes
 /// its waiting jobs due. The duplicate is always recorded.
-async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Result<DuplicateAction> {
+async fn copy(
+    tx: &mut PgConnection,
+    id: EventId,
+    parts: &Parts<'_>,
+) -> sqlx::Result<DuplicateAction> {
     let (delivery, event) = id;
     if parts.arrival.is_command() {
         parts.note_copy(tx, id, DuplicateAction::Noted).await?;
         return Ok(DuplicateAction::Noted);
     }
-    let redriven = dead::redrive(&mut *tx, &[delivery], Some(&[event]), None, Requester::Sender).await?;
-    let made_due =
-        waiting::run_now(&mut *tx, &[(delivery, event)], None, Requester::Sender, waiting::Delays::Keep).await?.len();
+    let redriven = dead::redrive(
+        &mut *tx,
+        &[delivery],
+        Some(&[event]),
+        None,
+        Requester::Sender,
+    )
+    .await?;
+    let made_due = waiting::run_now(
+        &mut *tx,
+        &[(delivery, event)],
+        None,
+        Requester::Sender,
+        waiting::Delays::Keep,
+    )
+    .await?
+    .len();
     let act = match (redriven.is_empty(), made_due) {
         (false, _) => DuplicateAction::Requeued,
         (true, 1..) => DuplicateAction::MadeDue,
@@ -215,7 +293,8 @@ async fn copy(tx: &mut PgConnection, id: EventId, parts: &Parts<'_>) -> sqlx::Re
     };
     parts.note_copy(tx, id, act).await?;
     let source = declared_name(&parts.arrival.source).to_owned();
-    metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str()).increment(1);
+    metrics::counter!(telemetry::DUPLICATES, "source" => source, "act" => act.as_str())
+        .increment(1);
     Ok(act)
 }
 
@@ -229,28 +308,59 @@ async fn conflict(
     parts: &Parts<'_>,
 ) -> sqlx::Result<DedupResult> {
     if parts.arrival.is_command() {
-        if same_form::is_same(&mut *tx, &parts.writer.data_keys, receipt.delivery, parts.arrival).await? {
-            return Ok(DedupResult::copy(receipt.id(), copy(tx, receipt.id(), parts).await?));
+        if same_form::is_same(
+            &mut *tx,
+            &parts.writer.data_keys,
+            receipt.delivery,
+            parts.arrival,
+        )
+        .await?
+        {
+            return Ok(DedupResult::copy(
+                receipt.id(),
+                copy(tx, receipt.id(), parts).await?,
+            ));
         }
         return Ok(DedupResult::Conflict(receipt.id()));
     }
     match receipts::note_conflict(&mut *tx, event).await? {
-        ConflictNote::Known { delivery, event: noted } if delivery == event.delivery => {
+        ConflictNote::Known {
+            delivery,
+            event: noted,
+        } if delivery == event.delivery => {
             receipts::touch(tx, event).await?;
             Ok(DedupResult::Conflict((delivery, noted)))
         }
         ConflictNote::Known { delivery, event } => {
-            parts.note_copy(tx, (delivery, event), DuplicateAction::Noted).await?;
+            parts
+                .note_copy(tx, (delivery, event), DuplicateAction::Noted)
+                .await?;
             Ok(DedupResult::Conflict((delivery, event)))
         }
         ConflictNote::First { bodies } => {
-            raise_alarm(parts.source.parks_conflicts, &parts.arrival.source, event, receipt, bodies);
+            raise_alarm(
+                parts.source.parks_conflicts,
+                &parts.arrival.source,
+                event,
+                receipt,
+                bodies,
+            );
             // The id's first body may have the origin of the id alone.
-            let row = NewDelivery { origins: parts.arrival.origins(false), ..parts.arrival.row(parts.source) };
+            let row = NewDelivery {
+                origins: parts.arrival.origins(false),
+                ..parts.arrival.row(parts.source)
+            };
             deliveries::insert_conflict(&mut *tx, &row, event, receipt.delivery).await?;
             let place = parts.arrival.place;
             for job in released(parts, event) {
-                replays::queue(&mut *tx, &[replays::Queued { place, ..replays::Queued::first(&job) }]).await?;
+                replays::queue(
+                    &mut *tx,
+                    &[replays::Queued {
+                        place,
+                        ..replays::Queued::first(&job)
+                    }],
+                )
+                .await?;
             }
             Ok(DedupResult::Conflict((event.delivery, event.event)))
         }
@@ -262,11 +372,15 @@ async fn conflict(
 fn released(parts: &Parts<'_>, event: &NewReceipt) -> impl Iterator<Item = NewJob> {
     let processes = parts.runs_conflicts();
     let number = event.event;
-    parts.arrival.jobs(parts.source, parts.table).filter(move |job| processes && job.event == number)
+    parts
+        .arrival
+        .jobs(parts.source, parts.table)
+        .filter(move |job| processes && job.event == number)
 }
 
 fn raise_alarm(parks: bool, source: &str, event: &NewReceipt, receipt: &Receipt, bodies: i64) {
-    metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned()).increment(1);
+    metrics::counter!(telemetry::CONFLICTS, "source" => declared_name(source).to_owned())
+        .increment(1);
     // A sender that uses one id for all events would flood the log. Above `BODIES_ALARMING`, warn only when the number
     // of bodies reaches a power of two.
     if bodies > BODIES_ALARMING && !bodies.unsigned_abs().is_power_of_two() {

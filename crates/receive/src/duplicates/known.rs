@@ -28,7 +28,11 @@ pub(super) enum DedupResult {
 impl DedupResult {
     /// Returns the result for a duplicate event. `act` says what the duplicate did to the original event's jobs.
     pub(super) fn copy(event: EventId, act: DuplicateAction) -> Self {
-        if act == DuplicateAction::Requeued { Self::Requeued(event) } else { Self::Copy(event) }
+        if act == DuplicateAction::Requeued {
+            Self::Requeued(event)
+        } else {
+            Self::Copy(event)
+        }
     }
 
     /// Builds the outcome that is reported to the sender. `found` is `None` if the request has no events and an earlier
@@ -45,7 +49,12 @@ impl DedupResult {
             Self::Requeued(id) => (id, Status::Requeued),
             Self::Copy(id) => (id, Status::Duplicate),
         };
-        Recorded { delivery, event, status, responder: arrival.responder(source, table) }
+        Recorded {
+            delivery,
+            event,
+            status,
+            responder: arrival.responder(source, table),
+        }
     }
 }
 
@@ -68,7 +77,11 @@ pub(super) struct Known<'a> {
 
 impl<'a> Known<'a> {
     /// Compares the `wanted` receipts with the stored ones. Returns `None` if an event's receipt has been deleted.
-    pub(super) fn of(wanted: &'a [NewReceipt], existing: &'a Receipts, is_past: impl Fn(Uuid) -> bool) -> Option<Self> {
+    pub(super) fn of(
+        wanted: &'a [NewReceipt],
+        existing: &'a Receipts,
+        is_past: impl Fn(Uuid) -> bool,
+    ) -> Option<Self> {
         let mut known = Self::default();
         for event in wanted {
             let receipt = existing.get(&(event.source, event.key))?;
@@ -107,5 +120,7 @@ impl<'a> Known<'a> {
 /// Whether the receipt of this delivery has expired. An expired receipt counts as absent, even if maintenance has not
 /// deleted it yet.
 pub(crate) fn is_past(delivery: Uuid, writer: &Writer) -> bool {
-    stamped_at(delivery).zip(writer.oldest_receipt()).is_some_and(|(stamped, oldest)| stamped < oldest)
+    stamped_at(delivery)
+        .zip(writer.oldest_receipt())
+        .is_some_and(|(stamped, oldest)| stamped < oldest)
 }

@@ -31,9 +31,13 @@ pub(super) async fn returned(
         && let Some(stored) = deliveries::load(tx, keys, copy.delivery, None).await?
     {
         let mut returned = arrival.returned(event.key, &copy, stored);
-        returned.prepare(table, keys).map_err(|why| sqlx::Error::Encode(why.to_string().into()))?;
+        returned
+            .prepare(table, keys)
+            .map_err(|why| sqlx::Error::Encode(why.to_string().into()))?;
         let turn = Some(ReceiptBody::of(event).next_turn());
-        let own = returned.receipts(source).find(|own| own.event == copy.event);
+        let own = returned
+            .receipts(source)
+            .find(|own| own.event == copy.event);
         return Ok(own.map(|own| (returned, NewReceipt { turn, ..own })));
     }
     Ok(None)

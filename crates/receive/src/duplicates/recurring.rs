@@ -14,14 +14,29 @@ pub(super) fn bodies(mut history: Vec<ReceiptBody>, fingerprints: &[[u8; 16]]) -
     let runs: Vec<_> = fingerprints.chunk_by(PartialEq::eq).collect();
     let is_retry = |count: &usize| {
         let end = &history[history.len() - count..];
-        end.iter().zip(&runs).all(|(body, run)| body.fingerprint == run[0])
+        end.iter()
+            .zip(&runs)
+            .all(|(body, run)| body.fingerprint == run[0])
     };
-    let retries = (1..=runs.len().min(history.len())).rev().find(is_retry).unwrap_or(0);
+    let retries = (1..=runs.len().min(history.len()))
+        .rev()
+        .find(is_retry)
+        .unwrap_or(0);
     let first = history.len() - retries;
     for run in &runs[retries..] {
         let has_returned = history.iter().any(|body| body.fingerprint == run[0]);
-        let turn = history.last().filter(|_| has_returned).map(ReceiptBody::next_turn);
-        history.push(ReceiptBody { fingerprint: run[0], turn });
+        let turn = history
+            .last()
+            .filter(|_| has_returned)
+            .map(ReceiptBody::next_turn);
+        history.push(ReceiptBody {
+            fingerprint: run[0],
+            turn,
+        });
     }
-    history[first..].iter().zip(runs).flat_map(|(body, run)| std::iter::repeat_n(*body, run.len())).collect()
+    history[first..]
+        .iter()
+        .zip(runs)
+        .flat_map(|(body, run)| std::iter::repeat_n(*body, run.len()))
+        .collect()
 }

@@ -52,7 +52,11 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     for pending in &mut arrivals {
         pending.arrival.apply_conditions(&table);
     }
-    let batch = Duplicates { writer, table: &table, pass };
+    let batch = Duplicates {
+        writer,
+        table: &table,
+        pass,
+    };
     let mut outcome = batch.look_up(acquire(&writer.pool).await, &arrivals).await;
     if outcome.is_err() && pass == Pass::Revive {
         // If another transaction holds the lock on one lane for too long, the whole batch fails. Retry the arrivals one
@@ -62,11 +66,15 @@ pub(super) async fn process(writer: &Writer, mut arrivals: Vec<Pending>, pass: P
     if outcome.is_err() {
         // Retry once after any error. This is safe, because a failed transaction is rolled back.
         arrivals.retain(|pending| !pending.is_given_up());
-        outcome = batch.look_up(writer.writable_connection().await, &arrivals).await;
+        outcome = batch
+            .look_up(writer.writable_connection().await, &arrivals)
+            .await;
     }
     outage::noted("duplicate", &outcome);
     let Ok(handled) = outcome else {
-        return arrivals.into_iter().for_each(|pending| pending.answer(Err(NotDurable::Failed)));
+        return arrivals
+            .into_iter()
+            .for_each(|pending| pending.answer(Err(NotDurable::Failed)));
     };
     let mut queue = locked(&writer.duplicates.queue);
     for (pending, handled) in arrivals.into_iter().zip(handled) {
@@ -95,11 +103,21 @@ impl Duplicates<'_> {
     }
 
     /// Records all duplicates, and updates their dead and waiting jobs, in one transaction.
-    async fn transact(&self, conn: &mut PgConnection, arrivals: &[Pending]) -> sqlx::Result<Vec<PassResult>> {
-        let Self { writer, table, pass } = *self;
+    async fn transact(
+        &self,
+        conn: &mut PgConnection,
+        arrivals: &[Pending],
+    ) -> sqlx::Result<Vec<PassResult>> {
+        let Self {
+            writer,
+            table,
+            pass,
+        } = *self;
         let events = |pending: &Pending| -> Vec<NewReceipt> {
             let source = pending.arrival.routed_by(table);
-            source.map(|source| pending.arrival.receipts(source).collect()).unwrap_or_default()
+            source
+                .map(|source| pending.arrival.receipts(source).collect())
+                .unwrap_or_default()
         };
         let wanted: Vec<_> = arrivals.iter().map(events).collect();
         let mut tx = begin_on(&writer.pool, conn).await?;
@@ -107,7 +125,10 @@ impl Duplicates<'_> {
         let existing = receipts::find(&mut tx, wanted.iter().flatten()).await?;
         let known: Vec<_> = wanted
             .iter()
-            .map(|wanted| Known::of(wanted, &existing, |delivery| is_past(delivery, writer)).filter(Known::is_plain))
+            .map(|wanted| {
+                Known::of(wanted, &existing, |delivery| is_past(delivery, writer))
+                    .filter(Known::is_plain)
+            })
             .collect();
         let mut came = Vec::new();
         for ((arrival, known), pending) in (0..).zip(&known).zip(arrivals) {
@@ -126,15 +147,22 @@ impl Duplicates<'_> {
                 // Unlike a resent webhook, a resent command does not requeue dead jobs. The jobs stay dead until an
                 // operator retries them.
                 let revives = |copy: &Copy| !arrivals[copy.arrival as usize].arrival.is_command();
-                revive(&mut tx, came.iter_mut().filter(|copy| revives(copy)).collect()).await?;
+                revive(
+                    &mut tx,
+                    came.iter_mut().filter(|copy| revives(copy)).collect(),
+                )
+                .await?;
                 copies::insert_all(&mut tx, &came, writer.gateway).await?;
                 HashSet::new()
             }
         };
         // A request that found only its own receipts has written nothing.
-        let is_repeated = |known: &Option<Known<'_>>| known.as_ref().is_some_and(|known| known.copies.is_empty());
-        if let Some(event) =
-            wanted.iter().zip(&known).find_map(|(wanted, known)| wanted.first().filter(|_| is_repeated(known)))
+        let is_repeated =
+            |known: &Option<Known<'_>>| known.as_ref().is_some_and(|known| known.copies.is_empty());
+        if let Some(event) = wanted
+            .iter()
+            .zip(&known)
+            .find_map(|(wanted, known)| wanted.first().filter(|_| is_repeated(known)))
         {
             receipts::touch(&mut tx, event).await?;
         }
@@ -143,7 +171,10 @@ impl Duplicates<'_> {
         if came.iter().any(|copy| copy.act != DuplicateAction::Noted) {
             writer.wake.notify();
         }
-        writer.replication.confirm(&writer.pool, conn, examined).await?;
+        writer
+            .replication
+            .confirm(&writer.pool, conn, examined)
+            .await?;
         let mut came = came.iter().peekable();
         let handled = (0..).zip(known).zip(arrivals).map(|((n, known), Pending { arrival, .. })| {
             let copies: Vec<_> = std::iter::from_fn(|| came.next_if(|copy| copy.arrival == n)).collect();
@@ -178,13 +209,35 @@ async fn revive(conn: &mut PgConnection, came: Vec<&mut Copy>) -> sqlx::Result<(
         dead.entry(delivery).or_default().push(event);
     }
     for (delivery, events) in dead {
-        let redriven = dead::redrive(&mut *conn, &[delivery], Some(&events), None, Requester::Sender).await?;
+        let redriven = dead::redrive(
+            &mut *conn,
+            &[delivery],
+            Some(&events),
+            None,
+            Requester::Sender,
+        )
+        .await?;
         // A single job may cover several events of one delivery. Only the first of these events is marked as requeued.
         let events: HashSet<i32> = events.into_iter().collect();
-        requeued.extend(redriven.iter().filter_map(|job| job.first_of(&events)).map(|event| (delivery, event)));
+        requeued.extend(
+            redriven
+                .iter()
+                .filter_map(|job| job.first_of(&events))
+                .map(|event| (delivery, event)),
+        );
     }
-    let made_due = waiting::run_now(conn, &events, None, Requester::Sender, waiting::Delays::Keep).await?;
-    let made_due: HashSet<_> = made_due.into_iter().map(|(delivery, event, _)| (delivery, event)).collect();
+    let made_due = waiting::run_now(
+        conn,
+        &events,
+        None,
+        Requester::Sender,
+        waiting::Delays::Keep,
+    )
+    .await?;
+    let made_due: HashSet<_> = made_due
+        .into_iter()
+        .map(|(delivery, event, _)| (delivery, event))
+        .collect();
     for copy in came {
         copy.act = match (requeued.remove(&copy.event), made_due.contains(&copy.event)) {
             (true, _) => DuplicateAction::Requeued,

@@ -33,8 +33,14 @@ struct QueuedEntry {
 impl Appender {
     /// Starts the background task that writes to the log. Once the appender is dropped, the task writes the queued
     /// entries and exits.
-    pub(super) fn start(log: Local, counts: Arc<Counts>, appended: Arc<Notify>, tasks: &mut JoinSet<()>) -> Self {
-        let (queue, mut batches) = batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
+    pub(super) fn start(
+        log: Local,
+        counts: Arc<Counts>,
+        appended: Arc<Notify>,
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
+        let (queue, mut batches) =
+            batcher::queue::<Awaited<QueuedEntry, bool>>(batcher::UNLIMITED, BATCH);
         tasks.spawn(async move {
             while let Some(batch) = batches.next().await {
                 let entries = batch.iter().map(|(waiting, _)| &waiting.entry);
@@ -58,7 +64,12 @@ impl Appender {
     /// Appends an entry to the intake log, and returns whether the entry became durable before the timeout. The caller
     /// must have reserved space for the entry.
     pub(super) async fn append(&self, entry: LogEntry, memory: Memory, within: Duration) -> bool {
-        let Ok(durable) = self.queue.submit(QueuedEntry { entry, _memory: memory }) else { return false };
+        let Ok(durable) = self.queue.submit(QueuedEntry {
+            entry,
+            _memory: memory,
+        }) else {
+            return false;
+        };
         matches!(tokio::time::timeout(within, durable).await, Ok(Ok(true)))
     }
 }
@@ -74,7 +85,10 @@ mod tests {
     use crate::intake::log::Contents;
 
     #[tokio::test]
-    #[allow(clippy::await_holding_lock, reason = "the lock stands for a disk that does not respond")]
+    #[allow(
+        clippy::await_holding_lock,
+        reason = "the lock stands for a disk that does not respond"
+    )]
     async fn what_waits_for_a_disk_takes_memory_when_its_sender_has_given_up_too() {
         let (all, mut tasks) = (Arc::new(Semaphore::new(1)), JoinSet::new());
         let counts = Arc::new(Counts::new(100, Contents::default()));
@@ -82,9 +96,17 @@ mod tests {
         let log = Local::open(folder.path(), TaskTracker::new().token()).unwrap();
         let _hanging = log.store.lock().unwrap();
         let appender = Appender::start(log.clone(), counts, Arc::default(), &mut tasks);
-        let entry = LogEntry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from("{}") };
+        let entry = LogEntry {
+            source: "github".into(),
+            received_at: DateTime::default(),
+            bytes: Bytes::from("{}"),
+        };
         let memory = Arc::new(Arc::clone(&all).try_acquire_owned().unwrap());
-        assert!(!appender.append(entry, memory, Duration::from_millis(50)).await);
+        assert!(
+            !appender
+                .append(entry, memory, Duration::from_millis(50))
+                .await
+        );
         assert_eq!(all.available_permits(), 0);
     }
 }

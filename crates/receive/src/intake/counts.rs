@@ -70,13 +70,29 @@ impl Counts {
         let bytes: u64 = sources.values().map(|part| part.bytes).sum();
         let mut declared: BTreeMap<String, Part> = BTreeMap::new();
         for (source, part) in &sources {
-            let sum = declared.entry(declared_name(source).to_owned()).or_default();
-            (sum.deliveries, sum.bytes) = (sum.deliveries + part.deliveries, sum.bytes + part.bytes);
+            let sum = declared
+                .entry(declared_name(source).to_owned())
+                .or_default();
+            (sum.deliveries, sum.bytes) =
+                (sum.deliveries + part.deliveries, sum.bytes + part.bytes);
         }
-        declared.iter().for_each(|(source, part)| update_gauges(source, *part, bytes));
+        declared
+            .iter()
+            .for_each(|(source, part)| update_gauges(source, *part, bytes));
         let since = (deliveries > 0).then(|| (Instant::now(), deliveries));
-        let state = Mutex::new(Totals { sources, declared, bytes, oldest, since, ..Totals::default() });
-        Self { state, away: watch::Sender::new(false), limit }
+        let state = Mutex::new(Totals {
+            sources,
+            declared,
+            bytes,
+            oldest,
+            since,
+            ..Totals::default()
+        });
+        Self {
+            state,
+            away: watch::Sender::new(false),
+            limit,
+        }
     }
 
     /// Whether new requests for this source must be written to the intake log instead of the database.
@@ -102,7 +118,9 @@ impl Counts {
             return false;
         }
         if state.since.is_none() {
-            tracing::warn!("intake.began: the database can't store requests; they are stored in the intake log");
+            tracing::warn!(
+                "intake.began: the database can't store requests; they are stored in the intake log"
+            );
         }
         state.add(entry);
         if why == SpoolReason::Away {
@@ -129,7 +147,11 @@ impl Counts {
             metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(0.0);
             if let Some((since, deliveries)) = state.since.take() {
                 let seconds = since.elapsed().as_secs();
-                tracing::info!(deliveries, seconds, "intake.empty: the intake log is empty again");
+                tracing::info!(
+                    deliveries,
+                    seconds,
+                    "intake.empty: the intake log is empty again"
+                );
             }
         }
     }
@@ -169,7 +191,10 @@ impl Counts {
 
     /// Updates the metric for the age of the oldest entry in the log.
     pub(super) fn show_age(&self, now: DateTime<Utc>) {
-        let age = locked(&self.state).oldest.and_then(|oldest| (now - oldest).to_std().ok()).unwrap_or_default();
+        let age = locked(&self.state)
+            .oldest
+            .and_then(|oldest| (now - oldest).to_std().ok())
+            .unwrap_or_default();
         metrics::gauge!(telemetry::INTAKE_OLDEST_SECONDS).set(age.as_secs_f64());
     }
 
@@ -184,12 +209,17 @@ impl Counts {
             limit: self.limit,
             oldest: state.oldest.map(Stamp),
             set_aside: state.apart,
-            sources: state.declared.iter().map(|(source, part)| (source.clone(), *part)).collect(),
+            sources: state
+                .declared
+                .iter()
+                .map(|(source, part)| (source.clone(), *part))
+                .collect(),
         }
     }
 
     fn set_unreachable(&self, is_away: bool) {
-        self.away.send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
+        self.away
+            .send_if_modified(|known| std::mem::replace(known, is_away) != is_away);
     }
 }
 
@@ -212,7 +242,10 @@ impl Totals {
     fn remove(&mut self, entry: &LogEntry) {
         let size = entry.bytes.len() as u64;
         let declared = declared_name(&entry.source);
-        let (Some(own), Some(sum)) = (self.sources.get_mut(&entry.source), self.declared.get_mut(declared)) else {
+        let (Some(own), Some(sum)) = (
+            self.sources.get_mut(&entry.source),
+            self.declared.get_mut(declared),
+        ) else {
             return;
         };
         for part in [&mut *own, &mut *sum] {
@@ -231,6 +264,7 @@ impl Totals {
 }
 
 fn update_gauges(source: &str, part: Part, bytes: u64) {
-    metrics::gauge!(telemetry::INTAKE_DELIVERIES, "source" => source.to_owned()).set(part.deliveries as f64);
+    metrics::gauge!(telemetry::INTAKE_DELIVERIES, "source" => source.to_owned())
+        .set(part.deliveries as f64);
     metrics::gauge!(telemetry::INTAKE_BYTES).set(bytes as f64);
 }

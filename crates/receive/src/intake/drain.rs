@@ -72,7 +72,9 @@ impl Drain {
         let mut has_remains = true;
         loop {
             match self.log.read(after, limit.now()).await {
-                Ok(kept) if kept.is_empty() && after.is_none() && has_remains => has_remains = !self.scrub().await,
+                Ok(kept) if kept.is_empty() && after.is_none() && has_remains => {
+                    has_remains = !self.scrub().await
+                }
                 Ok(kept) if kept.is_empty() => after = self.rest(after).await,
                 Ok(kept) => {
                     has_remains = true;
@@ -92,7 +94,10 @@ impl Drain {
     /// Removes what deleted entries have left in the log's storage, unless new entries arrive first. Returns whether
     /// it did.
     async fn scrub(&self) -> bool {
-        if tokio::time::timeout(QUIET, self.appended.notified()).await.is_ok() {
+        if tokio::time::timeout(QUIET, self.appended.notified())
+            .await
+            .is_ok()
+        {
             return false;
         }
         match self.log.scrub().await {
@@ -122,14 +127,21 @@ impl Drain {
 
     /// Records as much of a batch as the database accepts. Returns the position after which reading continues, and the
     /// number of entries that were recorded or permanently refused.
-    async fn record(&self, kept: Vec<StoredEntry>, after: Option<Position>) -> (Option<Position>, usize) {
+    async fn record(
+        &self,
+        kept: Vec<StoredEntry>,
+        after: Option<Position>,
+    ) -> (Option<Position>, usize) {
         if let Some(first) = kept.first() {
             self.counts.set_oldest(first.entry.received_at);
             self.counts.show_age(self.transfer.writer.clock.now());
         }
         let outcomes = self.transfer.write(&kept).await;
         // Retry from the first failed entry onwards. Deduplication skips any later entries that were already recorded.
-        let done = outcomes.iter().position(|outcome| matches!(outcome, EntryOutcome::NotNow)).unwrap_or(kept.len());
+        let done = outcomes
+            .iter()
+            .position(|outcome| matches!(outcome, EntryOutcome::NotNow))
+            .unwrap_or(kept.len());
         if outcomes.contains(&EntryOutcome::Recorded) {
             self.counts.database_is_back();
         }
@@ -139,7 +151,9 @@ impl Drain {
         };
         if done < kept.len() {
             self.counts.database_is_away();
-            self.transfer.wait_for_database(|| self.counts.show_age(self.transfer.writer.clock.now())).await;
+            self.transfer
+                .wait_for_database(|| self.counts.show_age(self.transfer.writer.clock.now()))
+                .await;
         }
         (after, done)
     }
@@ -147,12 +161,22 @@ impl Drain {
     /// Whether an operator's erasure order covers an entry that the database refused. Only the source and arrival time
     /// are compared, because nothing else may be known about such an entry. If so, keeps repair from bringing it back.
     async fn is_erased(&self, kept: &StoredEntry) -> bool {
-        let LogEntry { source, received_at, .. } = &kept.entry;
+        let LogEntry {
+            source,
+            received_at,
+            ..
+        } = &kept.entry;
         let writer = &self.transfer.writer;
         let asking = query(&writer.pool, async |conn| {
-            let is_covered = erase::covers_time(conn, source, partitions::first_id_at(*received_at)).await?;
+            let is_covered =
+                erase::covers_time(conn, source, partitions::first_id_at(*received_at)).await?;
             if is_covered {
-                let request = Arrival::describe(kept, self.transfer.sources.provider(source), &writer.data_keys, None);
+                let request = Arrival::describe(
+                    kept,
+                    self.transfer.sources.provider(source),
+                    &writer.data_keys,
+                    None,
+                );
                 missing::note_erased_request(conn, &request).await?;
             }
             Ok(is_covered)
@@ -171,7 +195,11 @@ impl Drain {
         let mut apart = Vec::new();
         for (kept, outcome) in done.iter().zip(outcomes) {
             if let EntryOutcome::Never(why) = outcome {
-                let LogEntry { source, received_at, .. } = &kept.entry;
+                let LogEntry {
+                    source,
+                    received_at,
+                    ..
+                } = &kept.entry;
                 if self.is_erased(kept).await {
                     tracing::info!(
                         %source, %received_at,
@@ -183,7 +211,10 @@ impl Drain {
                     %source, %received_at, why,
                     "intake.set_aside: an entry can't be recorded; it is retried at the next start"
                 );
-                apart.push(SetAside { position: kept.position, why });
+                apart.push(SetAside {
+                    position: kept.position,
+                    why,
+                });
             }
         }
         let through = done.last()?.position;

@@ -31,7 +31,10 @@ pub(super) async fn run(log: &Local, counts: &Counts) {
 
 fn note(counts: &Counts, fault: Option<String>) {
     match (counts.replace_fault(fault.clone()), fault) {
-        (None, Some(error)) => tracing::error!(error, "intake.unfit: the log may fail in an outage of the database"),
+        (None, Some(error)) => tracing::error!(
+            error,
+            "intake.unfit: the log may fail in an outage of the database"
+        ),
         (Some(_), None) => tracing::info!("intake.fit_again"),
         _ => {}
     }

@@ -42,12 +42,19 @@ impl Leftover {
         successor: bool,
     ) -> Option<(Arc<Self>, impl Future<Output = ()> + use<>)> {
         let path = Some(folder.path.clone()).filter(|path| Local::is_in(path))?;
-        let leftover = Arc::new(Self { folder: path, counts: OnceLock::new(), open_logs });
+        let leftover = Arc::new(Self {
+            folder: path,
+            counts: OnceLock::new(),
+            open_logs,
+        });
         let mut opened = leftover.take().await;
         if opened.is_none() && !successor {
             return None;
         }
-        let transfer = Transfer { writer: Arc::clone(writer), sources: Arc::clone(sources) };
+        let transfer = Transfer {
+            writer: Arc::clone(writer),
+            sources: Arc::clone(sources),
+        };
         let watched = Arc::clone(&leftover);
         let emptying = async move {
             while opened.is_none() && Local::is_in(&watched.folder) {
@@ -55,9 +62,18 @@ impl Leftover {
                 transfer.wait_for_database(|| ()).await;
                 opened = watched.take().await;
             }
-            let Some(Ok((log, counts))) = opened else { return };
+            let Some(Ok((log, counts))) = opened else {
+                return;
+            };
             let appended = Arc::default();
-            let drain = Drain { log: log.clone(), counts: Arc::clone(&counts), transfer, appended, batch, folder };
+            let drain = Drain {
+                log: log.clone(),
+                counts: Arc::clone(&counts),
+                transfer,
+                appended,
+                batch,
+                folder,
+            };
             tokio::select! {
                 () = drain.run() => {}
                 () = emptied(&counts) => {}
@@ -71,22 +87,38 @@ impl Leftover {
 
     /// Opens the log, and notes the result. Returns `None` if the log is another running gateway's.
     async fn take(&self) -> Option<Opened> {
-        let opened = open(self.folder.clone(), self.open_logs.token()).await.transpose()?;
+        let opened = open(self.folder.clone(), self.open_logs.token())
+            .await
+            .transpose()?;
         if let Err(why) = &opened {
             tracing::error!(folder = %self.folder.display(), why, "intake.stranded: an earlier intake log can't be read");
         }
-        let _ = self.counts.set(opened.as_ref().map(|(_, counts)| Arc::clone(counts)).map_err(String::clone));
+        let _ = self.counts.set(
+            opened
+                .as_ref()
+                .map(|(_, counts)| Arc::clone(counts))
+                .map_err(String::clone),
+        );
         Some(opened)
     }
 
     /// What the log still holds, or why it can't be read. Returns `None` while another process uses it.
     pub fn status(&self) -> Option<Result<LogStatus, &str>> {
-        Some(self.counts.get()?.as_ref().map(|counts| counts.status()).map_err(String::as_str))
+        Some(
+            self.counts
+                .get()?
+                .as_ref()
+                .map(|counts| counts.status())
+                .map_err(String::as_str),
+        )
     }
 }
 
 /// Returns `None` if the log is another running gateway's.
-async fn open(folder: PathBuf, token: TaskTrackerToken) -> Result<Option<(Local, Arc<Counts>)>, String> {
+async fn open(
+    folder: PathBuf,
+    token: TaskTrackerToken,
+) -> Result<Option<(Local, Arc<Counts>)>, String> {
     let opening = tokio::task::spawn_blocking(move || Local::open(&folder, token));
     let log = match opening.await.map_err(|error| error.to_string())? {
         Ok(log) => log,

@@ -88,10 +88,20 @@ impl Local {
     /// Work on the disk goes on when its future is dropped, and keeps the file locked. `open` is held until it ends.
     pub fn open(folder: &Path, open: TaskTrackerToken) -> Result<Self, Unopened> {
         // The log contains payloads, so make the folder accessible only to its owner.
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(Unopened::Folder)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(folder)
+            .map_err(Unopened::Folder)?;
         hookgate_base::git_ignore::folder(folder, hookgate_base::git_ignore::INTAKE);
-        let mut store =
-            Store { folder: folder.to_owned(), database: None, next: 0, refused: None, is_renamed: false, _open: open };
+        let mut store = Store {
+            folder: folder.to_owned(),
+            database: None,
+            next: 0,
+            refused: None,
+            is_renamed: false,
+            _open: open,
+        };
         match store.database() {
             Ok(_) => {}
             Err(redb::Error::DatabaseAlreadyOpen) => return Err(Unopened::InUse),
@@ -104,7 +114,9 @@ impl Local {
             tracing::warn!(%error, "intake.still_aside: deliveries that were set aside are tried again at the next start");
             store.database = None;
         }
-        Ok(Self { store: Arc::new(Mutex::new(store)) })
+        Ok(Self {
+            store: Arc::new(Mutex::new(store)),
+        })
     }
 
     /// Whether `folder` has a log.
@@ -126,7 +138,9 @@ impl Local {
             }
             outcome
         });
-        done.await.map_err(|error| LogError(error.into()))?.map_err(|error| LogError(error.into()))
+        done.await
+            .map_err(|error| LogError(error.into()))?
+            .map_err(|error| LogError(error.into()))
     }
 
     /// The number and size of the entries, by source.
@@ -153,7 +167,11 @@ impl Local {
     /// Removes all entries up to and including `through` from the queue. The entries listed in `apart` are moved to
     /// separate storage for refused entries. If this call fails, nothing is moved, and deleted entries may reappear
     /// after a restart.
-    pub(super) async fn forget(&self, through: Position, apart: Vec<SetAside>) -> Result<(), LogError> {
+    pub(super) async fn forget(
+        &self,
+        through: Position,
+        apart: Vec<SetAside>,
+    ) -> Result<(), LogError> {
         self.on_disk(move |store| match store.forget(through, &apart) {
             Err(error) if apart.is_empty() => store.replace_file(through).map_err(|_| error),
             outcome => outcome,
@@ -176,7 +194,9 @@ impl Local {
     /// Tries whether entries could be appended now, without adding one.
     pub(super) async fn probe(&self) -> Result<(), LogError> {
         // The inner error leaves the file open, so that it can still be read.
-        self.on_disk(|store| Ok(store.probe())).await?.map_err(|why| LogError(why.into()))
+        self.on_disk(|store| Ok(store.probe()))
+            .await?
+            .map_err(|why| LogError(why.into()))
     }
 }
 
@@ -218,7 +238,10 @@ impl Store {
             self.refused.get_or_insert(self.next);
             for entry in entries {
                 let received_at = entry.received_at.timestamp_micros();
-                heads.insert(self.next, (&*entry.source, received_at, entry.bytes.len() as u64))?;
+                heads.insert(
+                    self.next,
+                    (&*entry.source, received_at, entry.bytes.len() as u64),
+                )?;
                 bytes.insert(self.next, &*entry.bytes)?;
                 self.next += 1;
             }
@@ -233,7 +256,11 @@ impl Store {
         after.map_or(0, |after| after + 1)..self.refused.unwrap_or(u64::MAX)
     }
 
-    fn read(&mut self, after: Option<Position>, (most, most_bytes): (usize, usize)) -> RedbResult<Vec<StoredEntry>> {
+    fn read(
+        &mut self,
+        after: Option<Position>,
+        (most, most_bytes): (usize, usize),
+    ) -> RedbResult<Vec<StoredEntry>> {
         let positions = self.behind(after.map(|Position(after)| after));
         let tx = self.database()?.begin_read()?;
         let (heads, bytes) = (tx.open_table(HEADS)?, tx.open_table(BYTES)?);
@@ -246,10 +273,19 @@ impl Store {
             if size > most_bytes && !found.is_empty() {
                 break;
             }
-            let bytes = bytes.get(position.value())?.map(|bytes| Bytes::copy_from_slice(bytes.value()));
+            let bytes = bytes
+                .get(position.value())?
+                .map(|bytes| Bytes::copy_from_slice(bytes.value()));
             let received_at = DateTime::from_timestamp_micros(received_at).unwrap_or_default();
-            let entry = LogEntry { source: source.into(), received_at, bytes: bytes.unwrap_or_default() };
-            found.push(StoredEntry { position: Position(position.value()), entry });
+            let entry = LogEntry {
+                source: source.into(),
+                received_at,
+                bytes: bytes.unwrap_or_default(),
+            };
+            found.push(StoredEntry {
+                position: Position(position.value()),
+                entry,
+            });
         }
         Ok(found)
     }
@@ -261,9 +297,16 @@ impl Store {
         self.next = self.next.max(through + 1);
         let tx = self.database()?.begin_write()?;
         {
-            let (mut heads, mut bytes, mut kept) =
-                (tx.open_table(HEADS)?, tx.open_table(BYTES)?, tx.open_table(APART)?);
-            for SetAside { position: Position(position), why } in apart {
+            let (mut heads, mut bytes, mut kept) = (
+                tx.open_table(HEADS)?,
+                tx.open_table(BYTES)?,
+                tx.open_table(APART)?,
+            );
+            for SetAside {
+                position: Position(position),
+                why,
+            } in apart
+            {
                 if let (Some(head), Some(bytes)) = (heads.get(position)?, bytes.get(position)?) {
                     let (source, received_at, _) = head.value();
                     let next = kept.last()?.map_or(0, |(last, _)| last.value() + 1);
@@ -282,7 +325,9 @@ impl Store {
         self.database = None;
         let positions = self.behind(Some(through));
         let tx = self.database()?.begin_read()?;
-        if tx.open_table(HEADS)?.range(positions)?.next().is_some() || tx.open_table(APART)?.last()?.is_some() {
+        if tx.open_table(HEADS)?.range(positions)?.next().is_some()
+            || tx.open_table(APART)?.last()?.is_some()
+        {
             return Err(io::Error::from(io::ErrorKind::StorageFull).into());
         }
         drop(tx);
@@ -300,7 +345,12 @@ impl Store {
             return Ok(false);
         }
         let path = self.folder.join(NEW_FILE);
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+        File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&path)?;
         let new = Database::builder().set_cache_size(CACHE).create(&path)?;
         let tx = new.begin_write()?;
         {
@@ -332,8 +382,11 @@ impl Store {
     fn put_back(&mut self) -> RedbResult<()> {
         let tx = self.database()?.begin_write()?;
         {
-            let (mut heads, mut bytes, mut apart) =
-                (tx.open_table(HEADS)?, tx.open_table(BYTES)?, tx.open_table(APART)?);
+            let (mut heads, mut bytes, mut apart) = (
+                tx.open_table(HEADS)?,
+                tx.open_table(BYTES)?,
+                tx.open_table(APART)?,
+            );
             if apart.is_empty()? {
                 return Ok(());
             }
@@ -356,7 +409,9 @@ impl Store {
             let part = contents.sources.entry(source.into()).or_default();
             part.deliveries += 1;
             part.bytes += size;
-            contents.oldest = contents.oldest.or(DateTime::from_timestamp_micros(received_at));
+            contents.oldest = contents
+                .oldest
+                .or(DateTime::from_timestamp_micros(received_at));
         }
         Ok(contents)
     }

@@ -62,7 +62,11 @@ pub(super) struct SetAside {
 /// Omits the payload from debug output, because it may contain secrets.
 impl fmt::Debug for LogEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { source, received_at, bytes } = self;
+        let Self {
+            source,
+            received_at,
+            bytes,
+        } = self;
         write!(f, "Entry({source}, {received_at}, {} bytes)", bytes.len())
     }
 }

@@ -93,7 +93,11 @@ pub struct Settings {
 
 impl Settings {
     /// Why a request with this outcome of its direct write goes to the log, if it does.
-    fn reason_to_spool(&self, outcome: &Result<Recorded, NotDurable>, is_large: bool) -> Option<SpoolReason> {
+    fn reason_to_spool(
+        &self,
+        outcome: &Result<Recorded, NotDurable>,
+        is_large: bool,
+    ) -> Option<SpoolReason> {
         match outcome {
             Err(NotDurable::TooSlow) if is_large => Some(SpoolReason::Order),
             Err(NotDurable::Failed | NotDurable::TooSlow) => Some(SpoolReason::Away),
@@ -119,7 +123,12 @@ impl Needs {
         let source = table.declared(&arrival.source);
         Self {
             answer: source.is_some_and(|source| arrival.routed_responder(source, &table).is_some()),
-            order: source.is_none_or(|source| table.on(source.id).iter().any(|subscription| subscription.ordered)),
+            order: source.is_none_or(|source| {
+                table
+                    .on(source.id)
+                    .iter()
+                    .any(|subscription| subscription.ordered)
+            }),
         }
     }
 }
@@ -127,7 +136,10 @@ impl Needs {
 impl Intake {
     /// Creates an intake without a log. Requests that the database can't record are refused.
     pub fn without_log(recorder: Recorder) -> Self {
-        Self { recorder, spool: None }
+        Self {
+            recorder,
+            spool: None,
+        }
     }
 
     /// Creates an intake that falls back to `log`. When the intake is dropped, the tasks spawned in `tasks` exit and
@@ -142,17 +154,43 @@ impl Intake {
     ) -> Result<Self, LogError> {
         let counts = Arc::new(Counts::new(settings.size, log.contents().await?));
         let appended = Arc::new(Notify::new());
-        let appender = Appender::start(log.clone(), Arc::clone(&counts), Arc::clone(&appended), tasks);
-        let transfer = Transfer { writer: Arc::clone(&writer), sources };
-        let drain =
-            Drain { log: log.clone(), counts: Arc::clone(&counts), transfer, appended, batch: settings.batch, folder };
+        let appender = Appender::start(
+            log.clone(),
+            Arc::clone(&counts),
+            Arc::clone(&appended),
+            tasks,
+        );
+        let transfer = Transfer {
+            writer: Arc::clone(&writer),
+            sources,
+        };
+        let drain = Drain {
+            log: log.clone(),
+            counts: Arc::clone(&counts),
+            transfer,
+            appended,
+            batch: settings.batch,
+            folder,
+        };
         let end = CancellationToken::new();
         let _end = end.clone().drop_guard();
         let examined = Arc::clone(&counts);
         tasks.spawn(async move {
-            end.run_until_cancelled(async { tokio::join!(drain.run(), examiner::run(&log, &examined)) }).await;
+            end.run_until_cancelled(async {
+                tokio::join!(drain.run(), examiner::run(&log, &examined))
+            })
+            .await;
         });
-        Ok(Self { recorder, spool: Some(Spool::Local(LocalSpool { appender, counts, writer, settings, _end })) })
+        Ok(Self {
+            recorder,
+            spool: Some(Spool::Local(LocalSpool {
+                appender,
+                counts,
+                writer,
+                settings,
+                _end,
+            })),
+        })
     }
 
     /// Creates an intake that falls back to the log in `bucket`. Gateways take turns to empty it by a lock on a
@@ -165,8 +203,13 @@ impl Intake {
         settings: Settings,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, LogError> {
-        let spool = BucketSpool::start(bucket, Transfer { writer, sources }, locks, settings, tasks).await?;
-        Ok(Self { recorder, spool: Some(Spool::Bucket(spool)) })
+        let spool =
+            BucketSpool::start(bucket, Transfer { writer, sources }, locks, settings, tasks)
+                .await?;
+        Ok(Self {
+            recorder,
+            spool: Some(Spool::Bucket(spool)),
+        })
     }
 
     /// Returns what is known of the intake log's contents, or `None` if no log is configured.
@@ -180,16 +223,28 @@ impl Intake {
 
     /// Records a request in the database, without falling back to the intake log. Used for commands. Their sender must
     /// learn at once whether its idempotency key was used before, and only the database knows that.
-    pub(crate) async fn record_or_refuse(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
+    pub(crate) async fn record_or_refuse(
+        &self,
+        arrival: Box<Arrival>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
         self.recorder.record(arrival, memory).await
     }
 
     /// Records a request, or appends it to the log if the database does not record it.
-    pub(crate) async fn record_or_spool(&self, arrival: Box<Arrival>, memory: Memory) -> Result<Recorded, NotDurable> {
+    pub(crate) async fn record_or_spool(
+        &self,
+        arrival: Box<Arrival>,
+        memory: Memory,
+    ) -> Result<Recorded, NotDurable> {
         match &self.spool {
             None => self.recorder.record(arrival, memory).await,
-            Some(Spool::Local(spool)) => spool.record_or_spool(&self.recorder, arrival, memory).await,
-            Some(Spool::Bucket(spool)) => spool.record_or_spool(&self.recorder, arrival, memory).await,
+            Some(Spool::Local(spool)) => {
+                spool.record_or_spool(&self.recorder, arrival, memory).await
+            }
+            Some(Spool::Bucket(spool)) => {
+                spool.record_or_spool(&self.recorder, arrival, memory).await
+            }
         }
     }
 }
@@ -205,7 +260,11 @@ impl LocalSpool {
         // If a handler must produce the response, the request can't wait in the log. The sender gets a 503 instead.
         let asks = Needs::of(&mut arrival, &self.writer).answer;
         if self.counts.diverts(&arrival.source) {
-            return if asks { Err(NotDurable::Busy) } else { self.keep(arrival, memory, SpoolReason::Order).await };
+            return if asks {
+                Err(NotDurable::Busy)
+            } else {
+                self.keep(arrival, memory, SpoolReason::Order).await
+            };
         }
         if asks {
             return recorder.record(arrival, memory).await;
@@ -227,13 +286,22 @@ impl LocalSpool {
         self.keep(kept, its_memory, why).await
     }
 
-    async fn keep(&self, mut arrival: Box<Arrival>, memory: Memory, why: SpoolReason) -> Result<Recorded, NotDurable> {
+    async fn keep(
+        &self,
+        mut arrival: Box<Arrival>,
+        memory: Memory,
+        why: SpoolReason,
+    ) -> Result<Recorded, NotDurable> {
         arrival.answered_at(self.writer.clock.reserve(arrival.events()));
         let entry = arrival.to_entry(&self.writer.data_keys);
         if !self.counts.reserve(&entry, why) {
             return Err(NotDurable::Busy);
         }
-        if !self.appender.append(entry, memory, self.settings.timeout).await {
+        if !self
+            .appender
+            .append(entry, memory, self.settings.timeout)
+            .await
+        {
             return Err(NotDurable::Failed);
         }
         Ok(spooled(&arrival))
@@ -242,5 +310,10 @@ impl LocalSpool {
 
 /// The outcome of a request that is durable in a log.
 fn spooled(arrival: &Arrival) -> Recorded {
-    Recorded { delivery: arrival.id, event: 0, status: Status::Spooled, responder: None }
+    Recorded {
+        delivery: arrival.id,
+        event: 0,
+        status: Status::Spooled,
+        responder: None,
+    }
 }

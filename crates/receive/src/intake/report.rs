@@ -64,7 +64,10 @@ impl Logs {
     /// Whether requests wait or are set aside in a log of this process, or one can't be read.
     pub fn may_hold_requests(&self) -> bool {
         let holds = |status: LogStatus| status.deliveries + status.set_aside > 0;
-        let leftover = self.leftover.as_ref().and_then(|leftover| leftover.status());
+        let leftover = self
+            .leftover
+            .as_ref()
+            .and_then(|leftover| leftover.status());
         self.own.as_ref().is_some_and(|own| holds(own.status()))
             || leftover.is_some_and(|status| status.map_or(true, holds))
     }
@@ -94,7 +97,8 @@ impl Logs {
         };
         let sighting = inspector.latest();
         let survey = &sighting.survey;
-        let (order_unchecked, last_unchecked_at) = own.map(Occupancy::unchecked).unwrap_or_default();
+        let (order_unchecked, last_unchecked_at) =
+            own.map(Occupancy::unchecked).unwrap_or_default();
         let status = LogStatus {
             database_away: own.is_some_and(|own| own.status().database_away),
             deliveries: survey.deliveries,
@@ -112,6 +116,11 @@ impl Logs {
             order_unchecked,
             last_unchecked_at: last_unchecked_at.map(Stamp),
         };
-        Some(Report { log: Some(LogKind::Bucket), status, bucket: Some(bucket), disk_fault: None })
+        Some(Report {
+            log: Some(LogKind::Bucket),
+            status,
+            bucket: Some(bucket),
+            disk_fault: None,
+        })
     }
 }

@@ -46,7 +46,11 @@ impl Transfer {
         if self.refuse_other_tenants(&mut arrivals).await.is_err() {
             return kept.iter().map(|_| EntryOutcome::NotNow).collect();
         }
-        let ids: Vec<Uuid> = arrivals.iter().flatten().map(|arrival| arrival.id).collect();
+        let ids: Vec<Uuid> = arrivals
+            .iter()
+            .flatten()
+            .map(|arrival| arrival.id)
+            .collect();
         self.create_far_partitions(ids.iter().copied()).await;
         let mut outcomes = Vec::with_capacity(kept.len());
         let mut arrivals = arrivals.into_iter().peekable();
@@ -67,7 +71,10 @@ impl Transfer {
         // delivery ids again. If `rescan_erasures` fails, keep the entries in the log and retry. Deduplication prevents
         // them from being recorded twice.
         if outcomes.contains(&EntryOutcome::Recorded) && !self.rescan_erasures(&ids).await {
-            for outcome in outcomes.iter_mut().filter(|outcome| **outcome == EntryOutcome::Recorded) {
+            for outcome in outcomes
+                .iter_mut()
+                .filter(|outcome| **outcome == EntryOutcome::Recorded)
+            {
                 *outcome = EntryOutcome::NotNow;
             }
         }
@@ -77,24 +84,36 @@ impl Transfer {
     fn arrival(&self, kept: &StoredEntry) -> Result<Arrival, String> {
         let provider = self.sources.provider(&kept.entry.source);
         let mut arrival = Arrival::from_log(kept, provider, &self.writer.data_keys)?;
-        arrival.prepare(&self.writer.routing_table(), &self.writer.data_keys).map_err(|why| why.to_string())?;
+        arrival
+            .prepare(&self.writer.routing_table(), &self.writer.data_keys)
+            .map_err(|why| why.to_string())?;
         Ok(arrival)
     }
 
     /// A restored backup may lack an endpoint, whose name can then go to another tenant. That one must not get its events.
-    async fn refuse_other_tenants(&self, arrivals: &mut [Result<Arrival, String>]) -> sqlx::Result<()> {
-        let names: Vec<String> =
-            arrivals.iter().flatten().filter(|one| one.tenant.is_some()).map(|one| one.source.to_string()).collect();
+    async fn refuse_other_tenants(
+        &self,
+        arrivals: &mut [Result<Arrival, String>],
+    ) -> sqlx::Result<()> {
+        let names: Vec<String> = arrivals
+            .iter()
+            .flatten()
+            .filter(|one| one.tenant.is_some())
+            .map(|one| one.source.to_string())
+            .collect();
         if names.is_empty() {
             return Ok(());
         }
-        let reading = query(&self.writer.pool, async |conn| endpoints::tenants_of(conn, &names).await);
+        let reading = query(&self.writer.pool, async |conn| {
+            endpoints::tenants_of(conn, &names).await
+        });
         let read = with_ingest_timeout(reading).await;
         outage::noted("intake_tenants", &read);
         let tenants: HashMap<String, String> = read?.into_iter().collect();
         for entry in arrivals {
             if let Ok(arrival) = &*entry
-                && let (Some(then), Some(now)) = (arrival.tenant.as_deref(), tenants.get(&*arrival.source))
+                && let (Some(then), Some(now)) =
+                    (arrival.tenant.as_deref(), tenants.get(&*arrival.source))
                 && then != now.as_str()
             {
                 let why = format!(
@@ -147,8 +166,12 @@ impl Transfer {
     /// Makes erasure orders scan this range of ids again. An erasure may already have scanned the range while these
     /// deliveries were still in the log, and so missed them. Returns `false` if the update fails.
     async fn rescan_erasures(&self, ids: &[Uuid]) -> bool {
-        let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else { return true };
-        let updating = query(&self.writer.pool, async |conn| erasures::rescan(conn, *first, *last).await);
+        let (Some(first), Some(last)) = (ids.iter().min(), ids.iter().max()) else {
+            return true;
+        };
+        let updating = query(&self.writer.pool, async |conn| {
+            erasures::rescan(conn, *first, *last).await
+        });
         let updated = with_ingest_timeout(updating).await;
         outage::noted("late_erasures", &updated);
         updated.is_ok()
@@ -159,9 +182,15 @@ impl Transfer {
     async fn create_far_partitions(&self, ids: impl Iterator<Item = Uuid>) {
         let today = self.writer.clock.now().date_naive();
         let near = today - Days::new(1)..=today + Days::new(1);
-        let days: BTreeSet<_> = ids.filter_map(partitions::stamped_at).map(|at| at.date_naive()).collect();
+        let days: BTreeSet<_> = ids
+            .filter_map(partitions::stamped_at)
+            .map(|at| at.date_naive())
+            .collect();
         for day in days.into_iter().filter(|day| !near.contains(day)) {
-            outage::noted("partitions", &with_ingest_timeout(ensure_day(&self.writer.pool, day)).await);
+            outage::noted(
+                "partitions",
+                &with_ingest_timeout(ensure_day(&self.writer.pool, day)).await,
+            );
         }
     }
 
@@ -171,7 +200,10 @@ impl Transfer {
         loop {
             tokio::time::sleep(PAUSE).await;
             meanwhile();
-            if with_ingest_timeout(self.writer.clock.ask(&self.writer.pool)).await.is_ok() {
+            if with_ingest_timeout(self.writer.clock.ask(&self.writer.pool))
+                .await
+                .is_ok()
+            {
                 return;
             }
         }
@@ -187,7 +219,10 @@ pub(super) struct TransferLimit {
 
 impl TransferLimit {
     pub(super) fn new(configured: (usize, usize)) -> Self {
-        Self { configured, entries: configured.0 }
+        Self {
+            configured,
+            entries: configured.0,
+        }
     }
 
     pub(super) fn now(self) -> (usize, usize) {
@@ -207,8 +242,14 @@ impl TransferLimit {
 }
 
 /// How many of the first `entries` keep within a number of entries and of bytes. It is at least 1.
-pub(super) fn fitting<'e>(entries: impl Iterator<Item = &'e LogEntry>, (most, most_bytes): (usize, usize)) -> usize {
-    crate::recorder::fitting(entries.take(most).map(|entry| entry.bytes.len()), most_bytes)
+pub(super) fn fitting<'e>(
+    entries: impl Iterator<Item = &'e LogEntry>,
+    (most, most_bytes): (usize, usize),
+) -> usize {
+    crate::recorder::fitting(
+        entries.take(most).map(|entry| entry.bytes.len()),
+        most_bytes,
+    )
 }
 
 #[cfg(test)]
@@ -218,10 +259,11 @@ mod tests {
     #[test]
     fn a_batch_that_failed_is_not_tried_again_in_the_same_size() {
         let mut limit = TransferLimit::new((256, 1 << 20));
-        let sizes = [(1, 0), (30, 0), (15, 0), (7, 7), (2, 0), (1, 0), (1, 1)].map(|(tried, done)| {
-            limit.adapt(tried, done);
-            limit.now().0
-        });
+        let sizes =
+            [(1, 0), (30, 0), (15, 0), (7, 7), (2, 0), (1, 0), (1, 1)].map(|(tried, done)| {
+                limit.adapt(tried, done);
+                limit.now().0
+            });
         assert_eq!(sizes, [256, 15, 7, 14, 1, 1, 2]);
     }
 }

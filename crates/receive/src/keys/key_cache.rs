@@ -82,14 +82,21 @@ impl CacheEntry {
 
 impl KeyCache {
     pub(super) fn lookup(&mut self, id: &str, now: Instant) -> CacheLookup {
-        let Some(entry) = self.0.get_mut(id) else { return CacheLookup::Nothing };
+        let Some(entry) = self.0.get_mut(id) else {
+            return CacheLookup::Nothing;
+        };
         entry.used = now;
         let failed = entry.failed.is_some_and(|at| now < at + FAILED);
         match &entry.kept {
-            Some(kept) if now < kept.fresh_until => return CacheLookup::Fresh(Arc::clone(&kept.bytes)),
+            Some(kept) if now < kept.fresh_until => {
+                return CacheLookup::Fresh(Arc::clone(&kept.bytes));
+            }
             Some(kept) if now < kept.usable_until => {
                 let refresh = !failed && entry.running_fetch().is_none();
-                return CacheLookup::Stale { bytes: Arc::clone(&kept.bytes), refresh };
+                return CacheLookup::Stale {
+                    bytes: Arc::clone(&kept.bytes),
+                    refresh,
+                };
             }
             _ => {}
         }
@@ -102,9 +109,13 @@ impl KeyCache {
 
     /// Decides how to get a newer key set than `known`. `since` is the arrival time of the request that needs it.
     pub(super) fn newer(&self, id: &str, known: &Arc<[u8]>, since: Instant, now: Instant) -> Newer {
-        let Some(entry) = self.0.get(id) else { return Newer::Due };
+        let Some(entry) = self.0.get(id) else {
+            return Newer::Due;
+        };
         match &entry.kept {
-            Some(kept) if !Arc::ptr_eq(&kept.bytes, known) => return Newer::There(Arc::clone(&kept.bytes)),
+            Some(kept) if !Arc::ptr_eq(&kept.bytes, known) => {
+                return Newer::There(Arc::clone(&kept.bytes));
+            }
             Some(kept) if kept.asked >= since => return Newer::Nothing,
             _ => {}
         }
@@ -127,8 +138,14 @@ impl KeyCache {
         if self.0.values().filter(|entry| is_in_group(entry)).count() < ROOM {
             return true;
         }
-        let idle = self.0.iter().filter(|(_, entry)| is_in_group(entry) && entry.running_fetch().is_none());
-        let Some(last) = idle.min_by_key(|(_, entry)| entry.used).map(|(id, _)| id.clone()) else {
+        let idle = self
+            .0
+            .iter()
+            .filter(|(_, entry)| is_in_group(entry) && entry.running_fetch().is_none());
+        let Some(last) = idle
+            .min_by_key(|(_, entry)| entry.used)
+            .map(|(id, _)| id.clone())
+        else {
             return false;
         };
         self.0.remove(&last);
@@ -193,7 +210,11 @@ mod tests {
     fn fetch(cache: &mut KeyCache, id: &str, answer: Option<&str>, now: Instant) {
         assert!(cache.make_room(id));
         cache.start_fetch(id.to_owned(), under_way(), now);
-        let fetched = answer.map(|text| Fetched { bytes: text.into(), fresh_for: HOUR, usable_for: 25 * HOUR });
+        let fetched = answer.map(|text| Fetched {
+            bytes: text.into(),
+            fresh_for: HOUR,
+            usable_for: 25 * HOUR,
+        });
         let _ = cache.finish_fetch(id, fetched, now);
     }
 
@@ -201,8 +222,14 @@ mod tests {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         match cache.lookup(id, now) {
             CacheLookup::Fresh(bytes) => format!("fresh {}", text(&bytes)),
-            CacheLookup::Stale { bytes, refresh: true } => format!("stale {}, refresh", text(&bytes)),
-            CacheLookup::Stale { bytes, refresh: false } => format!("stale {}", text(&bytes)),
+            CacheLookup::Stale {
+                bytes,
+                refresh: true,
+            } => format!("stale {}, refresh", text(&bytes)),
+            CacheLookup::Stale {
+                bytes,
+                refresh: false,
+            } => format!("stale {}", text(&bytes)),
             CacheLookup::Awaited(_) => "awaited".to_owned(),
             CacheLookup::Failed => "failed".to_owned(),
             CacheLookup::Nothing => "nothing".to_owned(),
@@ -230,7 +257,10 @@ mod tests {
         fetch(&mut cache, "k", Some("v1"), t0);
         assert_eq!(lookup(&mut cache, "k", t0 + HOUR - SECOND), "fresh v1");
         assert_eq!(lookup(&mut cache, "k", t0 + HOUR), "stale v1, refresh");
-        assert_eq!(lookup(&mut cache, "k", t0 + 25 * HOUR - SECOND), "stale v1, refresh");
+        assert_eq!(
+            lookup(&mut cache, "k", t0 + 25 * HOUR - SECOND),
+            "stale v1, refresh"
+        );
         assert_eq!(lookup(&mut cache, "k", t0 + 25 * HOUR), "nothing");
         fetch(&mut cache, "k", Some("v2"), t0 + 2 * HOUR);
         assert_eq!(lookup(&mut cache, "k", t0 + 2 * HOUR), "fresh v2");
@@ -244,8 +274,15 @@ mod tests {
         assert_eq!(lookup(&mut cache, "k", t0 + 10 * SECOND), "nothing");
         fetch(&mut cache, "k", Some("v1"), t0);
         fetch(&mut cache, "k", None, t0 + HOUR);
-        assert_eq!(lookup(&mut cache, "k", t0 + HOUR + SECOND), "stale v1", "the host was asked a moment ago");
-        assert_eq!(lookup(&mut cache, "k", t0 + HOUR + 10 * SECOND), "stale v1, refresh");
+        assert_eq!(
+            lookup(&mut cache, "k", t0 + HOUR + SECOND),
+            "stale v1",
+            "the host was asked a moment ago"
+        );
+        assert_eq!(
+            lookup(&mut cache, "k", t0 + HOUR + 10 * SECOND),
+            "stale v1, refresh"
+        );
     }
 
     #[test]
@@ -268,7 +305,11 @@ mod tests {
         assert_eq!(at(&cache, t0 + 59 * SECOND), "not yet");
         assert_eq!(at(&cache, t0 + 60 * SECOND), "due");
         fetch(&mut cache, "k", None, t0 + 60 * SECOND);
-        assert_eq!(at(&cache, t0 + 119 * SECOND), "not yet", "a failure counts too");
+        assert_eq!(
+            at(&cache, t0 + 119 * SECOND),
+            "not yet",
+            "a failure counts too"
+        );
         assert_eq!(at(&cache, t0 + 120 * SECOND), "due");
     }
 
@@ -279,13 +320,26 @@ mod tests {
         let known = kept(&cache);
         assert_eq!(newer(&cache, &known, t0, t0 + SECOND), "nothing");
         cache.start_fetch("k".to_owned(), under_way(), t0 + HOUR);
-        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "awaited");
+        assert_eq!(
+            newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND),
+            "awaited"
+        );
         fetch(&mut cache, "k", Some("v2"), t0 + HOUR);
-        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "there");
+        assert_eq!(
+            newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND),
+            "there"
+        );
         let known = kept(&cache);
-        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND), "not yet");
+        assert_eq!(
+            newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + SECOND),
+            "not yet"
+        );
         fetch(&mut cache, "k", None, t0 + HOUR + 2 * SECOND);
-        assert_eq!(newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + 3 * SECOND), "not yet", "it failed");
+        assert_eq!(
+            newer(&cache, &known, t0 + HOUR + SECOND, t0 + HOUR + 3 * SECOND),
+            "not yet",
+            "it failed"
+        );
     }
 
     #[test]
@@ -301,7 +355,10 @@ mod tests {
             assert!(cache.make_room(&format!("slow {n}")));
             cache.start_fetch(format!("slow {n}"), under_way(), t0 + SECOND);
         }
-        assert!(!cache.make_room("one more"), "nothing that others wait for is dropped");
+        assert!(
+            !cache.make_room("one more"),
+            "nothing that others wait for is dropped"
+        );
     }
 
     #[test]
@@ -317,6 +374,13 @@ mod tests {
         assert_eq!(lookup(&mut cache, "bogus", t0 + SECOND), "failed");
         fetch(&mut cache, "new", Some("v"), t0 + SECOND);
         assert!(!cache.0.contains_key("oldest"));
-        assert_eq!(cache.0.values().filter(|entry| entry.kept.is_some()).count(), ROOM);
+        assert_eq!(
+            cache
+                .0
+                .values()
+                .filter(|entry| entry.kept.is_some())
+                .count(),
+            ROOM
+        );
     }
 }

@@ -48,7 +48,11 @@ pub struct KeyStore {
 
 impl KeyStore {
     pub fn new(outbound: Outbound) -> Arc<Self> {
-        Arc::new(Self { outbound, cache: Mutex::default(), slots: Arc::new(Semaphore::new(AT_ONCE)) })
+        Arc::new(Self {
+            outbound,
+            cache: Mutex::default(),
+            slots: Arc::new(Semaphore::new(AT_ONCE)),
+        })
     }
 
     /// Returns the key server's response to `request`, from the cache if possible.
@@ -100,13 +104,22 @@ impl KeyStore {
     /// Requests a URL, such as a subscription's confirmation link, and discards the response.
     pub(crate) async fn visit(&self, url: &str) -> Result<(), FetchError> {
         let _slot = self.slots.try_acquire().map_err(|_| FetchError::Busy)?;
-        self.outbound.fetch(&KeyServerRequest::get(String::new(), url.to_owned())).await.map(drop)
+        self.outbound
+            .fetch(&KeyServerRequest::get(String::new(), url.to_owned()))
+            .await
+            .map(drop)
     }
 
     /// Starts a fetch in its own task, which outlives the caller because other requests may wait for the same key. The
     /// cache stays locked until the fetch is registered, so the task can't store its result before then.
-    fn spawn_fetch(self: &Arc<Self>, cache: &mut KeyCache, wanted: KeyServerRequest) -> Result<KeyFetch, Unavailable> {
-        let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| Unavailable)?;
+    fn spawn_fetch(
+        self: &Arc<Self>,
+        cache: &mut KeyCache,
+        wanted: KeyServerRequest,
+    ) -> Result<KeyFetch, Unavailable> {
+        let slot = Arc::clone(&self.slots)
+            .try_acquire_owned()
+            .map_err(|_| Unavailable)?;
         if !cache.make_room(&wanted.id) {
             return Err(Unavailable);
         }
@@ -118,11 +131,17 @@ impl KeyStore {
             let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
             metrics::counter!(telemetry::KEY_FETCHES, "outcome" => outcome).increment(1);
             if let Err(failure) = &fetched {
-                tracing::warn!(host = wanted.host(), error = failure as &dyn std::error::Error, "key.fetch_failed");
+                tracing::warn!(
+                    host = wanted.host(),
+                    error = failure as &dyn std::error::Error,
+                    "key.fetch_failed"
+                );
             }
             locked(&store.cache).finish_fetch(&wanted.id, fetched.ok(), Instant::now())
         });
-        let fetch = async move { task.await.unwrap_or(Err(Unavailable)) }.boxed().shared();
+        let fetch = async move { task.await.unwrap_or(Err(Unavailable)) }
+            .boxed()
+            .shared();
         cache.start_fetch(id, fetch.clone(), Instant::now());
         Ok(fetch)
     }

@@ -83,14 +83,23 @@ pub struct Outbound {
 
 impl Outbound {
     pub fn new(outbound: &OutboundSettings, test_server: Option<TestServer>) -> Self {
-        let resolver = test_server.as_ref().map_or_else(Resolver::of_strangers, |server| Resolver::always(server.at));
-        let tls = test_server.map(|server| trusting(String::from_utf8_lossy(&server.root).into_owned()));
-        Self { dialer: Dialer::of(outbound, resolver), tls }
+        let resolver = test_server
+            .as_ref()
+            .map_or_else(Resolver::of_strangers, |server| Resolver::always(server.at));
+        let tls =
+            test_server.map(|server| trusting(String::from_utf8_lossy(&server.root).into_owned()));
+        Self {
+            dialer: Dialer::of(outbound, resolver),
+            tls,
+        }
     }
 
     pub(super) async fn fetch(&self, wanted: &KeyServerRequest) -> Result<Fetched, FetchError> {
         let url = callable(&wanted.url)?;
-        let limits = Limits { bytes: LARGEST, ..Limits::within(TIMEOUT) };
+        let limits = Limits {
+            bytes: LARGEST,
+            ..Limits::within(TIMEOUT)
+        };
         // Keys are cached, so fetches are rare. With a connection for each, they follow a name that has moved.
         let caller = Caller::new(&url, self.tls.as_ref(), limits, &self.dialer)?;
         let request = request(wanted.method.clone(), &url).header(header::USER_AGENT, USER_AGENT);
@@ -100,9 +109,16 @@ impl Outbound {
         if answer.status() != StatusCode::OK {
             return Err(FetchError::Status(answer.status()));
         }
-        let cache_control = answer.headers().get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
+        let cache_control = answer
+            .headers()
+            .get(header::CACHE_CONTROL)
+            .and_then(|value| value.to_str().ok());
         let fresh_for = fresh_for(cache_control).min(wanted.keep_for / 2);
-        Ok(Fetched { bytes: answer.body().to_vec(), fresh_for, usable_for: (fresh_for + STALE).min(wanted.keep_for) })
+        Ok(Fetched {
+            bytes: answer.body().to_vec(),
+            fresh_for,
+            usable_for: (fresh_for + STALE).min(wanted.keep_for),
+        })
     }
 }
 
@@ -115,7 +131,11 @@ impl KeyServerRequest {
         });
         Self {
             id: request.id(),
-            method: if request.method() == "POST" { Method::POST } else { Method::GET },
+            method: if request.method() == "POST" {
+                Method::POST
+            } else {
+                Method::GET
+            },
             url: request.url().to_owned(),
             headers: headers.collect(),
             body: request.body().to_vec(),
@@ -124,12 +144,22 @@ impl KeyServerRequest {
     }
 
     pub(super) fn get(id: String, url: String) -> Self {
-        Self { id, method: Method::GET, url, headers: HeaderMap::new(), body: Vec::new(), keep_for: Duration::MAX }
+        Self {
+            id,
+            method: Method::GET,
+            url,
+            headers: HeaderMap::new(),
+            body: Vec::new(),
+            keep_for: Duration::MAX,
+        }
     }
 
     /// Returns the URL's host for log lines. The rest of the URL must not be logged, because it may contain a token.
     pub(super) fn host(&self) -> String {
-        Url::parse(&self.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
+        Url::parse(&self.url)
+            .ok()
+            .and_then(|url| url.host_str().map(str::to_owned))
+            .unwrap_or_default()
     }
 }
 
@@ -138,25 +168,39 @@ impl KeyServerRequest {
 /// DNS resolver, which blocks private networks.
 fn callable(text: &str) -> Result<Url, FetchError> {
     let url = Url::parse(text).map_err(|_| FetchError::Url)?;
-    let named = url.domain().is_some_and(|name| name.contains('.') && !name.ends_with('.'));
-    let bare =
-        url.port().is_none() && url.username().is_empty() && url.password().is_none() && url.fragment().is_none();
-    if url.scheme() == "https" && named && bare { Ok(url) } else { Err(FetchError::Url) }
+    let named = url
+        .domain()
+        .is_some_and(|name| name.contains('.') && !name.ends_with('.'));
+    let bare = url.port().is_none()
+        && url.username().is_empty()
+        && url.password().is_none()
+        && url.fragment().is_none();
+    if url.scheme() == "https" && named && bare {
+        Ok(url)
+    } else {
+        Err(FetchError::Url)
+    }
 }
 
 /// Derives the cache lifetime from `Cache-Control`. The lifetime is at least `SHORTEST`. Otherwise a host that forbids
 /// caching would cause one fetch per webhook.
 pub(super) fn fresh_for(cache_control: Option<&str>) -> Duration {
-    let Some(header) = cache_control else { return DEFAULT_LIFETIME };
+    let Some(header) = cache_control else {
+        return DEFAULT_LIFETIME;
+    };
     let mut age = None;
-    for directive in header.split(',').map(|directive| directive.trim().to_ascii_lowercase()) {
+    for directive in header
+        .split(',')
+        .map(|directive| directive.trim().to_ascii_lowercase())
+    {
         match directive.split_once('=') {
             Some(("max-age", seconds)) => age = seconds.trim_matches('"').parse().ok().or(age),
             None if matches!(&*directive, "no-store" | "no-cache") => return SHORTEST,
             _ => {}
         }
     }
-    age.map_or(DEFAULT_LIFETIME, Duration::from_secs).clamp(SHORTEST, LONGEST)
+    age.map_or(DEFAULT_LIFETIME, Duration::from_secs)
+        .clamp(SHORTEST, LONGEST)
 }
 
 #[cfg(test)]
@@ -189,9 +233,15 @@ mod tests {
     async fn a_name_of_this_machine_is_not_reached() {
         // Neither the list of networks nor the proxy is a way there.
         let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let text =
-            format!("[outbound]\nallow = ['127.0.0.0/8', '::1']\nproxy = 'http://{}'", proxy.local_addr().unwrap());
-        let settings = hookgate_config::Settings::from_toml(&text, &Default::default(), hookgate_config::Mode::Dev);
+        let text = format!(
+            "[outbound]\nallow = ['127.0.0.0/8', '::1']\nproxy = 'http://{}'",
+            proxy.local_addr().unwrap()
+        );
+        let settings = hookgate_config::Settings::from_toml(
+            &text,
+            &Default::default(),
+            hookgate_config::Mode::Dev,
+        );
         let outbound = Outbound::new(&settings.unwrap().outbound, None);
         // RFC 6761: names below localhost resolve to loopback, or not at all.
         let wanted = KeyServerRequest::get("k".into(), "https://keys.localhost/".into());

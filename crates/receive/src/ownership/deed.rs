@@ -42,7 +42,9 @@ impl Database {
     }
 
     pub(super) fn is_at(&self, addresses: &[String]) -> bool {
-        self.addresses.iter().any(|address| addresses.contains(address))
+        self.addresses
+            .iter()
+            .any(|address| addresses.contains(address))
     }
 
     /// Adds where another gateway has found the database, as through a pooler. Returns whether any address was new.
@@ -57,7 +59,11 @@ impl Database {
     }
 
     pub(super) fn was_promoted_from(&self, other: &Self) -> bool {
-        self.is_of_cluster(other) && self.timeline.zip(other.timeline).is_some_and(|(now, then)| now > then)
+        self.is_of_cluster(other)
+            && self
+                .timeline
+                .zip(other.timeline)
+                .is_some_and(|(now, then)| now > then)
     }
 
     /// Whether this is `other`, or stands in its stead after a restart or a failover.
@@ -93,7 +99,12 @@ pub(super) enum Verdict {
 
 pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Verdict {
     let owner = &deed.database;
-    let Evidence { held, is_behind, silence_left, lives_beside } = evidence;
+    let Evidence {
+        held,
+        is_behind,
+        silence_left,
+        lives_beside,
+    } = evidence;
     if owner.place == here.place {
         return Verdict::Keep;
     }
@@ -109,7 +120,9 @@ pub(super) fn judge(deed: &Deed, here: &Database, evidence: Evidence<'_>) -> Ver
     // A copy in another network has the same address, and a standby may be promoted for a drill.
     let may_be_successor = is_at_address || lacks_nothing && here.was_promoted_from(owner);
     match may_be_successor {
-        true if is_at_address && lacks_nothing && deed.has_left || silence_left.is_zero() => Verdict::Succeed,
+        true if is_at_address && lacks_nothing && deed.has_left || silence_left.is_zero() => {
+            Verdict::Succeed
+        }
         true => Verdict::Wait,
         false => Verdict::Ask,
     }
@@ -121,39 +134,116 @@ mod tests {
     use super::*;
 
     fn database(started: i64, cluster: &str, address: &str) -> Database {
-        let place = Whereabouts { started, database: "hookgate".into() };
-        Database { place, cluster: Some(cluster.into()), timeline: Some(1), addresses: vec![address.into()] }
+        let place = Whereabouts {
+            started,
+            database: "hookgate".into(),
+        };
+        Database {
+            place,
+            cluster: Some(cluster.into()),
+            timeline: Some(1),
+            addresses: vec![address.into()],
+        }
     }
 
     fn deed(term: u64, database: Database) -> Deed {
-        Deed { term, database, process: Uuid::nil(), mark: 1, beat: Uuid::nil(), has_left: false }
+        Deed {
+            term,
+            database,
+            process: Uuid::nil(),
+            mark: 1,
+            beat: Uuid::nil(),
+            has_left: false,
+        }
     }
 
     #[test]
     fn a_new_process_takes_a_store_only_for_the_owner_or_its_successor() {
         let owners = deed(3, database(1, "one", "db"));
         for (what, here, is_behind, while_renewed, once_silent) in [
-            ("the same, through a pooler", database(1, "one", "pooler"), false, Keep, Keep),
-            ("a restart, or a snapshot in another network", database(2, "one", "db"), false, Wait, Succeed),
             (
-                "a promoted standby",
-                Database { timeline: Some(2), ..database(2, "one", "standby") },
+                "the same, through a pooler",
+                database(1, "one", "pooler"),
+                false,
+                Keep,
+                Keep,
+            ),
+            (
+                "a restart, or a snapshot in another network",
+                database(2, "one", "db"),
                 false,
                 Wait,
                 Succeed,
             ),
-            ("a snapshot of the disk elsewhere", database(2, "one", "scratch"), false, Ask, Ask),
-            ("a base backup in place, or in another network", database(2, "one", "db"), true, Wait, Succeed),
-            ("a dump in place, or in another network", database(2, "two", "db"), true, Wait, Succeed),
-            ("a base backup elsewhere", database(2, "one", "scratch"), true, Ask, Ask),
-            ("a dump elsewhere, however fresh", database(2, "two", "scratch"), false, Ask, Ask),
+            (
+                "a promoted standby",
+                Database {
+                    timeline: Some(2),
+                    ..database(2, "one", "standby")
+                },
+                false,
+                Wait,
+                Succeed,
+            ),
+            (
+                "a snapshot of the disk elsewhere",
+                database(2, "one", "scratch"),
+                false,
+                Ask,
+                Ask,
+            ),
+            (
+                "a base backup in place, or in another network",
+                database(2, "one", "db"),
+                true,
+                Wait,
+                Succeed,
+            ),
+            (
+                "a dump in place, or in another network",
+                database(2, "two", "db"),
+                true,
+                Wait,
+                Succeed,
+            ),
+            (
+                "a base backup elsewhere",
+                database(2, "one", "scratch"),
+                true,
+                Ask,
+                Ask,
+            ),
+            (
+                "a dump elsewhere, however fresh",
+                database(2, "two", "scratch"),
+                false,
+                Ask,
+                Ask,
+            ),
         ] {
             let verdict = |seconds, lives_beside| {
                 let silence_left = Duration::from_secs(seconds);
-                judge(&owners, &here, Evidence { held: None, is_behind, silence_left, lives_beside })
+                judge(
+                    &owners,
+                    &here,
+                    Evidence {
+                        held: None,
+                        is_behind,
+                        silence_left,
+                        lives_beside,
+                    },
+                )
             };
-            assert_eq!((verdict(5, false), verdict(0, false)), (while_renewed, once_silent), "{what}");
-            assert_eq!(verdict(0, true), if once_silent == Keep { Keep } else { Ask }, "{what}, beside the owner");
+            assert_eq!(
+                (verdict(5, false), verdict(0, false)),
+                (while_renewed, once_silent),
+                "{what}"
+            );
+            assert_eq!(
+                verdict(0, true),
+                if once_silent == Keep { Keep } else { Ask },
+                "{what}, beside the owner"
+            );
         }
     }
 
@@ -161,24 +251,65 @@ mod tests {
     fn a_running_owner_follows_its_database_but_yields_to_a_later_term() {
         let (former, elsewhere) = (database(1, "one", "db"), database(2, "two", "scratch"));
         let held = deed(3, former.clone());
-        let evidence = Evidence { held: Some(&held), is_behind: true, ..Evidence::default() };
+        let evidence = Evidence {
+            held: Some(&held),
+            is_behind: true,
+            ..Evidence::default()
+        };
         assert_eq!(judge(&held, &elsewhere, evidence), Succeed);
-        assert_eq!(judge(&deed(2, elsewhere.clone()), &former, evidence), Succeed, "a late write");
-        assert_eq!(judge(&deed(3, elsewhere.clone()), &former, evidence), Ask, "two took a new store at once");
-        assert_eq!(judge(&deed(4, elsewhere), &former, evidence), Ask, "a person gave it to another");
+        assert_eq!(
+            judge(&deed(2, elsewhere.clone()), &former, evidence),
+            Succeed,
+            "a late write"
+        );
+        assert_eq!(
+            judge(&deed(3, elsewhere.clone()), &former, evidence),
+            Ask,
+            "two took a new store at once"
+        );
+        assert_eq!(
+            judge(&deed(4, elsewhere), &former, evidence),
+            Ask,
+            "a person gave it to another"
+        );
     }
 
     #[test]
     fn only_a_restart_need_not_wait_after_the_last_gateway_has_stopped() {
-        let left = Deed { has_left: true, ..deed(1, database(1, "one", "db")) };
-        let evidence = Evidence { silence_left: Duration::MAX, ..Evidence::default() };
-        assert_eq!(["one", "two"].map(|cluster| judge(&left, &database(2, cluster, "db"), evidence)), [Succeed, Wait]);
+        let left = Deed {
+            has_left: true,
+            ..deed(1, database(1, "one", "db"))
+        };
+        let evidence = Evidence {
+            silence_left: Duration::MAX,
+            ..Evidence::default()
+        };
+        assert_eq!(
+            ["one", "two"].map(|cluster| judge(&left, &database(2, cluster, "db"), evidence)),
+            [Succeed, Wait]
+        );
     }
 
     #[test]
     fn clusters_that_can_not_be_read_are_not_the_same() {
-        let unread = |started| Database { cluster: None, ..database(started, "", "db") };
-        let evidence = Evidence { silence_left: Duration::MAX, ..Evidence::default() };
-        assert_eq!(judge(&Deed { has_left: true, ..deed(1, unread(1)) }, &unread(2), evidence), Wait);
+        let unread = |started| Database {
+            cluster: None,
+            ..database(started, "", "db")
+        };
+        let evidence = Evidence {
+            silence_left: Duration::MAX,
+            ..Evidence::default()
+        };
+        assert_eq!(
+            judge(
+                &Deed {
+                    has_left: true,
+                    ..deed(1, unread(1))
+                },
+                &unread(2),
+                evidence
+            ),
+            Wait
+        );
     }
 }

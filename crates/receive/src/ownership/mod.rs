@@ -47,13 +47,18 @@ pub struct Stores {
 impl Stores {
     /// Tells the next gateway that this one has stopped, which spares it a wait if Postgres is restarted meanwhile.
     pub async fn leave(&self) {
-        let leaving = [&self.bucket, &self.archive].into_iter().flatten().map(|store| store.leave());
+        let leaving = [&self.bucket, &self.archive]
+            .into_iter()
+            .flatten()
+            .map(|store| store.leave());
         let _ = timeout(LEAVING, futures_util::future::join_all(leaving)).await;
     }
 
     /// Those that belong to another database, each with a sentence that says so.
     pub fn foreign(&self) -> impl Iterator<Item = (&Ownership, Arc<str>)> {
-        let all = [&self.folder, &self.bucket, &self.archive].into_iter().flatten();
+        let all = [&self.folder, &self.bucket, &self.archive]
+            .into_iter()
+            .flatten();
         all.filter_map(|store| match &*store.standing.borrow() {
             Standing::Foreign(sentence) => Some((&**store, Arc::clone(sentence))),
             Standing::Unknown(_) | Standing::Own => None,
@@ -121,7 +126,10 @@ impl Ownership {
     /// Waits until the store is known to belong to this database.
     pub(crate) async fn owned(&self) {
         // `self` owns the channel's sender, so the wait can't fail.
-        let _ = self.standing().wait_for(|standing| matches!(standing, Standing::Own)).await;
+        let _ = self
+            .standing()
+            .wait_for(|standing| matches!(standing, Standing::Own))
+            .await;
     }
 
     /// Follows and renews the deed, until the future is dropped. `is_empty` is for a store that no other process can fill:
@@ -149,25 +157,44 @@ impl Ownership {
             }
             is_free &= memory.held.is_none();
             drop(memory);
-            let pause = if matches!(*self.standing.borrow(), Standing::Unknown(_)) { IN_DOUBT } else { ROUND };
+            let pause = if matches!(*self.standing.borrow(), Standing::Unknown(_)) {
+                IN_DOUBT
+            } else {
+                ROUND
+            };
             let _ = timeout(pause, self.continuity.moved(place.as_ref())).await;
         }
     }
 
-    async fn round(&self, shelf: &Shelf, memory: &mut Memory, found: Found, is_empty: bool) -> sqlx::Result<()> {
+    async fn round(
+        &self,
+        shelf: &Shelf,
+        memory: &mut Memory,
+        found: Found,
+        is_empty: bool,
+    ) -> sqlx::Result<()> {
         // Its own beat does not tell a process that others run.
         let found = match (found, &memory.stood_in) {
-            (Found::Deed(deed), Some((beat, _, before))) if deed.beat == *beat => Found::Deed(before.clone()),
+            (Found::Deed(deed), Some((beat, _, before))) if deed.beat == *beat => {
+                Found::Deed(before.clone())
+            }
             (found, _) => found,
         };
         let is_renewed = memory.seen.as_ref().is_some_and(|(seen, _)| *seen != found);
-        let unchanged_since = memory.seen.take().filter(|(seen, _)| *seen == found).map(|(_, since)| since);
+        let unchanged_since = memory
+            .seen
+            .take()
+            .filter(|(seen, _)| *seen == found)
+            .map(|(_, since)| since);
         let since = unchanged_since.unwrap_or_else(Instant::now);
         memory.seen = Some((found.clone(), since));
         let deed = match found {
             Found::Deed(deed) => deed,
             Found::Unreadable if memory.held.is_none() => {
-                self.lose(memory, "a database that can't be told, because the record of its owner is damaged");
+                self.lose(
+                    memory,
+                    "a database that can't be told, because the record of its owner is damaged",
+                );
                 return Ok(());
             }
             Found::None | Found::Unreadable => {
@@ -179,7 +206,10 @@ impl Ownership {
         };
         let place = self.continuity.place();
         memory.has_met |= place.is_some();
-        let is_held = memory.held.as_ref().is_some_and(|held| held.database.place == deed.database.place);
+        let is_held = memory
+            .held
+            .as_ref()
+            .is_some_and(|held| held.database.place == deed.database.place);
         let is_here = place.as_ref() == Some(&deed.database.place);
         if is_here || is_held && place.is_none() {
             // Of several gateways, one is enough to renew the deed.
@@ -192,11 +222,21 @@ impl Ownership {
             return Ok(());
         }
         // A gateway that has started during an outage spools for the database at its address, and so is a sign of life.
-        let renewed_at = memory.stood_in.as_ref().map_or(since, |(_, at, _)| since.max(*at));
-        if place.is_none() && deed.database.is_at(&self.addresses) && renewed_at.elapsed() >= ROUND {
+        let renewed_at = memory
+            .stood_in
+            .as_ref()
+            .map_or(since, |(_, at, _)| since.max(*at));
+        if place.is_none() && deed.database.is_at(&self.addresses) && renewed_at.elapsed() >= ROUND
+        {
             let beat = Uuid::new_v4();
             memory.stood_in = Some((beat, Instant::now(), deed.clone()));
-            let _ = shelf.write(&Deed { beat, has_left: false, ..deed }).await;
+            let _ = shelf
+                .write(&Deed {
+                    beat,
+                    has_left: false,
+                    ..deed
+                })
+                .await;
             return Ok(());
         }
         // One that looks for its database elsewhere must not spool for the gateways that run. Once they are gone,
@@ -208,11 +248,21 @@ impl Ownership {
                 self.lose(memory, &described(&deed.database));
             }
         }
-        let Some((here, is_behind)) = self.here(Some(&deed)).await? else { return Ok(()) };
+        let Some((here, is_behind)) = self.here(Some(&deed)).await? else {
+            return Ok(());
+        };
         if is_behind && !memory.lives_beside() {
-            memory.lacked.entry(deed.process).or_default().insert(deed.mark);
+            memory
+                .lacked
+                .entry(deed.process)
+                .or_default()
+                .insert(deed.mark);
         }
-        let silence = if matches!(shelf, Shelf::Folder(_)) { Duration::ZERO } else { SILENCE };
+        let silence = if matches!(shelf, Shelf::Folder(_)) {
+            Duration::ZERO
+        } else {
+            SILENCE
+        };
         let evidence = Evidence {
             held: memory.held.as_ref(),
             is_behind,
@@ -227,7 +277,13 @@ impl Ownership {
                 }
                 let _ = self.succeed(shelf, memory, here, deed.term).await;
             }
-            Verdict::Wait if memory.waits_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {
+            Verdict::Wait
+                if memory
+                    .waits_since
+                    .get_or_insert_with(Instant::now)
+                    .elapsed()
+                    < PATIENCE =>
+            {
                 memory.held = None;
                 self.standing.send_replace(Standing::Unknown(None));
             }
@@ -251,8 +307,16 @@ impl Ownership {
     async fn ask(&self, deed: Option<&Deed>) -> sqlx::Result<(Database, bool)> {
         let mut conn = acquire(&self.pool).await?;
         let place: Whereabouts = marks::look(&mut conn).await?.1.place;
-        let (cluster, timeline) = (marks::cluster(&mut conn).await?, marks::timeline(&mut conn).await?);
-        let here = Database { place, cluster, timeline, addresses: self.addresses.clone() };
+        let (cluster, timeline) = (
+            marks::cluster(&mut conn).await?,
+            marks::timeline(&mut conn).await?,
+        );
+        let here = Database {
+            place,
+            cluster,
+            timeline,
+            addresses: self.addresses.clone(),
+        };
         let is_behind = match deed {
             Some(deed) => marks::mark(&mut conn, deed.process).await? < deed.mark,
             None => false,
@@ -262,8 +326,16 @@ impl Ownership {
 
     /// Begins a term after `term`. The store is this database's even if the deed can't be written: a log must be emptied
     /// also from a full disk, and the next round writes again.
-    async fn succeed(&self, shelf: &Shelf, memory: &mut Memory, here: Database, term: u64) -> Result<(), BucketError> {
-        let term = term.max(memory.held.as_ref().map_or(0, |held| held.term)).saturating_add(1);
+    async fn succeed(
+        &self,
+        shelf: &Shelf,
+        memory: &mut Memory,
+        here: Database,
+        term: u64,
+    ) -> Result<(), BucketError> {
+        let term = term
+            .max(memory.held.as_ref().map_or(0, |held| held.term))
+            .saturating_add(1);
         self.own(memory, self.deed(term, here.clone()));
         self.write(shelf, memory, term, here).await
     }
@@ -271,24 +343,46 @@ impl Ownership {
     /// What the former owner has taken from the store is missing here.
     async fn note_behind(&self) -> sqlx::Result<()> {
         let (process, _) = self.continuity.mark();
-        polled(query(&self.pool, async |conn| marks::note_behind(conn, process).await)).await
+        polled(query(&self.pool, async |conn| {
+            marks::note_behind(conn, process).await
+        }))
+        .await
     }
 
     fn deed(&self, term: u64, database: Database) -> Deed {
         let (process, mark) = self.continuity.mark();
-        Deed { term, database, process, mark, beat: Uuid::new_v4(), has_left: false }
+        Deed {
+            term,
+            database,
+            process,
+            mark,
+            beat: Uuid::new_v4(),
+            has_left: false,
+        }
     }
 
-    async fn write(&self, shelf: &Shelf, memory: &mut Memory, term: u64, owner: Database) -> Result<(), BucketError> {
+    async fn write(
+        &self,
+        shelf: &Shelf,
+        memory: &mut Memory,
+        term: u64,
+        owner: Database,
+    ) -> Result<(), BucketError> {
         let deed = self.deed(term, owner);
-        shelf.write(&deed).await.inspect_err(|error| tracing::debug!(%error, "store.deed_not_written"))?;
+        shelf
+            .write(&deed)
+            .await
+            .inspect_err(|error| tracing::debug!(%error, "store.deed_not_written"))?;
         memory.seen = Some((Found::Deed(deed), Instant::now()));
         Ok(())
     }
 
     fn own(&self, memory: &mut Memory, deed: Deed) {
         (memory.held, memory.lacked, memory.waits_since) = (Some(deed), BTreeMap::new(), None);
-        if matches!(self.standing.send_replace(Standing::Own), Standing::Foreign(_)) {
+        if matches!(
+            self.standing.send_replace(Standing::Own),
+            Standing::Foreign(_)
+        ) {
             tracing::info!("store.own: {} belongs to this database now", self.name);
         }
     }
@@ -296,8 +390,14 @@ impl Ownership {
     fn lose(&self, memory: &mut Memory, owner: &str) {
         memory.held = None;
         let sentence = self.sentence(owner);
-        if !matches!(self.standing.send_replace(Standing::Foreign(Arc::clone(&sentence))), Standing::Foreign(_)) {
-            tracing::error!("store.foreign: {sentence}, so this gateway leaves it alone; see `hookgate status`");
+        if !matches!(
+            self.standing
+                .send_replace(Standing::Foreign(Arc::clone(&sentence))),
+            Standing::Foreign(_)
+        ) {
+            tracing::error!(
+                "store.foreign: {sentence}, so this gateway leaves it alone; see `hookgate status`"
+            );
         }
     }
 
@@ -308,7 +408,12 @@ impl Ownership {
     async fn leave(&self) {
         let memory = self.memory.lock().await;
         if let (Some(shelf), Some(held)) = (&memory.shelf, &memory.held) {
-            let _ = shelf.write(&Deed { has_left: true, ..self.deed(held.term, held.database.clone()) }).await;
+            let _ = shelf
+                .write(&Deed {
+                    has_left: true,
+                    ..self.deed(held.term, held.database.clone())
+                })
+                .await;
         }
     }
 
@@ -320,7 +425,10 @@ impl Ownership {
             Found::Deed(deed) => Some(deed),
             Found::None | Found::Unreadable => None,
         };
-        let (here, is_behind) = self.here(deed.as_ref()).await?.ok_or(sqlx::Error::PoolTimedOut)?;
+        let (here, is_behind) = self
+            .here(deed.as_ref())
+            .await?
+            .ok_or(sqlx::Error::PoolTimedOut)?;
         if is_behind {
             self.note_behind().await?;
         }
@@ -344,7 +452,10 @@ impl Ownership {
 }
 
 fn described(owner: &Database) -> String {
-    format!("another database, which was at {}", owner.addresses.join(" or ").escape_debug())
+    format!(
+        "another database, which was at {}",
+        owner.addresses.join(" or ").escape_debug()
+    )
 }
 
 /// Why it could not be settled whose a store is.

@@ -39,15 +39,21 @@ impl Shelf {
                 read => Some(read.unwrap_or_default()),
             },
         };
-        Ok(bytes.map_or(Found::None, |bytes| serde_json::from_slice(&bytes).map_or(Found::Unreadable, Found::Deed)))
+        Ok(bytes.map_or(Found::None, |bytes| {
+            serde_json::from_slice(&bytes).map_or(Found::Unreadable, Found::Deed)
+        }))
     }
 
     pub(super) async fn write(&self, deed: &Deed) -> Result<(), BucketError> {
-        let bytes = serde_json::to_vec(deed).map_err(|error| BucketError::fault(error.to_string()))?;
+        let bytes =
+            serde_json::to_vec(deed).map_err(|error| BucketError::fault(error.to_string()))?;
         match self {
             Self::Bucket(bucket, name) => in_time(bucket, bucket.put(name, bytes.into())).await,
             Self::Folder(folder) => replace(folder, &bytes).await.map_err(|error| {
-                BucketError::fault(format!("{} can't be written: {error}", folder.join(FILE).display()))
+                BucketError::fault(format!(
+                    "{} can't be written: {error}",
+                    folder.join(FILE).display()
+                ))
             }),
         }
     }
@@ -55,14 +61,30 @@ impl Shelf {
 
 async fn replace(folder: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = folder.join(NEW_FILE);
-    let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new).await?;
+    let mut file = fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&new)
+        .await?;
     file.write_all(bytes).await?;
     file.flush().await?;
     file.sync_all().await?;
     fs::rename(new, folder.join(FILE)).await
 }
 
-async fn in_time<T>(bucket: &Bucket, call: impl Future<Output = Result<T, BucketError>>) -> Result<T, BucketError> {
-    let silent = |_| BucketError::outage(format!("{} has not answered within {TIME_LIMIT:?}", bucket.url()));
-    tokio::time::timeout(TIME_LIMIT, call).await.map_err(silent)?
+async fn in_time<T>(
+    bucket: &Bucket,
+    call: impl Future<Output = Result<T, BucketError>>,
+) -> Result<T, BucketError> {
+    let silent = |_| {
+        BucketError::outage(format!(
+            "{} has not answered within {TIME_LIMIT:?}",
+            bucket.url()
+        ))
+    };
+    tokio::time::timeout(TIME_LIMIT, call)
+        .await
+        .map_err(silent)?
 }

@@ -54,8 +54,12 @@ impl Connections {
         let mut http = auto::Builder::new(TokioExecutor::new());
         // Disable hyper's timeout for reading headers, because it would also close idle connections.
         // `timeout_or_eviction` enforces separate timeouts for the two cases instead.
-        http.http1().timer(TokioTimer::new()).header_read_timeout(None);
-        http.http1().max_headers(MOST_HEADERS).max_buf_size(settings.max_head);
+        http.http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(None);
+        http.http1()
+            .max_headers(MOST_HEADERS)
+            .max_buf_size(settings.max_head);
         // Allow half-closed connections. Some senders close their sending side after the request, and still wait for
         // the response.
         http.http1().half_close(true);
@@ -68,7 +72,13 @@ impl Connections {
             .keep_alive_interval(settings.header_timeout)
             .keep_alive_timeout(settings.header_timeout);
         let tls = certificates.map(|certificates| certificates.acceptor());
-        Self { http, tls, router, settings: settings.clone(), stop }
+        Self {
+            http,
+            tls,
+            router,
+            settings: settings.clone(),
+            stop,
+        }
     }
 
     /// It is not `async`, because that would compile the server in the crate that calls `serve`, which is less optimised.
@@ -95,7 +105,13 @@ impl Connections {
         }
     }
 
-    async fn answer(&self, stream: TcpStream, peer: SocketAddr, progress: &Arc<Progress>, close: &CancellationToken) {
+    async fn answer(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        progress: &Arc<Progress>,
+        close: &CancellationToken,
+    ) {
         let (stream, line) = Socket::new(stream);
         let io = match &self.tls {
             None => Either::Left(stream),
@@ -108,8 +124,9 @@ impl Connections {
             },
         };
         let wire = TimedStream::new(io, Arc::clone(progress), self.settings.stall_timeout);
-        let service =
-            hyper::service::service_fn(|request| self.respond(peer, &line, progress.begin(&request), request));
+        let service = hyper::service::service_fn(|request| {
+            self.respond(peer, &line, progress.begin(&request), request)
+        });
         let connection = self.http.serve_connection(TokioIo::new(wire), service);
         tokio::pin!(connection);
         let ended = tokio::select! {
@@ -180,7 +197,9 @@ impl Connections {
             // If part of an HTTP/1 request's body is unread, close the connection. Otherwise that part would be read as
             // the next request.
             if version < Version::HTTP_2 && begun.leaves_unread() {
-                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             if response.body().size_hint().exact().is_some() {
                 return Ok(response);
@@ -211,6 +230,7 @@ impl Connections {
         }
         // Enforce the header size limit again. hyper checks it only between reads, so it misses oversized headers that
         // arrive in a single read.
-        (head.size() > self.settings.max_head).then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
+        (head.size() > self.settings.max_head)
+            .then_some(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE)
     }
 }

@@ -56,7 +56,12 @@ pub(super) struct InLine<'p> {
 
 impl ConnectionSlots {
     pub(super) fn new(most: usize, most_of_one: usize, trusted: Vec<Network>) -> Self {
-        Self { most, most_of_one, trusted, inner: Mutex::default() }
+        Self {
+            most,
+            most_of_one,
+            trusted,
+            inner: Mutex::default(),
+        }
     }
 
     /// Fails if a limit is reached and no idle connection can be evicted. The error is the reason as a metric label.
@@ -64,7 +69,10 @@ impl ConnectionSlots {
         let trusted = self.trusted.iter().any(|network| network.contains(address));
         let peer = (!trusted).then(|| Peer::from(address));
         let mut inner = locked(&self.inner);
-        let of_peer = peer.and_then(|peer| inner.of_peer.get(&peer)).copied().unwrap_or_default();
+        let of_peer = peer
+            .and_then(|peer| inner.of_peer.get(&peer))
+            .copied()
+            .unwrap_or_default();
         if of_peer >= self.most_of_one && !inner.evict_idle(|waiting| waiting.peer == peer) {
             return Err("crowded_peer");
         }
@@ -77,7 +85,10 @@ impl ConnectionSlots {
         }
         Ok(ConnectionSlot {
             slots: Arc::clone(self),
-            held: WaitingConnection { peer, eviction: CancellationToken::new() },
+            held: WaitingConnection {
+                peer,
+                eviction: CancellationToken::new(),
+            },
         })
     }
 }
@@ -85,7 +96,9 @@ impl ConnectionSlots {
 impl Inner {
     /// Evicts the longest-idle connection that matches `of`. Returns `false` if there is none.
     fn evict_idle(&mut self, of: impl Fn(&WaitingConnection) -> bool) -> bool {
-        let Some((_, idle)) = self.waiting.extract_if(.., |_, waiting| of(waiting)).next() else { return false };
+        let Some((_, idle)) = self.waiting.extract_if(.., |_, waiting| of(waiting)).next() else {
+            return false;
+        };
         idle.eviction.cancel();
         self.free(idle.peer);
         true
@@ -143,10 +156,20 @@ impl Drop for ConnectionSlot {
 /// because many systems default to 1024 but allow far more.
 pub(super) fn enough_for(connections: usize) -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let raised = current != maximum && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
+    let raised = current != maximum
+        && setrlimit(
+            Resource::Nofile,
+            Rlimit {
+                current: maximum,
+                maximum,
+            },
+        )
+        .is_ok();
     let limit = if raised { maximum } else { current };
     // An unlimited number of descriptors is reported as `None`.
-    let Some(limit) = limit else { return connections };
+    let Some(limit) = limit else {
+        return connections;
+    };
     let possible = usize::try_from(limit.saturating_sub(OTHERS).max(1)).unwrap_or(usize::MAX);
     if possible < connections {
         tracing::warn!(
@@ -167,7 +190,11 @@ mod tests {
     const PROXY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 
     fn slots(most: usize, most_of_one: usize) -> Arc<ConnectionSlots> {
-        Arc::new(ConnectionSlots::new(most, most_of_one, vec!["10.0.0.0/8".parse().unwrap()]))
+        Arc::new(ConnectionSlots::new(
+            most,
+            most_of_one,
+            vec!["10.0.0.0/8".parse().unwrap()],
+        ))
     }
 
     fn is_evicted(slot: &ConnectionSlot) -> bool {
@@ -181,11 +208,17 @@ mod tests {
         assert_eq!(slots.take(OTHER).unwrap_err(), "crowded", "nobody waits");
         let (second_waits, _first_waits) = (second.wait(), first.wait());
         let fourth = slots.take(OTHER).unwrap();
-        assert_eq!([is_evicted(&busy), is_evicted(&first), is_evicted(&second)], [false, false, true]);
+        assert_eq!(
+            [is_evicted(&busy), is_evicted(&first), is_evicted(&second)],
+            [false, false, true]
+        );
         drop((second_waits, fourth));
         drop(second);
         let _fifth = slots.take(OTHER).unwrap();
-        assert!(!is_evicted(&first), "there was a free slot, and an evicted connection does not free a second one");
+        assert!(
+            !is_evicted(&first),
+            "there was a free slot, and an evicted connection does not free a second one"
+        );
         assert_eq!(locked(&slots.inner).taken, 3);
     }
 

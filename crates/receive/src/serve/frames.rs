@@ -20,7 +20,11 @@ impl Frames {
     pub(super) fn follow(&mut self, mut bytes: &[u8]) -> bool {
         let mut answers = false;
         while !bytes.is_empty() {
-            let wanted = if self.left > 0 { self.left } else { HEAD - self.filled };
+            let wanted = if self.left > 0 {
+                self.left
+            } else {
+                HEAD - self.filled
+            };
             let (part, rest) = bytes.split_at(wanted.min(bytes.len()));
             bytes = rest;
             if self.left > 0 {
@@ -31,7 +35,8 @@ impl Frames {
             self.head[self.filled..][..part.len()].copy_from_slice(part);
             self.filled += part.len();
             if self.filled == HEAD {
-                let [high, middle, low] = [self.head[0], self.head[1], self.head[2]].map(usize::from);
+                let [high, middle, low] =
+                    [self.head[0], self.head[1], self.head[2]].map(usize::from);
                 (self.filled, self.left) = (0, high << 16 | middle << 8 | low);
             }
         }
@@ -51,11 +56,22 @@ mod tests {
     #[test]
     fn only_bodies_are_answers_however_the_frames_are_cut() {
         let [headers, settings, ping, window_update] = [1, 4, 6, 8];
-        let idle = [frame(settings, 0), frame(headers, 70_000), frame(ping, 8), frame(window_update, 4)].concat();
+        let idle = [
+            frame(settings, 0),
+            frame(headers, 70_000),
+            frame(ping, 8),
+            frame(window_update, 4),
+        ]
+        .concat();
         let busy = [frame(ping, 8), frame(DATA, 300), frame(ping, 8)].concat();
         for size in [1, 2, 9, 10, 17, 1000, 100_000] {
             let mut frames = Frames::default();
-            let mut answers = |bytes: &[u8]| bytes.chunks(size).filter(|part| frames.follow(part)).count();
+            let mut answers = |bytes: &[u8]| {
+                bytes
+                    .chunks(size)
+                    .filter(|part| frames.follow(part))
+                    .count()
+            };
             assert_eq!(answers(&idle), 0, "{size}");
             assert!(answers(&busy) > 0, "{size}");
             assert_eq!(answers(&idle), 0, "{size}: again");

@@ -27,7 +27,9 @@ impl Framing {
     pub(super) fn read(&mut self, mut bytes: &[u8]) {
         while !self.ended && !bytes.is_empty() {
             let end = memchr::memchr(b'\n', bytes);
-            let text = bytes[..end.unwrap_or(bytes.len())].iter().filter(|byte| **byte != b'\r');
+            let text = bytes[..end.unwrap_or(bytes.len())]
+                .iter()
+                .filter(|byte| **byte != b'\r');
             for (kept, byte) in self.line[self.filled..].iter_mut().zip(text) {
                 *kept = byte.to_ascii_lowercase();
                 self.filled += 1;
@@ -89,7 +91,11 @@ mod tests {
         head.as_bytes().iter().for_each(|byte| split.read(&[*byte]));
         assert_eq!(format!("{whole:?}"), format!("{split:?}"), "{head}");
         let chunked = whole.encoding;
-        assert_eq!(whole.is_in_doubt("POST", chunked), split.is_in_doubt("POST", chunked), "{head}");
+        assert_eq!(
+            whole.is_in_doubt("POST", chunked),
+            split.is_in_doubt("POST", chunked),
+            "{head}"
+        );
         whole.is_in_doubt("POST", chunked)
     }
 
@@ -129,7 +135,10 @@ mod tests {
     fn a_chunked_request_that_was_not_seen_is_in_doubt() {
         assert!(Framing::default().is_in_doubt("POST", true));
         assert!(!Framing::default().is_in_doubt("POST", false));
-        for rest in ["transfer-encoding: chunked\r\n\r\n", " /in/x HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n"] {
+        for rest in [
+            "transfer-encoding: chunked\r\n\r\n",
+            " /in/x HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n",
+        ] {
             assert!(doubt(rest), "{rest}: what stood before it?");
         }
     }

@@ -43,8 +43,17 @@ pub async fn serve(
     stop: CancellationToken,
 ) {
     let most = connection_limits::enough_for(settings.connections);
-    let slots = Arc::new(ConnectionSlots::new(most, settings.connections_per_peer, settings.trusted_proxies.clone()));
-    let connections = Arc::new(Connections::new(router, settings, certificates, stop.clone()));
+    let slots = Arc::new(ConnectionSlots::new(
+        most,
+        settings.connections_per_peer,
+        settings.trusted_proxies.clone(),
+    ));
+    let connections = Arc::new(Connections::new(
+        router,
+        settings,
+        certificates,
+        stop.clone(),
+    ));
     let served = TaskTracker::new();
     let mut told: Option<Instant> = None;
     loop {
@@ -75,8 +84,13 @@ pub async fn serve(
     }
     drop(listener);
     served.close();
-    if tokio::time::timeout(settings.shutdown_grace, served.wait()).await.is_err() {
-        tracing::warn!("listener.grace_over: requests were still running after `server.shutdown_grace`");
+    if tokio::time::timeout(settings.shutdown_grace, served.wait())
+        .await
+        .is_err()
+    {
+        tracing::warn!(
+            "listener.grace_over: requests were still running after `server.shutdown_grace`"
+        );
     }
 }
 

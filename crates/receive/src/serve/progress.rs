@@ -60,7 +60,11 @@ impl Progress {
         self.has_changed.store(false, Ordering::SeqCst);
         let changed = poll_fn(|cx| {
             self.follower.register(cx.waker());
-            if self.has_changed.load(Ordering::SeqCst) { Poll::Ready(()) } else { Poll::Pending }
+            if self.has_changed.load(Ordering::SeqCst) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         });
         (*locked(&self.phase), changed)
     }
@@ -102,21 +106,35 @@ impl Progress {
     }
 
     pub(super) fn begin(self: &Arc<Self>, request: &Request<Incoming>) -> Begun {
-        self.change(|phase| Some(Phase::Busy(if let Phase::Busy(others) = phase { others + 1 } else { 1 })));
+        self.change(|phase| {
+            Some(Phase::Busy(if let Phase::Busy(others) = phase {
+                others + 1
+            } else {
+                1
+            }))
+        });
         let mut head = Framing::default();
         let is_http2 = request.version() >= Version::HTTP_2;
         if !is_http2 {
             std::mem::swap(&mut head, &mut *locked(&self.framing));
-            self.unread.store(!request.body().is_end_stream(), Ordering::Relaxed);
+            self.unread
+                .store(!request.body().is_end_stream(), Ordering::Relaxed);
         }
-        Begun { progress: Arc::clone(self), head, is_http2 }
+        Begun {
+            progress: Arc::clone(self),
+            head,
+            is_http2,
+        }
     }
 }
 
 impl Begun {
     /// Wraps the request's body, to notice when it has been read to its end.
     pub(super) fn follow(&self, body: Incoming) -> Followed {
-        Followed { body, progress: Arc::clone(&self.progress) }
+        Followed {
+            body,
+            progress: Arc::clone(&self.progress),
+        }
     }
 
     /// Whether part of the request's body is still unread.
@@ -148,7 +166,10 @@ impl Body for Followed {
     type Data = Bytes;
     type Error = hyper::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         // A proxied body is not polled again once its last byte has come.
         if matches!(polled, Poll::Ready(None)) || self.body.is_end_stream() {

@@ -36,14 +36,20 @@ impl ResolvesServerCert for CurrentCertificate {
 
 impl Certificates {
     pub fn open(files: &ServerTls) -> Result<Self, Error> {
-        let current = Arc::new(CurrentCertificate(ArcSwap::from_pointee(files.read().map_err(Error::configuration)?)));
+        let current = Arc::new(CurrentCertificate(ArcSwap::from_pointee(
+            files.read().map_err(Error::configuration)?,
+        )));
         let mut settings = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(Error::configuration)?
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(&current) as _);
         settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Self { files: files.clone(), current, settings: Arc::new(settings) })
+        Ok(Self {
+            files: files.clone(),
+            current,
+            settings: Arc::new(settings),
+        })
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
@@ -57,7 +63,9 @@ impl Certificates {
         loop {
             tokio::time::sleep(POLL).await;
             let certificates = Arc::clone(&self);
-            let wrong = tokio::task::spawn_blocking(move || certificates.reload_if_changed()).await.unwrap_or_default();
+            let wrong = tokio::task::spawn_blocking(move || certificates.reload_if_changed())
+                .await
+                .unwrap_or_default();
             if wrong != said
                 && let Some(why) = &wrong
             {
@@ -102,12 +110,19 @@ mod tests {
             write(&key, new.signing_key.serialize_pem()).unwrap();
         };
         renew();
-        let files = ServerTls { cert: PemFile { file: cert.clone() }, key: PemFile { file: key.clone() } };
+        let files = ServerTls {
+            cert: PemFile { file: cert.clone() },
+            key: PemFile { file: key.clone() },
+        };
         let certificates = Certificates::open(&files).unwrap();
         let first = certificates.current.0.load_full();
         let other = generate_simple_self_signed(vec!["other.test".to_owned()]).unwrap();
         let table = [
-            (&cert, other.cert.pem(), "is not the key of `server.tls.cert`"),
+            (
+                &cert,
+                other.cert.pem(),
+                "is not the key of `server.tls.cert`",
+            ),
             (&cert, "-----BEGIN".to_owned(), "`server.tls.cert`"),
             (&key, String::new(), "`server.tls.key`"),
         ];

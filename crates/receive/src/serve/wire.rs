@@ -27,7 +27,13 @@ pub(super) struct TimedStream<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> TimedStream<S> {
     pub(super) fn new(io: S, progress: Arc<Progress>, time_limit: Duration) -> Self {
-        Self { io, progress, time_limit, stuck: None, lingering: None }
+        Self {
+            io,
+            progress,
+            time_limit,
+            stuck: None,
+            lingering: None,
+        }
     }
 
     /// Records the bytes that a write sent. If the write is blocked, starts the write timeout.
@@ -48,19 +54,32 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TimedStream<S> {
     }
 
     /// Fails a write that has been pending for too long.
-    fn check_write_timeout<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn check_write_timeout<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.stuck = None;
             return written;
         }
-        let stuck = self.stuck.get_or_insert_with(|| Box::pin(sleep(self.time_limit)));
+        let stuck = self
+            .stuck
+            .get_or_insert_with(|| Box::pin(sleep(self.time_limit)));
         ready!(stuck.as_mut().poll(cx));
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read")))
+        Poll::Ready(Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            "the client does not read",
+        )))
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
         let read = &buffer.filled()[before..];
@@ -72,7 +91,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TimedStream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.io).poll_write(cx, bytes);
         self.track_write(cx, [bytes], written)
     }
@@ -106,7 +129,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
                 return Poll::Ready(Ok(()));
             }
         }
-        let lingering = this.lingering.get_or_insert_with(|| Box::pin(sleep(this.time_limit)));
+        let lingering = this
+            .lingering
+            .get_or_insert_with(|| Box::pin(sleep(this.time_limit)));
         let mut thrown_away = [0; 8192];
         loop {
             if lingering.as_mut().poll(cx).is_ready() {

@@ -44,11 +44,19 @@ struct ProgressRow {
 
 /// Whether the source has the provider `api`.
 pub async fn come_from(conn: &mut PgConnection, source: i32) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.sources where id = $1 and provider = 'api')", source).value(conn).await
+    sql!(
+        "select exists (select from hookgate.sources where id = $1 and provider = 'api')",
+        source
+    )
+    .value(conn)
+    .await
 }
 
 /// When the command was received. `None` if its payload has expired. A restore does not bring its results back.
-pub(crate) async fn received_at(conn: &mut PgConnection, delivery: Uuid) -> sqlx::Result<Option<DateTime<Utc>>> {
+pub(crate) async fn received_at(
+    conn: &mut PgConnection,
+    delivery: Uuid,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "select received_at from hookgate.deliveries where id = $1 and restored_at is null";
     sql!(query, delivery).optional_value(conn).await
 }
@@ -142,14 +150,18 @@ pub(crate) async fn works(
     let mut works = Vec::with_capacity(rows.len());
     for ProgressRow { mut work, answer } in rows {
         if work.state == "failed"
-            && durable_steps::owners(&mut *conn, &[delivery]).await?.contains(&of_job(delivery, 0, &work.handler, 0))
+            && durable_steps::owners(&mut *conn, &[delivery])
+                .await?
+                .contains(&of_job(delivery, 0, &work.handler, 0))
         {
             work.state = "uncertain".to_owned();
         }
         data_keys::open_text(&mut *conn, keys, delivery, &mut work.error).await;
         if work.error.is_none() && matches!(work.reason.as_deref(), Some("superseded" | "stale")) {
-            work.error =
-                Some("left out for a newer command with the same ordering key (`order = \"latest\"`)".to_owned());
+            work.error = Some(
+                "left out for a newer command with the same ordering key (`order = \"latest\"`)"
+                    .to_owned(),
+            );
         }
         (_, work.result) = answer.into_answer(&mut *conn, keys).await?;
         works.push(work);

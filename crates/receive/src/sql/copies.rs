@@ -45,7 +45,9 @@ pub(crate) async fn insert(
     let query = "\
          insert into hookgate.copies (retention, delivery, event, act, gateway, received_at)
          select retention, id, $2, $3, $4, $5 from hookgate.deliveries where id = $1";
-    sql!(query, delivery, event, act.as_str(), gateway, received_at).run(conn).await
+    sql!(query, delivery, event, act.as_str(), gateway, received_at)
+        .run(conn)
+        .await
 }
 
 /// A duplicate of an event that is already recorded.
@@ -63,7 +65,11 @@ pub(crate) struct Copy {
 /// duplicates that came in the same request. Returns the `arrival` indexes of the skipped requests.
 ///
 /// Takes no locks. If a job fails concurrently, the duplicate is treated as having arrived before the failure.
-pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<HashSet<i32>> {
+pub(crate) async fn note(
+    conn: &mut PgConnection,
+    came: &[Copy],
+    gateway: Uuid,
+) -> sqlx::Result<HashSet<i32>> {
     if came.is_empty() {
         return Ok(HashSet::new());
     }
@@ -108,7 +114,11 @@ pub(crate) async fn note(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) 
 
 /// Records each duplicate and the action taken for it. As in [`insert`], nothing is stored if the original delivery was
 /// purged.
-pub(crate) async fn insert_all(conn: &mut PgConnection, came: &[Copy], gateway: Uuid) -> sqlx::Result<()> {
+pub(crate) async fn insert_all(
+    conn: &mut PgConnection,
+    came: &[Copy],
+    gateway: Uuid,
+) -> sqlx::Result<()> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = came.iter().map(|copy| copy.event).unzip();
     let query = "\
          insert into hookgate.copies (retention, delivery, event, act, gateway, received_at)
@@ -155,13 +165,24 @@ pub(crate) async fn mistaken(
             and c.received_at < all (select received_at from hookgate.deliveries where id = $6)
           order by c.received_at limit 1"
     );
-    sql!(AssertSqlSafe(query), late.source, late.key, late.delivery, late.fingerprint, received_at, next)
-        .optional(conn)
-        .await
+    sql!(
+        AssertSqlSafe(query),
+        late.source,
+        late.key,
+        late.delivery,
+        late.fingerprint,
+        received_at,
+        next
+    )
+    .optional(conn)
+    .await
 }
 
 /// Returns which of these events have dead jobs that a redelivery may queue again.
-pub(crate) async fn with_dead_work(conn: &mut PgConnection, events: &[(Uuid, i32)]) -> sqlx::Result<Vec<(Uuid, i32)>> {
+pub(crate) async fn with_dead_work(
+    conn: &mut PgConnection,
+    events: &[(Uuid, i32)],
+) -> sqlx::Result<Vec<(Uuid, i32)>> {
     let (deliveries, events): (Vec<Uuid>, Vec<i32>) = events.iter().copied().unzip();
     let requeued = sender_requeues("d");
     let query = format!("\
@@ -177,5 +198,12 @@ pub(crate) async fn with_dead_work(conn: &mut PgConnection, events: &[(Uuid, i32
          select c.delivery, c.event
            from unnest($1::uuid[], $2::int[]) as c(delivery, event)
           where (c.delivery, c.event) in (select delivery, event from revivable)");
-    sql!(AssertSqlSafe(query), &deliveries, &events, sorted_unique(&deliveries)).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        &deliveries,
+        &events,
+        sorted_unique(&deliveries)
+    )
+    .all(conn)
+    .await
 }

@@ -13,7 +13,9 @@ use sqlx::PgConnection;
 pub(crate) async fn try_lock(conn: &mut PgConnection, longest: Duration) -> sqlx::Result<bool> {
     let query = "select pg_try_advisory_xact_lock(hashtext('hookgate.intake'))
                    from set_config('idle_in_transaction_session_timeout', $1, true)";
-    sql!(query, longest.as_millis().to_string()).value(conn).await
+    sql!(query, longest.as_millis().to_string())
+        .value(conn)
+        .await
 }
 
 /// Notes objects whose entries are all committed, and forgets old notes. A missing note only costs a second recording.
@@ -30,6 +32,14 @@ pub(crate) async fn note_recorded(conn: &mut PgConnection, names: &[String]) -> 
 }
 
 /// Those of the objects that some gateway has recorded.
-pub(crate) async fn recorded_among(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<String>> {
-    sql!("select name from hookgate.intake_recorded where name = any($1)", names).values(conn).await
+pub(crate) async fn recorded_among(
+    conn: &mut PgConnection,
+    names: &[String],
+) -> sqlx::Result<Vec<String>> {
+    sql!(
+        "select name from hookgate.intake_recorded where name = any($1)",
+        names
+    )
+    .values(conn)
+    .await
 }

@@ -42,7 +42,9 @@ pub(crate) async fn open(
             set opened_at = excluded.opened_at, opened_by = excluded.opened_by, closes_at = excluded.closes_at,
                 secret = null
          returning closes_at";
-    sql!(query, source, length.as_millis() as f64, opened_by).optional_value(conn).await
+    sql!(query, source, length.as_millis() as f64, opened_by)
+        .optional_value(conn)
+        .await
 }
 
 /// Whether a source's pairing window is still open by the clock, even if it has accepted a secret.
@@ -70,14 +72,28 @@ pub(crate) async fn next_number(conn: &mut PgConnection, source: i32) -> sqlx::R
 }
 
 /// Stores an accepted secret, and marks the locked window as used by writing the secret's number to the window's row.
-pub(crate) async fn take(conn: &mut PgConnection, window: &Window, number: i16, sealed: &Sealed) -> sqlx::Result<()> {
+pub(crate) async fn take(
+    conn: &mut PgConnection,
+    window: &Window,
+    number: i16,
+    sealed: &Sealed,
+) -> sqlx::Result<()> {
     let query = "\
          with taken as (
              insert into hookgate.paired_secrets (source, number, key_id, sealed, paired_at, opened_by)
              values ($1, $2, $3, $4, clock_timestamp(), $5)
          )
          update hookgate.pairing_windows set secret = $2 where source = $1";
-    sql!(query, window.source, number, sealed.key.as_slice(), &sealed.bytes, &window.opened_by).run(conn).await
+    sql!(
+        query,
+        window.source,
+        number,
+        sealed.key.as_slice(),
+        &sealed.bytes,
+        &window.opened_by
+    )
+    .run(conn)
+    .await
 }
 
 /// A stored secret.
@@ -120,12 +136,24 @@ pub async fn replace(conn: &mut PgConnection, row: &Row, sealed: &Sealed) -> sql
          update hookgate.paired_secrets p set key_id = $3, sealed = $4
            from hookgate.sources s
           where s.id = p.source and s.name = $1 and p.number = $2 and p.sealed is not null";
-    sql!(query, &row.source, row.number, sealed.key.as_slice(), &sealed.bytes).run(conn).await
+    sql!(
+        query,
+        &row.source,
+        row.number,
+        sealed.key.as_slice(),
+        &sealed.bytes
+    )
+    .run(conn)
+    .await
 }
 
 /// Deletes a secret but keeps its row, so that the number is not reused. Returns `false` if the secret does not exist
 /// or is already deleted.
-pub(crate) async fn forget(conn: &mut PgConnection, source: &str, number: i16) -> sqlx::Result<bool> {
+pub(crate) async fn forget(
+    conn: &mut PgConnection,
+    source: &str,
+    number: i16,
+) -> sqlx::Result<bool> {
     let query = "\
          update hookgate.paired_secrets p set sealed = null, forgotten_at = clock_timestamp()
            from hookgate.sources s

@@ -64,7 +64,12 @@ pub async fn of(conn: &mut PgConnection, sources: &[&str]) -> sqlx::Result<Vec<U
 
 /// Deletes up to `limit` uses on these pages that are older than `age`, and returns how many. The use of a secret that a
 /// file or a pairing still has stays, and so does the last use of each source.
-pub async fn purge(conn: &mut PgConnection, pages: Range<i64>, age: Duration, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge(
+    conn: &mut PgConnection,
+    pages: Range<i64>,
+    age: Duration,
+    limit: i64,
+) -> sqlx::Result<u64> {
     let query = format!(
         "delete from hookgate.secret_uses
           where ctid = any(array(
@@ -78,5 +83,13 @@ pub async fn purge(conn: &mut PgConnection, pages: Range<i64>, age: Duration, li
                           from hookgate.processes where {RECENT})
                  limit $4 for update skip locked))"
     );
-    sql!(AssertSqlSafe(query), pages.start, pages.end, age.as_secs_f64(), limit).affected(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        pages.start,
+        pages.end,
+        age.as_secs_f64(),
+        limit
+    )
+    .affected(conn)
+    .await
 }

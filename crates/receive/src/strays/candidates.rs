@@ -47,17 +47,29 @@ impl Index {
                 index.disabled.insert(source.name.to_string());
                 continue;
             }
-            let place = *places.entry(Marks::of(&source.provider)).or_insert_with_key(|marks| {
-                let (members, templates) = Default::default();
-                index.groups.push(Group { marks: marks.clone(), members, templates, next: AtomicUsize::new(0) });
-                index.groups.len() - 1
-            });
+            let place = *places
+                .entry(Marks::of(&source.provider))
+                .or_insert_with_key(|marks| {
+                    let (members, templates) = Default::default();
+                    index.groups.push(Group {
+                        marks: marks.clone(),
+                        members,
+                        templates,
+                        next: AtomicUsize::new(0),
+                    });
+                    index.groups.len() - 1
+                });
             let group = &mut index.groups[place];
             let name = Arc::<str>::from(source.name.as_str());
-            group.templates.extend(source.template.then(|| Arc::clone(&name)));
+            group
+                .templates
+                .extend(source.template.then(|| Arc::clone(&name)));
             group.members.push((name, source.provider.name));
         }
-        index.groups.iter_mut().for_each(|group| group.members.sort_unstable());
+        index
+            .groups
+            .iter_mut()
+            .for_each(|group| group.members.sort_unstable());
         index
     }
 
@@ -78,7 +90,10 @@ impl Index {
 
 impl Group {
     fn member(&self, name: &str) -> Option<&(Arc<str>, &'static str)> {
-        self.members.binary_search_by(|(own, _)| (**own).cmp(name)).ok().map(|at| &self.members[at])
+        self.members
+            .binary_search_by(|(own, _)| (**own).cmp(name))
+            .ok()
+            .map(|at| &self.members[at])
     }
 }
 
@@ -97,26 +112,45 @@ impl Fitting<'_> {
         let groups = move || self.0.iter().map(|(group, _)| *group);
         let templates = move || groups().flat_map(|group| &group.templates).take(TEMPLATES);
         let named = words.iter().map(|word| (*word).to_owned()).chain(earlier);
-        let named = named.filter(move |name| groups().any(|group| group.member(declared_name(name)).is_some()));
-        let ids = templates().flat_map(move |template| words.iter().map(move |word| format!("{template}.{word}")));
+        let named = named
+            .filter(move |name| groups().any(|group| group.member(declared_name(name)).is_some()));
+        let ids = templates()
+            .flat_map(move |template| words.iter().map(move |word| format!("{template}.{word}")));
         let all = groups().flat_map(|group| {
             let first = group.next.load(Ordering::Relaxed);
             (first..first + group.members.len()).map(move |at| {
-                group.next.store((at + 1) % group.members.len(), Ordering::Relaxed);
+                group
+                    .next
+                    .store((at + 1) % group.members.len(), Ordering::Relaxed);
                 group.members[at % group.members.len()].0.to_string()
             })
         });
-        named.chain(ids).chain(all).chain(templates().flat_map(move |template| directory.some_of(template, ENDPOINTS)))
+        named
+            .chain(ids)
+            .chain(all)
+            .chain(templates().flat_map(move |template| directory.some_of(template, ENDPOINTS)))
     }
 
     /// The sources that the headers and the path point to, and the provider of the first. `None` if the headers point to none.
     pub(super) fn likely(&self, words: &[&str]) -> Option<(Vec<String>, &'static str)> {
-        let marked = || self.0.iter().filter(|(_, is_marked)| *is_marked).map(|(group, _)| *group);
-        let named = marked().flat_map(|group| words.iter().filter_map(move |word| group.member(declared_name(word))));
+        let marked = || {
+            self.0
+                .iter()
+                .filter(|(_, is_marked)| *is_marked)
+                .map(|(group, _)| *group)
+        };
+        let named = marked().flat_map(|group| {
+            words
+                .iter()
+                .filter_map(move |word| group.member(declared_name(word)))
+        });
         let mut likely: Vec<_> = named.take(1).collect();
         if likely.is_empty() {
             likely.extend(marked().flat_map(|group| &group.members).take(NAMED));
         }
-        Some((likely.iter().map(|(name, _)| name.to_string()).collect(), likely.first()?.1))
+        Some((
+            likely.iter().map(|(name, _)| name.to_string()).collect(),
+            likely.first()?.1,
+        ))
     }
 }

@@ -47,20 +47,35 @@ pub struct List {
 }
 
 impl List {
-    pub(super) fn note(&self, path: String, sources: Vec<String>, verified: bool, at: DateTime<Utc>) {
+    pub(super) fn note(
+        &self,
+        path: String,
+        sources: Vec<String>,
+        verified: bool,
+        at: DateTime<Utc>,
+    ) {
         let mut paths = locked(&self.paths);
         if verified {
             self.news.notify_one();
         }
-        let is_it = |one: &&mut StrayPath| one.verified == verified && one.path == path && one.sources == sources;
+        let is_it = |one: &&mut StrayPath| {
+            one.verified == verified && one.path == path && one.sources == sources
+        };
         if let Some(known) = paths.iter_mut().find(is_it) {
             (known.requests, known.at) = (known.requests + 1, Stamp(at));
             return;
         }
-        let alike = || paths.iter().enumerate().filter(|(_, one)| one.verified == verified);
+        let alike = || {
+            paths
+                .iter()
+                .enumerate()
+                .filter(|(_, one)| one.verified == verified)
+        };
         let is_full = alike().count() >= if verified { PROVED } else { UNPROVED };
         // A scanner tries each path once, and a provider comes again.
-        let least = alike().min_by_key(|(_, one)| (!verified && one.requests > 1, one.at.0)).map(|(place, _)| place);
+        let least = alike()
+            .min_by_key(|(_, one)| (!verified && one.requests > 1, one.at.0))
+            .map(|(place, _)| place);
         if let Some(place) = least.filter(|_| is_full) {
             paths.swap_remove(place);
         } else if verified {
@@ -71,7 +86,14 @@ impl List {
                 "source.misdirected: its webhooks go to a wrong path; correct the URL at the provider"
             );
         }
-        paths.push(StrayPath { path, sources, verified, requests: 1, at: Stamp(at), stored: 0 });
+        paths.push(StrayPath {
+            path,
+            sources,
+            verified,
+            requests: 1,
+            at: Stamp(at),
+            stored: 0,
+        });
     }
 
     /// The proved ones first, and then the newest.
@@ -82,8 +104,12 @@ impl List {
     }
 
     pub(super) fn proved_sources(&self) -> Vec<String> {
-        let mut sources: Vec<String> =
-            self.all().into_iter().filter(|one| one.verified).flat_map(|one| one.sources).collect();
+        let mut sources: Vec<String> = self
+            .all()
+            .into_iter()
+            .filter(|one| one.verified)
+            .flat_map(|one| one.sources)
+            .collect();
         sources.dedup();
         sources
     }
@@ -97,9 +123,15 @@ impl List {
             requests: (one.requests - one.stored).cast_signed(),
         };
         let rows: Vec<_> = new.iter().map(row).collect();
-        with_ingest_timeout(query(pool, async |conn| misdirected::add(conn, &rows).await)).await?;
+        with_ingest_timeout(query(pool, async |conn| {
+            misdirected::add(conn, &rows).await
+        }))
+        .await?;
         for known in locked(&self.paths).iter_mut().filter(|one| one.verified) {
-            if let Some(written) = new.iter().find(|one| one.path == known.path && one.sources == known.sources) {
+            if let Some(written) = new
+                .iter()
+                .find(|one| one.path == known.path && one.sources == known.sources)
+            {
                 known.stored = written.requests.min(known.requests);
             }
         }

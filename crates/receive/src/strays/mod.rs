@@ -69,25 +69,49 @@ impl Strays {
     }
 
     /// A body of unknown length is read only if the headers are a provider's.
-    async fn read(&self, parts: &Parts, body: Body, is_marked: bool) -> Option<(Bytes, SemaphorePermit<'_>)> {
-        let is_small = body.size_hint().exact().map_or(is_marked, |length| length <= LARGEST as u64);
+    async fn read(
+        &self,
+        parts: &Parts,
+        body: Body,
+        is_marked: bool,
+    ) -> Option<(Bytes, SemaphorePermit<'_>)> {
+        let is_small = body
+            .size_hint()
+            .exact()
+            .map_or(is_marked, |length| length <= LARGEST as u64);
         if !is_small || parts.headers.contains_key(EXPECT) || !self.spend(Duration::ZERO) {
             return None;
         }
         let reader = self.readers.try_acquire().ok()?;
-        Some((tokio::time::timeout(READ_WITHIN, axum::body::to_bytes(body, LARGEST)).await.ok()?.ok()?, reader))
+        Some((
+            tokio::time::timeout(READ_WITHIN, axum::body::to_bytes(body, LARGEST))
+                .await
+                .ok()?
+                .ok()?,
+            reader,
+        ))
     }
 }
 
 /// Wraps whatever answers the paths outside `/in/`. On a platform's one port that is the operator side, so the request is
 /// looked at only after it was refused, and only if its body is still unread.
-pub async fn around_fallback(State(ingest): State<Weak<Ingest>>, request: Request, next: Next) -> Response {
+pub async fn around_fallback(
+    State(ingest): State<Weak<Ingest>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (parts, body) = request.into_parts();
     let is_empty = body.is_end_stream();
     let unread = Arc::new(Mutex::new(Some(body)));
     let lent = Arc::clone(&unread);
-    let lent = stream::once(async move { locked(&lent).take().unwrap_or_default().into_data_stream() }).flatten();
-    let lent = if is_empty { Body::empty() } else { Body::from_stream(lent) };
+    let lent =
+        stream::once(async move { locked(&lent).take().unwrap_or_default().into_data_stream() })
+            .flatten();
+    let lent = if is_empty {
+        Body::empty()
+    } else {
+        Body::from_stream(lent)
+    };
     let response = next.run(Request::from_parts(parts.clone(), lent)).await;
     let body = locked(&unread).take();
     if matches!(response.status().as_u16(), 401 | 403 | 404 | 405)
@@ -96,7 +120,14 @@ pub async fn around_fallback(State(ingest): State<Weak<Ingest>>, request: Reques
         && let Some(source) = ingest.look_at_stray(peer, &parts, body, true).await
     {
         let client = ingest.headers_and_origin(peer, &parts).1.client;
-        ingest.refusals.note(Some(&source), "wrong_path", Some(client), ingest.clock.now(), 0, []);
+        ingest.refusals.note(
+            Some(&source),
+            "wrong_path",
+            Some(client),
+            ingest.clock.now(),
+            0,
+            [],
+        );
     }
     response
 }
@@ -124,13 +155,24 @@ impl Ingest {
         let now = self.clock.now();
         let mut proved = None;
         if let Some((body, _reader)) = &read {
-            let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
+            let target = parts
+                .uri
+                .path_and_query()
+                .map_or("/", |target| target.as_str());
             let is_plain = Coding::of(&headers) == Some(Coding::Identity);
             let verifies = |source: &Source| {
-                let base = source.public_url.as_ref().or(origin.base.as_ref()).unwrap_or(&self.listens_at);
+                let base = source
+                    .public_url
+                    .as_ref()
+                    .or(origin.base.as_ref())
+                    .unwrap_or(&self.listens_at);
                 let url = format!("{base}{target}");
-                let request =
-                    hookgate_providers::Request { method: parts.method.as_str(), url: &url, headers: &headers, body };
+                let request = hookgate_providers::Request {
+                    method: parts.method.as_str(),
+                    url: &url,
+                    headers: &headers,
+                    body,
+                };
                 // Nothing is decompressed or fetched for a stray.
                 (is_plain || source.provider.signed == SignedForm::Received)
                     && source.is_open_to(&origin)
@@ -144,9 +186,18 @@ impl Ingest {
                     .is_ok()
             };
             let mut began = Instant::now();
-            for (tried, name) in fitting.names(&words, self.strays.list.proved_sources(), &self.directory).enumerate() {
-                proved = self.directory.get(&name).ok().filter(|source| verifies(source));
-                let has_time = self.strays.spend(std::mem::replace(&mut began, Instant::now()).elapsed());
+            for (tried, name) in fitting
+                .names(&words, self.strays.list.proved_sources(), &self.directory)
+                .enumerate()
+            {
+                proved = self
+                    .directory
+                    .get(&name)
+                    .ok()
+                    .filter(|source| verifies(source));
+                let has_time = self
+                    .strays
+                    .spend(std::mem::replace(&mut began, Instant::now()).elapsed());
                 if proved.is_some() || !has_time && tried + 1 >= AT_LEAST {
                     break;
                 }
@@ -156,7 +207,11 @@ impl Ingest {
             Some(source) => (vec![source.name.to_string()], source.provider.name),
             None => fitting.likely(&words)?,
         };
-        let is_key = |part: &str| proved.iter().any(|source| source.url_keys.iter().any(|key| key.expose() == part));
+        let is_key = |part: &str| {
+            proved
+                .iter()
+                .any(|source| source.url_keys.iter().any(|key| key.expose() == part))
+        };
         let path = path::shown(parts.uri.path(), &sources, provider, is_key);
         self.strays.list.note(path, sources, proved.is_some(), now);
         proved.map(|source| Arc::clone(&source.name))

@@ -19,27 +19,55 @@ const USUAL: &str = "\
 
 /// The first parts of a path that could be names.
 pub(super) fn words(path: &str) -> Vec<&str> {
-    path.split('/').take(PARTS + 1).filter(|part| (1..=4 * LONGEST).contains(&part.len())).collect()
+    path.split('/')
+        .take(PARTS + 1)
+        .filter(|part| (1..=4 * LONGEST).contains(&part.len()))
+        .collect()
 }
 
 /// The path with `***` for each part that is not made of usual words, the provider's name and the names in `sources`. A
 /// slip in one of those names is shown too.
-pub(super) fn shown(path: &str, sources: &[String], provider: &str, is_key: impl Fn(&str) -> bool) -> String {
+pub(super) fn shown(
+    path: &str,
+    sources: &[String],
+    provider: &str,
+    is_key: impl Fn(&str) -> bool,
+) -> String {
     const BETWEEN: [char; 3] = ['-', '_', '.'];
-    let names: Vec<&str> = sources.iter().map(String::as_str).chain([provider]).collect();
+    let names: Vec<&str> = sources
+        .iter()
+        .map(String::as_str)
+        .chain([provider])
+        .collect();
     let is_word = |word: &str| {
-        USUAL.split(' ').chain(names.iter().flat_map(|name| name.split(BETWEEN))).any(|known| known == word)
+        USUAL
+            .split(' ')
+            .chain(names.iter().flat_map(|name| name.split(BETWEEN)))
+            .any(|known| known == word)
     };
     let is_harmless = |part: &str| {
-        let is_plain = part.len() <= LONGEST && part.chars().all(|c| c.is_ascii_alphanumeric() || BETWEEN.contains(&c));
+        let is_plain = part.len() <= LONGEST
+            && part
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || BETWEEN.contains(&c));
         is_plain && !is_key(part) && {
             let part = part.to_ascii_lowercase();
-            part.split(BETWEEN).count() <= WORDS && part.split(BETWEEN).all(is_word) || is_near(&part, &names)
+            part.split(BETWEEN).count() <= WORDS && part.split(BETWEEN).all(is_word)
+                || is_near(&part, &names)
         }
     };
     let mut parts = path.split('/');
-    let first =
-        parts.by_ref().take(PARTS + 1).map(|part| if part.is_empty() || is_harmless(part) { part } else { "***" });
+    let first = parts.by_ref().take(PARTS + 1).map(|part| {
+        if part.is_empty() || is_harmless(part) {
+            part
+        } else {
+            "***"
+        }
+    });
     let first = first.collect::<Vec<_>>().join("/");
-    if parts.next().is_some() { first + "/***" } else { first }
+    if parts.next().is_some() {
+        first + "/***"
+    } else {
+        first
+    }
 }

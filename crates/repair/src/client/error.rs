@@ -57,7 +57,13 @@ pub struct ApiError {
 impl ApiError {
     /// An error that a provider's file finds itself. `text` must hold no credential and no payload.
     pub fn new(kind: ErrorKind, text: impl Into<String>) -> Self {
-        Self { kind, cause: text.into(), advice: String::new(), wait: None, response: None }
+        Self {
+            kind,
+            cause: text.into(),
+            advice: String::new(),
+            wait: None,
+            response: None,
+        }
     }
 
     pub(crate) fn unreadable(text: impl Into<String>) -> Self {
@@ -70,7 +76,10 @@ impl ApiError {
 
     /// Replaces the next step with one that is particular to the provider.
     pub fn advise(self, advice: impl Into<String>) -> Self {
-        Self { advice: advice.into(), ..self }
+        Self {
+            advice: advice.into(),
+            ..self
+        }
     }
 
     /// Makes it a rate limit with this wait.
@@ -78,7 +87,12 @@ impl ApiError {
         let wait = wait.min(LONGEST_WAIT);
         let shown = Duration::from_secs(wait.as_secs() + u64::from(wait.subsec_nanos() > 0));
         let advice = format!("it can be asked again in {}", show_duration(shown));
-        Self { kind: ErrorKind::Limited, wait: Some(wait), advice, ..self }
+        Self {
+            kind: ErrorKind::Limited,
+            wait: Some(wait),
+            advice,
+            ..self
+        }
     }
 
     pub fn kind(&self) -> ErrorKind {
@@ -86,7 +100,9 @@ impl ApiError {
     }
 
     pub fn status(&self) -> Option<u16> {
-        self.response.as_ref().map(|response| response.status.as_u16())
+        self.response
+            .as_ref()
+            .map(|response| response.status.as_u16())
     }
 
     /// How long the provider wants to be left alone.
@@ -104,23 +120,56 @@ impl ApiError {
         let status = response.status;
         let said = said(&response.body, echoes);
         let asked = retry_after(&response.headers, response.date());
-        let wait = asked.max(used_up(&response.headers, response.date())).map(|wait| wait.min(LONGEST_WAIT));
+        let wait = asked
+            .max(used_up(&response.headers, response.date()))
+            .map(|wait| wait.min(LONGEST_WAIT));
         // GitHub also answers 403 at a limit, and not always with a header:
         // <https://docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api#exceeding-the-rate-limit>.
         let is_limit = wait.is_some() || said.to_ascii_lowercase().contains("rate limit");
         let (kind, advice) = match status.as_u16() {
-            401 => (ErrorKind::Credentials, "the credentials of `repair` are wrong or have expired: renew them"),
-            429 => (ErrorKind::Limited, "if this goes on, set a lower `repair.rate`"),
-            403 if is_limit => (ErrorKind::Limited, "if this goes on, set a lower `repair.rate`"),
-            403 => (ErrorKind::Forbidden, "give the credentials of `repair` the permission"),
-            404 | 410 => (ErrorKind::NotFound, "check the options of `repair`, and what its credentials may see"),
-            408 | 500.. => (ErrorKind::Unavailable, "if this goes on, see the provider's status page"),
-            300..=399 => (ErrorKind::Refused, "the redirect is not followed: correct `repair.api_url`"),
+            401 => (
+                ErrorKind::Credentials,
+                "the credentials of `repair` are wrong or have expired: renew them",
+            ),
+            429 => (
+                ErrorKind::Limited,
+                "if this goes on, set a lower `repair.rate`",
+            ),
+            403 if is_limit => (
+                ErrorKind::Limited,
+                "if this goes on, set a lower `repair.rate`",
+            ),
+            403 => (
+                ErrorKind::Forbidden,
+                "give the credentials of `repair` the permission",
+            ),
+            404 | 410 => (
+                ErrorKind::NotFound,
+                "check the options of `repair`, and what its credentials may see",
+            ),
+            408 | 500.. => (
+                ErrorKind::Unavailable,
+                "if this goes on, see the provider's status page",
+            ),
+            300..=399 => (
+                ErrorKind::Refused,
+                "the redirect is not followed: correct `repair.api_url`",
+            ),
             _ => (ErrorKind::Refused, ""),
         };
         let colon = if said.is_empty() { "" } else { ": " };
-        let cause = format!("{} was answered with {}{colon}{said}", response.asked, shown(status));
-        let error = Self { kind, cause, advice: advice.to_owned(), wait, response: Some(Box::new(response)) };
+        let cause = format!(
+            "{} was answered with {}{colon}{said}",
+            response.asked,
+            shown(status)
+        );
+        let error = Self {
+            kind,
+            cause,
+            advice: advice.to_owned(),
+            wait,
+            response: Some(Box::new(response)),
+        };
         match wait {
             Some(wait) if kind == ErrorKind::Limited => error.limited_for(wait),
             _ => error,
@@ -146,13 +195,22 @@ impl fmt::Debug for ApiError {
 impl std::error::Error for ApiError {}
 
 fn shown(status: StatusCode) -> String {
-    format!("{} {}", status.as_u16(), status.canonical_reason().unwrap_or_default()).trim_end().to_owned()
+    format!(
+        "{} {}",
+        status.as_u16(),
+        status.canonical_reason().unwrap_or_default()
+    )
+    .trim_end()
+    .to_owned()
 }
 
 /// The provider's own words. An error page in HTML has none worth quoting.
 fn said(body: &[u8], echoes: &Echoes) -> String {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
-    let sentences: Vec<_> = MESSAGES.iter().filter_map(|place| json.pointer(place)?.as_str()).collect();
+    let sentences: Vec<_> = MESSAGES
+        .iter()
+        .filter_map(|place| json.pointer(place)?.as_str())
+        .collect();
     if !sentences.is_empty() {
         echoes.quote(sentences.join(": ").as_bytes())
     } else if body.trim_ascii_start().starts_with(b"<") {
@@ -166,24 +224,38 @@ fn said(body: &[u8], echoes: &Echoes) -> String {
 /// time in Unix seconds: <https://docs.gitlab.com/administration/settings/user_and_ip_rate_limits/#response-headers>.
 pub(super) fn used_up(headers: &HeaderMap, now: DateTime<Utc>) -> Option<Duration> {
     let number = |name: &str| headers.get(name)?.to_str().ok()?.trim().parse::<i64>().ok();
-    let names = [("x-ratelimit-remaining", "x-ratelimit-reset"), ("ratelimit-remaining", "ratelimit-reset")];
-    let reset = names.iter().find_map(|(left, reset)| number(reset).filter(|_| number(left) == Some(0)))?;
+    let names = [
+        ("x-ratelimit-remaining", "x-ratelimit-reset"),
+        ("ratelimit-remaining", "ratelimit-reset"),
+    ];
+    let reset = names
+        .iter()
+        .find_map(|(left, reset)| number(reset).filter(|_| number(left) == Some(0)))?;
     let seconds = u64::try_from(reset.checked_sub(now.timestamp())?).ok()?;
     Some(Duration::from_secs(seconds.max(1)).min(LONGEST_WAIT))
 }
 
 /// The time of a response by the provider's clock.
 pub(super) fn date(headers: &HeaderMap) -> Option<DateTime<Utc>> {
-    httpdate::parse_http_date(headers.get(header::DATE)?.to_str().ok()?).ok().map(Into::into)
+    httpdate::parse_http_date(headers.get(header::DATE)?.to_str().ok()?)
+        .ok()
+        .map(Into::into)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn error(status: u16, headers: &[(&'static str, &'static str)], body: &'static str) -> ApiError {
+    fn error(
+        status: u16,
+        headers: &[(&'static str, &'static str)],
+        body: &'static str,
+    ) -> ApiError {
         let date = [("date", "Thu, 01 Jan 1970 00:16:40 GMT")];
-        let headers = headers.iter().chain(&date).map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let headers = headers
+            .iter()
+            .chain(&date)
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         let response = Response {
             status: StatusCode::from_u16(status).unwrap(),
             headers: headers.collect(),
@@ -202,23 +274,50 @@ mod tests {
             (error.kind(), error.retry_after().map(|wait| wait.as_secs()))
         };
         let reset = ("x-ratelimit-reset", "1090");
-        let (none_left, some_left) = ([("x-ratelimit-remaining", "0"), reset], [("x-ratelimit-remaining", "7"), reset]);
+        let (none_left, some_left) = (
+            [("x-ratelimit-remaining", "0"), reset],
+            [("x-ratelimit-remaining", "7"), reset],
+        );
         assert_eq!(judged(403, &none_left, ""), (ErrorKind::Limited, Some(90)));
         assert_eq!(judged(403, &some_left, ""), (ErrorKind::Forbidden, None));
-        assert_eq!(judged(403, &some_left, r#"{"message":"a secondary rate limit"}"#), (ErrorKind::Limited, None));
-        assert_eq!(judged(403, &[("retry-after", "30")], ""), (ErrorKind::Limited, Some(30)));
-        assert_eq!(judged(429, &[("retry-after", "99999999999999999999")], ""), (ErrorKind::Limited, Some(86_400)));
-        assert_eq!(judged(503, &[("retry-after", "30")], ""), (ErrorKind::Unavailable, Some(30)));
+        assert_eq!(
+            judged(403, &some_left, r#"{"message":"a secondary rate limit"}"#),
+            (ErrorKind::Limited, None)
+        );
+        assert_eq!(
+            judged(403, &[("retry-after", "30")], ""),
+            (ErrorKind::Limited, Some(30))
+        );
+        assert_eq!(
+            judged(429, &[("retry-after", "99999999999999999999")], ""),
+            (ErrorKind::Limited, Some(86_400))
+        );
+        assert_eq!(
+            judged(503, &[("retry-after", "30")], ""),
+            (ErrorKind::Unavailable, Some(30))
+        );
     }
 
     #[test]
     fn the_providers_words_are_quoted_without_the_credentials() {
         assert_eq!(
-            error(401, &[], r#"{"error":{"message":"Invalid key:\n s3cret\/token."}}"#).to_string(),
+            error(
+                401,
+                &[],
+                r#"{"error":{"message":"Invalid key:\n s3cret\/token."}}"#
+            )
+            .to_string(),
             "GET api.test/events was answered with 401 Unauthorized: Invalid key: ***; the credentials of `repair` are \
              wrong or have expired: renew them"
         );
-        assert!(format!("{:?}", error(400, &[], "no ?key=s3cret%2Ftoken")).ends_with("400 Bad Request: no ?key=***"));
-        assert!(!error(502, &[], "<html>Unicorn</html>").to_string().contains("html"));
+        assert!(
+            format!("{:?}", error(400, &[], "no ?key=s3cret%2Ftoken"))
+                .ends_with("400 Bad Request: no ?key=***")
+        );
+        assert!(
+            !error(502, &[], "<html>Unicorn</html>")
+                .to_string()
+                .contains("html")
+        );
     }
 }

@@ -30,12 +30,18 @@ impl Pace {
     /// The ages of the requests that still count, in milliseconds.
     pub(super) fn used(&mut self, now: Instant) -> Vec<u64> {
         self.wait(now);
-        self.turns.iter().map(|turn| now.saturating_duration_since(*turn).as_millis() as u64).collect()
+        self.turns
+            .iter()
+            .map(|turn| now.saturating_duration_since(*turn).as_millis() as u64)
+            .collect()
     }
 
     /// Goes on from what was used `ago`.
     pub(super) fn resume(&mut self, ages: &[u64], ago: Duration, now: Instant) {
-        self.turns = ages.iter().filter_map(|age| now.checked_sub(ago + Duration::from_millis(*age))).collect();
+        self.turns = ages
+            .iter()
+            .filter_map(|age| now.checked_sub(ago + Duration::from_millis(*age)))
+            .collect();
     }
 
     /// Counts a request that is made at this time.
@@ -45,14 +51,22 @@ impl Pace {
 
     /// How long it takes until the next turn.
     pub(crate) fn wait(&mut self, now: Instant) -> Duration {
-        let Some(rate) = self.rate else { return Duration::ZERO };
+        let Some(rate) = self.rate else {
+            return Duration::ZERO;
+        };
         // The provider counts by the time of arrival, which varies.
         let period = rate.per + rate.per / 50;
         while self.turns.front().is_some_and(|turn| *turn + period <= now) {
             self.turns.pop_front();
         }
-        let blocking = self.turns.len().checked_sub(rate.jobs.max(1) as usize).and_then(|at| self.turns.get(at));
-        blocking.map_or(Duration::ZERO, |turn| (*turn + period).saturating_duration_since(now))
+        let blocking = self
+            .turns
+            .len()
+            .checked_sub(rate.jobs.max(1) as usize)
+            .and_then(|at| self.turns.get(at));
+        blocking.map_or(Duration::ZERO, |turn| {
+            (*turn + period).saturating_duration_since(now)
+        })
     }
 
     /// Takes the next turn, and returns how long to wait for it. If that is longer than `longest`, the turn stays free
@@ -72,7 +86,8 @@ impl Pace {
 
     /// What is left of a pause.
     pub(super) fn paused(&self, now: Instant) -> Duration {
-        self.paused_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
+        self.paused_until
+            .map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
     }
 }
 
@@ -82,10 +97,28 @@ mod tests {
 
     #[test]
     fn no_period_holds_more_requests_than_the_rate() {
-        let (mut pace, now) = (Pace { rate: Rate::parse("2/s").ok(), ..Pace::default() }, Instant::now());
+        let (mut pace, now) = (
+            Pace {
+                rate: Rate::parse("2/s").ok(),
+                ..Pace::default()
+            },
+            Instant::now(),
+        );
         let mut take = |at| pace.take(now + Duration::from_millis(at), Duration::from_secs(2));
-        let waits = [0, 500, 500, 500, 500, 500, 9000].map(|at| take(at).map(|wait| wait.as_millis()));
-        assert_eq!(waits, [Ok(0), Ok(0), Ok(520), Ok(1020), Ok(1540), Err(Duration::from_millis(2040)), Ok(0)]);
+        let waits =
+            [0, 500, 500, 500, 500, 500, 9000].map(|at| take(at).map(|wait| wait.as_millis()));
+        assert_eq!(
+            waits,
+            [
+                Ok(0),
+                Ok(0),
+                Ok(520),
+                Ok(1020),
+                Ok(1540),
+                Err(Duration::from_millis(2040)),
+                Ok(0)
+            ]
+        );
     }
 
     #[test]
@@ -93,7 +126,10 @@ mod tests {
         let (mut pace, now) = (Pace::default(), Instant::now());
         pace.pause(now, Duration::from_secs(60));
         pace.pause(now, Duration::from_secs(1));
-        assert_eq!(pace.paused(now + Duration::from_secs(10)), Duration::from_secs(50));
+        assert_eq!(
+            pace.paused(now + Duration::from_secs(10)),
+            Duration::from_secs(50)
+        );
         assert_eq!(pace.paused(now + Duration::from_secs(61)), Duration::ZERO);
     }
 }

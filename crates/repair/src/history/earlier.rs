@@ -34,23 +34,58 @@ impl History {
             let present = known.types.iter().filter(|taken| taken.until.is_none());
             let mut types: Vec<Pattern> = present.map(|taken| taken.pattern.clone()).collect();
             types.sort_by_cached_key(ToString::to_string);
-            let changes = known.types.iter().filter_map(|taken| taken.since.max(taken.until));
+            let changes = known
+                .types
+                .iter()
+                .filter_map(|taken| taken.since.max(taken.until));
             let (origin, path) = Default::default();
-            let state = State { owner: owner.clone(), origin, path, is_enabled: !known.is_disabled, types };
-            let spans = vec![Span { since: changes.max().unwrap_or(enrolled_at), until: known.seen_at, state }];
-            Hook { id: known.id.clone(), has_own_list, first_seen_at: enrolled_at, spans, ..Hook::default() }
+            let state = State {
+                owner: owner.clone(),
+                origin,
+                path,
+                is_enabled: !known.is_disabled,
+                types,
+            };
+            let spans = vec![Span {
+                since: changes.max().unwrap_or(enrolled_at),
+                until: known.seen_at,
+                state,
+            }];
+            Hook {
+                id: known.id.clone(),
+                has_own_list,
+                first_seen_at: enrolled_at,
+                spans,
+                ..Hook::default()
+            }
         };
-        Self { hooks: known.iter().map(hook).collect(), ..Self::default() }
+        Self {
+            hooks: known.iter().map(hook).collect(),
+            ..Self::default()
+        }
     }
 
     /// The source's present endpoints. Their types count only from the last edit on, so that a rollback runs nothing
     /// from before it.
     pub(crate) fn for_earlier(&self) -> Vec<Remembered> {
         let remembered = |hook: &Hook| {
-            let Span { since, until, state } = hook.spans.last().filter(|_| hook.is_own())?;
-            let taken = |pattern: &Pattern| Taken { pattern: pattern.clone(), since: Some(*since), until: None };
+            let Span {
+                since,
+                until,
+                state,
+            } = hook.spans.last().filter(|_| hook.is_own())?;
+            let taken = |pattern: &Pattern| Taken {
+                pattern: pattern.clone(),
+                since: Some(*since),
+                until: None,
+            };
             let types = state.types.iter().map(taken).collect();
-            Some(Remembered { id: hook.id.clone(), seen_at: *until, is_disabled: !state.is_enabled, types })
+            Some(Remembered {
+                id: hook.id.clone(),
+                seen_at: *until,
+                is_disabled: !state.is_enabled,
+                types,
+            })
         };
         self.hooks.iter().filter_map(remembered).collect()
     }

@@ -28,10 +28,21 @@ impl History {
     /// Leaves out the webhooks that have never been the source's.
     pub(crate) fn shown(&self) -> Vec<WebhookState> {
         let mut shown = Vec::new();
-        for hook in self.hooks.iter().filter(|hook| hook.own_spans().next().is_some()) {
-            for Span { since, until, state } in &hook.spans[hook.spans.len().saturating_sub(NEWEST)..] {
+        for hook in self
+            .hooks
+            .iter()
+            .filter(|hook| hook.own_spans().next().is_some())
+        {
+            for Span {
+                since,
+                until,
+                state,
+            } in &hook.spans[hook.spans.len().saturating_sub(NEWEST)..]
+            {
                 let led_to = match &state.owner {
-                    Owner::Here if state.path.is_empty() => "this source, as its options say".to_owned(),
+                    Owner::Here if state.path.is_empty() => {
+                        "this source, as its options say".to_owned()
+                    }
                     Owner::Here => "this source".to_owned(),
                     Owner::Unclear => format!("{}, which may be this source", state.origin),
                     Owner::Renamed => "another name of this source".to_owned(),

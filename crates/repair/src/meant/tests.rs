@@ -19,27 +19,57 @@ fn history(has_own_lists: bool, looks: &[&[Seen]]) -> History {
     for (at, hooks) in (1..).map(|n| minute(10 * n)).zip(looks) {
         let shown = |(id, (owner, path, taken, changed)): (usize, Seen)| {
             let changed_at = changed.map(minute);
-            let endpoint =
-                Endpoint { id: id.to_string(), changed_at, is_described: path.is_empty(), ..Endpoint::default() };
+            let endpoint = Endpoint {
+                id: id.to_string(),
+                changed_at,
+                is_described: path.is_empty(),
+                ..Endpoint::default()
+            };
             let origin = format!("{owner:?}");
             (
                 endpoint,
-                State { owner, origin, path: path.into(), is_enabled: true, types: vec![taken.parse().unwrap()] },
+                State {
+                    owner,
+                    origin,
+                    path: path.into(),
+                    is_enabled: true,
+                    types: vec![taken.parse().unwrap()],
+                },
             )
         };
         let all: Vec<_> = hooks.iter().cloned().enumerate().map(shown).collect();
-        let seen: Vec<_> = all.iter().map(|(endpoint, state)| (endpoint, state.clone())).collect();
-        history.note(&seen, Look { asked_at: at, answered_at: at, has_own_lists, was_woken: false }, "");
+        let seen: Vec<_> = all
+            .iter()
+            .map(|(endpoint, state)| (endpoint, state.clone()))
+            .collect();
+        history.note(
+            &seen,
+            Look {
+                asked_at: at,
+                answered_at: at,
+                has_own_lists,
+                was_woken: false,
+            },
+            "",
+        );
     }
     history
 }
 
 fn source() -> Circumstances {
-    Circumstances { created_at: minute(0), ..Circumstances::default() }
+    Circumstances {
+        created_at: minute(0),
+        ..Circumstances::default()
+    }
 }
 
 /// An event of the type `paid`, in the first webhook's list.
-fn case<'a>(history: &'a History, source: &'a Circumstances, at: i64, outcome: Outcome) -> Case<'a> {
+fn case<'a>(
+    history: &'a History,
+    source: &'a Circumstances,
+    at: i64,
+    outcome: Outcome,
+) -> Case<'a> {
     let (hook, at) = (&history.hooks[0], minute(at));
     Case {
         history,
@@ -70,10 +100,22 @@ fn words<const N: usize>(history: &History, events: [(i64, Outcome); N]) -> [&'s
 
 #[test]
 fn what_failed_while_a_stranger_was_edited_is_in_doubt() {
-    let look = |changed| [(Here, "a", "voided", Some(0)), (Stranger, "b", "paid", Some(changed))];
+    let look = |changed| {
+        [
+            (Here, "a", "voided", Some(0)),
+            (Stranger, "b", "paid", Some(changed)),
+        ]
+    };
     let history = history(false, &[&look(0), &look(15)]);
     assert_eq!(
-        words(&history, [(12, FailedSomewhere), (12, NoFailure), (17, FailedSomewhere)]),
+        words(
+            &history,
+            [
+                (12, FailedSomewhere),
+                (12, NoFailure),
+                (17, FailedSomewhere)
+            ]
+        ),
         ["perhaps", "not", "not"]
     );
     assert!(case(&history, &source(), 12, Unknown).needs_trace());
@@ -82,17 +124,36 @@ fn what_failed_while_a_stranger_was_edited_is_in_doubt() {
 
 #[test]
 fn the_url_of_a_delivery_settles_a_visit() {
-    let history = history(true, &[&[(Stranger, "b", "*", Some(0))], &[(Stranger, "b", "*", Some(15))]]);
-    let sent = [None, Some(&Here), Some(&Stranger)]
-        .map(|sent_to| word(Case { sent_to, ..case(&history, &source(), 12, Failed) }));
+    let history = history(
+        true,
+        &[
+            &[(Stranger, "b", "*", Some(0))],
+            &[(Stranger, "b", "*", Some(15))],
+        ],
+    );
+    let sent = [None, Some(&Here), Some(&Stranger)].map(|sent_to| {
+        word(Case {
+            sent_to,
+            ..case(&history, &source(), 12, Failed)
+        })
+    });
     assert_eq!(sent, ["perhaps", "surely", "not"]);
 }
 
 #[test]
 fn a_mistyped_host_is_no_stranger_for_sure() {
     for (path, verdict) in [("a", "perhaps"), ("b", "not")] {
-        let history = history(false, &[&[(Stranger, path, "*", Some(0))], &[(Here, "a", "*", Some(15))]]);
-        assert_eq!(words(&history, [(5, Unknown), (5, NoFailure), (5, Failed)]), [verdict, "not", "perhaps"]);
+        let history = history(
+            false,
+            &[
+                &[(Stranger, path, "*", Some(0))],
+                &[(Here, "a", "*", Some(15))],
+            ],
+        );
+        assert_eq!(
+            words(&history, [(5, Unknown), (5, NoFailure), (5, Failed)]),
+            [verdict, "not", "perhaps"]
+        );
     }
 }
 
@@ -100,41 +161,74 @@ fn a_mistyped_host_is_no_stranger_for_sure() {
 fn only_failures_from_before_the_source_are_in_doubt() {
     let history = history(false, &[&[(Here, "a", "*", Some(-9))]]);
     assert_eq!(
-        words(&history, [(-5, Failed), (-5, NoFailure), (-5, Unknown), (5, Failed)]),
+        words(
+            &history,
+            [(-5, Failed), (-5, NoFailure), (-5, Unknown), (5, Failed)]
+        ),
         ["perhaps", "not", "not", "surely"]
     );
 }
 
 #[test]
 fn a_webhook_that_only_the_options_describe_must_have_arrived_once() {
-    let history = History { reached_at: Some(minute(4)), ..history(false, &[&[(Here, "", "*", None)]]) };
-    assert_eq!(words(&history, [(3, Unknown), (3, FailedSomewhere), (5, Unknown)]), ["perhaps", "perhaps", "assumed"]);
+    let history = History {
+        reached_at: Some(minute(4)),
+        ..history(false, &[&[(Here, "", "*", None)]])
+    };
+    assert_eq!(
+        words(&history, [(3, Unknown), (3, FailedSomewhere), (5, Unknown)]),
+        ["perhaps", "perhaps", "assumed"]
+    );
 }
 
 #[test]
 fn the_options_do_not_date_a_new_type() {
-    let history = history(false, &[&[(Here, "", "voided", None)], &[(Here, "", "*", None)]]);
-    assert_eq!(words(&history, [(5, Unknown), (5, NoFailure)]), ["perhaps", "not"]);
+    let history = history(
+        false,
+        &[&[(Here, "", "voided", None)], &[(Here, "", "*", None)]],
+    );
+    assert_eq!(
+        words(&history, [(5, Unknown), (5, NoFailure)]),
+        ["perhaps", "not"]
+    );
 }
 
 #[test]
 fn a_customer_gets_nothing_unasked_from_before_the_first_look_and_the_first_webhook() {
     let history = history(true, &[&[(Here, "a", "*", None)]]);
-    let endpoint = Circumstances { is_endpoint: true, ..source() };
-    assert_eq!([&endpoint, &source()].map(|source| word(case(&history, source, 5, Failed))), ["perhaps", "assumed"]);
+    let endpoint = Circumstances {
+        is_endpoint: true,
+        ..source()
+    };
+    assert_eq!(
+        [&endpoint, &source()].map(|source| word(case(&history, source, 5, Failed))),
+        ["perhaps", "assumed"]
+    );
 }
 
 #[test]
 fn a_url_that_has_never_led_here_is_an_assumption() {
-    let history = History { reached_at: Some(minute(4)), ..history(false, &[&[(Here, "a", "*", Some(-9))]]) };
-    assert_eq!(words(&history, [(3, Unknown), (3, Failed), (5, Unknown)]), ["assumed", "surely", "surely"]);
+    let history = History {
+        reached_at: Some(minute(4)),
+        ..history(false, &[&[(Here, "a", "*", Some(-9))]])
+    };
+    assert_eq!(
+        words(&history, [(3, Unknown), (3, Failed), (5, Unknown)]),
+        ["assumed", "surely", "surely"]
+    );
 }
 
 #[test]
 fn what_fails_in_the_second_of_a_move_in_is_retried_here() {
-    let mut history = history(false, &[&[(Stranger, "b", "*", None)], &[(Here, "a", "*", None)]]);
+    let mut history = history(
+        false,
+        &[&[(Stranger, "b", "*", None)], &[(Here, "a", "*", None)]],
+    );
     history.hooks[0].spans[1].since += TimeDelta::milliseconds(300);
-    let retrying = Circumstances { retries: TimeDelta::days(3), ..source() };
+    let retrying = Circumstances {
+        retries: TimeDelta::days(3),
+        ..source()
+    };
     let events = [(20, Failed), (19, Failed), (20, NoFailure), (20, Unknown)];
     let said = events.map(|(at, outcome)| word(case(&history, &retrying, at, outcome)));
     assert_eq!(said, ["surely", "perhaps", "not", "perhaps"]);
@@ -143,7 +237,10 @@ fn what_fails_in_the_second_of_a_move_in_is_retried_here() {
 
 #[test]
 fn an_edit_that_changes_only_the_secret_leaves_no_gap() {
-    let history = history(true, &[&[(Here, "a", "*", Some(0))], &[(Here, "a", "*", Some(15))]]);
+    let history = history(
+        true,
+        &[&[(Here, "a", "*", Some(0))], &[(Here, "a", "*", Some(15))]],
+    );
     assert_eq!(history.hooks[0].edits().count(), 1);
     assert_eq!(history.unlisted(minute(10)), []);
 }

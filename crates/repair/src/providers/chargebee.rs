@@ -15,26 +15,45 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook};
+use crate::api::{
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
+};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::relist::Relisting;
 use crate::unlisted;
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::CHARGEBEE, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::CHARGEBEE,
+    open,
+};
 
 /// The time for which Chargebee's own pages show an event. None is published for the API.
 const KEEPS: Duration = Duration::from_secs(90 * 86_400);
 /// Half of the smallest plan's limit, which the site's other clients share:
 /// <https://support.chargebee.com/support/solutions/articles/250853>.
-const READS: Rate = Rate { jobs: 75, per: Duration::from_secs(60) };
+const READS: Rate = Rate {
+    jobs: 75,
+    per: Duration::from_secs(60),
+};
 /// How long a limit lasts, if the response does not say.
 const LIMIT_LASTS: Duration = Duration::from_secs(60);
 
 fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     // Chargebee's documentation gives the address with a version, but each endpoint has its own.
-    let written = settings.api_url.as_ref().map_or("", |url| url.as_str().trim_end_matches('/'));
-    let root = ["/api/v1", "/api/v2", "/api"].iter().find_map(|end| written.strip_suffix(end)).unwrap_or_default();
-    Box::new(Chargebee { client, key: settings.token.clone(), root: root.to_owned(), relisting: Relisting::default() })
+    let written = settings
+        .api_url
+        .as_ref()
+        .map_or("", |url| url.as_str().trim_end_matches('/'));
+    let root = ["/api/v1", "/api/v2", "/api"]
+        .iter()
+        .find_map(|end| written.strip_suffix(end))
+        .unwrap_or_default();
+    Box::new(Chargebee {
+        client,
+        key: settings.token.clone(),
+        root: root.to_owned(),
+        relisting: Relisting::default(),
+    })
 }
 
 struct Chargebee {
@@ -89,7 +108,11 @@ struct Call {
 
 impl Event {
     fn trace(&self, endpoint: &Endpoint) -> Trace {
-        let call = self.webhooks.iter().flatten().find(|call| call.id == endpoint.id);
+        let call = self
+            .webhooks
+            .iter()
+            .flatten()
+            .find(|call| call.id == endpoint.id);
         Trace::of(match call.and_then(|call| call.webhook_status.as_deref()) {
             Some("succeeded") => Some(true),
             Some("scheduled" | "re_scheduled" | "failed" | "rate_limited") => Some(false),
@@ -99,9 +122,17 @@ impl Event {
 
     /// Whether Chargebee never meant to send it there. Whether a call succeeded makes no difference.
     fn was_withheld_from(&self, endpoint: &Endpoint) -> bool {
-        match self.webhooks.iter().flatten().find(|call| call.id == endpoint.id) {
+        match self
+            .webhooks
+            .iter()
+            .flatten()
+            .find(|call| call.id == endpoint.id)
+        {
             Some(call) => {
-                matches!(call.webhook_status.as_deref(), Some("skipped" | "not_applicable" | "not_configured"))
+                matches!(
+                    call.webhook_status.as_deref(),
+                    Some("skipped" | "not_applicable" | "not_configured")
+                )
             }
             None => self.webhook_status.as_deref() == Some("skipped"),
         }
@@ -111,7 +142,8 @@ impl Event {
 /// Returns `None` if the event has no card.
 fn without_card(event: &RawValue) -> Option<String> {
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(event.get()).ok()?;
-    let mut content: BTreeMap<String, &RawValue> = serde_json::from_str(fields.remove("content")?.get()).ok()?;
+    let mut content: BTreeMap<String, &RawValue> =
+        serde_json::from_str(fields.remove("content")?.get()).ok()?;
     content.remove("card")?;
     let content = to_raw_value(&content).ok()?;
     fields.insert("content".to_owned(), &content);
@@ -121,15 +153,23 @@ fn without_card(event: &RawValue) -> Option<String> {
 impl Chargebee {
     fn list(&self, path: &str, offset: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
-        self.client.get(format!("{}/api/{path}", self.root)).basic(key, "").query("limit", 100).cursor("offset", offset)
+        self.client
+            .get(format!("{}/api/{path}", self.root))
+            .basic(key, "")
+            .query("limit", 100)
+            .cursor("offset", offset)
     }
 }
 
 /// <https://apidocs.chargebee.com/docs/api/error-handling>
 async fn send(request: Request<'_>) -> Result<Response, ApiError> {
     request.send().await.map_err(|error| match error.kind() {
-        ErrorKind::Credentials => error.advise("`repair.token` must be a current key of this site, live or test"),
-        ErrorKind::Forbidden => error.advise("`repair.token` must be allowed to read events and webhook endpoints"),
+        ErrorKind::Credentials => {
+            error.advise("`repair.token` must be a current key of this site, live or test")
+        }
+        ErrorKind::Forbidden => {
+            error.advise("`repair.token` must be allowed to read events and webhook endpoints")
+        }
         ErrorKind::NotFound => error.advise("check `repair.site`"),
         ErrorKind::Limited if error.retry_after().is_none() => error.limited_for(LIMIT_LASTS),
         _ => error,
@@ -139,7 +179,12 @@ async fn send(request: Request<'_>) -> Result<Response, ApiError> {
 #[async_trait]
 impl ProviderApi for Chargebee {
     fn abilities(&self) -> Abilities {
-        Abilities { keeps: KEEPS, resends: None, fetches: true, reads: READS }
+        Abilities {
+            keeps: KEEPS,
+            resends: None,
+            fetches: true,
+            reads: READS,
+        }
     }
 
     async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
@@ -148,8 +193,9 @@ impl ProviderApi for Chargebee {
         let mut offset = None::<String>;
         loop {
             let response = send(self.list("v2/webhook_endpoints", offset.as_deref())).await;
-            let response =
-                response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
+            let response = response.map_err(|error| {
+                unlisted::or_set(error, "`repair.endpoint` and `repair.events`")
+            })?;
             let page: List<EndpointEntry> = response.json()?;
             endpoints.extend(page.list.into_iter().map(|EndpointEntry { webhook_endpoint: endpoint }| {
                 let types = endpoint.enabled_events.filter(|types| !types.is_empty());
@@ -162,7 +208,9 @@ impl ProviderApi for Chargebee {
                     ..Endpoint::default()
                 }
             }));
-            offset = page.next_offset.filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
+            offset = page
+                .next_offset
+                .filter(|next| !next.is_empty() && Some(next) != offset.as_ref());
             if offset.is_none() {
                 return Ok(endpoints);
             }
@@ -180,23 +228,41 @@ impl ProviderApi for Chargebee {
         let end = listing.until.timestamp() + 1;
         let request = if details["version"] == "v1" {
             // <https://apidocs.chargebee.com/docs/api/v1/events>
-            self.list("v1/events", listing.page).query("start_time", start).query("end_time", end)
+            self.list("v1/events", listing.page)
+                .query("start_time", start)
+                .query("end_time", end)
         } else {
-            let request = self.list("v2/events", listing.page).query("sort_by[desc]", "occurred_at");
+            let request = self
+                .list("v2/events", listing.page)
+                .query("sort_by[desc]", "occurred_at");
             request.query("occurred_at[between]", format!("[{start},{end}]"))
         };
         let response = send(request).await?;
-        let (page, whole): (List<ListItem<Event>>, List<ListItem<&RawValue>>) = (response.json()?, response.json()?);
-        let entries = page.list.into_iter().zip(whole.list).map(|(entry, whole)| (entry.event, whole.event));
-        let events = entries.filter(|(event, _)| !event.was_withheld_from(endpoint)).map(|(event, body)| {
-            let reduced = if details["cards"] == false { without_card(body) } else { None };
-            let webhook = Webhook::json(reduced.unwrap_or_else(|| body.get().to_owned()));
-            Listed {
-                trace: event.trace(endpoint),
-                ..Listed::whole(event.id, event.event_type, event.occurred_at, webhook)
-            }
-        });
-        Ok(Page { events: events.collect(), next: page.next_offset.filter(|offset| !offset.is_empty()) })
+        let (page, whole): (List<ListItem<Event>>, List<ListItem<&RawValue>>) =
+            (response.json()?, response.json()?);
+        let entries = page
+            .list
+            .into_iter()
+            .zip(whole.list)
+            .map(|(entry, whole)| (entry.event, whole.event));
+        let events = entries
+            .filter(|(event, _)| !event.was_withheld_from(endpoint))
+            .map(|(event, body)| {
+                let reduced = if details["cards"] == false {
+                    without_card(body)
+                } else {
+                    None
+                };
+                let webhook = Webhook::json(reduced.unwrap_or_else(|| body.get().to_owned()));
+                Listed {
+                    trace: event.trace(endpoint),
+                    ..Listed::whole(event.id, event.event_type, event.occurred_at, webhook)
+                }
+            });
+        Ok(Page {
+            events: events.collect(),
+            next: page.next_offset.filter(|offset| !offset.is_empty()),
+        })
     }
 
     async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {

@@ -25,32 +25,53 @@ use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered, Remark, Trace, Wanted,
-    Webhook,
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered,
+    Remark, Trace, Wanted, Webhook,
 };
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::GITHUB, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::GITHUB,
+    open,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// An hour allows 500 requests that create content. GitHub does not say whether a redelivery is one, and a refusal would
 /// also hold up fetching.
-const HOURLY_RESENDS: Rate = Rate { jobs: 450, per: Duration::from_secs(3600) };
+const HOURLY_RESENDS: Rate = Rate {
+    jobs: 450,
+    per: Duration::from_secs(3600),
+};
 
 /// An App gets these without subscribing, and other hooks can't: <https://docs.github.com/webhooks/webhook-events-and-payloads>.
 const OF_EVERY_APP: &str = "github_app_authorization installation installation_repositories installation_target \
                             marketplace_purchase security_advisory";
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    let repository = repair.repository.as_ref().map(|name| format!("/repos/{name}"));
+    let repository = repair
+        .repository
+        .as_ref()
+        .map(|name| format!("/repos/{name}"));
     let may_fetch = repair.method == RepairMethod::Auto && repair.rate.is_none();
     Box::new(GitHub {
         client,
-        owner: repository.or_else(|| repair.organization.as_ref().map(|name| format!("/orgs/{name}"))),
+        owner: repository.or_else(|| {
+            repair
+                .organization
+                .as_ref()
+                .map(|name| format!("/orgs/{name}"))
+        }),
         token: repair.token.clone(),
-        app: repair.app_id.as_deref().map(str::to_owned).zip(repair.private_key.clone()),
-        is_server: repair.api_url.as_ref().is_some_and(|url| url.path().trim_end_matches('/').ends_with("/api/v3")),
+        app: repair
+            .app_id
+            .as_deref()
+            .map(str::to_owned)
+            .zip(repair.private_key.clone()),
+        is_server: repair
+            .api_url
+            .as_ref()
+            .is_some_and(|url| url.path().trim_end_matches('/').ends_with("/api/v3")),
         temporary: Mutex::default(),
         clock_ahead: AtomicI64::default(),
         limits_in_a_row: AtomicU32::default(),
@@ -118,7 +139,14 @@ impl Attempt {
         let at = self.delivered_at.0;
         let handle = self.id.get().trim_matches('"').to_owned();
         let trace = Trace::of(self.status_code.map(|status| (200..300).contains(&status)));
-        Listed { key, event_type: Some(event_type), at, handle, webhook: None, trace }
+        Listed {
+            key,
+            event_type: Some(event_type),
+            at,
+            handle,
+            webhook: None,
+            trace,
+        }
     }
 }
 
@@ -143,9 +171,15 @@ impl ProviderApi for GitHub {
         Abilities {
             // <https://docs.github.com/webhooks/testing-and-troubleshooting-webhooks/redelivering-webhooks>
             keeps: MINUTE * 60 * 24 * if self.is_server { 7 } else { 3 },
-            resends: Some(Rate { jobs: 80, per: MINUTE }),
+            resends: Some(Rate {
+                jobs: 80,
+                per: MINUTE,
+            }),
             fetches: true,
-            reads: Rate { jobs: 900 - 80 * 4, per: MINUTE },
+            reads: Rate {
+                jobs: 900 - 80 * 4,
+                per: MINUTE,
+            },
         }
     }
 
@@ -159,11 +193,15 @@ impl ProviderApi for GitHub {
     }
 
     async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
-        let Some(owner) = &self.owner else { return Ok(self.hook_of_app().await?.into_iter().collect()) };
+        let Some(owner) = &self.owner else {
+            return Ok(self.hook_of_app().await?.into_iter().collect());
+        };
         let mut all = Vec::new();
         let mut page = 1;
         loop {
-            let response = self.get(&format!("{owner}/hooks?per_page=100&page={page}")).await?;
+            let response = self
+                .get(&format!("{owner}/hooks?per_page=100&page={page}"))
+                .await?;
             let hooks: Vec<Hook> = response.json()?;
             let is_last = hooks.is_empty() || response.next_link().is_none();
             all.extend(hooks.into_iter().map(|hook| self.endpoint(hook)));
@@ -179,34 +217,70 @@ impl ProviderApi for GitHub {
 
     async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
         let query = listing.page.unwrap_or("per_page=100");
-        let response = self.get(&format!("{}/deliveries?{query}", self.path(listing.endpoint))).await?;
+        let response = self
+            .get(&format!(
+                "{}/deliveries?{query}",
+                self.path(listing.endpoint)
+            ))
+            .await?;
         let attempts: Vec<Attempt> = response.json()?;
         // Attempts are only roughly in the order of their times, so it takes a whole page of older ones to end.
-        let latest = attempts.iter().map(|attempt| attempt.delivered_at.0.timestamp()).max();
+        let latest = attempts
+            .iter()
+            .map(|attempt| attempt.delivered_at.0.timestamp())
+            .max();
         if self.owner.is_none() && listing.page.is_none() {
-            self.is_silent.store(latest < Some(listing.since.timestamp()), Relaxed);
+            self.is_silent
+                .store(latest < Some(listing.since.timestamp()), Relaxed);
         }
-        let link = response.next_link().filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
-        let next = link.and_then(query_of).filter(|next| *next != query).map(str::to_owned);
+        let link = response
+            .next_link()
+            .filter(|_| latest.is_none_or(|at| at >= listing.since.timestamp()));
+        let next = link
+            .and_then(query_of)
+            .filter(|next| *next != query)
+            .map(str::to_owned);
         if link.is_some() && next.is_none() {
-            return Err(ApiError::unreadable("GitHub's link to the next page has no new cursor"));
+            return Err(ApiError::unreadable(
+                "GitHub's link to the next page has no new cursor",
+            ));
         }
-        let (again, mut first): (Vec<_>, Vec<_>) = attempts.into_iter().partition(|it| it.redelivery == Some(true));
+        let (again, mut first): (Vec<_>, Vec<_>) = attempts
+            .into_iter()
+            .partition(|it| it.redelivery == Some(true));
         first.retain(|attempt| attempt.event != "ping");
         // A redelivery that has succeeded says where the event went.
-        for later in again.into_iter().filter(|it| matches!(it.status_code, Some(200..300))) {
+        for later in again
+            .into_iter()
+            .filter(|it| matches!(it.status_code, Some(200..300)))
+        {
             if let Some(attempt) = first.iter_mut().find(|attempt| attempt.guid == later.guid) {
                 (attempt.id, attempt.status_code) = (later.id, later.status_code);
             }
         }
-        Ok(Page { events: first.into_iter().map(Attempt::listed).collect(), next })
+        Ok(Page {
+            events: first.into_iter().map(Attempt::listed).collect(),
+            next,
+        })
     }
 
     /// A delivery has the URL that it was sent to: <https://docs.github.com/rest/repos/webhooks#get-a-delivery-for-a-repository-webhook>.
     async fn trace(&self, listing: Listing<'_>, events: Vec<&mut Listed>) -> Answer<()> {
         for event in events {
-            match self.get(&format!("{}/deliveries/{}", self.path(listing.endpoint), encoded(&event.handle))).await {
-                Ok(response) => event.trace.url = response.json::<Delivery>()?.url.filter(|url| !url.is_empty()),
+            match self
+                .get(&format!(
+                    "{}/deliveries/{}",
+                    self.path(listing.endpoint),
+                    encoded(&event.handle)
+                ))
+                .await
+            {
+                Ok(response) => {
+                    event.trace.url = response
+                        .json::<Delivery>()?
+                        .url
+                        .filter(|url| !url.is_empty())
+                }
                 Err(error) => _ = self.outcome::<()>(listing.endpoint, error).await?,
             }
         }
@@ -218,9 +292,16 @@ impl ProviderApi for GitHub {
     }
 
     async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
-        let path = format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle));
+        let path = format!(
+            "{}/deliveries/{}",
+            self.path(endpoint),
+            encoded(&event.handle)
+        );
         // A second redelivery is only a duplicate.
-        match self.send(self.client.post(format!("{path}/attempts")).repeatable()).await {
+        match self
+            .send(self.client.post(format!("{path}/attempts")).repeatable())
+            .await
+        {
             Ok(_) => Ok(Asked::Done(())),
             // A classic token without the scope gets 404 instead of 403.
             Err(error) if error.kind() == ErrorKind::NotFound => match self.get(&path).await {
@@ -232,8 +313,19 @@ impl ProviderApi for GitHub {
     }
 
     async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
-        match self.get(&format!("{}/deliveries/{}", self.path(endpoint), encoded(&event.handle))).await {
-            Ok(response) => Ok(webhook(response.json::<Delivery>()?.request, endpoint, event)),
+        match self
+            .get(&format!(
+                "{}/deliveries/{}",
+                self.path(endpoint),
+                encoded(&event.handle)
+            ))
+            .await
+        {
+            Ok(response) => Ok(webhook(
+                response.json::<Delivery>()?.request,
+                endpoint,
+                event,
+            )),
             Err(error) => self.outcome(endpoint, error).await,
         }
     }
@@ -245,7 +337,11 @@ impl ProviderApi for GitHub {
         }))
     }
 
-    async fn register(&self, wanted: &Wanted, existing: Option<&Endpoint>) -> Option<Answer<Registered>> {
+    async fn register(
+        &self,
+        wanted: &Wanted,
+        existing: Option<&Endpoint>,
+    ) -> Option<Answer<Registered>> {
         Some(self.bring_in_line(wanted, existing).await)
     }
 }
@@ -253,16 +349,27 @@ impl ProviderApi for GitHub {
 /// Hooks.
 impl GitHub {
     fn path(&self, hook: &Endpoint) -> String {
-        self.owner
-            .as_ref()
-            .map_or_else(|| "/app/hook".to_owned(), |owner| format!("{owner}/hooks/{}", encoded(&hook.id)))
+        self.owner.as_ref().map_or_else(
+            || "/app/hook".to_owned(),
+            |owner| format!("{owner}/hooks/{}", encoded(&hook.id)),
+        )
     }
 
     fn endpoint(&self, hook: Hook) -> Endpoint {
-        let unasked = if self.owner.is_some() { "ping".to_owned() } else { format!("{OF_EVERY_APP} meta ping") };
+        let unasked = if self.owner.is_some() {
+            "ping".to_owned()
+        } else {
+            format!("{OF_EVERY_APP} meta ping")
+        };
         let patterns = |names: &Vec<String>| {
-            let names = names.iter().map(String::as_str).chain(unasked.split_whitespace());
-            names.flat_map(|name| [name.to_owned(), format!("{name}.*")]).filter(|it| it != "*.*").collect()
+            let names = names
+                .iter()
+                .map(String::as_str)
+                .chain(unasked.split_whitespace());
+            names
+                .flat_map(|name| [name.to_owned(), format!("{name}.*")])
+                .filter(|it| it != "*.*")
+                .collect()
         };
         let config = hook.config.unwrap_or_default();
         Endpoint {
@@ -290,9 +397,20 @@ impl GitHub {
         match self.get("/app/hook/config").await {
             Ok(config) => {
                 // Repair works without the App's description, only it can't tell which events are lacking.
-                let id = self.app.as_ref().and_then(|(id, _)| id.parse().ok()).unwrap_or_default();
-                let app = app.and_then(|app| app.json()).unwrap_or(Hook { id, ..Hook::default() });
-                Ok(Some(self.endpoint(Hook { config: config.json()?, updated_at: None, ..app })))
+                let id = self
+                    .app
+                    .as_ref()
+                    .and_then(|(id, _)| id.parse().ok())
+                    .unwrap_or_default();
+                let app = app.and_then(|app| app.json()).unwrap_or(Hook {
+                    id,
+                    ..Hook::default()
+                });
+                Ok(Some(self.endpoint(Hook {
+                    config: config.json()?,
+                    updated_at: None,
+                    ..app
+                })))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => app.map(|_| None),
             Err(error) => Err(error),
@@ -304,7 +422,8 @@ impl GitHub {
         match error.status() {
             Some(404 | 410) => {
                 // GitHub also answers 404 once the credentials have lost access.
-                self.get(&format!("{}/deliveries?per_page=1", self.path(hook))).await?;
+                self.get(&format!("{}/deliveries?per_page=1", self.path(hook)))
+                    .await?;
                 Ok(Asked::Never(error.advise("").to_string()))
             }
             Some(400) => Ok(Asked::Never(error.to_string())),
@@ -329,14 +448,19 @@ impl GitHub {
     async fn send(&self, request: Request<'_>) -> Result<Response, ApiError> {
         let mut result = self.send_once(request.clone()).await;
         // An App's token may have been revoked, or signed by a wrong clock.
-        let refusal =
-            result.as_ref().err().filter(|error| self.app.is_some() && error.kind() == ErrorKind::Credentials);
+        let refusal = result
+            .as_ref()
+            .err()
+            .filter(|error| self.app.is_some() && error.kind() == ErrorKind::Credentials);
         if let Some(now) = refusal.and_then(ApiError::response).map(Response::date) {
-            self.clock_ahead.store((now - Utc::now()).num_seconds(), Relaxed);
+            self.clock_ahead
+                .store((now - Utc::now()).num_seconds(), Relaxed);
             *self.temporary.lock().await = None;
             result = self.send_once(request).await;
         }
-        result.inspect(|_| self.limits_in_a_row.store(0, Relaxed)).map_err(|error| self.explained(error))
+        result
+            .inspect(|_| self.limits_in_a_row.store(0, Relaxed))
+            .map_err(|error| self.explained(error))
     }
 
     fn explained(&self, error: ApiError) -> ApiError {
@@ -362,14 +486,18 @@ impl GitHub {
 
     /// An App signs in as itself for its own hook, and as its installation for other hooks.
     async fn bearer(&self) -> Result<SecretString, ApiError> {
-        let Some((id, key)) = &self.app else { return Ok(self.token.as_ref().map_or("", Secret::expose).into()) };
+        let Some((id, key)) = &self.app else {
+            return Ok(self.token.as_ref().map_or("", Secret::expose).into());
+        };
         let mut temporary = self.temporary.lock().await;
         if let Some((token, _)) = temporary.as_ref().filter(|(_, until)| Utc::now() < *until) {
             return Ok(token.clone());
         }
         // <https://docs.github.com/apps/creating-github-apps/authenticating-with-a-github-app/generating-a-json-web-token-jwt-for-a-github-app>
         let now = Utc::now().timestamp() + self.clock_ahead.load(Relaxed);
-        let number_or_client_id = id.parse::<u64>().map_or_else(|_| json!(id), |number| json!(number));
+        let number_or_client_id = id
+            .parse::<u64>()
+            .map_or_else(|_| json!(id), |number| json!(number));
         let claims = json!({ "iat": now - 60, "exp": now + 480, "iss": number_or_client_id });
         let jwt = Key::parse(key.expose())
             .and_then(|key| key.sign(&claims))
@@ -386,40 +514,82 @@ impl GitHub {
                 struct Granted {
                     token: String,
                 }
-                let found = described(self.client.get(format!("{owner}/installation")), &jwt).send().await?;
-                let path = format!("/app/installations/{}/access_tokens", found.json::<Installation>()?.id);
-                (described(self.client.post(path).repeatable(), &jwt).send().await?.json::<Granted>()?.token, 50)
+                let found = described(self.client.get(format!("{owner}/installation")), &jwt)
+                    .send()
+                    .await?;
+                let path = format!(
+                    "/app/installations/{}/access_tokens",
+                    found.json::<Installation>()?.id
+                );
+                (
+                    described(self.client.post(path).repeatable(), &jwt)
+                        .send()
+                        .await?
+                        .json::<Granted>()?
+                        .token,
+                    50,
+                )
             }
         };
-        Ok(temporary.insert((token.into(), Utc::now() + TimeDelta::minutes(minutes))).0.clone())
+        Ok(temporary
+            .insert((token.into(), Utc::now() + TimeDelta::minutes(minutes)))
+            .0
+            .clone())
     }
 }
 
 fn described<'a>(request: Request<'a>, token: &str) -> Request<'a> {
-    request.bearer(token).header("accept", "application/vnd.github+json").header("x-github-api-version", "2022-11-28")
+    request
+        .bearer(token)
+        .header("accept", "application/vnd.github+json")
+        .header("x-github-api-version", "2022-11-28")
 }
 
 /// Keeps the headers that describe the event. The old signatures do not fit the new bytes.
 fn webhook(sent: Sent, hook: &Endpoint, event: &Listed) -> Asked<Webhook> {
-    let Some(payload) = sent.payload.filter(|payload| payload.get().starts_with('{')) else {
+    let Some(payload) = sent
+        .payload
+        .filter(|payload| payload.get().starts_with('{'))
+    else {
         return Asked::Never("GitHub has not kept the payload".to_owned());
     };
     let mut headers: Vec<(String, String)> = (sent.headers.iter().flatten())
         .filter_map(|(name, value)| Some((name.to_ascii_lowercase(), value.as_str()?.to_owned())))
         .filter(|(name, _)| {
-            name.starts_with("x-github-") || ["accept", "content-type", "user-agent"].contains(&name.as_str())
+            name.starts_with("x-github-")
+                || ["accept", "content-type", "user-agent"].contains(&name.as_str())
         })
         .collect();
     const FORM: &str = "application/x-www-form-urlencoded";
-    let name = event.event_type.as_deref().and_then(|it| it.split('.').next()).unwrap_or_default();
-    let content_type = if hook.details["sends_forms"] == true { FORM } else { "application/json" };
-    for (name, value) in [("x-github-delivery", &*event.key), ("x-github-event", name), ("content-type", content_type)]
-    {
+    let name = event
+        .event_type
+        .as_deref()
+        .and_then(|it| it.split('.').next())
+        .unwrap_or_default();
+    let content_type = if hook.details["sends_forms"] == true {
+        FORM
+    } else {
+        "application/json"
+    };
+    for (name, value) in [
+        ("x-github-delivery", &*event.key),
+        ("x-github-event", name),
+        ("content-type", content_type),
+    ] {
         if !headers.iter().any(|(has, _)| has == name) {
             headers.push((name.to_owned(), value.to_owned()));
         }
     }
-    let is_form = headers.iter().any(|(name, value)| name == "content-type" && value.starts_with(FORM));
-    let body = if is_form { format!("payload={}", encoded(payload.get())) } else { payload.get().to_owned() };
-    Asked::Done(Webhook { headers, body: body.into() })
+    let is_form = headers
+        .iter()
+        .any(|(name, value)| name == "content-type" && value.starts_with(FORM));
+    let body = if is_form {
+        format!("payload={}", encoded(payload.get()))
+    } else {
+        payload.get().to_owned()
+    };
+    Asked::Done(Webhook {
+        headers,
+        body: body.into(),
+    })
 }

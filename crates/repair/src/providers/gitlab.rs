@@ -20,10 +20,15 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi, Trace};
+use crate::api::{
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi, Trace,
+};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::GITLAB, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::GITLAB,
+    open,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// The log refuses a larger `per_page`: <https://gitlab.com/gitlab-org/gitlab/-/blob/master/lib/api/hooks/events.rb>.
@@ -71,7 +76,11 @@ fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     };
     let url = repair.api_url.as_ref();
     // The API is never at an instance's root.
-    let root = if url.is_some_and(|url| url.path() == "/") { "/api/v4" } else { "" };
+    let root = if url.is_some_and(|url| url.path() == "/") {
+        "/api/v4"
+    } else {
+        ""
+    };
     Box::new(GitLab {
         client,
         token: repair.token.clone(),
@@ -106,10 +115,19 @@ impl GitLab {
 
     /// A page, and whether another follows: <https://docs.gitlab.com/api/rest/#pagination>.
     async fn list(&self, path: &str, page: u64, size: usize) -> Result<(Response, bool), ApiError> {
-        let response = self.send(self.client.get(path).query("per_page", size).query("page", page)).await?;
+        let response = self
+            .send(
+                self.client
+                    .get(path)
+                    .query("per_page", size)
+                    .query("page", page),
+            )
+            .await?;
         let has_more = match response.header("x-next-page") {
             Some(next) => !next.trim().is_empty(),
-            None => response.next_link().is_some() || response.json::<Vec<&RawValue>>()?.len() >= size,
+            None => {
+                response.next_link().is_some() || response.json::<Vec<&RawValue>>()?.len() >= size
+            }
         };
         Ok((response, has_more))
     }
@@ -124,10 +142,16 @@ impl ProviderApi for GitLab {
     fn abilities(&self) -> Abilities {
         Abilities {
             keeps: Duration::from_secs(7 * 86_400),
-            resends: Some(Rate { jobs: 5, per: MINUTE }),
+            resends: Some(Rate {
+                jobs: 5,
+                per: MINUTE,
+            }),
             fetches: false,
             // GitLab.com allows a user 2,000: <https://docs.gitlab.com/user/gitlab_com/#rate-limits-on-gitlabcom>.
-            reads: Rate { jobs: 600, per: MINUTE },
+            reads: Rate {
+                jobs: 600,
+                per: MINUTE,
+            },
         }
     }
 
@@ -157,20 +181,30 @@ impl ProviderApi for GitLab {
     /// New rows push the others to later pages, so a row may be seen twice, but none is skipped.
     async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
         let page = listing.page.and_then(|page| page.parse().ok()).unwrap_or(1);
-        let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
+        let (response, has_more) = self
+            .list(&self.log(listing.endpoint), page, ROWS_PER_PAGE)
+            .await?;
         let mut rows: Vec<Row<'_>> = response.json()?;
         // The order is not documented, so an old row ends the window only on a page that shows the order.
         let dated = || rows.iter().filter_map(|row| Some((row.at()?, row.id)));
         let is_newest_first = dated().next() >= dated().next_back();
-        let before = rows.iter().position(|row| row.at().is_some_and(|at| at < listing.since));
+        let before = rows
+            .iter()
+            .position(|row| row.at().is_some_and(|at| at < listing.since));
         let before = before.filter(|_| is_newest_first);
         rows.truncate(before.unwrap_or(rows.len()));
         if !rows.is_empty() && rows.iter().all(|row| row.key().is_none()) {
-            return Err(ApiError::unreadable("GitLab's log has no `Idempotency-Key`, by which events are compared")
-                .advise("upgrade GitLab to 17.4 or later"));
+            return Err(ApiError::unreadable(
+                "GitLab's log has no `Idempotency-Key`, by which events are compared",
+            )
+            .advise("upgrade GitLab to 17.4 or later"));
         }
-        let next = (has_more && before.is_none() && !rows.is_empty()).then(|| (page + 1).to_string());
-        Ok(Page { events: rows.iter().filter_map(|row| row.listed(&listing)).collect(), next })
+        let next =
+            (has_more && before.is_none() && !rows.is_empty()).then(|| (page + 1).to_string());
+        Ok(Page {
+            events: rows.iter().filter_map(|row| row.listed(&listing)).collect(),
+            next,
+        })
     }
 
     async fn pauses(&self, listing: Listing<'_>) -> Answer<Vec<Pause>> {
@@ -180,10 +214,16 @@ impl ProviderApi for GitLab {
         // Failures are counted from the last success, which may lie before the window.
         let mut attempts = HashMap::new();
         for page in 1.. {
-            let (response, has_more) = self.list(&self.log(listing.endpoint), page, ROWS_PER_PAGE).await?;
+            let (response, has_more) = self
+                .list(&self.log(listing.endpoint), page, ROWS_PER_PAGE)
+                .await?;
             let rows: Vec<Row<'_>> = response.json()?;
-            attempts.extend(rows.iter().filter_map(|row| Some((row.id, (row.at()?, row.succeeded())))));
-            let is_start = |row: &Row<'_>| row.succeeded() && row.at().is_some_and(|at| at < listing.since);
+            attempts.extend(
+                rows.iter()
+                    .filter_map(|row| Some((row.id, (row.at()?, row.succeeded())))),
+            );
+            let is_start =
+                |row: &Row<'_>| row.succeeded() && row.at().is_some_and(|at| at < listing.since);
             if !has_more || rows.is_empty() || rows.iter().any(is_start) {
                 break;
             }
@@ -204,9 +244,13 @@ impl ProviderApi for GitLab {
     async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
         let (row, remark) = event.handle.split_once(' ').unwrap_or((&event.handle, ""));
         if remark == OVERSIZE {
-            return Ok(Asked::Never("the payload was too large for GitLab to keep".into()));
+            return Ok(Asked::Never(
+                "the payload was too large for GitLab to keep".into(),
+            ));
         }
-        let resend = self.client.post(format!("{}/{}/resend", self.log(endpoint), encoded(row)));
+        let resend = self
+            .client
+            .post(format!("{}/{}/resend", self.log(endpoint), encoded(row)));
         let response = match self.send(resend).await {
             Ok(response) => response,
             Err(error) => return refused_resend(error, remark == OTHER_URL),
@@ -224,13 +268,19 @@ impl ProviderApi for GitLab {
 
 /// The status 422 stands for a changed URL, a disabled hook, and a request that got no answer.
 fn refused_resend(error: ApiError, had_other_url: bool) -> Result<Asked<()>, ApiError> {
-    let says = |words: &str| error.response().is_some_and(|it| String::from_utf8_lossy(&it.body).contains(words));
+    let says = |words: &str| {
+        error
+            .response()
+            .is_some_and(|it| String::from_utf8_lossy(&it.body).contains(words))
+    };
     match error.status() {
         Some(404) => Ok(Asked::Never("GitLab's log no longer has the event".into())),
-        Some(422) if had_other_url || says("URL has changed") => {
-            Ok(Asked::Never("the hook's URL has changed since, so GitLab refuses to send the event again".into()))
+        Some(422) if had_other_url || says("URL has changed") => Ok(Asked::Never(
+            "the hook's URL has changed since, so GitLab refuses to send the event again".into(),
+        )),
+        Some(422) => {
+            Err(error.advise("check that the hook is enabled, and that GitLab can reach its URL"))
         }
-        Some(422) => Err(error.advise("check that the hook is enabled, and that GitLab can reach its URL")),
         Some(429) if error.retry_after().is_none() => Err(error.limited_for(MINUTE)),
         _ => Err(error),
     }
@@ -239,7 +289,10 @@ fn refused_resend(error: ApiError, had_other_url: bool) -> Result<Asked<()>, Api
 /// When a hook was disabled, given the times of its requests in order, and whether each succeeded. The first pause takes
 /// a minute, and each further failure doubles it, up to a day:
 /// <https://gitlab.com/gitlab-org/gitlab/-/blob/master/app/models/concerns/web_hooks/auto_disabling.rb>.
-fn disabled_times(attempts: &[(DateTime<Utc>, bool)], is_disabled: bool) -> Vec<(DateTime<Utc>, DateTime<Utc>)> {
+fn disabled_times(
+    attempts: &[(DateTime<Utc>, bool)],
+    is_disabled: bool,
+) -> Vec<(DateTime<Utc>, DateTime<Utc>)> {
     let mut times = Vec::new();
     let mut failures = 0;
     let mut pause = None;
@@ -253,13 +306,20 @@ fn disabled_times(attempts: &[(DateTime<Utc>, bool)], is_disabled: bool) -> Vec<
         let until = match failures {
             ..FAILURES_TO_PAUSE => continue,
             FAILURES_TO_DISABLE.. => DateTime::<Utc>::MAX_UTC,
-            _ => at + Backoff::doubling(MINUTE, 24 * 60 * MINUTE).delay(failures - FAILURES_TO_PAUSE),
+            _ => {
+                at + Backoff::doubling(MINUTE, 24 * 60 * MINUTE).delay(failures - FAILURES_TO_PAUSE)
+            }
         };
         pause = Some((pause.map_or(at, |(since, _)| since), until));
     }
     if is_disabled {
-        let last = attempts.last().map_or(DateTime::<Utc>::MIN_UTC, |(at, _)| *at);
-        pause = Some((pause.map_or(last, |(since, _)| since), DateTime::<Utc>::MAX_UTC));
+        let last = attempts
+            .last()
+            .map_or(DateTime::<Utc>::MIN_UTC, |(at, _)| *at);
+        pause = Some((
+            pause.map_or(last, |(since, _)| since),
+            DateTime::<Utc>::MAX_UTC,
+        ));
     }
     times.extend(pause);
     times
@@ -287,14 +347,22 @@ impl Hook {
             }
             Some(_) => Some("disabled after failed requests; a successful test request enables it"),
         };
-        let on = SWITCHES.iter().filter(|(switch, _)| self.switches.get(*switch) == Some(&Value::Bool(true)));
-        let mut events: Vec<_> =
-            on.flat_map(|(_, kinds)| *kinds).flat_map(|kind| [(*kind).to_owned(), format!("{kind}.*")]).collect();
+        let on = SWITCHES
+            .iter()
+            .filter(|(switch, _)| self.switches.get(*switch) == Some(&Value::Bool(true)));
+        let mut events: Vec<_> = on
+            .flat_map(|(_, kinds)| *kinds)
+            .flat_map(|kind| [(*kind).to_owned(), format!("{kind}.*")])
+            .collect();
         events.sort();
         events.dedup();
         // A template decides what type a webhook has.
-        let names_types = self.custom_webhook_template.is_none_or(|template| template.is_empty())
-            && SWITCHES.iter().any(|(switch, _)| self.switches.get(*switch).is_some_and(Value::is_boolean));
+        let names_types = self
+            .custom_webhook_template
+            .is_none_or(|template| template.is_empty())
+            && SWITCHES
+                .iter()
+                .any(|(switch, _)| self.switches.get(*switch).is_some_and(Value::is_boolean));
         Endpoint {
             id: self.id.to_string(),
             url: self.url,
@@ -326,11 +394,16 @@ struct Row<'a> {
 
 impl Row<'_> {
     fn key(&self) -> Option<&str> {
-        header(&self.request_headers, "webhook-id").or_else(|| header(&self.request_headers, "idempotency-key"))
+        header(&self.request_headers, "webhook-id")
+            .or_else(|| header(&self.request_headers, "idempotency-key"))
     }
 
     fn at(&self) -> Option<DateTime<Utc>> {
-        let answered = || httpdate::parse_http_date(header(&self.response_headers, "date")?).ok().map(Into::into);
+        let answered = || {
+            httpdate::parse_http_date(header(&self.response_headers, "date")?)
+                .ok()
+                .map(Into::into)
+        };
         self.created_at.or_else(answered)
     }
 
@@ -341,7 +414,12 @@ impl Row<'_> {
 
     fn listed(&self, listing: &Listing<'_>) -> Option<Listed> {
         let data = self.request_data.map_or("", RawValue::get).as_bytes();
-        let pointers = ["/object_kind", "/object_attributes/action", "/event_name", "/oversize"];
+        let pointers = [
+            "/object_kind",
+            "/object_attributes/action",
+            "/event_name",
+            "/oversize",
+        ];
         let found = hookgate_providers::values(data, &pointers);
         let text = |index: usize| serde_json::from_str::<String>(found.get(index).copied()??).ok();
         let event_type = match (text(0), text(1)) {
@@ -349,10 +427,18 @@ impl Row<'_> {
             (kind, _) => kind.or_else(|| text(2)),
         };
         // The log masks a login in the URL.
-        let place = |url: &str| url.rsplit_once('@').map_or(url, |(_, place)| place).to_owned();
+        let place = |url: &str| {
+            url.rsplit_once('@')
+                .map_or(url, |(_, place)| place)
+                .to_owned()
+        };
         let handle = if found.get(3) == Some(&Some("true")) {
             format!("{} {OVERSIZE}", self.id)
-        } else if self.url.as_deref().is_some_and(|url| place(url) != place(&listing.endpoint.url)) {
+        } else if self
+            .url
+            .as_deref()
+            .is_some_and(|url| place(url) != place(&listing.endpoint.url))
+        {
             format!("{} {OTHER_URL}", self.id)
         } else {
             self.id.to_string()
@@ -360,14 +446,28 @@ impl Row<'_> {
         // An event without a time counts as old, so that it overrides no other. Its id keeps it in order among its like.
         let undated = listing.since + TimeDelta::microseconds((self.id % 1_000_000) as i64);
         let at = self.at().unwrap_or(undated.min(listing.until));
-        let trace =
-            Trace { url: self.url.clone(), ..Trace::of((!self.response_status.is_null()).then(|| self.succeeded())) };
-        Some(Listed { key: self.key()?.to_owned(), event_type, at, handle, webhook: None, trace })
+        let trace = Trace {
+            url: self.url.clone(),
+            ..Trace::of((!self.response_status.is_null()).then(|| self.succeeded()))
+        };
+        Some(Listed {
+            key: self.key()?.to_owned(),
+            event_type,
+            at,
+            handle,
+            webhook: None,
+            trace,
+        })
     }
 }
 
 fn header<'a>(headers: &'a Value, name: &str) -> Option<&'a str> {
-    headers.as_object()?.iter().find(|(found, _)| found.eq_ignore_ascii_case(name))?.1.as_str()
+    headers
+        .as_object()?
+        .iter()
+        .find(|(found, _)| found.eq_ignore_ascii_case(name))?
+        .1
+        .as_str()
 }
 
 /// A status is a number in one answer, and text in another.

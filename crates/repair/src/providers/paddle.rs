@@ -15,20 +15,31 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook};
+use crate::api::{
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
+};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::timestamp::Timestamp;
 use crate::unlisted;
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::PADDLE, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::PADDLE,
+    open,
+};
 
 const PER_PAGE: usize = 200;
 /// Paddle allows an IP address 240 requests a minute, which other programs there may need too:
 /// <https://developer.paddle.com/api-reference/about/rate-limiting>.
-const RATE: Rate = Rate { jobs: 200, per: Duration::from_secs(60) };
+const RATE: Rate = Rate {
+    jobs: 200,
+    per: Duration::from_secs(60),
+};
 
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Paddle { client, token: repair.token.clone() })
+    Box::new(Paddle {
+        client,
+        token: repair.token.clone(),
+    })
 }
 
 struct Paddle {
@@ -38,7 +49,9 @@ struct Paddle {
 
 impl Paddle {
     async fn send(&self, request: Request<'_>, permission: &str) -> Result<Response, ApiError> {
-        let request = request.bearer(self.token.as_ref().map_or("", Secret::expose)).header("paddle-version", "1");
+        let request = request
+            .bearer(self.token.as_ref().map_or("", Secret::expose))
+            .header("paddle-version", "1");
         request.send().await.map_err(|error| match error.kind() {
             ErrorKind::Forbidden if code(&error).is_none_or(|code| code == "forbidden") => {
                 error.advise(format!("give `repair.token` the permission `{permission}`"))
@@ -54,7 +67,11 @@ impl Paddle {
     /// A page, from the entity after the one with this id. New entities come last, so none is skipped:
     /// <https://developer.paddle.com/api-reference/about/pagination>.
     fn list(&self, path: &str, after: Option<&str>) -> Request<'_> {
-        self.client.get(path).query("order_by", "id[ASC]").query("per_page", PER_PAGE).cursor("after", after)
+        self.client
+            .get(path)
+            .query("order_by", "id[ASC]")
+            .query("per_page", PER_PAGE)
+            .cursor("after", after)
     }
 }
 
@@ -65,7 +82,12 @@ impl ProviderApi for Paddle {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities { keeps: Duration::from_secs(90 * 86_400), resends: Some(RATE), fetches: true, reads: RATE }
+        Abilities {
+            keeps: Duration::from_secs(90 * 86_400),
+            resends: Some(RATE),
+            fetches: true,
+            reads: RATE,
+        }
     }
 
     fn has_own_lists(&self) -> bool {
@@ -78,8 +100,9 @@ impl ProviderApi for Paddle {
         loop {
             let request = self.list("/notification-settings", after.as_deref());
             let response = self.send(request, "notification_setting.read").await;
-            let list: List<Destination> =
-                response.map_err(|error| unlisted::or_set(error, "`repair.endpoint`"))?.json()?;
+            let list: List<Destination> = response
+                .map_err(|error| unlisted::or_set(error, "`repair.endpoint`"))?
+                .json()?;
             after = list.next(|destination| &destination.id, after.as_deref())?;
             endpoints.extend(list.data.into_iter().filter_map(Destination::endpoint));
             if after.is_none() {
@@ -104,13 +127,25 @@ impl ProviderApi for Paddle {
         let response = self.send(request, "notification.read").await?;
         let list: List<Notification<'_>> = response.json()?;
         let next = list.next(|notification| &notification.id, listing.page)?;
-        let originals = list.data.iter().filter(|notification| notification.origin.as_deref() != Some("replay"));
-        Ok(Page { events: originals.map(Notification::listed).collect::<Result<_, _>>()?, next })
+        let originals = list
+            .data
+            .iter()
+            .filter(|notification| notification.origin.as_deref() != Some("replay"));
+        Ok(Page {
+            events: originals
+                .map(Notification::listed)
+                .collect::<Result<_, _>>()?,
+            next,
+        })
     }
 
     async fn resend(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
-        let request = self.client.post(format!("/notifications/{}/replay", encoded(&event.handle)));
-        let Err(error) = self.send(request, "notification.write").await else { return Ok(Asked::Done(())) };
+        let request = self
+            .client
+            .post(format!("/notifications/{}/replay", encoded(&event.handle)));
+        let Err(error) = self.send(request, "notification.write").await else {
+            return Ok(Asked::Done(()));
+        };
         match error.kind() {
             ErrorKind::NotFound => Ok(gone()),
             _ if code(&error).is_some_and(|code| code == "notification_cannot_replay") => {
@@ -122,7 +157,9 @@ impl ProviderApi for Paddle {
     }
 
     async fn fetch(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
-        let request = self.client.get(format!("/notifications/{}", encoded(&event.handle)));
+        let request = self
+            .client
+            .get(format!("/notifications/{}", encoded(&event.handle)));
         match self.send(request, "notification.read").await {
             Ok(response) => Ok(Asked::Done(response.json::<One<'_>>()?.data.webhook())),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
@@ -160,10 +197,24 @@ struct Pagination {
 
 impl<T> List<T> {
     /// The `after` of the next page, given this page's own.
-    fn next(&self, id: impl Fn(&T) -> &String, after: Option<&str>) -> Result<Option<String>, ApiError> {
-        let has_more = self.meta.as_ref().and_then(|meta| meta.pagination.as_ref()?.has_more);
-        match self.data.last().map(id).filter(|_| has_more.unwrap_or(self.data.len() >= PER_PAGE)) {
-            Some(last) if Some(last.as_str()) == after => Err(ApiError::unreadable("Paddle gave the same page twice")),
+    fn next(
+        &self,
+        id: impl Fn(&T) -> &String,
+        after: Option<&str>,
+    ) -> Result<Option<String>, ApiError> {
+        let has_more = self
+            .meta
+            .as_ref()
+            .and_then(|meta| meta.pagination.as_ref()?.has_more);
+        match self
+            .data
+            .last()
+            .map(id)
+            .filter(|_| has_more.unwrap_or(self.data.len() >= PER_PAGE))
+        {
+            Some(last) if Some(last.as_str()) == after => {
+                Err(ApiError::unreadable("Paddle gave the same page twice"))
+            }
             last => Ok(last.cloned()),
         }
     }
@@ -193,13 +244,17 @@ impl Destination {
             (_, Some("simulation")) => Some("the destination gets only simulated events"),
             _ => None,
         };
-        self.r#type.is_none_or(|kind| kind == "url").then(|| Endpoint {
-            id: self.id,
-            url: self.destination,
-            disabled: disabled.map(str::to_owned),
-            events: self.subscribed_events.map(|events| events.into_iter().map(|event| event.name).collect()),
-            ..Endpoint::default()
-        })
+        self.r#type
+            .is_none_or(|kind| kind == "url")
+            .then(|| Endpoint {
+                id: self.id,
+                url: self.destination,
+                disabled: disabled.map(str::to_owned),
+                events: self
+                    .subscribed_events
+                    .map(|events| events.into_iter().map(|event| event.name).collect()),
+                ..Endpoint::default()
+            })
     }
 }
 
@@ -225,7 +280,9 @@ impl Notification<'_> {
         let key = hookgate_providers::element(self.payload.get().as_bytes(), "/event_id");
         let key = key.and_then(|key| serde_json::from_str(key).ok());
         Ok(Listed {
-            key: key.ok_or_else(|| ApiError::unreadable("a notification in Paddle's list has no `event_id`"))?,
+            key: key.ok_or_else(|| {
+                ApiError::unreadable("a notification in Paddle's list has no `event_id`")
+            })?,
             event_type: Some(self.r#type.clone()),
             at: self.occurred_at.0,
             handle: self.id.clone(),
@@ -244,15 +301,28 @@ mod tests {
     use hookgate_config::{Mode, Settings};
 
     fn api_of(key: &str) -> Result<String, String> {
-        let text = format!("[source.s]\nprovider = 'paddle'\nsecrets = ['secret']\nrepair = {{ token = '{key}' }}");
-        let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).map_err(|error| error.to_string())?;
+        let text = format!(
+            "[source.s]\nprovider = 'paddle'\nsecrets = ['secret']\nrepair = {{ token = '{key}' }}"
+        );
+        let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev)
+            .map_err(|error| error.to_string())?;
         (super::KIND.rules.check)(settings.sources["s"].repair.as_ref().unwrap())
     }
 
     #[test]
     fn the_key_says_whether_it_is_the_sandbox() {
-        assert_eq!(api_of("pdl_sdbx_apikey_01").unwrap(), "https://sandbox-api.paddle.com");
-        assert_eq!(api_of("pdl_live_apikey_01").unwrap(), "https://api.paddle.com");
-        assert!(api_of("pdl_ntfset_01").unwrap_err().contains("belongs in `secrets`"));
+        assert_eq!(
+            api_of("pdl_sdbx_apikey_01").unwrap(),
+            "https://sandbox-api.paddle.com"
+        );
+        assert_eq!(
+            api_of("pdl_live_apikey_01").unwrap(),
+            "https://api.paddle.com"
+        );
+        assert!(
+            api_of("pdl_ntfset_01")
+                .unwrap_err()
+                .contains("belongs in `secrets`")
+        );
     }
 }

@@ -19,15 +19,23 @@ use serde_json::value::RawValue;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook};
+use crate::api::{
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
+};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::timestamp::Timestamp;
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::PAYPAL, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::PAYPAL,
+    open,
+};
 
 const EVENTS: &str = "/v1/notifications/webhooks-events";
 const PAGE_SIZE: usize = 100;
-const RATE: Rate = Rate { jobs: 5, per: Duration::from_secs(1) };
+const RATE: Rate = Rate {
+    jobs: 5,
+    per: Duration::from_secs(1),
+};
 /// A page may be shorter than asked for, so one empty page does not end the list. This many in a row do.
 const EMPTY_PAGES: usize = 3;
 /// What the API may add to an event about its deliveries (second-hand). It has the URLs of the app's webhooks, which
@@ -37,8 +45,16 @@ const DELIVERY_REPORT: [&str; 2] = ["status", "transmissions"];
 fn open(repair: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
     Box::new(PayPal {
         client,
-        id: repair.client_id.as_ref().map_or("", |id| id.expose()).to_owned(),
-        secret: repair.client_secret.as_ref().map_or("", |secret| secret.expose()).into(),
+        id: repair
+            .client_id
+            .as_ref()
+            .map_or("", |id| id.expose())
+            .to_owned(),
+        secret: repair
+            .client_secret
+            .as_ref()
+            .map_or("", |secret| secret.expose())
+            .into(),
         token: Mutex::default(),
     })
 }
@@ -68,39 +84,67 @@ impl PayPal {
         let mut held = self.token.lock().await;
         let is_good = |token: &&Token| {
             Instant::now() < token.renew_at
-                && refused.is_none_or(|refused| refused.expose_secret() != token.value.expose_secret())
+                && refused
+                    .is_none_or(|refused| refused.expose_secret() != token.value.expose_secret())
         };
         if let Some(token) = held.as_ref().filter(is_good) {
             return Ok(token.value.clone());
         }
-        let request = self.client.post("/v1/oauth2/token").basic(&self.id, self.secret.expose_secret());
-        let request = request.hiding(self.secret.expose_secret()).form(&[("grant_type", "client_credentials")]);
-        let response = request.repeatable().send().await.map_err(|error| match error.kind() {
+        let request = self
+            .client
+            .post("/v1/oauth2/token")
+            .basic(&self.id, self.secret.expose_secret());
+        let request = request
+            .hiding(self.secret.expose_secret())
+            .form(&[("grant_type", "client_credentials")]);
+        let response =
+            request.repeatable().send().await.map_err(|error| {
+                match error.kind() {
             ErrorKind::Credentials => error.advise(
                 "check `repair.client_id` and `repair.client_secret`; those of a sandbox app need \
                  `api_url = \"https://api-m.sandbox.paypal.com\"`",
             ),
             _ => error,
-        })?;
+        }
+            })?;
         let granted: Granted = response.json()?;
         let value = SecretString::from(granted.access_token);
-        let renew_at =
-            Instant::now() + Duration::from_secs(granted.expires_in.unwrap_or(3600).saturating_sub(60).into());
-        *held = Some(Token { value: value.clone(), renew_at });
+        let renew_at = Instant::now()
+            + Duration::from_secs(granted.expires_in.unwrap_or(3600).saturating_sub(60).into());
+        *held = Some(Token {
+            value: value.clone(),
+            renew_at,
+        });
         Ok(value)
     }
 
     /// A token can be revoked before it expires, so a refused request is made once more with a new one.
-    async fn send<'a>(&'a self, request: impl Fn() -> Request<'a> + Send + Sync) -> Result<Response, ApiError> {
+    async fn send<'a>(
+        &'a self,
+        request: impl Fn() -> Request<'a> + Send + Sync,
+    ) -> Result<Response, ApiError> {
         let secret = self.secret.expose_secret();
         let token = self.token(None).await?;
-        let mut answer = request().hiding(secret).bearer(token.expose_secret()).send().await;
-        if answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Credentials) {
+        let mut answer = request()
+            .hiding(secret)
+            .bearer(token.expose_secret())
+            .send()
+            .await;
+        if answer
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Credentials)
+        {
             let token = self.token(Some(&token)).await?;
-            answer = request().hiding(secret).bearer(token.expose_secret()).send().await;
+            answer = request()
+                .hiding(secret)
+                .bearer(token.expose_secret())
+                .send()
+                .await;
         }
         answer.map_err(|error| match error.kind() {
-            ErrorKind::Forbidden => error.advise("use the credentials of the PayPal app that has the webhook"),
+            ErrorKind::Forbidden => {
+                error.advise("use the credentials of the PayPal app that has the webhook")
+            }
             _ => error,
         })
     }
@@ -109,15 +153,29 @@ impl PayPal {
 #[async_trait]
 impl ProviderApi for PayPal {
     fn abilities(&self) -> Abilities {
-        Abilities { keeps: Duration::from_secs(30 * 86_400), resends: Some(RATE), fetches: true, reads: RATE }
+        Abilities {
+            keeps: Duration::from_secs(30 * 86_400),
+            resends: Some(RATE),
+            fetches: true,
+            reads: RATE,
+        }
     }
 
     async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
-        let list: Webhooks = self.send(|| self.client.get("/v1/notifications/webhooks")).await?.json()?;
+        let list: Webhooks = self
+            .send(|| self.client.get("/v1/notifications/webhooks"))
+            .await?
+            .json()?;
         let endpoints = list.webhooks.into_iter().flatten().map(|webhook| Endpoint {
             id: webhook.id,
             url: webhook.url,
-            events: Some(webhook.event_types.into_iter().map(|event| event.name).collect()),
+            events: Some(
+                webhook
+                    .event_types
+                    .into_iter()
+                    .map(|event| event.name)
+                    .collect(),
+            ),
             ..Endpoint::default()
         });
         Ok(endpoints.collect())
@@ -132,9 +190,16 @@ impl ProviderApi for PayPal {
         let first = format!("page_size={PAGE_SIZE}&start_time={start}&end_time={end}");
         let mut query = listing.page.map_or(first, str::to_owned);
         for _ in 0..EMPTY_PAGES {
-            let response = self.send(|| self.client.get(format!("{EVENTS}?{query}"))).await?;
+            let response = self
+                .send(|| self.client.get(format!("{EVENTS}?{query}")))
+                .await?;
             let list: Events<'_> = response.json()?;
-            let events: Vec<_> = list.events.iter().flatten().map(|event| listed(event)).collect::<Result<_, _>>()?;
+            let events: Vec<_> = list
+                .events
+                .iter()
+                .flatten()
+                .map(|event| listed(event))
+                .collect::<Result<_, _>>()?;
             match list.next() {
                 Some(next) if next == query && !events.is_empty() => {
                     return Err(ApiError::unreadable("PayPal gave the same page twice"));
@@ -143,7 +208,10 @@ impl ProviderApi for PayPal {
                 next => return Ok(Page { events, next }),
             }
         }
-        Ok(Page { events: Vec::new(), next: None })
+        Ok(Page {
+            events: Vec::new(),
+            next: None,
+        })
     }
 
     async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
@@ -159,8 +227,16 @@ impl ProviderApi for PayPal {
     }
 
     async fn fetch(&self, _: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
-        match self.send(|| self.client.get(format!("{EVENTS}/{}", encoded(&event.handle)))).await {
-            Ok(response) => Ok(listed(response.json()?)?.webhook.map_or_else(gone, Asked::Done)),
+        match self
+            .send(|| {
+                self.client
+                    .get(format!("{EVENTS}/{}", encoded(&event.handle)))
+            })
+            .await
+        {
+            Ok(response) => Ok(listed(response.json()?)?
+                .webhook
+                .map_or_else(gone, Asked::Done)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(gone()),
             Err(error) => Err(error),
         }
@@ -205,7 +281,11 @@ impl Events<'_> {
     /// The query of the next page. The link itself has another of PayPal's hosts, and in PayPal's example its
     /// ampersands are escaped as in HTML.
     fn next(&self) -> Option<String> {
-        let link = self.links.iter().flatten().find(|link| link.rel == "next")?;
+        let link = self
+            .links
+            .iter()
+            .flatten()
+            .find(|link| link.rel == "next")?;
         Some(link.href.split_once('?')?.1.replace("&amp;", "&"))
     }
 }
@@ -220,9 +300,12 @@ fn listed(event: &RawValue) -> Result<Listed, ApiError> {
         status: serde_json::Value,
     }
 
-    let unreadable = |_| ApiError::unreadable("an event from PayPal lacks its `id`, `event_type` or `create_time`");
+    let unreadable = |_| {
+        ApiError::unreadable("an event from PayPal lacks its `id`, `event_type` or `create_time`")
+    };
     let head: Head = serde_json::from_str(event.get()).map_err(unreadable)?;
-    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(event.get()).map_err(unreadable)?;
+    let mut fields: BTreeMap<String, &RawValue> =
+        serde_json::from_str(event.get()).map_err(unreadable)?;
     let all = fields.len();
     fields.retain(|name, _| !DELIVERY_REPORT.contains(&name.as_str()));
     let body = if fields.len() == all {
@@ -231,5 +314,13 @@ fn listed(event: &RawValue) -> Result<Listed, ApiError> {
         serde_json::to_vec(&fields).map_err(unreadable)?.into()
     };
     let trace = Trace::of((head.status == "SUCCESS").then_some(true));
-    Ok(Listed { trace, ..Listed::whole(head.id, Some(head.event_type), head.create_time.0, Webhook::json(body)) })
+    Ok(Listed {
+        trace,
+        ..Listed::whole(
+            head.id,
+            Some(head.event_type),
+            head.create_time.0,
+            Webhook::json(body),
+        )
+    })
 }

@@ -20,12 +20,17 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Remark, Webhook};
+use crate::api::{
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Remark, Webhook,
+};
 use crate::client::{ApiError, Client, ErrorKind, Request, Response};
 use crate::relist::Relisting;
 use crate::timestamp::Timestamp;
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::SQUARE, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::SQUARE,
+    open,
+};
 
 const VERSION: &str = "2026-09-16";
 const SANDBOX: &str = "connect.squareupsandbox.com";
@@ -35,7 +40,10 @@ const KEEPS: Duration = Duration::from_secs(28 * 86_400 - 600);
 const ENABLE_EVERY: Duration = Duration::from_secs(3600);
 
 fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    let is_sandbox = settings.api_url.as_ref().is_some_and(|url| url.host_str() == Some(SANDBOX));
+    let is_sandbox = settings
+        .api_url
+        .as_ref()
+        .is_some_and(|url| url.host_str() == Some(SANDBOX));
     Box::new(Square {
         client,
         token: settings.token.clone(),
@@ -99,13 +107,20 @@ struct Errors {
 }
 
 fn is_refusal(error: &ApiError) -> bool {
-    matches!(error.kind(), ErrorKind::Refused | ErrorKind::Forbidden | ErrorKind::NotFound)
+    matches!(
+        error.kind(),
+        ErrorKind::Refused | ErrorKind::Forbidden | ErrorKind::NotFound
+    )
 }
 
 impl Square {
     async fn send(&self, request: Request<'_>) -> Result<Response, ApiError> {
         let token = self.token.as_ref().map_or("", Secret::expose);
-        let sent = request.bearer(token).header("square-version", VERSION).send().await;
+        let sent = request
+            .bearer(token)
+            .header("square-version", VERSION)
+            .send()
+            .await;
         let response = sent.map_err(|error| match error.kind() {
             ErrorKind::Credentials | ErrorKind::Forbidden => error.advise(format!(
                 "`repair.token` must be the application's current personal access token, not an OAuth token, and one \
@@ -114,7 +129,10 @@ impl Square {
             _ => error,
         })?;
         // A response with errors has no list, and so would pass for an empty one.
-        if response.json::<Errors>().is_ok_and(|body| body.errors.is_some_and(|errors| !errors.is_empty())) {
+        if response
+            .json::<Errors>()
+            .is_ok_and(|body| body.errors.is_some_and(|errors| !errors.is_empty()))
+        {
             let why = "Square answered with errors instead of a result: see the application's API logs at Square";
             return Err(ApiError::new(ErrorKind::Unavailable, why));
         }
@@ -125,8 +143,7 @@ impl Square {
     async fn search(&self, listing: Listing<'_>) -> Result<Page, ApiError> {
         // Square does not say whether the ends are included.
         let second = TimeDelta::seconds(1);
-        let range =
-            json!({ "start_at": Timestamp(listing.since - second), "end_at": Timestamp(listing.until + second) });
+        let range = json!({ "start_at": Timestamp(listing.since - second), "end_at": Timestamp(listing.until + second) });
         let mut body = json!({
             "limit": 100,
             "query": { "filter": { "created_at": range }, "sort": { "field": "DEFAULT", "order": "DESC" } },
@@ -134,22 +151,42 @@ impl Square {
         if let Some(cursor) = listing.page {
             body["cursor"] = cursor.into();
         }
-        let response = self.send(self.client.post("/v2/events").json(&body).repeatable()).await?;
+        let response = self
+            .send(self.client.post("/v2/events").json(&body).repeatable())
+            .await?;
         let (found, whole): (Found<Event>, Found<&RawValue>) = (response.json()?, response.json()?);
         let metadata = found.metadata.unwrap_or_default();
-        let events = found.events.into_iter().flatten().zip(whole.events.into_iter().flatten()).map(|(event, body)| {
-            let about = metadata.iter().find(|about| about.event_id.as_ref() == Some(&event.event_id));
-            let headers = [
-                ("content-type", Some("application/json")),
-                ("square-environment", Some(self.environment)),
-                ("square-subscription-id", Some(listing.endpoint.id.as_str())),
-                ("square-version", about.and_then(|about| about.api_version.as_deref())),
-            ];
-            let headers = headers.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
-            let webhook = Webhook { headers: headers.collect(), body: Bytes::from(body.get().to_owned()) };
-            Listed::whole(event.event_id, event.r#type, event.created_at.0, webhook)
-        });
-        Ok(Page { events: events.collect(), next: found.cursor.filter(|cursor| !cursor.is_empty()) })
+        let events = found
+            .events
+            .into_iter()
+            .flatten()
+            .zip(whole.events.into_iter().flatten())
+            .map(|(event, body)| {
+                let about = metadata
+                    .iter()
+                    .find(|about| about.event_id.as_ref() == Some(&event.event_id));
+                let headers = [
+                    ("content-type", Some("application/json")),
+                    ("square-environment", Some(self.environment)),
+                    ("square-subscription-id", Some(listing.endpoint.id.as_str())),
+                    (
+                        "square-version",
+                        about.and_then(|about| about.api_version.as_deref()),
+                    ),
+                ];
+                let headers = headers
+                    .into_iter()
+                    .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+                let webhook = Webhook {
+                    headers: headers.collect(),
+                    body: Bytes::from(body.get().to_owned()),
+                };
+                Listed::whole(event.event_id, event.r#type, event.created_at.0, webhook)
+            });
+        Ok(Page {
+            events: events.collect(),
+            next: found.cursor.filter(|cursor| !cursor.is_empty()),
+        })
     }
 
     /// Whether a search that ended like this may have found events disabled.
@@ -166,7 +203,15 @@ impl Square {
 impl ProviderApi for Square {
     fn abilities(&self) -> Abilities {
         // Square publishes no limit. It answers 429, and the application's own requests count too.
-        Abilities { keeps: KEEPS, resends: None, fetches: true, reads: Rate { jobs: 10, per: Duration::from_secs(1) } }
+        Abilities {
+            keeps: KEEPS,
+            resends: None,
+            fetches: true,
+            reads: Rate {
+                jobs: 10,
+                per: Duration::from_secs(1),
+            },
+        }
     }
 
     /// <https://developer.squareup.com/reference/square/webhook-subscriptions-api/list-webhook-subscriptions>
@@ -175,18 +220,32 @@ impl ProviderApi for Square {
         let mut endpoints = Vec::new();
         let mut cursor = None::<String>;
         loop {
-            let request = self.client.get("/v2/webhooks/subscriptions").query("include_disabled", true);
-            let page: Subscriptions = self.send(request.cursor("cursor", cursor.as_deref())).await?.json()?;
-            endpoints.extend(page.subscriptions.into_iter().flatten().map(|subscription| Endpoint {
-                id: subscription.id,
-                url: subscription.notification_url.unwrap_or_default(),
-                disabled: (subscription.enabled == Some(false)).then(|| "disabled".to_owned()),
-                events: Some(subscription.event_types.unwrap_or_default()),
-                created_at: subscription.created_at.map(|at| at.0),
-                changed_at: subscription.updated_at.map(|at| at.0),
-                ..Endpoint::default()
-            }));
-            cursor = page.cursor.filter(|next| !next.is_empty() && Some(next) != cursor.as_ref());
+            let request = self
+                .client
+                .get("/v2/webhooks/subscriptions")
+                .query("include_disabled", true);
+            let page: Subscriptions = self
+                .send(request.cursor("cursor", cursor.as_deref()))
+                .await?
+                .json()?;
+            endpoints.extend(
+                page.subscriptions
+                    .into_iter()
+                    .flatten()
+                    .map(|subscription| Endpoint {
+                        id: subscription.id,
+                        url: subscription.notification_url.unwrap_or_default(),
+                        disabled: (subscription.enabled == Some(false))
+                            .then(|| "disabled".to_owned()),
+                        events: Some(subscription.event_types.unwrap_or_default()),
+                        created_at: subscription.created_at.map(|at| at.0),
+                        changed_at: subscription.updated_at.map(|at| at.0),
+                        ..Endpoint::default()
+                    }),
+            );
+            cursor = page
+                .cursor
+                .filter(|next| !next.is_empty() && Some(next) != cursor.as_ref());
             if cursor.is_none() {
                 return Ok(endpoints);
             }
@@ -206,7 +265,10 @@ impl ProviderApi for Square {
             return found;
         }
         // They may be enabled already, so a refusal does not stop the comparison.
-        let refusal = match self.send(self.client.request(Method::PUT, "/v2/events/enable")).await {
+        let refusal = match self
+            .send(self.client.request(Method::PUT, "/v2/events/enable"))
+            .await
+        {
             Err(error) if !is_refusal(&error) => return Err(error),
             answer => answer.err().map(|error| error.advise("").to_string()),
         };
@@ -223,9 +285,11 @@ impl ProviderApi for Square {
     }
 
     fn remarks(&self) -> Vec<Remark> {
-        let remark = |why: &String| Remark {
+        let remark = |why: &String| {
+            Remark {
             text: format!("Square lists no events, and they could not be enabled: {why}"),
             advice: "if they are not enabled already, none can be recovered: call `PUT /v2/events/enable`".to_owned(),
+        }
         };
         locked(&self.not_enabled).iter().map(remark).collect()
     }

@@ -26,13 +26,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::api::{
-    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered, Remark, Wanted, Webhook,
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered,
+    Remark, Wanted, Webhook,
 };
 use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
 use crate::timestamp::Timestamp;
 use events::{handle, outcome, webhook};
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::STRIPE, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::STRIPE,
+    open,
+};
 
 const ENDPOINTS: &str = "/v1/webhook_endpoints";
 const DESTINATIONS: &str = "/v2/core/event_destinations";
@@ -40,8 +44,11 @@ const AFTER: &str = "starting_after=";
 /// `/v2` needs a version: <https://docs.stripe.com/api-v2-overview>. Requests to `/v1` name none.
 const VERSION: &str = "2026-03-25.dahlia";
 /// `*` does not subscribe to these: <https://docs.stripe.com/api/events/types>.
-const OPT_IN: [&str; 3] =
-    ["identity.verification_session.redacted", "issuing_authorization.request", "reporting.report_type.updated"];
+const OPT_IN: [&str; 3] = [
+    "identity.verification_session.redacted",
+    "issuing_authorization.request",
+    "reporting.report_type.updated",
+];
 /// The most payloads that wait to be asked for.
 const READ_AHEAD: usize = 2_000;
 
@@ -96,7 +103,11 @@ impl Details {
     }
 
     fn events_path(&self) -> &'static str {
-        if self.is_thin { "/v2/core/events" } else { "/v1/events" }
+        if self.is_thin {
+            "/v2/core/events"
+        } else {
+            "/v1/events"
+        }
     }
 }
 
@@ -132,9 +143,17 @@ impl Created {
 impl ProviderApi for Stripe {
     fn abilities(&self) -> Abilities {
         // Each operation allows 25 a second: <https://docs.stripe.com/rate-limits>.
-        let rate = Rate { jobs: 20, per: Duration::from_secs(1) };
+        let rate = Rate {
+            jobs: 20,
+            per: Duration::from_secs(1),
+        };
         let resends = (self.repair.method == RepairMethod::Resend).then_some(rate);
-        Abilities { keeps: Duration::from_secs(30 * 86_400), resends, fetches: true, reads: rate }
+        Abilities {
+            keeps: Duration::from_secs(30 * 86_400),
+            resends,
+            fetches: true,
+            reads: rate,
+        }
     }
 
     async fn endpoints(&self) -> Answer<Vec<Endpoint>> {
@@ -144,19 +163,35 @@ impl ProviderApi for Stripe {
 
     fn described(&self, _: &RepairSettings) -> Option<Endpoint> {
         let events = Vec::from_iter(self.repair.events.iter().map(ToString::to_string));
-        let id = self.repair.endpoint.as_ref().filter(|_| !events.is_empty() && !self.has_v1.load(Relaxed))?;
+        let id = self
+            .repair
+            .endpoint
+            .as_ref()
+            .filter(|_| !events.is_empty() && !self.has_v1.load(Relaxed))?;
         let is_thin = events.iter().all(|name| is_thin(name));
         let of_accounts = !self.repair.accounts.is_empty();
         // The API takes no patterns, so all types are listed.
         let types = [&events[..], &["*".to_owned()]].concat();
-        let details = json!(Details { is_thin, of_self: !of_accounts, of_accounts, types, ..Details::default() });
-        Some(Endpoint { id: id.to_string(), events: Some(events), details, ..Endpoint::default() })
+        let details = json!(Details {
+            is_thin,
+            of_self: !of_accounts,
+            of_accounts,
+            types,
+            ..Details::default()
+        });
+        Some(Endpoint {
+            id: id.to_string(),
+            events: Some(events),
+            details,
+            ..Endpoint::default()
+        })
     }
 
     /// A list is named by its connected account. The key's own has no name.
     async fn lists(&self, endpoint: &Endpoint) -> Answer<Vec<String>> {
         let details = Details::of(endpoint);
-        let mut lists = BTreeSet::from_iter((details.of_self || !details.of_accounts).then(String::new));
+        let mut lists =
+            BTreeSet::from_iter((details.of_self || !details.of_accounts).then(String::new));
         if details.of_accounts {
             lists.extend(self.accounts().await?);
         }
@@ -177,14 +212,22 @@ impl ProviderApi for Stripe {
 
     async fn resend(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<()>> {
         if Details::of(endpoint).is_thin {
-            return Ok(Asked::Later("Stripe's API can't resend a thin event: remove `repair.method`".into()));
+            return Ok(Asked::Later(
+                "Stripe's API can't resend a thin event: remove `repair.method`".into(),
+            ));
         }
         let (account, ..) = handle(event)?;
         let mut form = vec![("webhook_endpoint", endpoint.id.as_str())];
         form.extend((!account.is_empty()).then_some(("account", account.as_str())));
         let path = format!("/v1/events/{}/retry", encoded(&event.key));
         // A second resend is only a duplicate.
-        match send(self.request(Method::POST, &path, "").form(&form).repeatable()).await {
+        match send(
+            self.request(Method::POST, &path, "")
+                .form(&form)
+                .repeatable(),
+        )
+        .await
+        {
             Ok(_) => Ok(Asked::Done(())),
             Err(error) => outcome(error),
         }
@@ -195,7 +238,13 @@ impl ProviderApi for Stripe {
     async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
         let (account, since, until, page) = handle(event)?;
         if !locked(&self.read_ahead).contains_key(&event.key) {
-            let listing = Listing { endpoint, list: &account, since, until, page: page.as_deref() };
+            let listing = Listing {
+                endpoint,
+                list: &account,
+                since,
+                until,
+                page: page.as_deref(),
+            };
             let events = match self.events(listing).await {
                 Ok(page) => page.events,
                 // The cursor may have expired.
@@ -205,13 +254,20 @@ impl ProviderApi for Stripe {
             if read_ahead.len() > READ_AHEAD {
                 read_ahead.clear();
             }
-            read_ahead.extend(events.into_iter().filter_map(|event| Some((event.key, event.webhook?))));
+            read_ahead.extend(
+                events
+                    .into_iter()
+                    .filter_map(|event| Some((event.key, event.webhook?))),
+            );
         }
         if let Some(webhook) = locked(&self.read_ahead).remove(&event.key) {
             return Ok(Asked::Done(webhook));
         }
         // The event may have been listed for another endpoint, which is gone.
-        let details = Details { is_thin: event.event_type.as_deref().is_some_and(is_thin), ..Details::default() };
+        let details = Details {
+            is_thin: event.event_type.as_deref().is_some_and(is_thin),
+            ..Details::default()
+        };
         let path = format!("{}/{}", details.events_path(), encoded(&event.key));
         match send(self.request(Method::GET, &path, &account)).await {
             Ok(response) => webhook(response.json()?, details.is_thin, &account).map(Asked::Done),
@@ -219,7 +275,11 @@ impl ProviderApi for Stripe {
         }
     }
 
-    async fn register(&self, wanted: &Wanted, existing: Option<&Endpoint>) -> Option<Answer<Registered>> {
+    async fn register(
+        &self,
+        wanted: &Wanted,
+        existing: Option<&Endpoint>,
+    ) -> Option<Answer<Registered>> {
         Some(self.bring_in_line(wanted, existing).await)
     }
 
@@ -257,7 +317,11 @@ impl Stripe {
             all.extend(response.json::<List<T>>()?.data);
             match next {
                 Some(next) if seen.insert(next.clone()) => cursor = Some(next),
-                Some(_) => return Err(ApiError::unreadable(format!("Stripe's list {path} goes round in a circle"))),
+                Some(_) => {
+                    return Err(ApiError::unreadable(format!(
+                        "Stripe's list {path} goes round in a circle"
+                    )));
+                }
                 None => return Ok(all),
             }
         }
@@ -275,31 +339,45 @@ impl Stripe {
         let mut request = self.request(Method::GET, &target, account);
         // A link of `/v2` stands for the whole request.
         if cursor.is_none_or(|cursor| cursor.starts_with(AFTER) && !cursor.contains('&')) {
-            request =
-                filter.iter().fold(request.query("limit", 100), |request, (name, value)| request.query(name, value));
+            request = filter
+                .iter()
+                .fold(request.query("limit", 100), |request, (name, value)| {
+                    request.query(name, value)
+                });
         }
         let response = send(request).await?;
         let list: List<Object> = response.json()?;
         let next = match list.next_page_url.filter(|link| !link.is_empty()) {
             Some(link) => query_of(&link).map(str::to_owned),
-            None if list.has_more == Some(true) => list.data.last().map(|last| format!("{AFTER}{}", encoded(&last.id))),
+            None if list.has_more == Some(true) => list
+                .data
+                .last()
+                .map(|last| format!("{AFTER}{}", encoded(&last.id))),
             None => return Ok((response, None)),
         };
         match next.filter(|next| Some(next.as_str()) != cursor) {
             Some(next) => Ok((response, Some(next))),
-            None => Err(ApiError::unreadable(format!("Stripe's list {path} has more pages, but no way to the next"))),
+            None => Err(ApiError::unreadable(format!(
+                "Stripe's list {path} has more pages, but no way to the next"
+            ))),
         }
     }
 
     /// <https://docs.stripe.com/connect/authentication>, <https://docs.stripe.com/context>
     fn request(&self, method: Method, target: &str, account: &str) -> Request<'_> {
-        let request =
-            self.client.request(method, target).bearer(self.repair.token.as_ref().map_or("", |key| key.expose()));
+        let request = self
+            .client
+            .request(method, target)
+            .bearer(self.repair.token.as_ref().map_or("", |key| key.expose()));
         let (request, of_account) = match target.starts_with("/v2") {
             true => (request.header("stripe-version", VERSION), "stripe-context"),
             false => (request, "stripe-account"),
         };
-        if account.is_empty() { request } else { request.header(of_account, account) }
+        if account.is_empty() {
+            request
+        } else {
+            request.header(of_account, account)
+        }
     }
 }
 

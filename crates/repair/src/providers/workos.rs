@@ -13,19 +13,28 @@ use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook};
+use crate::api::{
+    Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook,
+};
 use crate::client::{Client, Request};
 use crate::relist::Relisting;
 use crate::timestamp::Timestamp;
 use crate::unlisted;
 
-pub(super) const KIND: Kind = Kind { rules: hookgate_config::repair::providers::WORKOS, open };
+pub(super) const KIND: Kind = Kind {
+    rules: hookgate_config::repair::providers::WORKOS,
+    open,
+};
 
 /// A little less than 30 days, so that a request never begins too early by the time it arrives.
 const KEEPS: Duration = Duration::from_secs(30 * 86_400 - 600);
 
 fn open(settings: &RepairSettings, client: Client) -> Box<dyn ProviderApi> {
-    Box::new(Workos { client, key: settings.token.clone(), relisting: Relisting::default() })
+    Box::new(Workos {
+        client,
+        key: settings.token.clone(),
+        relisting: Relisting::default(),
+    })
 }
 
 struct Workos {
@@ -48,7 +57,10 @@ struct Cursors {
 impl<T> List<T> {
     /// A cursor is also a place to poll from, so an empty page ends the list whatever its cursor.
     fn next(&self) -> Option<String> {
-        self.list_metadata.after.clone().filter(|after| !after.is_empty() && !self.data.is_empty())
+        self.list_metadata
+            .after
+            .clone()
+            .filter(|after| !after.is_empty() && !self.data.is_empty())
     }
 }
 
@@ -72,7 +84,12 @@ struct Event {
 impl Workos {
     fn list(&self, path: &str, after: Option<&str>) -> Request<'_> {
         let key = self.key.as_ref().map_or("", Secret::expose);
-        self.client.get(path).bearer(key).query("limit", 100).query("order", "asc").cursor("after", after)
+        self.client
+            .get(path)
+            .bearer(key)
+            .query("limit", 100)
+            .query("order", "asc")
+            .cursor("after", after)
     }
 }
 
@@ -84,7 +101,15 @@ impl ProviderApi for Workos {
 
     fn abilities(&self) -> Abilities {
         // A fifth of what an IP address may send: <https://workos.com/docs/reference/rate-limits>.
-        Abilities { keeps: KEEPS, resends: None, fetches: true, reads: Rate { jobs: 20, per: Duration::from_secs(1) } }
+        Abilities {
+            keeps: KEEPS,
+            resends: None,
+            fetches: true,
+            reads: Rate {
+                jobs: 20,
+                per: Duration::from_secs(1),
+            },
+        }
     }
 
     /// `WebhookEndpointsController_list` in <https://github.com/workos/openapi-spec>
@@ -93,9 +118,13 @@ impl ProviderApi for Workos {
         let mut endpoints = Vec::new();
         let mut after = None::<String>;
         loop {
-            let response = self.list("/webhook_endpoints", after.as_deref()).send().await;
-            let response =
-                response.map_err(|error| unlisted::or_set(error, "`repair.endpoint` and `repair.events`"))?;
+            let response = self
+                .list("/webhook_endpoints", after.as_deref())
+                .send()
+                .await;
+            let response = response.map_err(|error| {
+                unlisted::or_set(error, "`repair.endpoint` and `repair.events`")
+            })?;
             let page: List<WebhookEndpoint> = response.json()?;
             after = page.next().filter(|next| Some(next) != after.as_ref());
             endpoints.extend(page.data.into_iter().map(|endpoint| Endpoint {
@@ -118,10 +147,20 @@ impl ProviderApi for Workos {
     }
 
     async fn page(&self, listing: Listing<'_>) -> Answer<Page> {
-        let Some(types) = listing.endpoint.events.as_ref().filter(|types| !types.is_empty()) else {
-            return Ok(Page { events: Vec::new(), next: None });
+        let Some(types) = listing
+            .endpoint
+            .events
+            .as_ref()
+            .filter(|types| !types.is_empty())
+        else {
+            return Ok(Page {
+                events: Vec::new(),
+                next: None,
+            });
         };
-        let mut request = self.list("/events", listing.page).query("events", types.join(","));
+        let mut request = self
+            .list("/events", listing.page)
+            .query("events", types.join(","));
         if listing.page.is_none() {
             // The range excludes its ends.
             let second = TimeDelta::seconds(1);
@@ -132,11 +171,23 @@ impl ProviderApi for Workos {
         let response = request.send().await?;
         let (list, whole): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
         // A cursor knows no range, and would lead on to the newest event.
-        let next = list.next().filter(|_| list.data.iter().any(|event| event.created_at.0 <= listing.until));
-        let events = list.data.into_iter().zip(whole.data).map(|(event, body)| {
-            Listed::whole(event.id, Some(event.event), event.created_at.0, Webhook::json(body.get().to_owned()))
+        let next = list.next().filter(|_| {
+            list.data
+                .iter()
+                .any(|event| event.created_at.0 <= listing.until)
         });
-        Ok(Page { events: events.collect(), next })
+        let events = list.data.into_iter().zip(whole.data).map(|(event, body)| {
+            Listed::whole(
+                event.id,
+                Some(event.event),
+                event.created_at.0,
+                Webhook::json(body.get().to_owned()),
+            )
+        });
+        Ok(Page {
+            events: events.collect(),
+            next,
+        })
     }
 
     async fn fetch(&self, endpoint: &Endpoint, event: &Listed) -> Answer<Asked<Webhook>> {
@@ -144,7 +195,11 @@ impl ProviderApi for Workos {
         let mut types = endpoint.events.clone().unwrap_or_default();
         let given_up = event.event_type.clone().filter(|own| !types.contains(own));
         types.extend(given_up);
-        let endpoint = Endpoint { id: endpoint.id.clone(), events: Some(types), ..Endpoint::default() };
+        let endpoint = Endpoint {
+            id: endpoint.id.clone(),
+            events: Some(types),
+            ..Endpoint::default()
+        };
         self.relisting.fetch(self, &endpoint, event).await
     }
 }

@@ -24,7 +24,10 @@ pub(crate) async fn add_range(
          )
          insert into hookgate.repair_gaps (source, since, until, reason)
          select $1, $2, $3, $4 where not exists (select from touched)";
-    Ok(sql!(query, source, since, until, reason).affected(conn).await? == 1)
+    Ok(sql!(query, source, since, until, reason)
+        .affected(conn)
+        .await?
+        == 1)
 }
 
 /// Deletes the gaps of time with these reasons that the next comparison covers, which begins at `since`.
@@ -63,7 +66,16 @@ pub(crate) async fn add_events(
          )
          update hookgate.missing_events set gap = (select id from known union all select id from added), problem = $3
           where source = $1 and key = any($2)";
-    sql!(query, source, keys, reason, doubt.is_some(), doubt.is_some_and(|doubt| doubt.lasts)).run(conn).await
+    sql!(
+        query,
+        source,
+        keys,
+        reason,
+        doubt.is_some(),
+        doubt.is_some_and(|doubt| doubt.lasts)
+    )
+    .run(conn)
+    .await
 }
 
 /// Fits the gaps of known events to the events that they have now, and deletes those that have none.

@@ -73,7 +73,11 @@ pub(crate) async fn inherit(
 
 /// Gives `heir` the receipts of the events that repair has brought to `former`. The provider may still be trying to deliver
 /// them, and now does so at the heir's URL.
-pub(crate) async fn copy_recovered(conn: &mut PgConnection, former: i32, heir: i32) -> sqlx::Result<()> {
+pub(crate) async fn copy_recovered(
+    conn: &mut PgConnection,
+    former: i32,
+    heir: i32,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.receipts (source, key, delivery, event, fingerprint, by_id)
          select $2, key, delivery, event, fingerprint, true from hookgate.receipts
@@ -86,16 +90,25 @@ pub(crate) async fn copy_recovered(conn: &mut PgConnection, former: i32, heir: i
 
 /// Those events of a gap in doubt that another source of the provider has received, or is recovering. None if the gap's reason
 /// is `told`.
-pub(crate) async fn received_elsewhere(conn: &mut PgConnection, gap: i64, told: &str) -> sqlx::Result<Vec<[u8; 16]>> {
+pub(crate) async fn received_elsewhere(
+    conn: &mut PgConnection,
+    gap: i64,
+    told: &str,
+) -> sqlx::Result<Vec<[u8; 16]>> {
     let query = "\
          select array(select k.id from hookgate.sources k where k.provider = s.provider and k.id <> s.id),
                 array(select key from hookgate.missing_events where gap = $1)
            from hookgate.repair_gaps g join hookgate.sources s on s.id = g.source
           where g.id = $1 and g.in_doubt and g.reason <> $2";
-    let found: Option<(Vec<i32>, Vec<[u8; 16]>)> = sql!(query, gap, told).optional(&mut *conn).await?;
-    let Some((others, keys)) = found else { return Ok(Vec::new()) };
+    let found: Option<(Vec<i32>, Vec<[u8; 16]>)> =
+        sql!(query, gap, told).optional(&mut *conn).await?;
+    let Some((others, keys)) = found else {
+        return Ok(Vec::new());
+    };
     // Two gaps may have the same event, and be run at the same moment.
-    sql!("select pg_advisory_xact_lock(hashtextextended('hookgate.repair_gaps', 0))").run(&mut *conn).await?;
+    sql!("select pg_advisory_xact_lock(hashtextextended('hookgate.repair_gaps', 0))")
+        .run(&mut *conn)
+        .await?;
     // Postgres chooses between a lookup for each pair and one scan.
     let query = "\
          select key from hookgate.receipts where source = any($1) and key = any($2)

@@ -27,7 +27,11 @@ pub(crate) struct Found {
 
 /// Adds events with distinct keys. One that is listed again keeps its earliest time. The webhook of a very young event gets
 /// a second to arrive by itself. Returns the keys that are new.
-pub(crate) async fn add(conn: &mut PgConnection, source: i32, found: &[Found]) -> sqlx::Result<Vec<[u8; 16]>> {
+pub(crate) async fn add(
+    conn: &mut PgConnection,
+    source: i32,
+    found: &[Found],
+) -> sqlx::Result<Vec<[u8; 16]>> {
     let query = "\
          with added as (
              insert into hookgate.missing_events as m
@@ -79,7 +83,11 @@ pub(crate) async fn take_up(
 }
 
 /// Lets events run that a person has asked for, whatever is in doubt about them.
-pub(crate) async fn choose(conn: &mut PgConnection, source: i32, keys: &[[u8; 16]]) -> sqlx::Result<()> {
+pub(crate) async fn choose(
+    conn: &mut PgConnection,
+    source: i32,
+    keys: &[[u8; 16]],
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.missing_events
             set is_chosen = true, gap = null, problem = null, tries = 0, resends = 0, due_at = now(), found_at = now()
@@ -121,7 +129,11 @@ pub(crate) struct Due {
 }
 
 /// Takes the next events: those that a handler wants first, and of them the oldest.
-pub(crate) async fn take(conn: &mut PgConnection, source: i32, limit: i64) -> sqlx::Result<Vec<Due>> {
+pub(crate) async fn take(
+    conn: &mut PgConnection,
+    source: i32,
+    limit: i64,
+) -> sqlx::Result<Vec<Due>> {
     let query = "\
          with taken as (
              update hookgate.missing_events set tried_at = now()
@@ -143,7 +155,11 @@ pub(crate) struct Postponed {
     pub(crate) problem: Option<String>,
 }
 
-pub(crate) async fn postpone(conn: &mut PgConnection, source: i32, events: &[Postponed]) -> sqlx::Result<()> {
+pub(crate) async fn postpone(
+    conn: &mut PgConnection,
+    source: i32,
+    events: &[Postponed],
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.missing_events m
             set due_at = now() + make_interval(secs => p.wait), tries = m.tries + 1,
@@ -172,7 +188,11 @@ pub(crate) struct Arrived {
 }
 
 /// Deletes the events that have a receipt now. Without `all`, looks only at those that were tried in the last minute.
-pub(crate) async fn settle(conn: &mut PgConnection, source: i32, all: bool) -> sqlx::Result<Vec<Arrived>> {
+pub(crate) async fn settle(
+    conn: &mut PgConnection,
+    source: i32,
+    all: bool,
+) -> sqlx::Result<Vec<Arrived>> {
     let query = "\
          delete from hookgate.missing_events m
           where m.source = $1 and ($2 or m.tried_at > now() - interval '1 minute')
@@ -185,12 +205,26 @@ pub(crate) async fn settle(conn: &mut PgConnection, source: i32, all: bool) -> s
 }
 
 /// Deletes events that must not be brought back, or that turned out to be none.
-pub(crate) async fn forget(conn: &mut PgConnection, source: i32, keys: &[[u8; 16]]) -> sqlx::Result<()> {
-    sql!("delete from hookgate.missing_events where source = $1 and key = any($2)", source, keys).run(conn).await
+pub(crate) async fn forget(
+    conn: &mut PgConnection,
+    source: i32,
+    keys: &[[u8; 16]],
+) -> sqlx::Result<()> {
+    sql!(
+        "delete from hookgate.missing_events where source = $1 and key = any($2)",
+        source,
+        keys
+    )
+    .run(conn)
+    .await
 }
 
 /// The events that are not given up, and happened before `time`.
-pub(crate) async fn older(conn: &mut PgConnection, source: i32, time: DateTime<Utc>) -> sqlx::Result<Vec<[u8; 16]>> {
+pub(crate) async fn older(
+    conn: &mut PgConnection,
+    source: i32,
+    time: DateTime<Utc>,
+) -> sqlx::Result<Vec<[u8; 16]>> {
     let query = "select key from hookgate.missing_events where source = $1 and gap is null and happened_at < $2";
     sql!(query, source, time).values(conn).await
 }

@@ -37,12 +37,22 @@ pub(crate) async fn next(conn: &mut PgConnection, source: i32) -> sqlx::Result<O
 }
 
 /// Adds a comparison that no operator has asked for, and deletes old ones.
-pub(crate) async fn add(conn: &mut PgConnection, source: i32, is_start: bool) -> sqlx::Result<Pass> {
+pub(crate) async fn add(
+    conn: &mut PgConnection,
+    source: i32,
+    is_start: bool,
+) -> sqlx::Result<Pass> {
     let query = format!(
         "with old as (delete from hookgate.repair_passes where source = $1 and ended_at < now() - interval '7 days')
          insert into hookgate.repair_passes (source, cause) values ($1, $2) returning {PASS}"
     );
-    sql!(AssertSqlSafe(query), source, if is_start { "start" } else { "schedule" }).one(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        source,
+        if is_start { "start" } else { "schedule" }
+    )
+    .one(conn)
+    .await
 }
 
 /// One list of a comparison, and how far it has been read.
@@ -84,7 +94,12 @@ pub(crate) async fn set_lists(
 }
 
 pub(crate) async fn lists(conn: &mut PgConnection, pass: i64) -> sqlx::Result<Vec<List>> {
-    sql!("select * from hookgate.repair_lists where pass = $1 order by endpoint, list", pass).all(conn).await
+    sql!(
+        "select * from hookgate.repair_lists where pass = $1 order by endpoint, list",
+        pass
+    )
+    .all(conn)
+    .await
 }
 
 /// Counts a page's events. Returns `false` if the comparison was cancelled.
@@ -96,16 +111,32 @@ pub(crate) async fn count(conn: &mut PgConnection, pass: i64, listed: usize) -> 
 /// Stores how far a list has been read.
 pub(crate) async fn turn_page(conn: &mut PgConnection, pass: i64, list: &List) -> sqlx::Result<()> {
     let query = "update hookgate.repair_lists set page = $4, ties = $5 where (pass, endpoint, list) = ($1, $2, $3)";
-    sql!(query, pass, &list.endpoint, &list.list, &list.page, &list.ties).run(conn).await
+    sql!(
+        query,
+        pass,
+        &list.endpoint,
+        &list.list,
+        &list.page,
+        &list.ties
+    )
+    .run(conn)
+    .await
 }
 
 pub(crate) async fn end_list(conn: &mut PgConnection, pass: i64, list: &List) -> sqlx::Result<()> {
     let query = "delete from hookgate.repair_lists where (pass, endpoint, list) = ($1, $2, $3)";
-    sql!(query, pass, &list.endpoint, &list.list).run(conn).await
+    sql!(query, pass, &list.endpoint, &list.list)
+        .run(conn)
+        .await
 }
 
 /// Notes what a command has found missing, or in `doubt`. Leaves out the events in doubt that a person has dismissed.
-pub(crate) async fn note(conn: &mut PgConnection, pass: i64, found: &[Found], doubt: Option<&str>) -> sqlx::Result<()> {
+pub(crate) async fn note(
+    conn: &mut PgConnection,
+    pass: i64,
+    found: &[Found],
+    doubt: Option<&str>,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.repair_found as f (pass, doubt, key, event_id, event_type, happened_at)
          select $1, $2, e.* from unnest($3::bytea[], $4::text[], $5::text[], $6::timestamptz[]) as e(key, id, type, at)
@@ -158,7 +189,11 @@ pub(crate) async fn delete(conn: &mut PgConnection, pass: i64) -> sqlx::Result<S
 }
 
 /// Ends the commands for which nothing is under way any more. With a `failure`, ends all that wait for events.
-pub(crate) async fn end_recovering(conn: &mut PgConnection, source: i32, failure: Option<&str>) -> sqlx::Result<()> {
+pub(crate) async fn end_recovering(
+    conn: &mut PgConnection,
+    source: i32,
+    failure: Option<&str>,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.repair_passes p
             set state = case when $2::text is null then 'done' else 'failed' end, failure = $2, ended_at = now()
@@ -221,11 +256,20 @@ pub(crate) async fn move_cursor(
            from hookgate.repair_cursors was
           where (c.source, c.endpoint, c.list) = ($1, $2, $3) and (was.source, was.endpoint, was.list) = ($1, $2, $3)
          returning was.compared_to";
-    Ok(sql!(query, source, &list.endpoint, &list.list, list.window.until).optional_value(conn).await?.flatten())
+    Ok(
+        sql!(query, source, &list.endpoint, &list.list, list.window.until)
+            .optional_value(conn)
+            .await?
+            .flatten(),
+    )
 }
 
 /// Copies the oldest cursor to the source, once each list has one. A source without lists has no events up to `until`.
-pub(crate) async fn sum_cursors(conn: &mut PgConnection, source: i32, until: DateTime<Utc>) -> sqlx::Result<()> {
+pub(crate) async fn sum_cursors(
+    conn: &mut PgConnection,
+    source: i32,
+    until: DateTime<Utc>,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.repair_sources
             set compared_to = (select case when count(*) = count(compared_to) then coalesce(min(compared_to), $2) end

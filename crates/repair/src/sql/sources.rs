@@ -24,7 +24,11 @@ const NEVER: TimeDelta = TimeDelta::days(36_500);
 ///
 /// After 20 starts in close succession that recovered nothing, further ones share a comparison a minute, so that a crash
 /// loop does not use up the provider's allowance. New settings are tried at once.
-pub(crate) async fn enrol(conn: &mut PgConnection, names: &[&str], is_reload: bool) -> sqlx::Result<()> {
+pub(crate) async fn enrol(
+    conn: &mut PgConnection,
+    names: &[&str],
+    is_reload: bool,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.repair_sources as r (source)
          select id from hookgate.sources where name = any($1) order by id
@@ -48,7 +52,10 @@ pub(crate) async fn withdraw(conn: &mut PgConnection, names: &[&str]) -> sqlx::R
 }
 
 /// Notes the time for those of these sources that have just been enabled or disabled.
-pub(crate) async fn note_enabled(conn: &mut PgConnection, sources: &[(&str, bool)]) -> sqlx::Result<()> {
+pub(crate) async fn note_enabled(
+    conn: &mut PgConnection,
+    sources: &[(&str, bool)],
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.repair_sources as r (source, is_on, due_at, closed)
          select s.id, false, now() + $3, array[now()] from unnest($1::text[], $2::bool[]) as w(name, is_enabled)
@@ -80,11 +87,17 @@ pub async fn enrol_endpoints(conn: &mut PgConnection, sources: &[i32]) -> sqlx::
          returning source, (select name from hookgate.sources where id = r.source),
                    (select state from hookgate.endpoints e where e.source = r.source)";
     let mut rows: Vec<(i32, String, String)> = sql!(query, sources, NEVER).all(&mut *conn).await?;
-    let deleted: Vec<i32> = rows.extract_if(.., |(.., state)| state == "deleted").map(|(source, ..)| source).collect();
+    let deleted: Vec<i32> = rows
+        .extract_if(.., |(.., state)| state == "deleted")
+        .map(|(source, ..)| source)
+        .collect();
     if !deleted.is_empty() {
         forget(conn, &deleted).await?;
     }
-    let states: Vec<_> = rows.iter().map(|(_, name, state)| (name.as_str(), state == "enabled")).collect();
+    let states: Vec<_> = rows
+        .iter()
+        .map(|(_, name, state)| (name.as_str(), state == "enabled"))
+        .collect();
     if states.is_empty() {
         return Ok(());
     }
@@ -113,10 +126,20 @@ async fn forget(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<()> {
                 failure = null, failing_since = null
           where source = any($1)";
     sql!(query, sources).run(&mut *conn).await?;
-    for table in ["missing_events", "repair_order", "repair_gaps", "repair_cursors"] {
-        sql!(AssertSqlSafe(format!("delete from hookgate.{table} where source = any($1)")), sources)
-            .run(&mut *conn)
-            .await?;
+    for table in [
+        "missing_events",
+        "repair_order",
+        "repair_gaps",
+        "repair_cursors",
+    ] {
+        sql!(
+            AssertSqlSafe(format!(
+                "delete from hookgate.{table} where source = any($1)"
+            )),
+            sources
+        )
+        .run(&mut *conn)
+        .await?;
     }
     Ok(())
 }
@@ -143,7 +166,16 @@ impl Claim {
     /// The lease that [`claim`] has taken. It ends with the turn, even if the same gateway gets the next.
     pub(crate) fn lease(&self, time: Duration) -> Lease {
         let key = vec![("source", self.source.into()), ("turn", self.turn)];
-        Lease::new(LeaseRow { table: "hookgate.repair_sources", key, holder: "holder", stamp: None }, self.holder, time)
+        Lease::new(
+            LeaseRow {
+                table: "hookgate.repair_sources",
+                key,
+                holder: "holder",
+                stamp: None,
+            },
+            self.holder,
+            time,
+        )
     }
 }
 
@@ -172,13 +204,19 @@ pub(crate) async fn claim(
                 is_poked = false, quiet_until = null
            from due where r.source = due.source
          returning r.source, due.name, r.turn, r.holder";
-    sql!(query, names, holder, lease.as_secs_f64(), limit).all(conn).await
+    sql!(query, names, holder, lease.as_secs_f64(), limit)
+        .all(conn)
+        .await
 }
 
 /// Of the `limit` rows that have been due longest, makes those wait whose template has lost its `repair` or is in no file.
 /// Otherwise each [`claim`] would pass over all of its endpoints, and their last failures would crowd out current ones.
 /// `names` are the sources that the caller repairs. Returns how many rows changed.
-pub(crate) async fn postpone_orphans(conn: &mut PgConnection, names: &[String], limit: i64) -> sqlx::Result<u64> {
+pub(crate) async fn postpone_orphans(
+    conn: &mut PgConnection,
+    names: &[String],
+    limit: i64,
+) -> sqlx::Result<u64> {
     let query = format!(
         "with orphan as materialized (
              select r.source
@@ -195,7 +233,9 @@ pub(crate) async fn postpone_orphans(conn: &mut PgConnection, names: &[String], 
           where source = any(array(select source from hookgate.repair_sources
                                     where source = any(array(select source from orphan)) for no key update skip locked))"
     );
-    sql!(AssertSqlSafe(query), names, limit).affected(conn).await
+    sql!(AssertSqlSafe(query), names, limit)
+        .affected(conn)
+        .await
 }
 
 /// A source's row, as its turn needs it.
@@ -221,7 +261,11 @@ pub(crate) async fn lock(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result
 }
 
 /// Ends a turn that went well. The next is due with the next comparison, or after `wait`.
-pub(crate) async fn rest(conn: &mut PgConnection, claim: &Claim, wait: Option<Duration>) -> sqlx::Result<bool> {
+pub(crate) async fn rest(
+    conn: &mut PgConnection,
+    claim: &Claim,
+    wait: Option<Duration>,
+) -> sqlx::Result<bool> {
     let query = "\
          update hookgate.repair_sources r
             set holder = null, leased_until = null, failure = null, failing_since = null, failures = 0,
@@ -230,7 +274,10 @@ pub(crate) async fn rest(conn: &mut PgConnection, claim: &Claim, wait: Option<Du
            from hookgate.repair_sources was where was.source = r.source and r.source = $1 and r.turn = $2
          returning was.failure is not null";
     let wait = wait.map(|wait| wait.as_secs_f64());
-    Ok(sql!(query, claim.source, claim.turn, wait).optional_value(conn).await?.unwrap_or(false))
+    Ok(sql!(query, claim.source, claim.turn, wait)
+        .optional_value(conn)
+        .await?
+        .unwrap_or(false))
 }
 
 /// Ends a turn that failed. The next is due after `wait`. Not even a command or a start gets one within `quiet`.
@@ -249,18 +296,34 @@ pub(crate) async fn fail(
                                case when is_poked then now() end, now() + make_interval(secs => $4))
           where source = $1 and turn = $2";
     let quiet = quiet.map(|quiet| quiet.as_secs_f64());
-    sql!(query, claim.source, claim.turn, failure, wait.as_secs_f64(), quiet).run(conn).await
+    sql!(
+        query,
+        claim.source,
+        claim.turn,
+        failure,
+        wait.as_secs_f64(),
+        quiet
+    )
+    .run(conn)
+    .await
 }
 
 /// Ends all turns of a gateway that stops.
 pub(crate) async fn leave(conn: &mut PgConnection, holder: Uuid) -> sqlx::Result<()> {
-    sql!("update hookgate.repair_sources set holder = null, leased_until = null where holder = $1", holder)
-        .run(conn)
-        .await
+    sql!(
+        "update hookgate.repair_sources set holder = null, leased_until = null where holder = $1",
+        holder
+    )
+    .run(conn)
+    .await
 }
 
 /// Notes that the work has got past the place at which it failed. With `is_over`, the failure is no longer reported.
-pub(crate) async fn got_on(conn: &mut PgConnection, source: i32, is_over: bool) -> sqlx::Result<()> {
+pub(crate) async fn got_on(
+    conn: &mut PgConnection,
+    source: i32,
+    is_over: bool,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.repair_sources
             set failures = 0, failure = case when not $2 then failure end,
@@ -280,11 +343,17 @@ pub(crate) async fn schedule(
          update hookgate.repair_sources
             set compare_at = now() + make_interval(secs => $2), is_started = is_started and not $3
           where source = $1";
-    sql!(query, source, after.as_secs_f64(), serves_start).run(conn).await
+    sql!(query, source, after.as_secs_f64(), serves_start)
+        .run(conn)
+        .await
 }
 
 /// Notes that a comparison has read all lists. The time that it `took` does not count towards the next one's interval.
-pub(crate) async fn compared(conn: &mut PgConnection, source: i32, took: Duration) -> sqlx::Result<()> {
+pub(crate) async fn compared(
+    conn: &mut PgConnection,
+    source: i32,
+    took: Duration,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.repair_sources set compared_at = now(), compare_at = compare_at + make_interval(secs => $2)
           where source = $1";
@@ -293,14 +362,19 @@ pub(crate) async fn compared(conn: &mut PgConnection, source: i32, took: Duratio
 
 /// Since when a gateway has been receiving the source's webhooks, if one was already doing so at the last start or reload.
 /// Returns `None` after a restore, which may have lost what that gateway received.
-pub(crate) async fn receiving_since(conn: &mut PgConnection, claim: &Claim) -> sqlx::Result<Option<DateTime<Utc>>> {
+pub(crate) async fn receiving_since(
+    conn: &mut PgConnection,
+    claim: &Claim,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "\
          select min(p.file_since) from hookgate.processes p, hookgate.repair_sources r
           where r.source = $1 and $2 = any(p.sources) and p.file_since < r.start_at - interval '2 seconds'
             -- A process reports every five seconds.
             and p.seen_at > now() - interval '7 seconds'
             and not exists (select from hookgate.files_seen where restored_at > now() - interval '1 minute')";
-    sql!(query, claim.source, claim.name.as_str()).value(conn).await
+    sql!(query, claim.source, claim.name.as_str())
+        .value(conn)
+        .await
 }
 
 /// `were_missed` is false if the webhooks of all these events may still have been in flight.
@@ -318,9 +392,16 @@ pub(crate) async fn count_recovered(
     sql!(query, source, events, were_missed).run(conn).await
 }
 
-pub(crate) async fn problems(conn: &mut PgConnection, source: i32) -> sqlx::Result<Vec<EndpointProblem>> {
-    let Json(problems) =
-        sql!("select problems from hookgate.repair_sources where source = $1", source).value(conn).await?;
+pub(crate) async fn problems(
+    conn: &mut PgConnection,
+    source: i32,
+) -> sqlx::Result<Vec<EndpointProblem>> {
+    let Json(problems) = sql!(
+        "select problems from hookgate.repair_sources where source = $1",
+        source
+    )
+    .value(conn)
+    .await?;
     Ok(problems)
 }
 
@@ -329,11 +410,20 @@ pub(crate) async fn set_problems(
     source: i32,
     problems: &[EndpointProblem],
 ) -> sqlx::Result<()> {
-    sql!("update hookgate.repair_sources set problems = $2 where source = $1", source, Json(problems)).run(conn).await
+    sql!(
+        "update hookgate.repair_sources set problems = $2 where source = $1",
+        source,
+        Json(problems)
+    )
+    .run(conn)
+    .await
 }
 
 /// The source's history, if it has one yet, and its endpoints as earlier releases store them.
-pub(crate) async fn history(conn: &mut PgConnection, source: i32) -> sqlx::Result<(Option<History>, Vec<Remembered>)> {
+pub(crate) async fn history(
+    conn: &mut PgConnection,
+    source: i32,
+) -> sqlx::Result<(Option<History>, Vec<Remembered>)> {
     let query = "select coalesce(history, 'null'), endpoints from hookgate.repair_sources where source = $1";
     let (Json(history), Json(endpoints)) = sql!(query, source).one(conn).await?;
     Ok((history, endpoints))
@@ -346,7 +436,15 @@ pub(crate) async fn set_history(
     problems: &[EndpointProblem],
 ) -> sqlx::Result<()> {
     let query = "update hookgate.repair_sources set history = $2, endpoints = $3, problems = $4 where source = $1";
-    sql!(query, source, Json(history), Json(history.for_earlier()), Json(problems)).run(conn).await
+    sql!(
+        query,
+        source,
+        Json(history),
+        Json(history.for_earlier()),
+        Json(problems)
+    )
+    .run(conn)
+    .await
 }
 
 /// When the source or its template was disabled and enabled, in turn, and when the database was last found to be restored.
@@ -363,12 +461,27 @@ pub(crate) async fn interruptions(
 }
 
 pub(crate) async fn paces(conn: &mut PgConnection, source: i32) -> sqlx::Result<Paces> {
-    let Json(paces) = sql!("select paces from hookgate.repair_sources where source = $1", source).value(conn).await?;
+    let Json(paces) = sql!(
+        "select paces from hookgate.repair_sources where source = $1",
+        source
+    )
+    .value(conn)
+    .await?;
     Ok(paces)
 }
 
-pub(crate) async fn set_paces(conn: &mut PgConnection, source: i32, paces: &Paces) -> sqlx::Result<()> {
-    sql!("update hookgate.repair_sources set paces = $2 where source = $1", source, Json(paces)).run(conn).await
+pub(crate) async fn set_paces(
+    conn: &mut PgConnection,
+    source: i32,
+    paces: &Paces,
+) -> sqlx::Result<()> {
+    sql!(
+        "update hookgate.repair_sources set paces = $2 where source = $1",
+        source,
+        Json(paces)
+    )
+    .run(conn)
+    .await
 }
 
 /// Whether the source has a delivery from this time.
@@ -382,7 +495,14 @@ pub(crate) async fn has_received(
          select exists (select from hookgate.deliveries
                          where source = $1 and id between $2 and $3 and sender ->> 'fetched' is null
                            and sender ->> 'test' is null)";
-    sql!(query, source, partitions::first_id_at(since), partitions::first_id_at(until)).value(conn).await
+    sql!(
+        query,
+        source,
+        partitions::first_id_at(since),
+        partitions::first_id_at(until)
+    )
+    .value(conn)
+    .await
 }
 
 /// The event patterns of the source's handlers.
@@ -409,8 +529,17 @@ pub(crate) async fn reached_at(
 }
 
 /// When the source was created. For one that is older than the column, the oldest of its receipts stands in.
-pub(crate) async fn created_at(conn: &mut PgConnection, source: i32) -> sqlx::Result<DateTime<Utc>> {
-    if let Some(known) = sql!("select created_at from hookgate.sources where id = $1", source).value(conn).await? {
+pub(crate) async fn created_at(
+    conn: &mut PgConnection,
+    source: i32,
+) -> sqlx::Result<DateTime<Utc>> {
+    if let Some(known) = sql!(
+        "select created_at from hookgate.sources where id = $1",
+        source
+    )
+    .value(conn)
+    .await?
+    {
         return Ok(known);
     }
     let oldest = reached_at(conn, source, 20_000).await?;
@@ -424,6 +553,8 @@ pub(crate) async fn created_at(conn: &mut PgConnection, source: i32) -> sqlx::Re
 /// Since when all receipts are kept. The retention in force does not tell alone, because it may have been shorter.
 pub(crate) async fn receipts_from(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
     let retention = configuration::limits(conn).await?.retention().receipts;
-    let purged: Uuid = sql!("select kept_from from hookgate.guard_horizon").value(conn).await?;
+    let purged: Uuid = sql!("select kept_from from hookgate.guard_horizon")
+        .value(conn)
+        .await?;
     Ok(before(partitions::now(conn).await?, retention).max(stamped_at(purged).unwrap_or_default()))
 }

@@ -19,7 +19,9 @@ pub type EndpointKey = i64;
 
 /// The key of the endpoint with this name. `None` for a source of the file.
 pub fn endpoint_named(source: &str) -> Option<EndpointKey> {
-    is_endpoint(source).then(|| (BuildHasherDefault::<DefaultHasher>::default().hash_one(source) >> 1).cast_signed())
+    is_endpoint(source).then(|| {
+        (BuildHasherDefault::<DefaultHasher>::default().hash_one(source) >> 1).cast_signed()
+    })
 }
 
 /// What this process has seen of the endpoints that use one breaker.
@@ -40,18 +42,27 @@ impl Endpoints {
         now: Instant,
         policy: &Policy,
     ) -> HealthReport {
-        if matches!(report, HealthReport::Succeeded | HealthReport::Limited { .. }) {
+        if matches!(
+            report,
+            HealthReport::Succeeded | HealthReport::Limited { .. }
+        ) {
             self.failing.clear();
         }
         match (endpoint, report) {
             (Some(endpoint), HealthReport::Failed { .. }) => {
-                self.failing.retain(|_, since| now.saturating_duration_since(*since) <= policy.within);
+                self.failing
+                    .retain(|_, since| now.saturating_duration_since(*since) <= policy.within);
                 let is_further = !self.failing.is_empty() && !self.failing.contains_key(&endpoint);
                 self.failing.entry(endpoint).or_insert(now);
-                if is_further { report } else { HealthReport::FailedAlone }
+                if is_further {
+                    report
+                } else {
+                    HealthReport::FailedAlone
+                }
             }
             (Some(endpoint), HealthReport::Limited { pause }) => {
-                self.pauses.retain(|_, until| now.saturating_duration_since(*until) < REMEMBERED);
+                self.pauses
+                    .retain(|_, until| now.saturating_duration_since(*until) < REMEMBERED);
                 if let Some(until) = now.checked_add(pause) {
                     let known = self.pauses.entry(endpoint).or_insert(until);
                     *known = until.max(*known);
@@ -59,7 +70,11 @@ impl Endpoints {
                 // Among thousands of tenants, a few are always at their own limit.
                 let endpoints = self.paused(now).filter(|(key, _)| *key >= 0).count();
                 let is_general = endpoint >= 0 && endpoints >= policy.failures.max(2) as usize;
-                if is_general { report } else { HealthReport::Succeeded }
+                if is_general {
+                    report
+                } else {
+                    HealthReport::Succeeded
+                }
             }
             _ => report,
         }
@@ -67,7 +82,10 @@ impl Endpoints {
 
     /// The endpoints that are paused now, each with the time that is left.
     pub(super) fn paused(&self, now: Instant) -> impl Iterator<Item = (EndpointKey, Duration)> {
-        self.pauses.iter().filter(move |(_, until)| **until > now).map(move |(key, until)| (*key, *until - now))
+        self.pauses
+            .iter()
+            .filter(move |(_, until)| **until > now)
+            .map(move |(key, until)| (*key, *until - now))
     }
 
     /// The end of the endpoint's latest pause, which may be in the past.
@@ -86,35 +104,85 @@ mod tests {
     use crate::sql::Token;
 
     const MINUTE: Duration = Duration::from_secs(60);
-    const POLICY: Policy = Policy { failures: 3, within: MINUTE, open_for: MINUTE, longest: MINUTE };
-    const FAILED: HealthReport = HealthReport::Failed { unavailable_for: None };
+    const POLICY: Policy = Policy {
+        failures: 3,
+        within: MINUTE,
+        open_for: MINUTE,
+        longest: MINUTE,
+    };
+    const FAILED: HealthReport = HealthReport::Failed {
+        unavailable_for: None,
+    };
 
     /// The breaker's state after these reports, each by a gateway and for an endpoint.
-    fn after(reports: impl IntoIterator<Item = (usize, Option<EndpointKey>, HealthReport)>) -> State {
+    fn after(
+        reports: impl IntoIterator<Item = (usize, Option<EndpointKey>, HealthReport)>,
+    ) -> State {
         let (mut gateways, now) = (HashMap::<usize, Endpoints>::new(), Instant::now());
         let next = |breaker: Breaker, (gateway, endpoint, report)| {
-            let report = gateways.entry(gateway).or_default().weigh(endpoint, report, now, &POLICY);
-            breaker.after(report, Token { worker: Uuid::nil(), n: 1 }, DateTime::UNIX_EPOCH, &POLICY)
+            let report = gateways
+                .entry(gateway)
+                .or_default()
+                .weigh(endpoint, report, now, &POLICY);
+            breaker.after(
+                report,
+                Token {
+                    worker: Uuid::nil(),
+                    n: 1,
+                },
+                DateTime::UNIX_EPOCH,
+                &POLICY,
+            )
         };
         reports.into_iter().fold(Breaker::default(), next).state
     }
 
     #[test]
     fn a_breaker_counts_endpoints_and_not_their_attempts() {
-        assert_eq!(after((0..50).map(|gateway| (gateway % 10, Some(1), FAILED))), State::Closed);
-        assert_eq!(after((0..50).map(|n| (0, Some(n % 2), FAILED))), State::Closed);
+        assert_eq!(
+            after((0..50).map(|gateway| (gateway % 10, Some(1), FAILED))),
+            State::Closed
+        );
+        assert_eq!(
+            after((0..50).map(|n| (0, Some(n % 2), FAILED))),
+            State::Closed
+        );
         assert_eq!(after((0..3).map(|n| (0, Some(n), FAILED))), State::Open);
-        assert_eq!(after((0..3).map(|_| (0, None, FAILED))), State::Open, "a source of the file");
-        let one_succeeds = |n| (0, Some(n), if n % 3 == 2 { HealthReport::Succeeded } else { FAILED });
+        assert_eq!(
+            after((0..3).map(|_| (0, None, FAILED))),
+            State::Open,
+            "a source of the file"
+        );
+        let one_succeeds = |n| {
+            (
+                0,
+                Some(n),
+                if n % 3 == 2 {
+                    HealthReport::Succeeded
+                } else {
+                    FAILED
+                },
+            )
+        };
         assert_eq!(after((0..50).map(one_succeeds)), State::Closed);
     }
 
     #[test]
     fn a_limit_pauses_all_only_when_several_endpoints_have_met_it() {
-        let (mut endpoints, now, limited) =
-            (Endpoints::default(), Instant::now(), HealthReport::Limited { pause: MINUTE });
-        let weighed = [1, 1, 1, 2, 3].map(|endpoint| endpoints.weigh(Some(endpoint), limited, now, &POLICY) == limited);
+        let (mut endpoints, now, limited) = (
+            Endpoints::default(),
+            Instant::now(),
+            HealthReport::Limited { pause: MINUTE },
+        );
+        let weighed = [1, 1, 1, 2, 3]
+            .map(|endpoint| endpoints.weigh(Some(endpoint), limited, now, &POLICY) == limited);
         assert_eq!(weighed, [false, false, false, false, true]);
-        assert_eq!((endpoints.paused(now).count(), endpoints.paused(now + MINUTE).count()), (3, 0));
+        assert_eq!(
+            (
+                endpoints.paused(now).count(),
+                endpoints.paused(now + MINUTE).count()
+            ),
+            (3, 0)
+        );
     }
 }

@@ -35,13 +35,19 @@ pub fn of_pull(name: &str) -> String {
 /// Scheme, host and port of a URL. If it has no host, its path says where it leads.
 fn of_host(url: &Url) -> String {
     match url.host_str() {
-        Some(host) => format!("{}://{host}:{}", url.scheme(), url.port_or_known_default().unwrap_or_default()),
+        Some(host) => format!(
+            "{}://{host}:{}",
+            url.scheme(),
+            url.port_or_known_default().unwrap_or_default()
+        ),
         None => format!("{}://{}", url.scheme(), url.path()),
     }
 }
 
 fn http(written: &str) -> Option<Url> {
-    Url::parse(written).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
+    Url::parse(written)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
 /// The name of a dependency's breaker. An HTTP URL is reduced to its scheme, host and port.
@@ -62,7 +68,9 @@ impl BreakerTarget {
     pub fn by(written: String) -> Self {
         match http(&written) {
             // A broker's origin, as it stands in the names of breakers.
-            None if Url::parse(&written).is_ok_and(|url| of_host(&url) == written) => Self::Host(written),
+            None if Url::parse(&written).is_ok_and(|url| of_host(&url) == written) => {
+                Self::Host(written)
+            }
             None => Self::One(written),
             Some(url) => match url.fragment().filter(|forward| !forward.is_empty()) {
                 Some(forward) => Self::One(of_forward(forward, &url)),
@@ -86,7 +94,9 @@ pub fn at_host(host: &str) -> String {
 
 /// The name of a forward's circuit breaker, if it has one.
 pub fn configured(forward: &hookgate_config::ForwardSettings) -> Option<String> {
-    forward.breaker.then(|| of_forward(forward.name.as_str(), &forward.shown_to()))
+    forward
+        .breaker
+        .then(|| of_forward(forward.name.as_str(), &forward.shown_to()))
 }
 
 #[cfg(test)]
@@ -99,13 +109,28 @@ mod tests {
 
     #[test]
     fn a_forwards_breaker_is_its_own_and_no_dependency_can_have_its_name() {
-        let (billing, mail) = ("https://app.example.com/hooks/billing?key=k", "https://app.example.com/hooks/mail");
+        let (billing, mail) = (
+            "https://app.example.com/hooks/billing?key=k",
+            "https://app.example.com/hooks/mail",
+        );
         let name = of_forward("billing", &url(billing));
         assert_eq!(name, "https://app.example.com:443#billing");
         assert_ne!(name, of_forward("mail", &url(mail)));
-        assert_eq!(of_forward("log", &url("file:///var/log/hooks")), "file:///var/log/hooks#log");
-        for written in [name.as_str(), billing, "HTTPS://App.example.com", "https://app.example.com:443"] {
-            assert_eq!(of_dependency(written.to_owned()), "https://app.example.com:443", "{written}");
+        assert_eq!(
+            of_forward("log", &url("file:///var/log/hooks")),
+            "file:///var/log/hooks#log"
+        );
+        for written in [
+            name.as_str(),
+            billing,
+            "HTTPS://App.example.com",
+            "https://app.example.com:443",
+        ] {
+            assert_eq!(
+                of_dependency(written.to_owned()),
+                "https://app.example.com:443",
+                "{written}"
+            );
         }
         for written in ["ledger", "ledger#billing", "redis://cache#billing"] {
             assert_eq!(of_dependency(written.to_owned()), written);
@@ -114,8 +139,10 @@ mod tests {
 
     #[test]
     fn an_operator_names_a_breaker_or_a_host() {
-        let (one, host) =
-            (|name: &str| BreakerTarget::One(name.to_owned()), |name: &str| BreakerTarget::Host(name.to_owned()));
+        let (one, host) = (
+            |name: &str| BreakerTarget::One(name.to_owned()),
+            |name: &str| BreakerTarget::Host(name.to_owned()),
+        );
         let table = [
             ("ledger", one("ledger")),
             ("redis://cache", one("redis://cache")),

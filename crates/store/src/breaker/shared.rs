@@ -93,7 +93,11 @@ struct CachedRow {
 
 impl CachedRow {
     fn of(named: &Named) -> Self {
-        Self { breaker: named.breaker, now: named.now, at: Instant::now() }
+        Self {
+            breaker: named.breaker,
+            now: named.now,
+            at: Instant::now(),
+        }
     }
 
     /// Estimates the database's current time by adding the time elapsed since the row was read.
@@ -154,7 +158,10 @@ impl Breakers {
                 // rows that the query returned.
                 cache.known.retain(|_, known| known.at >= began);
                 for named in &rows {
-                    cache.known.entry(named.name.clone()).or_insert_with(|| CachedRow::of(named));
+                    cache
+                        .known
+                        .entry(named.name.clone())
+                        .or_insert_with(|| CachedRow::of(named));
                 }
             }
             Err(error) => tracing::debug!(%error, "breaker.unread"),
@@ -178,7 +185,11 @@ impl Breakers {
     /// The endpoints that a 429 has paused on their own, each with the time that is left.
     pub fn paused_endpoints(&self, name: &str) -> HashMap<EndpointKey, Duration> {
         let cache = locked(&self.cache);
-        cache.endpoints.get(name).map(|endpoints| endpoints.paused(Instant::now()).collect()).unwrap_or_default()
+        cache
+            .endpoints
+            .get(name)
+            .map(|endpoints| endpoints.paused(Instant::now()).collect())
+            .unwrap_or_default()
     }
 
     /// Returns the end of the latest pause of this endpoint alone. That time may be in the past.
@@ -188,8 +199,13 @@ impl Breakers {
     }
 
     pub fn availability(&self, name: &str) -> Availability {
-        let paused = self.pause(name).map(|until| until.saturating_duration_since(Instant::now()));
-        match (self.availability_by_row(name), paused.filter(|paused| !paused.is_zero())) {
+        let paused = self
+            .pause(name)
+            .map(|until| until.saturating_duration_since(Instant::now()));
+        match (
+            self.availability_by_row(name),
+            paused.filter(|paused| !paused.is_zero()),
+        ) {
             (availability, None) => availability,
             (Availability::Open(left), Some(paused)) => Availability::Open(left.max(paused)),
             (Availability::Closed | Availability::Due, Some(paused)) => Availability::Open(paused),
@@ -197,12 +213,19 @@ impl Breakers {
     }
 
     fn availability_by_row(&self, name: &str) -> Availability {
-        let Some(known) = self.known(name).filter(|known| known.breaker.state != State::Closed) else {
+        let Some(known) = self
+            .known(name)
+            .filter(|known| known.breaker.state != State::Closed)
+        else {
             return Availability::Closed;
         };
         let now = known.now();
-        let left = |until: Option<DateTime<Utc>>| until.and_then(|until| (until - now).to_std().ok());
-        match (left(known.breaker.open_until), left(known.breaker.probe.map(|probe| probe.until))) {
+        let left =
+            |until: Option<DateTime<Utc>>| until.and_then(|until| (until - now).to_std().ok());
+        match (
+            left(known.breaker.open_until),
+            left(known.breaker.probe.map(|probe| probe.until)),
+        ) {
             (Some(left), _) if !left.is_zero() => Availability::Open(left),
             // A trial call is running and may finish long before its deadline, so check the breaker again soon.
             (_, Some(left)) if !left.is_zero() => Availability::Open(left.min(STALE)),
@@ -216,11 +239,16 @@ impl Breakers {
     /// the destination has recovered. Returns `None` until the `Retry-After` time of the destination's last 503 has
     /// passed.
     pub fn retest_interval(&self, name: &str) -> Option<Duration> {
-        if locked(&self.cache).unavailable_until.get(name).is_some_and(|until| *until > Instant::now()) {
+        if locked(&self.cache)
+            .unavailable_until
+            .get(name)
+            .is_some_and(|until| *until > Instant::now())
+        {
             return None;
         }
         let breaker = self.known(name)?.breaker;
-        (breaker.state == State::Closed && breaker.failures > 0).then(|| self.policy.load().longest.saturating_mul(2))
+        (breaker.state == State::Closed && breaker.failures > 0)
+            .then(|| self.policy.load().longest.saturating_mul(2))
     }
 
     /// How long the destination has been available: the time since its breaker closed or its last 429 pause ended,
@@ -240,7 +268,10 @@ impl Breakers {
         if known.breaker.state != State::Closed {
             return Some(Duration::ZERO);
         }
-        known.breaker.closed_at.map(|at| (known.now() - at).to_std().unwrap_or_default())
+        known
+            .breaker
+            .closed_at
+            .map(|at| (known.now() - at).to_std().unwrap_or_default())
     }
 
     /// Checks whether the claim with the token `by` may make a call now. Returns `Ok(true)` for a probe, `Ok(false)`
@@ -251,26 +282,35 @@ impl Breakers {
         match self.availability(name) {
             Availability::Closed => Ok(false),
             Availability::Open(left) => Err(left),
-            Availability::Due => match with_timeout(TIME_LIMIT, self.claim_probe(name, by, lasting)).await {
-                Ok(Some(is_probe)) => Ok(is_probe),
-                Ok(None) => Err(STALE),
-                Err(error) => {
-                    outage::failed("breaker", &error);
-                    Err(STALE)
+            Availability::Due => {
+                match with_timeout(TIME_LIMIT, self.claim_probe(name, by, lasting)).await {
+                    Ok(Some(is_probe)) => Ok(is_probe),
+                    Ok(None) => Err(STALE),
+                    Err(error) => {
+                        outage::failed("breaker", &error);
+                        Err(STALE)
+                    }
                 }
-            },
+            }
         }
     }
 
     /// Tries to reserve the breaker's trial call (the probe) for the claim `by`. Returns `Some(true)` on success,
     /// `Some(false)` if the breaker has closed meanwhile, and `None` if no call is allowed. Transaction: if several
     /// claims compete for the probe after the open period, the first to commit gets it.
-    async fn claim_probe(&self, name: &str, by: Token, lasting: Duration) -> sqlx::Result<Option<bool>> {
+    async fn claim_probe(
+        &self,
+        name: &str,
+        by: Token,
+        lasting: Duration,
+    ) -> sqlx::Result<Option<bool>> {
         let mut tx = begin(&self.pool).await?;
         let Some(mut named) = store::lock_known(&mut tx, name).await? else {
             return Ok(Some(false));
         };
-        let tried = named.breaker.probed(by, later(named.now, lasting), named.now);
+        let tried = named
+            .breaker
+            .probed(by, later(named.now, lasting), named.now);
         if let Some(tried) = tried {
             store::write(&mut tx, name, &tried).await?;
             tx.commit().await?;
@@ -286,21 +326,36 @@ impl Breakers {
 
     /// Whether the breaker is waiting for its next probe, and neither the destination nor an operator asked for that wait.
     pub fn may_hurry(&self, name: &str) -> bool {
-        let Some(known) = self.known(name).filter(|known| known.breaker.state == State::Open) else { return false };
+        let Some(known) = self
+            .known(name)
+            .filter(|known| known.breaker.state == State::Open)
+        else {
+            return false;
+        };
         let breaker = known.breaker;
-        let Policy { failures, longest, .. } = **self.policy.load();
+        let Policy {
+            failures, longest, ..
+        } = **self.policy.load();
         let is_asked = breaker.failures < failures
             || breaker.open_until > breaker.opened_at.map(|at| later(at, longest))
-            || locked(&self.cache).unavailable_until.get(name).is_some_and(|until| *until > Instant::now());
+            || locked(&self.cache)
+                .unavailable_until
+                .get(name)
+                .is_some_and(|until| *until > Instant::now());
         !is_asked && breaker.open_until > Some(known.now())
     }
 
     /// Makes the breaker's probe due now, if [`Self::may_hurry`] allows it. That happens at most every [`HURRIED`]. Returns
     /// when to call again.
     pub async fn hurry(&self, name: &str) -> sqlx::Result<Option<Duration>> {
-        let Some(known) = self.known(name).filter(|_| self.may_hurry(name)) else { return Ok(None) };
+        let Some(known) = self.known(name).filter(|_| self.may_hurry(name)) else {
+            return Ok(None);
+        };
         let breaker = known.breaker;
-        if breaker.opened_at.is_some_and(|at| later(at, HURRIED) <= known.now()) {
+        if breaker
+            .opened_at
+            .is_some_and(|at| later(at, HURRIED) <= known.now())
+        {
             let mut tx = begin(&self.pool).await?;
             for mut named in store::lock_free(&mut tx, &[name]).await? {
                 if named.breaker == breaker {
@@ -316,14 +371,26 @@ impl Breakers {
 
     /// Records the outcome of a call. Skips the database write if the outcome can't change the breaker's state.
     pub async fn report(&self, name: &str, by: Caller, report: HealthReport) {
-        let Caller { token: by, endpoint, is_probe } = by;
-        if let HealthReport::Failed { unavailable_for: Some(delay) } = report
+        let Caller {
+            token: by,
+            endpoint,
+            is_probe,
+        } = by;
+        if let HealthReport::Failed {
+            unavailable_for: Some(delay),
+        } = report
             && let Some(until) = Instant::now().checked_add(delay)
         {
-            locked(&self.cache).unavailable_until.insert(name.to_owned(), until);
+            locked(&self.cache)
+                .unavailable_until
+                .insert(name.to_owned(), until);
         }
         let is_limit = matches!(report, HealthReport::Limited { .. });
-        let report = self.weigh(name, endpoint.filter(|key| !is_probe || is_limit && *key < 0), report);
+        let report = self.weigh(
+            name,
+            endpoint.filter(|key| !is_probe || is_limit && *key < 0),
+            report,
+        );
         if let HealthReport::Limited { pause } = report
             && let Some(until) = Instant::now().checked_add(pause)
         {
@@ -337,30 +404,50 @@ impl Breakers {
         let written = with_timeout(TIME_LIMIT, async {
             // Write one report at a time. Otherwise a burst of failures could take all connections of the pool, which
             // this worker's heartbeat also needs.
-            let _turn = self.turn.acquire().await.map_err(|_| sqlx::Error::PoolClosed)?;
-            if self.may_change_state(name, report, is_probe) { self.write(name, by, report).await } else { Ok(()) }
+            let _turn = self
+                .turn
+                .acquire()
+                .await
+                .map_err(|_| sqlx::Error::PoolClosed)?;
+            if self.may_change_state(name, report, is_probe) {
+                self.write(name, by, report).await
+            } else {
+                Ok(())
+            }
         });
         if let Err(error) = written.await {
             outage::failed("breaker", &error);
         }
     }
 
-    fn weigh(&self, name: &str, endpoint: Option<EndpointKey>, report: HealthReport) -> HealthReport {
+    fn weigh(
+        &self,
+        name: &str,
+        endpoint: Option<EndpointKey>,
+        report: HealthReport,
+    ) -> HealthReport {
         let mut cache = locked(&self.cache);
         if endpoint.is_some() && report != HealthReport::Succeeded {
             cache.endpoints.entry(name.to_owned()).or_default();
         }
         let endpoints = cache.endpoints.get_mut(name);
-        endpoints.map_or(report, |endpoints| endpoints.weigh(endpoint, report, Instant::now(), &self.policy.load()))
+        endpoints.map_or(report, |endpoints| {
+            endpoints.weigh(endpoint, report, Instant::now(), &self.policy.load())
+        })
     }
 
     fn may_change_state(&self, name: &str, report: HealthReport, is_probe: bool) -> bool {
-        let known = self.known(name).map(|known| known.breaker).unwrap_or_default();
+        let known = self
+            .known(name)
+            .map(|known| known.breaker)
+            .unwrap_or_default();
         match report {
             _ if is_probe => true,
             HealthReport::Failed { .. } => known.state == State::Closed,
             HealthReport::FailedAlone => {
-                let counting = self.known(name).and_then(|row| known.counting(row.now(), &self.policy.load()));
+                let counting = self
+                    .known(name)
+                    .and_then(|row| known.counting(row.now(), &self.policy.load()));
                 known.state == State::Closed && counting.is_none()
             }
             HealthReport::Succeeded | HealthReport::Limited { .. } => {
@@ -374,7 +461,9 @@ impl Breakers {
     async fn write(&self, name: &str, by: Token, report: HealthReport) -> sqlx::Result<()> {
         let mut tx = begin(&self.pool).await?;
         let mut named = store::lock(&mut tx, name).await?;
-        let after = named.breaker.after(report, by, named.now, &self.policy.load());
+        let after = named
+            .breaker
+            .after(report, by, named.now, &self.policy.load());
         if after != named.breaker {
             store::write(&mut tx, name, &after).await?;
         }
@@ -397,7 +486,10 @@ impl Breakers {
                 );
             }
             (State::Open | State::HalfOpen, State::Closed) => {
-                tracing::info!(breaker = name, "breaker.closed: the destination is responding again");
+                tracing::info!(
+                    breaker = name,
+                    "breaker.closed: the destination is responding again"
+                );
             }
             _ => return,
         }
@@ -406,17 +498,23 @@ impl Breakers {
 
     /// Caches a breaker's row. The caller must have just read or written the row while holding its lock.
     pub fn learn(&self, named: &Named) {
-        locked(&self.cache).known.insert(named.name.clone(), CachedRow::of(named));
+        locked(&self.cache)
+            .known
+            .insert(named.name.clone(), CachedRow::of(named));
     }
 
     /// Reports a cancelled call. The call counts as a failure if the handler timed out, but not if this worker
     /// cancelled it while shutting down.
     pub fn report_dropped(self: Arc<Self>, name: String, by: Caller) {
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+            return;
+        };
         let report = if self.cut.is_cancelled() {
             HealthReport::Unclear
         } else {
-            HealthReport::Failed { unavailable_for: None }
+            HealthReport::Failed {
+                unavailable_for: None,
+            }
         };
         runtime.spawn(async move { self.report(&name, by, report).await });
     }

@@ -19,10 +19,12 @@ pub async fn with_timeout<T, E: From<sqlx::Error>>(
     within: Duration,
     exchange: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
-    tokio::time::timeout(within, exchange).await.unwrap_or_else(|_| {
-        let text = format!("the database did not answer within {within:?}");
-        Err(sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, text)).into())
-    })
+    tokio::time::timeout(within, exchange)
+        .await
+        .unwrap_or_else(|_| {
+            let text = format!("the database did not answer within {within:?}");
+            Err(sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, text)).into())
+        })
 }
 
 /// Runs a quick query that checks for background work, with a short timeout. These queries share a pool with

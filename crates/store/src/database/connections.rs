@@ -36,7 +36,11 @@ const ISOLATION: (&str, &str) = ("default_transaction_isolation", "read committe
 
 pub(super) const INGEST: SessionLimits = SessionLimits {
     name: "hookgate ingest",
-    settings: &[("lock_timeout", "1s"), ("statement_timeout", "2s"), ("idle_in_transaction_session_timeout", "2s")],
+    settings: &[
+        ("lock_timeout", "1s"),
+        ("statement_timeout", "2s"),
+        ("idle_in_transaction_session_timeout", "2s"),
+    ],
     planning: &[("enable_seqscan", "off"), ("jit", "off")],
 };
 
@@ -54,12 +58,19 @@ pub(super) const ENGINE: SessionLimits = SessionLimits {
 };
 
 /// Session settings for handlers' transactions. They turn `jit` off, and keep the server's other planner settings.
-pub(super) const LENT: SessionLimits =
-    SessionLimits { name: "hookgate worker, lent", settings: &[IDLE_TIMEOUT], planning: &[("jit", "off")] };
+pub(super) const LENT: SessionLimits = SessionLimits {
+    name: "hookgate worker, lent",
+    settings: &[IDLE_TIMEOUT],
+    planning: &[("jit", "off")],
+};
 
 pub(super) const OPERATOR: SessionLimits = SessionLimits {
     name: "hookgate operator",
-    settings: &[("lock_timeout", "2s"), ("statement_timeout", "5s"), IDLE_TIMEOUT],
+    settings: &[
+        ("lock_timeout", "2s"),
+        ("statement_timeout", "5s"),
+        IDLE_TIMEOUT,
+    ],
     // The best plan for an operator's search depends on its filters and on the current table sizes. So each execution
     // is planned for its own parameters.
     // Compiling a search for every partition would take longer than running it.
@@ -72,7 +83,11 @@ pub(super) const OPERATOR: SessionLimits = SessionLimits {
 /// that it never makes a migration fail. <https://www.postgresql.org/docs/current/runtime-config-locks.html>
 const LOOKOUT: SessionLimits = SessionLimits {
     name: "hookgate lookout",
-    settings: &[("lock_timeout", "500ms"), ("statement_timeout", "3s"), ("idle_in_transaction_session_timeout", "2s")],
+    settings: &[
+        ("lock_timeout", "500ms"),
+        ("statement_timeout", "3s"),
+        ("idle_in_transaction_session_timeout", "2s"),
+    ],
     planning: &ONCE_BY_INDEX,
 };
 
@@ -94,7 +109,9 @@ impl SessionLimits {
         // sqlx would log slow statements, and a handler's SQL may contain event data.
         let options = options.clone().disable_statement_logging();
         if !pooler {
-            return options.application_name(self.name).options(self.all().chain([ISOLATION]));
+            return options
+                .application_name(self.name)
+                .options(self.all().chain([ISOLATION]));
         }
         options
             .application_name(&format!("{}{POOLED}", self.name))
@@ -125,7 +142,9 @@ impl SessionLimits {
     fn of_lent(pool: &PgPool) -> Option<&'static Self> {
         let options = pool.connect_options();
         let name = options.get_application_name()?.strip_suffix(POOLED)?;
-        [&INGEST, &ENGINE, &LENT, &OPERATOR].into_iter().find(|limits| limits.name == name)
+        [&INGEST, &ENGINE, &LENT, &OPERATOR]
+            .into_iter()
+            .find(|limits| limits.name == name)
     }
 
     fn begin(&self, begin: &str) -> String {
@@ -133,14 +152,20 @@ impl SessionLimits {
     }
 
     fn set_locally(&self) -> String {
-        self.all().map(|(name, value)| format!("; set local {name} = '{value}'")).collect()
+        self.all()
+            .map(|(name, value)| format!("; set local {name} = '{value}'"))
+            .collect()
     }
 }
 
 /// The SQL that begins a look on a connection of this pool.
 pub(super) fn beginning_of_look(pool: &PgPool) -> String {
     let begin = format!("{BEGIN}; set local application_name = '{}'", LOOKOUT.name);
-    if is_pooled(pool) { LOOKOUT.begin(&begin) } else { begin + &LOOKOUT.set_locally() }
+    if is_pooled(pool) {
+        LOOKOUT.begin(&begin)
+    } else {
+        begin + &LOOKOUT.set_locally()
+    }
 }
 
 /// Whether the pool connects through a pooler, so that a session's settings would reach other clients.
@@ -180,7 +205,10 @@ pub struct KeptConnection {
 
 impl KeptConnection {
     pub fn new(pool: &PgPool) -> Self {
-        Self { pool: pool.clone(), conn: None }
+        Self {
+            pool: pool.clone(),
+            conn: None,
+        }
     }
 
     /// Like [`single`], but reuses the cached connection. Acquires a connection first if none is cached.
@@ -221,13 +249,21 @@ pub async fn begin(pool: &PgPool) -> sqlx::Result<Transaction<'static, Postgres>
 }
 
 /// Begins a transaction, and runs these statements in the same round trip.
-pub async fn begin_with(pool: &PgPool, statements: &str) -> sqlx::Result<Transaction<'static, Postgres>> {
+pub async fn begin_with(
+    pool: &PgPool,
+    statements: &str,
+) -> sqlx::Result<Transaction<'static, Postgres>> {
     begin_as(pool, BEGIN, Some(statements)).await
 }
 
 /// Begins a read-only transaction with one snapshot for all its statements.
 pub async fn begin_snapshot(pool: &PgPool) -> sqlx::Result<Transaction<'static, Postgres>> {
-    begin_as(pool, "begin isolation level repeatable read read only", None).await
+    begin_as(
+        pool,
+        "begin isolation level repeatable read read only",
+        None,
+    )
+    .await
 }
 
 /// Begins a transaction with the SQL command `begin`.
@@ -241,24 +277,40 @@ async fn begin_as(
     statements: Option<&str>,
 ) -> sqlx::Result<Transaction<'static, Postgres>> {
     let conn = acquire(pool).await?;
-    Transaction::begin(conn, Some(AssertSqlSafe(beginning(pool, begin, statements)).into_sql_str())).await
+    Transaction::begin(
+        conn,
+        Some(AssertSqlSafe(beginning(pool, begin, statements)).into_sql_str()),
+    )
+    .await
 }
 
 /// Like [`begin_with`], on a connection of this pool whose last transaction was committed without sqlx's knowledge.
-pub(super) async fn begin_again(pool: &PgPool, conn: &mut PgConnection, statements: &str) -> sqlx::Result<()> {
+pub(super) async fn begin_again(
+    pool: &PgPool,
+    conn: &mut PgConnection,
+    statements: &str,
+) -> sqlx::Result<()> {
     session::begin(conn, beginning(pool, BEGIN, Some(statements))).await
 }
 
 fn beginning(pool: &PgPool, begin: &str, statements: Option<&str>) -> String {
-    let mut begin = SessionLimits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
+    let mut begin =
+        SessionLimits::of_lent(pool).map_or_else(|| begin.to_owned(), |limits| limits.begin(begin));
     // The caller's statements come last, so that they can override the pool's limits.
-    begin.extend(statements.into_iter().flat_map(|statements| ["; ", statements]));
+    begin.extend(
+        statements
+            .into_iter()
+            .flat_map(|statements| ["; ", statements]),
+    );
     begin
 }
 
 /// Begins a transaction on a connection of this pool. If this future is dropped before it completes, the caller must
 /// close the connection: see [`begin_as`].
-pub async fn begin_on<'c>(pool: &PgPool, conn: &'c mut PgConnection) -> sqlx::Result<Transaction<'c, Postgres>> {
+pub async fn begin_on<'c>(
+    pool: &PgPool,
+    conn: &'c mut PgConnection,
+) -> sqlx::Result<Transaction<'c, Postgres>> {
     match SessionLimits::of_lent(pool) {
         Some(limits) => conn.begin_with(AssertSqlSafe(limits.begin(BEGIN))).await,
         None => conn.begin().await,
@@ -314,7 +366,11 @@ impl Single<'_> {
 
     /// Rolls the transaction back, if there is one.
     pub async fn undo(self) -> sqlx::Result<()> {
-        if let Self::Within(transaction) = self { transaction.rollback().await } else { Ok(()) }
+        if let Self::Within(transaction) = self {
+            transaction.rollback().await
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -350,7 +406,10 @@ mod tests {
     async fn only_sessions_that_are_lent_get_their_limits_with_every_transaction() {
         let of = |limits: &SessionLimits, pooler| {
             let options = limits.of_sessions(&PgConnectOptions::new_without_pgpass(), pooler);
-            (options.get_options().map(str::to_owned), PgPoolOptions::new().connect_lazy_with(options))
+            (
+                options.get_options().map(str::to_owned),
+                PgPoolOptions::new().connect_lazy_with(options),
+            )
         };
         let (options, direct) = of(&INGEST, false);
         assert!(options.unwrap().contains("lock_timeout=1s"));

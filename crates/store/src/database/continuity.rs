@@ -176,7 +176,9 @@ impl Continuity {
 
     fn unless_broken(&self) -> sqlx::Result<()> {
         match self.is_broken() {
-            true => Err(io::Error::other("the database was replaced, or has gone back in time").into()),
+            true => {
+                Err(io::Error::other("the database was replaced, or has gone back in time").into())
+            }
             false => Ok(()),
         }
     }
@@ -199,7 +201,14 @@ impl Continuity {
             let goes_on = found.table_id == known.table_id
                 && self.loss(conn, !is_same).await?.is_none()
                 && (is_same || self.confirm(conn, &known, &found).await?);
-            self.replace(&known, if goes_on { State::Joined(found) } else { State::Broken(known.clone()) });
+            self.replace(
+                &known,
+                if goes_on {
+                    State::Joined(found)
+                } else {
+                    State::Broken(known.clone())
+                },
+            );
             Ok(goes_on)
         };
         match examined.await {
@@ -208,13 +217,20 @@ impl Continuity {
                 Ok(false)
             }
             // Every other statement fails too, and the findings need a connection to say which privilege is missing.
-            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => session::is_usable(conn).await,
+            Err(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => {
+                session::is_usable(conn).await
+            }
             examined => examined,
         }
     }
 
     /// Tells the database that this process has lost nothing. Returns `false` if the data was reloaded from a dump.
-    async fn confirm(&self, conn: &mut PgConnection, known: &Incarnation, found: &Incarnation) -> sqlx::Result<bool> {
+    async fn confirm(
+        &self,
+        conn: &mut PgConnection,
+        known: &Incarnation,
+        found: &Incarnation,
+    ) -> sqlx::Result<bool> {
         match marks::confirm(conn, self.process, &known.place).await {
             // A full disk or a lock timeout must not keep the process from connecting.
             Err(sqlx::Error::Database(error)) => {
@@ -228,7 +244,8 @@ impl Continuity {
     /// Enters a state, unless another task has left that of `known` meanwhile.
     fn replace(&self, known: &Incarnation, next: State) {
         self.state.send_if_modified(|state| {
-            let is_due = matches!(state, State::Joined(current) if current == known) && *state != next;
+            let is_due =
+                matches!(state, State::Joined(current) if current == known) && *state != next;
             if is_due {
                 *state = next;
             }
@@ -286,14 +303,18 @@ impl Continuity {
     /// Records that the process has shut down, and will not use any more approvals.
     pub async fn leave(&self, pool: &PgPool) -> sqlx::Result<()> {
         let (process, mark) = self.mark();
-        query(pool, async |conn| marks::note_stopped(conn, process, mark).await).await
+        query(pool, async |conn| {
+            marks::note_stopped(conn, process, mark).await
+        })
+        .await
     }
 
     /// Begins to join the database. Returns its incarnation, or `None` while it is being restored.
     pub async fn approach(&self, pool: &PgPool) -> sqlx::Result<Option<Incarnation>> {
         let mut conn = acquire(pool).await?;
         let (_, found) = marks::look(&mut conn).await?;
-        let are_new = matches!(&*self.state.borrow(), State::Broken(former) if former.file != found.file);
+        let are_new =
+            matches!(&*self.state.borrow(), State::Broken(former) if former.file != found.file);
         Ok((!marks::is_being_restored(&mut conn, are_new).await?).then_some(found))
     }
 
@@ -306,7 +327,16 @@ impl Continuity {
             }
             let loss = self.loss(conn, true).await?;
             let (process, last) = self.mark();
-            Ok((marks::set(conn, process, last, loss.map(|loss| loss == Loss::Deliveries)).await?, loss))
+            Ok((
+                marks::set(
+                    conn,
+                    process,
+                    last,
+                    loss.map(|loss| loss == Loss::Deliveries),
+                )
+                .await?,
+                loss,
+            ))
         });
         let (mark, loss) = joining.await?;
         // The last delivery stays known, in case the restore is repeated.

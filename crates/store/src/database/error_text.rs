@@ -12,10 +12,23 @@ pub fn without_rows(error: &sqlx::Error) -> String {
     if let Some(fault) = Unreplicated::of(error) {
         return fault.to_string();
     }
-    let quotes = matches!(ErrorClass::of(error), Some(Character | NoPartition | Raised | Value));
-    let Some(refusal) = error.as_database_error().filter(|_| quotes) else { return error.to_string() };
+    let quotes = matches!(
+        ErrorClass::of(error),
+        Some(Character | NoPartition | Raised | Value)
+    );
+    let Some(refusal) = error.as_database_error().filter(|_| quotes) else {
+        return error.to_string();
+    };
     let code = refusal.code().unwrap_or_default();
-    let named = [("table", refusal.table()), ("constraint", refusal.constraint())];
-    let named = named.iter().filter_map(|(what, name)| Some(format!(", {what} {}", (*name)?)));
-    format!("refused by the database: SQLSTATE {code}{}", named.collect::<String>())
+    let named = [
+        ("table", refusal.table()),
+        ("constraint", refusal.constraint()),
+    ];
+    let named = named
+        .iter()
+        .filter_map(|(what, name)| Some(format!(", {what} {}", (*name)?)));
+    format!(
+        "refused by the database: SQLSTATE {code}{}",
+        named.collect::<String>()
+    )
 }

@@ -77,7 +77,11 @@ struct Spare {
 
 impl Drop for Spare {
     fn drop(&mut self) {
-        let (Some(mut ended), Ok(runtime)) = (self.ended.take(), tokio::runtime::Handle::try_current()) else { return };
+        let (Some(mut ended), Ok(runtime)) =
+            (self.ended.take(), tokio::runtime::Handle::try_current())
+        else {
+            return;
+        };
         // sqlx insists on ending a transaction, and Postgres logs a warning if there is none. After an error here, the
         // pool's own check decides what becomes of the connection.
         runtime.spawn(with_timeout(SILENT, async move {
@@ -89,14 +93,26 @@ impl Drop for Spare {
 
 impl HandlersPool {
     pub fn new(pool: &PgPool) -> Self {
-        let state =
-            State { spares: Vec::new(), waiting: VecDeque::new(), committed_at: None, turn_began: Instant::now() };
-        Self { pool: pool.clone(), linger: LINGER, turn: TURN, demands: Arc::default(), state: Mutex::new(state) }
+        let state = State {
+            spares: Vec::new(),
+            waiting: VecDeque::new(),
+            committed_at: None,
+            turn_began: Instant::now(),
+        };
+        Self {
+            pool: pool.clone(),
+            linger: LINGER,
+            turn: TURN,
+            demands: Arc::default(),
+            state: Mutex::new(state),
+        }
     }
 
     /// Says that the caller needs connections from the pool itself, so that handlers do not keep them among themselves.
     pub fn demand(&self) -> Demand {
-        Demand { _counted: Arc::clone(&self.demands) }
+        Demand {
+            _counted: Arc::clone(&self.demands),
+        }
     }
 
     /// Begins a transaction, and runs these statements in the same round trip.
@@ -112,7 +128,9 @@ impl HandlersPool {
             },
         };
         match spare.and_then(|mut spare| spare.ended.take()) {
-            Some(mut lent) => begin_again(&self.pool, &mut lent, statements).await.map(|()| lent),
+            Some(mut lent) => begin_again(&self.pool, &mut lent, statements)
+                .await
+                .map(|()| lent),
             None => begin_with(&self.pool, statements).await,
         }
     }
@@ -122,9 +140,18 @@ impl HandlersPool {
     /// A handler never waits in both queues. Leaving the pool's could abort a login, again and again under load.
     fn spare_or_next(&self) -> (Option<Spare>, Option<oneshot::Receiver<Spare>>) {
         let mut state = locked(&self.state);
-        let spare = state.spares.pop().filter(|spare| spare.since.elapsed() < self.linger);
-        let is_used_up = self.pool.num_idle() == 0 && self.pool.size() >= self.pool.options().get_max_connections();
-        if spare.is_some() || !is_used_up || state.committed_at.is_none_or(|at| at.elapsed() >= self.turn) {
+        let spare = state
+            .spares
+            .pop()
+            .filter(|spare| spare.since.elapsed() < self.linger);
+        let is_used_up = self.pool.num_idle() == 0
+            && self.pool.size() >= self.pool.options().get_max_connections();
+        if spare.is_some()
+            || !is_used_up
+            || state
+                .committed_at
+                .is_none_or(|at| at.elapsed() >= self.turn)
+        {
             return (spare, None);
         }
         let (pass, next) = oneshot::channel();
@@ -141,11 +168,22 @@ impl HandlersPool {
     }
 
     /// Runs the statements `steps` and commits, in one round trip. After `Err`, the outcome may be unknown.
-    pub async fn commit_after(self: &Arc<Self>, mut transaction: Lent, steps: &[String]) -> sqlx::Result<Ended> {
+    pub async fn commit_after(
+        self: &Arc<Self>,
+        mut transaction: Lent,
+        steps: &[String],
+    ) -> sqlx::Result<Ended> {
         match session::commit_after(&mut transaction, steps, !is_pooled(&self.pool)).await? {
-            Commit::Refused { step, error } => Ok(Ended::Refused { transaction, step, error }),
+            Commit::Refused { step, error } => Ok(Ended::Refused {
+                transaction,
+                step,
+                error,
+            }),
             Commit::Done { is_usable } => {
-                let spare = Spare { ended: Some(transaction), since: Instant::now() };
+                let spare = Spare {
+                    ended: Some(transaction),
+                    since: Instant::now(),
+                };
                 if is_usable {
                     self.pass_on(spare);
                 }
@@ -157,7 +195,11 @@ impl HandlersPool {
     fn pass_on(self: &Arc<Self>, mut spare: Spare) {
         let mut state = locked(&self.state);
         state.committed_at = Some(spare.since);
-        while state.waiting.pop_front_if(|pass| pass.is_closed()).is_some() {}
+        while state
+            .waiting
+            .pop_front_if(|pass| pass.is_closed())
+            .is_some()
+        {}
         if Arc::strong_count(&self.demands) > 1 || self.pool.is_closed() {
             return;
         }
@@ -176,7 +218,9 @@ impl HandlersPool {
         let this = Arc::clone(self);
         tokio::spawn(async move {
             tokio::time::sleep(this.linger).await;
-            locked(&this.state).spares.retain(|spare| spare.since.elapsed() < this.linger);
+            locked(&this.state)
+                .spares
+                .retain(|spare| spare.since.elapsed() < this.linger);
         });
     }
 }

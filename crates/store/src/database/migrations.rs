@@ -19,11 +19,18 @@ pub(super) static MIGRATIONS: Migrator = sqlx::migrate!("./migrations");
 pub async fn migrate(pool: &PgPool) -> Result<(), Error> {
     let mut turns = Turns::new(pool, |pool| Box::pin(begin(pool)));
     // The migrations table is in our own schema, so that it can't conflict with an application's.
-    turns.apply("hookgate", &MIGRATIONS).await.map_err(explained)?;
-    create_partitions(pool, &mut turns).await.map_err(Error::database("the day partitions can't be made"))?;
+    turns
+        .apply("hookgate", &MIGRATIONS)
+        .await
+        .map_err(explained)?;
+    create_partitions(pool, &mut turns)
+        .await
+        .map_err(Error::database("the day partitions can't be made"))?;
     ownership::give_to_schema_owner(pool, &mut turns)
         .await
-        .map_err(Error::database("the tables can't be given to the schema's owner"))
+        .map_err(Error::database(
+            "the tables can't be given to the schema's owner",
+        ))
 }
 
 /// Transaction: one for each day.
@@ -48,30 +55,37 @@ fn explained(error: MigrateError) -> Error {
         ))
     };
     match error {
-        MigrateError::VersionMismatch(version) => {
-            other_history(format!("migration {version} was applied and has been modified since"))
+        MigrateError::VersionMismatch(version) => other_history(format!(
+            "migration {version} was applied and has been modified since"
+        )),
+        MigrateError::VersionMissing(version) => other_history(format!(
+            "migration {version} was applied and is missing in this program"
+        )),
+        MigrateError::VersionTooOld(version, newer) => other_history(format!(
+            "migration {version} is missing in the database, which has the newer {newer}"
+        )),
+        MigrateError::Dirty(version) => {
+            other_history(format!("migration {version} is marked as failed"))
         }
-        MigrateError::VersionMissing(version) => {
-            other_history(format!("migration {version} was applied and is missing in this program"))
-        }
-        MigrateError::VersionTooOld(version, newer) => {
-            other_history(format!("migration {version} is missing in the database, which has the newer {newer}"))
-        }
-        MigrateError::Dirty(version) => other_history(format!("migration {version} is marked as failed")),
-        MigrateError::ExecuteMigration(error, version) if ErrorClass::of(&error) == Some(ErrorClass::Locked) => {
+        MigrateError::ExecuteMigration(error, version)
+            if ErrorClass::of(&error) == Some(ErrorClass::Locked) =>
+        {
             Error::schema(format!(
                 "migration {version} gave up waiting for a table that another session uses: find that session in \
                  pg_stat_activity, let it end, and migrate again"
             ))
         }
         MigrateError::ExecuteMigration(error, version)
-            if matches!(error, sqlx::Error::Io(_)) || ErrorClass::of(&error).is_some_and(ErrorClass::is_outage) =>
+            if matches!(error, sqlx::Error::Io(_))
+                || ErrorClass::of(&error).is_some_and(ErrorClass::is_outage) =>
         {
             Error::database(&format!("the database failed during migration {version}"))(error)
         }
-        MigrateError::Execute(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => Error::database(
-            "the schema `hookgate` can't be made or read: grant CREATE on the database, or migrate as the schema's owner",
-        )(error),
+        MigrateError::Execute(error) if ErrorClass::of(&error) == Some(ErrorClass::NoRight) => {
+            Error::database(
+                "the schema `hookgate` can't be made or read: grant CREATE on the database, or migrate as the schema's owner",
+            )(error)
+        }
         MigrateError::Execute(error) => Error::database("the database can't be reached")(error),
         other => Error::migration(other),
     }
@@ -80,7 +94,10 @@ fn explained(error: MigrateError) -> Error {
 /// Fails, as in an outage, if the server takes no writes.
 pub async fn refuse_unwritable(pool: &PgPool) -> Result<(), Error> {
     let may_write = async { session::may_write(&mut *single(pool).await?).await };
-    match may_write.await.map_err(Error::database("the database can't be reached"))? {
+    match may_write
+        .await
+        .map_err(Error::database("the database can't be reached"))?
+    {
         true => Ok(()),
         false => Err(Error::outage(
             "the database takes no writes: it is a standby, or was made read-only; `database.url` must lead to the primary",
@@ -91,10 +108,16 @@ pub async fn refuse_unwritable(pool: &PgPool) -> Result<(), Error> {
 /// Fails if the database has pending migrations, or if its role lacks a privilege. The error says what to run.
 pub async fn refuse_other_schema(pool: &PgPool) -> Result<(), Error> {
     let missing = async { ownership::missing_privilege(&mut *single(pool).await?).await };
-    if let Some(sentence) = missing.await.map_err(Error::database("the database can't be reached"))? {
+    if let Some(sentence) = missing
+        .await
+        .map_err(Error::database("the database can't be reached"))?
+    {
         return Err(Error::schema(sentence));
     }
-    match pending(pool).await.map_err(Error::database("the database can't be reached"))? {
+    match pending(pool)
+        .await
+        .map_err(Error::database("the database can't be reached"))?
+    {
         0 => Ok(()),
         missing => Err(Error::schema(format!(
             "the database lacks {missing} of this release's migrations: run `hookgate migrate` first"
@@ -110,5 +133,8 @@ pub async fn pending(pool: &PgPool) -> sqlx::Result<usize> {
 /// Like [`pending`], on a given connection.
 pub async fn pending_on(conn: &mut sqlx::PgConnection) -> sqlx::Result<usize> {
     let applied = schema::applied(conn).await?;
-    Ok(MIGRATIONS.iter().filter(|migration| !applied.contains(&migration.version)).count())
+    Ok(MIGRATIONS
+        .iter()
+        .filter(|migration| !applied.contains(&migration.version))
+        .count())
 }

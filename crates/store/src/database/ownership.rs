@@ -16,24 +16,44 @@ pub async fn missing_privilege(conn: &mut PgConnection) -> sqlx::Result<Option<S
 }
 
 fn sentence(lacking: Lacking) -> Option<String> {
-    let Lacking { role, schema, owns_schema, other_owner, tables, functions } = lacking;
-    let (table, function) =
-        (tables.into_iter().find(|name| is_ours(name)), functions.into_iter().find(|name| is_ours(name)));
+    let Lacking {
+        role,
+        schema,
+        owns_schema,
+        other_owner,
+        tables,
+        functions,
+    } = lacking;
+    let (table, function) = (
+        tables.into_iter().find(|name| is_ours(name)),
+        functions.into_iter().find(|name| is_ours(name)),
+    );
     let (fault, remedy) = if let Some(owner) = other_owner {
-        let first = if owns_schema { String::new() } else { format!("`alter schema hookgate owner to {role}`, then ") };
+        let first = if owns_schema {
+            String::new()
+        } else {
+            format!("`alter schema hookgate owner to {role}`, then ")
+        };
         (
-            format!("does not own hookgate's tables ({owner} does), so it can't add or drop their daily partitions"),
-            format!("{first}`hookgate migrate` as {owner}, which gives the tables to the schema's owner"),
+            format!(
+                "does not own hookgate's tables ({owner} does), so it can't add or drop their daily partitions"
+            ),
+            format!(
+                "{first}`hookgate migrate` as {owner}, which gives the tables to the schema's owner"
+            ),
         )
     } else if schema {
         (
-            "can't use the schema `hookgate`, or can't create the daily partitions in it".to_owned(),
+            "can't use the schema `hookgate`, or can't create the daily partitions in it"
+                .to_owned(),
             format!("`grant usage, create on schema hookgate to {role}`"),
         )
     } else if let Some(table) = table {
         (
             format!("can't read or change the table hookgate.{table}"),
-            format!("`grant select, insert, update, delete on all tables in schema hookgate to {role}`"),
+            format!(
+                "`grant select, insert, update, delete on all tables in schema hookgate to {role}`"
+            ),
         )
     } else {
         (
@@ -46,8 +66,15 @@ fn sentence(lacking: Lacking) -> Option<String> {
 
 /// Whether hookgate made this table or function. An administrator's own table in the schema needs no privilege.
 fn is_ours(name: &str) -> bool {
-    let is_named = |sql: &str| [' ', '('].iter().any(|end| sql.contains(&format!("hookgate.{name}{end}")));
-    name == "migrations" || MIGRATIONS.iter().any(|migration| is_named(migration.sql.as_str()))
+    let is_named = |sql: &str| {
+        [' ', '(']
+            .iter()
+            .any(|end| sql.contains(&format!("hookgate.{name}{end}")))
+    };
+    name == "migrations"
+        || MIGRATIONS
+            .iter()
+            .any(|migration| is_named(migration.sql.as_str()))
 }
 
 /// Gives what an administrator's `migrate` or restore has created to the schema's owner, which is the gateway's role.

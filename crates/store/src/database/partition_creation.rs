@@ -23,7 +23,11 @@ pub async fn ensure(pool: &PgPool) -> sqlx::Result<()> {
 /// database outage, during which no partitions were created.
 pub async fn ensure_day(pool: &PgPool, day: NaiveDate) -> sqlx::Result<()> {
     let missing = store::missing(&mut *single(pool).await?, day, day).await?;
-    if missing.is_empty() { Ok(()) } else { make(pool, day).await }
+    if missing.is_empty() {
+        Ok(())
+    } else {
+        make(pool, day).await
+    }
 }
 
 async fn make(pool: &PgPool, day: NaiveDate) -> sqlx::Result<()> {

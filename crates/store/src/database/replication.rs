@@ -73,22 +73,36 @@ impl Replication {
     /// Fails if a commit of this session would not reach a standby. Call this before a write, and behind a pooler in
     /// its transaction, because the next one may get a session with other settings.
     pub async fn examine(&self, conn: &mut PgConnection) -> sqlx::Result<Examined> {
-        let Some(known) = &self.0 else { return Ok(Examined(None)) };
+        let Some(known) = &self.0 else {
+            return Ok(Examined(None));
+        };
         Ok(Examined(Some(look(known, conn).await?.server)))
     }
 
     /// Waits until the standbys have all that is committed now. `conn` is the connection of `pool` that was examined,
     /// after its commit. The caller sets the time limit.
-    pub async fn confirm(&self, pool: &PgPool, conn: &mut PgConnection, examined: Examined) -> sqlx::Result<()> {
+    pub async fn confirm(
+        &self,
+        pool: &PgPool,
+        conn: &mut PgConnection,
+        examined: Examined,
+    ) -> sqlx::Result<()> {
         let Some(known) = &self.0 else { return Ok(()) };
         let mut session = single_on(pool, conn).await?;
         let mut wanted = None;
         let mut pauses = 0;
         loop {
-            let Positions { server, primary, standbys } = look(known, &mut session).await?;
+            let Positions {
+                server,
+                primary,
+                standbys,
+            } = look(known, &mut session).await?;
             // A pooler keeps our connection open through a failover.
             if Examined(Some(server)) != examined {
-                return Err(std::io::Error::other("the primary changed before a standby confirmed the commit").into());
+                return Err(std::io::Error::other(
+                    "the primary changed before a standby confirmed the commit",
+                )
+                .into());
             }
             if standbys >= *wanted.get_or_insert(primary) {
                 return session.done().await;
@@ -110,7 +124,9 @@ impl Replication {
 
     /// Whether the last look found a fault.
     pub fn is_failing(&self) -> bool {
-        self.0.as_ref().is_some_and(|known| matches!(locked(known).verdict, Some((_, Some(_)))))
+        self.0
+            .as_ref()
+            .is_some_and(|known| matches!(locked(known).verdict, Some((_, Some(_)))))
     }
 
     /// Why commits wait for a standby, if a recent look has found that they do.
@@ -136,7 +152,9 @@ impl Replication {
     pub async fn watch(&self, pool: &PgPool, own: &mut Option<PgConnection>) -> sqlx::Result<()> {
         let mut conn = match own.take().filter(|_| !self.is_failing()) {
             Some(conn) => conn,
-            None => with_timeout(WATCHED, PgConnection::connect_with(&pool.connect_options())).await?,
+            None => {
+                with_timeout(WATCHED, PgConnection::connect_with(&pool.connect_options())).await?
+            }
         };
         let looked = async {
             let mut session = single_on(pool, &mut conn).await?;
@@ -153,12 +171,22 @@ impl Replication {
 async fn look(known: &Mutex<Known>, conn: &mut PgConnection) -> sqlx::Result<Positions> {
     let began = Instant::now();
     let standing = standing(conn).await?;
-    let primary = standing.flushed.ok_or_else(|| std::io::Error::other("the server is a standby"))?;
+    let primary = standing
+        .flushed
+        .ok_or_else(|| std::io::Error::other("the server is a standby"))?;
     let mut known = locked(known);
     let now = Instant::now();
     let found = quorum::reached(&standing).and_then(|standbys| {
-        let positions = Positions { server: standing.server, primary, standbys };
-        if known.keeps_up(positions, began, now) { Ok(positions) } else { Err(Unreplicated::behind(LAG)) }
+        let positions = Positions {
+            server: standing.server,
+            primary,
+            standbys,
+        };
+        if known.keeps_up(positions, began, now) {
+            Ok(positions)
+        } else {
+            Err(Unreplicated::behind(LAG))
+        }
     });
     known.verdict = Some((now, found.as_ref().err().cloned()));
     Ok(found?)
@@ -168,7 +196,11 @@ impl Known {
     /// Whether the standbys have all that the primary had [`LAG`] before this look began.
     fn keeps_up(&mut self, seen: Positions, began: Instant, ended: Instant) -> bool {
         match self.awaited {
-            Some((earlier, at)) if earlier.server == seen.server && seen.standbys < earlier.primary => began < at + LAG,
+            Some((earlier, at))
+                if earlier.server == seen.server && seen.standbys < earlier.primary =>
+            {
+                began < at + LAG
+            }
             _ => {
                 self.awaited = (seen.standbys < seen.primary).then_some((seen, ended));
                 true
@@ -185,12 +217,26 @@ mod tests {
     fn standbys_are_behind_when_they_miss_an_old_position_and_not_when_they_trail_a_busy_primary() {
         let (mut known, start) = (Known::default(), Instant::now());
         let mut keeps_up = |second, server, primary, standbys| {
-            let (at, server) = (start + Duration::from_secs(second), DateTime::from_timestamp(server, 0).unwrap());
-            known.keeps_up(Positions { server, primary, standbys }, at, at)
+            let (at, server) = (
+                start + Duration::from_secs(second),
+                DateTime::from_timestamp(server, 0).unwrap(),
+            );
+            known.keeps_up(
+                Positions {
+                    server,
+                    primary,
+                    standbys,
+                },
+                at,
+                at,
+            )
         };
         assert!(keeps_up(0, 1, 100, 90) && keeps_up(10, 1, 200, 190) && keeps_up(11, 1, 300, 190));
         assert!(!keeps_up(12, 1, 400, 199) && !keeps_up(20, 1, 400, 199));
         assert!(keeps_up(21, 1, 500, 200));
-        assert!(keeps_up(30, 2, 300, 250), "another server's positions say nothing");
+        assert!(
+            keeps_up(30, 2, 300, 250),
+            "another server's positions say nothing"
+        );
     }
 }

@@ -58,52 +58,94 @@ pub struct Route {
 
 impl From<&PgConnectOptions> for Route {
     fn from(options: &PgConnectOptions) -> Self {
-        let host = options.get_socket().map_or(options.get_host().into(), |folder| folder.to_string_lossy());
-        let addresses = vec![format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default())];
-        Self { options: options.clone(), relay: None, patience: PATIENCE, place: None, addresses, warning: Once::new() }
+        let host = options
+            .get_socket()
+            .map_or(options.get_host().into(), |folder| folder.to_string_lossy());
+        let addresses = vec![format!(
+            "{host}:{}/{}",
+            options.get_port(),
+            options.get_database().unwrap_or_default()
+        )];
+        Self {
+            options: options.clone(),
+            relay: None,
+            patience: PATIENCE,
+            place: None,
+            addresses,
+            warning: Once::new(),
+        }
     }
 }
 
 impl Route {
     /// Prepares the route, without connecting.
     pub fn to(url: &DatabaseUrl) -> Result<Self, Error> {
-        let target =
-            url.target().ok_or_else(|| Error::contradiction("`database.url` stands for a pool: set it anew"))?;
+        let target = url
+            .target()
+            .ok_or_else(|| Error::contradiction("`database.url` stands for a pool: set it anew"))?;
         Self::check_files(url)?;
-        let options = session_options(target).map_err(Error::database("`database.url` has unusable `options`"))?;
+        let options = session_options(target)
+            .map_err(Error::database("`database.url` has unusable `options`"))?;
         if let Some(host) = plain_socket(target) {
             let password = target.password(host).unwrap_or_default();
-            let options =
-                options.socket(&host.name).port(host.port).username(&target.user).password(password.expose_secret());
+            let options = options
+                .socket(&host.name)
+                .port(host.port)
+                .username(&target.user)
+                .password(password.expose_secret());
             let place = Some(host.to_string());
-            return Ok(Self { patience: target.connect_timeout, place, ..Self::from(&options) });
+            return Ok(Self {
+                patience: target.connect_timeout,
+                place,
+                ..Self::from(&options)
+            });
         }
-        let relay = Relay::start(Search::new(Arc::clone(target), None))
-            .map_err(Error::database("hookgate can't open the Unix socket through which it connects to Postgres"))?;
+        let relay =
+            Relay::start(Search::new(Arc::clone(target), None)).map_err(Error::database(
+                "hookgate can't open the Unix socket through which it connects to Postgres",
+            ))?;
         // The search ends by itself and says why. This is only the limit for a name with very many addresses.
         let patience = 2 * target.connect_timeout + Duration::from_secs(30);
         let options = relay.leading_here(options);
-        let addresses = target.hosts.iter().map(|host| format!("{host}/{}", target.database)).collect();
-        Ok(Self { relay: Some(Arc::new(relay)), patience, addresses, ..Self::from(&options) })
+        let addresses = target
+            .hosts
+            .iter()
+            .map(|host| format!("{host}/{}", target.database))
+            .collect();
+        Ok(Self {
+            relay: Some(Arc::new(relay)),
+            patience,
+            addresses,
+            ..Self::from(&options)
+        })
     }
 
     /// Prepares the route to the database of a forward, which may be reached only at the `allowed` addresses.
     pub fn to_destination(target: &Arc<Target>, allowed: Addresses) -> sqlx::Result<Self> {
         let relay = Relay::start(Search::new(Arc::clone(target), Some(allowed)))?;
         let options = relay.leading_here(session_options(target)?);
-        Ok(Self { relay: Some(Arc::new(relay)), ..Self::from(&options) })
+        Ok(Self {
+            relay: Some(Arc::new(relay)),
+            ..Self::from(&options)
+        })
     }
 
     /// Fails if a certificate, key or revocation list that `database.url` needs can't be used.
     pub fn check_files(url: &DatabaseUrl) -> Result<(), Error> {
-        let checked = url.target().map_or(Ok(()), |target| Self::check_files_of(target));
+        let checked = url
+            .target()
+            .map_or(Ok(()), |target| Self::check_files_of(target));
         checked.map_err(Error::in_setting("`database.url` can't be used".to_owned()))
     }
 
     /// Like [`Self::check_files`], for any database.
     pub fn check_files_of(target: &Target) -> Result<(), tls::FileError> {
         let may_use_tls = target.hosts.iter().any(|host| host.socket().is_none());
-        if may_use_tls { tls::check_files(&target.protection) } else { Ok(()) }
+        if may_use_tls {
+            tls::check_files(&target.protection)
+        } else {
+            Ok(())
+        }
     }
 
     pub fn options(&self) -> &PgConnectOptions {
@@ -112,7 +154,10 @@ impl Route {
 
     /// The tasks that carry the route's open connections.
     pub(super) fn sessions(&self) -> TaskTracker {
-        self.relay.as_ref().map(|relay| relay.sessions.clone()).unwrap_or_default()
+        self.relay
+            .as_ref()
+            .map(|relay| relay.sessions.clone())
+            .unwrap_or_default()
     }
 
     /// Keeps the route open as long as the returned value lives.
@@ -128,7 +173,11 @@ impl Route {
         let asked = with_timeout(self.patience, async {
             let mut connection = options.connect().await?;
             let encoding = session::setting(&mut connection, "server_encoding").await?;
-            let lost = if settings.pooler { None } else { OPERATOR.lost(&mut connection).await? };
+            let lost = if settings.pooler {
+                None
+            } else {
+                OPERATOR.lost(&mut connection).await?
+            };
             // The connection worked, so an error while closing it does not matter.
             let _ = connection.close().await;
             Ok::<_, sqlx::Error>((encoding, lost))
@@ -153,10 +202,16 @@ impl Route {
     }
 
     fn explained(&self, error: sqlx::Error) -> Error {
-        let at = self.place.as_ref().map(|place| format!(" at {place}")).unwrap_or_default();
+        let at = self
+            .place
+            .as_ref()
+            .map(|place| format!(" at {place}"))
+            .unwrap_or_default();
         let text = match is_of_a_pooler(&error) || is_at_connection_limit(&error) {
             true => format!("the database{at} refuses the connection"),
-            false => format!("the database can't be reached{at}: check database.url, and that the server runs"),
+            false => format!(
+                "the database can't be reached{at}: check database.url, and that the server runs"
+            ),
         };
         match failure::of_relay(&error).map(str::to_owned) {
             Some(why) => Error::database(&text)(error).because(&why),
@@ -168,16 +223,24 @@ impl Route {
 /// The target's only host, if it is a socket in a folder and sqlx can do all that the target asks.
 fn plain_socket(target: &Target) -> Option<&Host> {
     let is_plain = !target.seeks_primary && !target.protection.restricts_login();
-    target.hosts.first().filter(|host| is_plain && host.socket().is_some() && host.name.starts_with('/'))
+    target
+        .hosts
+        .first()
+        .filter(|host| is_plain && host.socket().is_some() && host.name.starts_with('/'))
 }
 
 /// What sqlx asks of the session, whichever way it gets there.
 fn session_options(target: &Target) -> sqlx::Result<PgConnectOptions> {
     // sqlx takes `options` as one text only from a URL. With a password in it, sqlx leaves `~/.pgpass` alone.
-    let settings =
-        target.options.as_ref().map(|text| format!("?options={}", utf8_percent_encode(text, NON_ALPHANUMERIC)));
-    let options: PgConnectOptions = format!("postgres://-:-@localhost{}", settings.unwrap_or_default()).parse()?;
-    let options = options.database(&target.database).ssl_mode(PgSslMode::Disable);
+    let settings = target
+        .options
+        .as_ref()
+        .map(|text| format!("?options={}", utf8_percent_encode(text, NON_ALPHANUMERIC)));
+    let options: PgConnectOptions =
+        format!("postgres://-:-@localhost{}", settings.unwrap_or_default()).parse()?;
+    let options = options
+        .database(&target.database)
+        .ssl_mode(PgSslMode::Disable);
     Ok(match target.statement_cache {
         Some(capacity) => options.statement_cache_capacity(capacity as usize),
         None => options,

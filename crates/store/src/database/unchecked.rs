@@ -35,11 +35,16 @@ impl LookConnection {
             Some(conn) => conn,
             None => acquire(pool).await?,
         };
-        Ok(Self { conn, beginning: beginning_of_look(pool) })
+        Ok(Self {
+            conn,
+            beginning: beginning_of_look(pool),
+        })
     }
 
     pub(crate) async fn begin(&mut self) -> sqlx::Result<Transaction<'_, Postgres>> {
-        self.conn.begin_with(AssertSqlSafe(self.beginning.clone())).await
+        self.conn
+            .begin_with(AssertSqlSafe(self.beginning.clone()))
+            .await
     }
 
     /// Returns the connection without a check. The caller has committed, and has seen that the server takes writes.

@@ -17,7 +17,9 @@ const NUMBERS: i16 = 100;
 
 /// A rotation would leave too many secrets or URLs valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("overlap: the endpoint has {MOST_VALID} valid {0} already: wait until one expires, or give the overlap 0s")]
+#[error(
+    "overlap: the endpoint has {MOST_VALID} valid {0} already: wait until one expires, or give the overlap 0s"
+)]
 pub struct TooMany(&'static str);
 
 /// Text that `Debug` does not show, and that is wiped when it is dropped.
@@ -94,7 +96,10 @@ pub struct UrlKey {
 
 impl UrlKey {
     fn random() -> Self {
-        Self { key: hex::encode(rand::random::<[u8; 16]>()).into(), expires_at: None }
+        Self {
+            key: hex::encode(rand::random::<[u8; 16]>()).into(),
+            expires_at: None,
+        }
     }
 }
 
@@ -150,38 +155,69 @@ impl Credentials {
 
     /// Makes `value` the newest secret, and lets the others expire by `until`. Returns whether that changed anything, so
     /// a repeat neither adds a secret nor prolongs one.
-    pub fn set_secret(&mut self, value: &Hidden, now: DateTime<Utc>, until: DateTime<Utc>) -> Result<bool, TooMany> {
+    pub fn set_secret(
+        &mut self,
+        value: &Hidden,
+        now: DateTime<Utc>,
+        until: DateTime<Utc>,
+    ) -> Result<bool, TooMany> {
         self.drop_expired(now);
         let before = self.secrets.clone();
-        let known = self.secrets.iter().position(|secret| secret.value == *value);
+        let known = self
+            .secrets
+            .iter()
+            .position(|secret| secret.value == *value);
         let newest = match known {
-            Some(place) => EndpointSecret { expires_at: None, ..self.secrets.remove(place) },
-            None => {
-                EndpointSecret { number: self.take_number(), value: value.clone(), added_at: now, expires_at: None }
-            }
+            Some(place) => EndpointSecret {
+                expires_at: None,
+                ..self.secrets.remove(place)
+            },
+            None => EndpointSecret {
+                number: self.take_number(),
+                value: value.clone(),
+                added_at: now,
+                expires_at: None,
+            },
         };
         for former in &mut self.secrets {
             former.expires_at = Some(former.expires_at.map_or(until, |end| end.min(until)));
         }
         self.secrets.insert(0, newest);
         self.drop_expired(now);
-        if self.secrets.len() > MOST_VALID { Err(TooMany("secrets")) } else { Ok(self.secrets != before) }
+        if self.secrets.len() > MOST_VALID {
+            Err(TooMany("secrets"))
+        } else {
+            Ok(self.secrets != before)
+        }
     }
 
     /// Draws a new URL key, and lets the others expire by `until`.
     pub fn rotate_url(&mut self, now: DateTime<Utc>, until: DateTime<Utc>) -> Result<(), TooMany> {
         let key = std::mem::replace(&mut self.url_key, UrlKey::random().key);
-        self.former_url_keys.insert(0, UrlKey { key, expires_at: None });
+        self.former_url_keys.insert(
+            0,
+            UrlKey {
+                key,
+                expires_at: None,
+            },
+        );
         for former in &mut self.former_url_keys {
             former.expires_at = Some(former.expires_at.map_or(until, |end| end.min(until)));
         }
         self.drop_expired(now);
-        if self.former_url_keys.len() >= MOST_VALID { Err(TooMany("URLs")) } else { Ok(()) }
+        if self.former_url_keys.len() >= MOST_VALID {
+            Err(TooMany("URLs"))
+        } else {
+            Ok(())
+        }
     }
 
     fn drop_expired(&mut self, now: DateTime<Utc>) {
-        self.secrets.retain(|secret| secret.expires_at.is_none_or(|end| end > now));
-        let expired = self.former_url_keys.extract_if(.., |key| key.expires_at.is_some_and(|end| end <= now));
+        self.secrets
+            .retain(|secret| secret.expires_at.is_none_or(|end| end > now));
+        let expired = self
+            .former_url_keys
+            .extract_if(.., |key| key.expires_at.is_some_and(|end| end <= now));
         let mut expired: Vec<Hidden> = expired.map(|former| former.key).collect();
         expired.append(&mut self.expired_url_keys);
         expired.truncate(MOST_VALID);
@@ -191,7 +227,11 @@ impl Credentials {
     /// The keys of all URLs that are remembered, valid or not, newest first.
     pub fn into_url_keys(self) -> Vec<Hidden> {
         let former = self.former_url_keys.into_iter().map(|former| former.key);
-        [self.url_key].into_iter().chain(former).chain(self.expired_url_keys).collect()
+        [self.url_key]
+            .into_iter()
+            .chain(former)
+            .chain(self.expired_url_keys)
+            .collect()
     }
 
     fn take_number(&mut self) -> i16 {
@@ -206,17 +246,30 @@ impl Credentials {
 
     /// Returns `None` if no sealing key is configured.
     pub fn seal(&self, keys: &SealingKeys, name: &str) -> Option<Sealed> {
-        keys.seal_bytes(&Zeroizing::new(serde_json::to_vec(self).ok()?), &row_name(name))
+        keys.seal_bytes(
+            &Zeroizing::new(serde_json::to_vec(self).ok()?),
+            &row_name(name),
+        )
     }
 
     /// Opens the columns `key_id` and `sealed` of the endpoint `name`.
-    pub fn open(keys: &SealingKeys, name: &str, key_id: &[u8], sealed: &[u8]) -> Result<Self, Unopened> {
+    pub fn open(
+        keys: &SealingKeys,
+        name: &str,
+        key_id: &[u8],
+        sealed: &[u8],
+    ) -> Result<Self, Unopened> {
         let json = Zeroizing::new(keys.open_bytes(key_id, sealed, &row_name(name))?);
         serde_json::from_slice(&json).map_err(|_| Unopened::Altered)
     }
 
     /// Seals the same bytes with the newest key, so that what a newer release has added stays.
-    pub fn reseal(keys: &SealingKeys, name: &str, key_id: &[u8], sealed: &[u8]) -> Result<Sealed, Unopened> {
+    pub fn reseal(
+        keys: &SealingKeys,
+        name: &str,
+        key_id: &[u8],
+        sealed: &[u8],
+    ) -> Result<Sealed, Unopened> {
         keys.reseal(key_id, sealed, &row_name(name))
     }
 }

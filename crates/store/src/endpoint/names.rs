@@ -71,7 +71,9 @@ fn has_nul(object: &Map<String, Value>) -> bool {
             Value::Null | Value::Bool(_) | Value::Number(_) => false,
         }
     }
-    object.iter().any(|(key, value)| key.contains('\0') || within(value))
+    object
+        .iter()
+        .any(|(key, value)| key.contains('\0') || within(value))
 }
 
 #[cfg(test)]
@@ -81,10 +83,20 @@ mod tests {
     #[test]
     fn a_name_divides_at_its_first_dot() {
         let name: EndpointName = "shopify.Acme.myshopify.com".parse().unwrap();
-        assert_eq!((name.template(), name.id()), ("shopify", "Acme.myshopify.com"));
-        for bad in
-            ["shopify", "shopify.", ".a", "Shopify.a", "a.b/c", "a.b c", "a.ä", &format!("a.{}", "x".repeat(101))]
-        {
+        assert_eq!(
+            (name.template(), name.id()),
+            ("shopify", "Acme.myshopify.com")
+        );
+        for bad in [
+            "shopify",
+            "shopify.",
+            ".a",
+            "Shopify.a",
+            "a.b/c",
+            "a.b c",
+            "a.ä",
+            &format!("a.{}", "x".repeat(101)),
+        ] {
             assert!(bad.parse::<EndpointName>().is_err(), "{bad}");
         }
     }

@@ -65,7 +65,10 @@ impl From<&HandlerPolicy> for Policy {
 
 /// Returns the retry delay after this number of failures.
 pub fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
-    let listed = policy.retry.get(failures.saturating_sub(1) as usize).or(policy.retry.last());
+    let listed = policy
+        .retry
+        .get(failures.saturating_sub(1) as usize)
+        .or(policy.retry.last());
     match listed {
         // The user listed this delay in `retry`, so never retry sooner. Add up to 10% of jitter, so that jobs that
         // failed together are not all retried at the same instant.
@@ -73,7 +76,11 @@ pub fn scheduled(failures: u32, policy: &Policy, jitter: f64) -> Duration {
             let later = wait.as_secs_f64() * 0.1 * jitter.clamp(0.0, 1.0);
             wait.saturating_add(Duration::try_from_secs_f64(later).unwrap_or_default())
         }
-        None => Backoff { first: policy.backoff_base, factor: policy.backoff_factor, cap: policy.backoff_cap }
-            .jittered(failures.saturating_sub(1), jitter),
+        None => Backoff {
+            first: policy.backoff_base,
+            factor: policy.backoff_factor,
+            cap: policy.backoff_cap,
+        }
+        .jittered(failures.saturating_sub(1), jitter),
     }
 }

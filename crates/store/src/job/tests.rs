@@ -21,19 +21,42 @@ fn each_outcome_has_its_transition() {
         (Outcome::Unprepared, Transition::Retry { wait: secs(5) }),
         (Outcome::Permanent, Transition::Dead(Death::Permanent)),
         (Outcome::Undecodable, Transition::Dead(Death::Undecodable)),
-        (Outcome::Escaped, Transition::Dead(Death::TransactionEscaped)),
+        (
+            Outcome::Escaped,
+            Transition::Dead(Death::TransactionEscaped),
+        ),
         (Outcome::Timeout, Transition::Retry { wait: secs(5) }),
         (Outcome::Panic, Transition::Retry { wait: secs(5) }),
         (failed(), Transition::Retry { wait: secs(5) }),
-        (Outcome::Snoozed { wait: secs(60) }, Transition::Snooze { wait: secs(60) }),
-        (Outcome::Deferred { wait: secs(600) }, Transition::Defer { wait: secs(600), starts_timer: false }),
         (
-            Outcome::Held { tried: true, unanswered: false, step: None },
-            Transition::Hold { expires_in: None, tried: true },
+            Outcome::Snoozed { wait: secs(60) },
+            Transition::Snooze { wait: secs(60) },
+        ),
+        (
+            Outcome::Deferred { wait: secs(600) },
+            Transition::Defer {
+                wait: secs(600),
+                starts_timer: false,
+            },
+        ),
+        (
+            Outcome::Held {
+                tried: true,
+                unanswered: false,
+                step: None,
+            },
+            Transition::Hold {
+                expires_in: None,
+                tried: true,
+            },
         ),
     ];
     for (outcome, expected) in table {
-        assert_eq!(decide(&outcome, fresh, &policy, 1.0), expected, "{outcome:?}");
+        assert_eq!(
+            decide(&outcome, fresh, &policy, 1.0),
+            expected,
+            "{outcome:?}"
+        );
     }
 }
 
@@ -58,20 +81,32 @@ fn the_table_tells_every_transition_and_the_database_knows_every_state() {
         Transition::RetryOutside { wait },
         Transition::Halt,
         Transition::Snooze { wait },
-        Transition::Defer { wait, starts_timer: true },
-        Transition::Hold { expires_in: None, tried: true },
+        Transition::Defer {
+            wait,
+            starts_timer: true,
+        },
+        Transition::Hold {
+            expires_in: None,
+            tried: true,
+        },
         Transition::Dead(Death::Exhausted),
         Transition::NotStarted { wait },
         Transition::Interrupted,
         Transition::Rescued,
     ] {
-        assert!(told.contains(&("running", transition.to())), "{transition:?} is not told");
+        assert!(
+            told.contains(&("running", transition.to())),
+            "{transition:?} is not told"
+        );
     }
     let schema = include_str!("../../../../migrations/0001_base.sql");
     let ends = ["done", "dead", "superseded", "stale"];
     for (from, to) in told {
         for state in [from, to].into_iter().filter(|state| !ends.contains(state)) {
-            assert!(schema.contains(&format!("'{state}'")), "jobs.state does not know {state}");
+            assert!(
+                schema.contains(&format!("'{state}'")),
+                "jobs.state does not know {state}"
+            );
         }
     }
 }
@@ -80,9 +115,19 @@ fn the_table_tells_every_transition_and_the_database_knows_every_state() {
 fn the_wait_doubles_and_is_capped() {
     let policy = Policy::default();
     let waits: Vec<u64> = (0..11)
-        .map(|failures| match decide(&failed(), History { failures, ..Default::default() }, &policy, 1.0) {
-            Transition::Retry { wait } => wait.as_secs(),
-            other => panic!("{other:?}"),
+        .map(|failures| {
+            match decide(
+                &failed(),
+                History {
+                    failures,
+                    ..Default::default()
+                },
+                &policy,
+                1.0,
+            ) {
+                Transition::Retry { wait } => wait.as_secs(),
+                other => panic!("{other:?}"),
+            }
         })
         .collect();
     assert_eq!(waits, [5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600]);
@@ -90,8 +135,22 @@ fn the_wait_doubles_and_is_capped() {
 
 #[test]
 fn the_last_failure_of_the_budget_is_death() {
-    let policy = Policy { attempts: 12, give_up_after: None, ..Policy::default() };
-    let after = |failures| decide(&failed(), History { failures, ..Default::default() }, &policy, 1.0);
+    let policy = Policy {
+        attempts: 12,
+        give_up_after: None,
+        ..Policy::default()
+    };
+    let after = |failures| {
+        decide(
+            &failed(),
+            History {
+                failures,
+                ..Default::default()
+            },
+            &policy,
+            1.0,
+        )
+    };
     assert_eq!(after(10), Transition::Retry { wait: secs(3600) });
     assert_eq!(after(11), Transition::Dead(Death::Exhausted));
 }
@@ -104,7 +163,11 @@ fn outage(policy: &Policy, jitter: f64) -> (Vec<u64>, Death) {
         match decide(&failed(), history, policy, jitter) {
             Transition::Retry { wait } => {
                 let failing = history.failing.unwrap_or_default() + wait;
-                history = History { failures: history.failures + 1, failing: Some(failing), ..history };
+                history = History {
+                    failures: history.failures + 1,
+                    failing: Some(failing),
+                    ..history
+                };
                 tries.push(failing.as_secs());
             }
             Transition::Dead(death) => return (tries, death),
@@ -120,15 +183,26 @@ fn by_default_a_job_outlives_a_weekend_and_is_given_up_after_three_days() {
         let (tries, death) = outage(&Policy::default(), jitter);
         assert_eq!(death, Death::GivenUp { after: days });
         let last = *tries.last().unwrap();
-        assert!((days.as_secs() - 3600..=days.as_secs()).contains(&last), "last tried after {last} s");
-        let longest = tries.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+        assert!(
+            (days.as_secs() - 3600..=days.as_secs()).contains(&last),
+            "last tried after {last} s"
+        );
+        let longest = tries
+            .windows(2)
+            .map(|pair| pair[1] - pair[0])
+            .max()
+            .unwrap();
         assert!(longest <= 3600, "{longest} s between two tries");
     }
 }
 
 #[test]
 fn attempts_that_are_counted_take_as_long_as_they_take() {
-    let policy = Policy { attempts: 200, give_up_after: None, ..Policy::default() };
+    let policy = Policy {
+        attempts: 200,
+        give_up_after: None,
+        ..Policy::default()
+    };
     let (tries, death) = outage(&policy, 1.0);
     assert_eq!((tries.len(), death), (199, Death::Exhausted));
     assert!(*tries.last().unwrap() > 7 * 86_400);
@@ -137,104 +211,251 @@ fn attempts_that_are_counted_take_as_long_as_they_take() {
 #[test]
 fn a_forwards_job_that_is_only_ever_deferred_is_given_up_in_time_and_a_functions_is_not() {
     let deferred = |policy: &Policy, failing: Option<u64>| {
-        let history = History { failures: 7, failing: failing.map(secs), ..Default::default() };
+        let history = History {
+            failures: 7,
+            failing: failing.map(secs),
+            ..Default::default()
+        };
         decide(&Outcome::Deferred { wait: secs(60) }, history, policy, 1.0)
     };
-    let function = Policy { attempts: 1, give_up_after: Some(secs(600)), ..Policy::default() };
-    let forward = Policy { ends_deferral: true, ..function.clone() };
+    let function = Policy {
+        attempts: 1,
+        give_up_after: Some(secs(600)),
+        ..Policy::default()
+    };
+    let forward = Policy {
+        ends_deferral: true,
+        ..function.clone()
+    };
     let given_up = |after| Transition::Dead(Death::GivenUp { after: secs(after) });
-    assert_eq!(deferred(&forward, None), Transition::Defer { wait: secs(60), starts_timer: true });
-    assert_eq!(deferred(&forward, Some(540)), Transition::Defer { wait: secs(60), starts_timer: true });
+    assert_eq!(
+        deferred(&forward, None),
+        Transition::Defer {
+            wait: secs(60),
+            starts_timer: true
+        }
+    );
+    assert_eq!(
+        deferred(&forward, Some(540)),
+        Transition::Defer {
+            wait: secs(60),
+            starts_timer: true
+        }
+    );
     assert_eq!(deferred(&forward, Some(541)), given_up(600));
-    assert_eq!(deferred(&function, Some(9_999_999)), Transition::Defer { wait: secs(60), starts_timer: false });
+    assert_eq!(
+        deferred(&function, Some(9_999_999)),
+        Transition::Defer {
+            wait: secs(60),
+            starts_timer: false
+        }
+    );
     // Deferrals never use up attempts. So if the policy limits only the number of attempts, the default time limit
     // applies to deferrals.
-    let counted = Policy { give_up_after: None, ..forward };
-    assert_eq!(deferred(&counted, Some(600)), Transition::Defer { wait: secs(60), starts_timer: true });
+    let counted = Policy {
+        give_up_after: None,
+        ..forward
+    };
+    assert_eq!(
+        deferred(&counted, Some(600)),
+        Transition::Defer {
+            wait: secs(60),
+            starts_timer: true
+        }
+    );
     assert_eq!(deferred(&counted, Some(3 * 86_400)), given_up(3 * 86_400));
 }
 
 #[test]
 fn a_longer_wait_asked_for_is_honoured_up_to_the_cap() {
-    let ask = |s| Outcome::Failed { retry_after: Some(secs(s)) };
+    let ask = |s| Outcome::Failed {
+        retry_after: Some(secs(s)),
+    };
     let decide = |outcome| decide(&outcome, History::default(), &Policy::default(), 1.0);
     assert_eq!(decide(ask(120)), Transition::Retry { wait: secs(120) });
-    assert_eq!(decide(ask(1)), Transition::Retry { wait: secs(5) }, "never sooner than the schedule");
-    assert_eq!(decide(ask(999_999_999)), Transition::Retry { wait: secs(3600) });
+    assert_eq!(
+        decide(ask(1)),
+        Transition::Retry { wait: secs(5) },
+        "never sooner than the schedule"
+    );
+    assert_eq!(
+        decide(ask(999_999_999)),
+        Transition::Retry { wait: secs(3600) }
+    );
 }
 
 #[test]
 fn a_list_of_waits_is_kept_to_and_its_last_one_repeats() {
-    let policy = Policy { retry: vec![secs(5), secs(60), secs(36_000)], attempts: 6, ..Policy::default() };
-    let after = |failures, jitter| decide(&failed(), History { failures, ..Default::default() }, &policy, jitter);
+    let policy = Policy {
+        retry: vec![secs(5), secs(60), secs(36_000)],
+        attempts: 6,
+        ..Policy::default()
+    };
+    let after = |failures, jitter| {
+        decide(
+            &failed(),
+            History {
+                failures,
+                ..Default::default()
+            },
+            &policy,
+            jitter,
+        )
+    };
     // Explicitly listed retry delays are not limited by `backoff_cap`.
     let waits = [5, 60, 36_000, 36_000, 36_000].map(|wait| Transition::Retry { wait: secs(wait) });
     assert_eq!([0, 1, 2, 3, 4].map(|failures| after(failures, 0.0)), waits);
     assert_eq!(after(5, 0.0), Transition::Dead(Death::Exhausted));
-    assert_eq!(after(1, 1.0), Transition::Retry { wait: secs(66) }, "at most a tenth later");
+    assert_eq!(
+        after(1, 1.0),
+        Transition::Retry { wait: secs(66) },
+        "at most a tenth later"
+    );
 }
 
 #[test]
 fn a_listed_wait_is_no_shorter_than_what_was_asked_for_up_to_the_cap() {
-    let policy = Policy { retry: vec![secs(5), secs(7200)], ..Policy::default() };
+    let policy = Policy {
+        retry: vec![secs(5), secs(7200)],
+        ..Policy::default()
+    };
     let ask = |failures, asked| {
-        let outcome = Outcome::Failed { retry_after: Some(secs(asked)) };
-        decide(&outcome, History { failures, ..Default::default() }, &policy, 0.0)
+        let outcome = Outcome::Failed {
+            retry_after: Some(secs(asked)),
+        };
+        decide(
+            &outcome,
+            History {
+                failures,
+                ..Default::default()
+            },
+            &policy,
+            0.0,
+        )
     };
     assert_eq!(ask(0, 120), Transition::Retry { wait: secs(120) });
     assert_eq!(ask(0, 999_999), Transition::Retry { wait: secs(3600) });
-    assert_eq!(ask(1, 999_999), Transition::Retry { wait: secs(7200) }, "the cap never shortens the list");
+    assert_eq!(
+        ask(1, 999_999),
+        Transition::Retry { wait: secs(7200) },
+        "the cap never shortens the list"
+    );
 }
 
 #[test]
 fn a_retry_that_would_come_after_the_horizon_is_given_up_now() {
-    let policy = Policy { retry: vec![secs(60)], give_up_after: Some(secs(600)), ..Policy::default() };
+    let policy = Policy {
+        retry: vec![secs(60)],
+        give_up_after: Some(secs(600)),
+        ..Policy::default()
+    };
     let given_up = Transition::Dead(Death::GivenUp { after: secs(600) });
     let after = |failing: Option<u64>| {
-        decide(&failed(), History { failures: 3, failing: failing.map(secs), ..Default::default() }, &policy, 0.0)
+        decide(
+            &failed(),
+            History {
+                failures: 3,
+                failing: failing.map(secs),
+                ..Default::default()
+            },
+            &policy,
+            0.0,
+        )
     };
     assert_eq!(after(None), Transition::Retry { wait: secs(60) });
     assert_eq!(after(Some(540)), Transition::Retry { wait: secs(60) });
     assert_eq!(after(Some(541)), given_up);
-    let asked = Outcome::Failed { retry_after: Some(secs(601)) };
-    assert_eq!(decide(&asked, History::default(), &policy, 0.0), given_up, "the destination asked for too much");
-    let endless = History { failing: Some(Duration::MAX), ..Default::default() };
+    let asked = Outcome::Failed {
+        retry_after: Some(secs(601)),
+    };
+    assert_eq!(
+        decide(&asked, History::default(), &policy, 0.0),
+        given_up,
+        "the destination asked for too much"
+    );
+    let endless = History {
+        failing: Some(Duration::MAX),
+        ..Default::default()
+    };
     assert_eq!(decide(&failed(), endless, &policy, 0.0), given_up);
 }
 
 #[test]
 fn who_is_given_up_is_told_so_with_the_last_error() {
-    let death = Death::GivenUp { after: secs(259_200) };
+    let death = Death::GivenUp {
+        after: secs(259_200),
+    };
     assert_eq!(death.as_str(), Death::Exhausted.as_str());
-    let told = death.error_text(Some("the destination answered 503")).expect("a text");
-    assert!(told.contains("`give_up_after` (3d)") && told.ends_with("said: the destination answered 503"), "{told}");
-    assert_eq!(Death::Permanent.error_text(Some("no")).as_deref(), Some("no"));
+    let told = death
+        .error_text(Some("the destination answered 503"))
+        .expect("a text");
+    assert!(
+        told.contains("`give_up_after` (3d)")
+            && told.ends_with("said: the destination answered 503"),
+        "{told}"
+    );
+    assert_eq!(
+        Death::Permanent.error_text(Some("no")).as_deref(),
+        Some("no")
+    );
     assert_eq!(Death::Permanent.error_text(None), None);
 }
 
 #[test]
 fn a_head_that_would_block_its_lane_too_long_retries_outside_it() {
-    let blocking = |s| History { failures: 3, in_lane: true, blocking: Some(secs(s)), ..Default::default() };
+    let blocking = |s| History {
+        failures: 3,
+        in_lane: true,
+        blocking: Some(secs(s)),
+        ..Default::default()
+    };
     let policy = Policy::default();
-    assert_eq!(decide(&failed(), blocking(800), &policy, 1.0), Transition::Retry { wait: secs(40) });
-    assert_eq!(decide(&failed(), blocking(870), &policy, 1.0), Transition::RetryOutside { wait: secs(40) });
+    assert_eq!(
+        decide(&failed(), blocking(800), &policy, 1.0),
+        Transition::Retry { wait: secs(40) }
+    );
+    assert_eq!(
+        decide(&failed(), blocking(870), &policy, 1.0),
+        Transition::RetryOutside { wait: secs(40) }
+    );
 }
 
 #[test]
 fn a_failing_head_leaves_at_once_where_it_is_skipped_and_stays_where_it_halts() {
-    let head = History { in_lane: true, ..Default::default() };
-    let newest = History { latest: true, ..head };
+    let head = History {
+        in_lane: true,
+        ..Default::default()
+    };
+    let newest = History {
+        latest: true,
+        ..head
+    };
     let of = |on_failure, history| {
-        let policy = Policy { on_failure, block_for: Duration::ZERO, ..Policy::default() };
+        let policy = Policy {
+            on_failure,
+            block_for: Duration::ZERO,
+            ..Policy::default()
+        };
         decide(&failed(), history, &policy, 1.0)
     };
-    assert_eq!(of(OnFailure::Skip, head), Transition::RetryOutside { wait: secs(5) });
+    assert_eq!(
+        of(OnFailure::Skip, head),
+        Transition::RetryOutside { wait: secs(5) }
+    );
     assert_eq!(of(OnFailure::Halt, head), Transition::Halt);
     for on_failure in [OnFailure::Skip, OnFailure::Halt] {
         let outside = History::default();
-        assert_eq!(of(on_failure, outside), Transition::Retry { wait: secs(5) }, "outside no lane is held up");
+        assert_eq!(
+            of(on_failure, outside),
+            Transition::Retry { wait: secs(5) },
+            "outside no lane is held up"
+        );
     }
-    assert_eq!(of(OnFailure::Block, newest), Transition::Retry { wait: secs(5) }, "the newest never leaves");
+    assert_eq!(
+        of(OnFailure::Block, newest),
+        Transition::Retry { wait: secs(5) },
+        "the newest never leaves"
+    );
 }
 
 #[test]
@@ -242,17 +463,31 @@ fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
     let wait = secs(1);
     let lane = |transition, on_failure| decide_lane(transition, false, on_failure);
     let dead = Transition::Dead(Death::Exhausted);
-    assert_eq!(lane(Transition::Halt, OnFailure::Halt), LaneTransition::Halts);
+    assert_eq!(
+        lane(Transition::Halt, OnFailure::Halt),
+        LaneTransition::Halts
+    );
     assert_eq!(lane(dead, OnFailure::Halt), LaneTransition::Halts);
     for on_failure in [OnFailure::Block, OnFailure::Skip] {
         assert_eq!(lane(dead, on_failure), LaneTransition::GoesOn);
     }
     for on_failure in [OnFailure::Block, OnFailure::Skip, OnFailure::Halt] {
-        for passes in [Transition::Done, Transition::RetryOutside { wait }, Transition::Snooze { wait }] {
-            assert_eq!(lane(passes, on_failure), LaneTransition::GoesOn, "{passes:?}");
+        for passes in [
+            Transition::Done,
+            Transition::RetryOutside { wait },
+            Transition::Snooze { wait },
+        ] {
+            assert_eq!(
+                lane(passes, on_failure),
+                LaneTransition::GoesOn,
+                "{passes:?}"
+            );
         }
     }
-    assert_eq!(lane(Transition::Retry { wait }, OnFailure::Block), LaneTransition::Waits(wait));
+    assert_eq!(
+        lane(Transition::Retry { wait }, OnFailure::Block),
+        LaneTransition::Waits(wait)
+    );
     let latest = decide_lane(Transition::Retry { wait }, true, OnFailure::Block);
     assert_eq!(latest, LaneTransition::WaitsUnlessNewer(wait));
 }
@@ -260,31 +495,76 @@ fn only_halt_stops_a_lane_and_a_dead_head_stops_it_too() {
 #[test]
 fn a_snooze_of_no_time_takes_a_second_and_comes_to_its_limit() {
     let snoozed = |so_far| {
-        let history = History { snoozed: so_far, ..Default::default() };
-        decide(&Outcome::Snoozed { wait: Duration::ZERO }, history, &Policy::default(), 1.0)
+        let history = History {
+            snoozed: so_far,
+            ..Default::default()
+        };
+        decide(
+            &Outcome::Snoozed {
+                wait: Duration::ZERO,
+            },
+            history,
+            &Policy::default(),
+            1.0,
+        )
     };
-    assert_eq!(snoozed(Duration::ZERO), Transition::Snooze { wait: secs(1) });
-    assert!(matches!(snoozed(Policy::default().snooze_limit), Transition::Retry { .. }));
+    assert_eq!(
+        snoozed(Duration::ZERO),
+        Transition::Snooze { wait: secs(1) }
+    );
+    assert!(matches!(
+        snoozed(Policy::default().snooze_limit),
+        Transition::Retry { .. }
+    ));
 }
 
 #[test]
 fn snoozing_past_the_limit_counts_as_a_failure() {
-    let history = History { snoozed: secs(590), ..Default::default() };
+    let history = History {
+        snoozed: secs(590),
+        ..Default::default()
+    };
     assert_eq!(
-        decide(&Outcome::Snoozed { wait: secs(60) }, history, &Policy::default(), 1.0),
+        decide(
+            &Outcome::Snoozed { wait: secs(60) },
+            history,
+            &Policy::default(),
+            1.0
+        ),
         Transition::Retry { wait: secs(5) },
     );
 }
 
 #[test]
 fn no_wait_is_too_long_to_be_added_up() {
-    let endless =
-        Policy { backoff_base: Duration::MAX, backoff_cap: Duration::MAX, give_up_after: None, ..Policy::default() };
-    let history = History { snoozed: secs(1), in_lane: true, blocking: Some(secs(1)), ..Default::default() };
-    let snoozed = decide(&Outcome::Snoozed { wait: Duration::MAX }, history, &Policy::default(), 1.0);
+    let endless = Policy {
+        backoff_base: Duration::MAX,
+        backoff_cap: Duration::MAX,
+        give_up_after: None,
+        ..Policy::default()
+    };
+    let history = History {
+        snoozed: secs(1),
+        in_lane: true,
+        blocking: Some(secs(1)),
+        ..Default::default()
+    };
+    let snoozed = decide(
+        &Outcome::Snoozed {
+            wait: Duration::MAX,
+        },
+        history,
+        &Policy::default(),
+        1.0,
+    );
     assert_eq!(snoozed, Transition::Retry { wait: secs(5) });
     let retried = decide(&failed(), history, &endless, 1.0);
-    assert_eq!(retried, Transition::RetryOutside { wait: Duration::MAX });
+    assert_eq!(
+        retried,
+        Transition::RetryOutside {
+            wait: Duration::MAX
+        }
+    );
 }
 
 #[test]

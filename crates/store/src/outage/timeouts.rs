@@ -18,7 +18,10 @@ const TIME_LIMIT: Duration = Duration::from_secs(3);
 /// The pause between two examinations, so that they add no load to a slow database.
 const PAUSE: Duration = Duration::from_secs(1);
 
-static WAITING: Mutex<Examinations> = Mutex::new(Examinations { examiners: 0, errors: BTreeMap::new() });
+static WAITING: Mutex<Examinations> = Mutex::new(Examinations {
+    examiners: 0,
+    errors: BTreeMap::new(),
+});
 static ADDED: Notify = Notify::const_new();
 
 struct Examinations {
@@ -61,8 +64,12 @@ pub async fn examine(pool: PgPool) {
         let errors = std::mem::take(&mut locked(&WAITING).errors);
         for (step, said) in errors {
             match &reached {
-                Err(error) if is_at_connection_limit(error) => tell(OutageCause::Full, step, &without_rows(error)),
-                Err(error) if is_login_refused(error) => tell(OutageCause::Login, step, &without_rows(error)),
+                Err(error) if is_at_connection_limit(error) => {
+                    tell(OutageCause::Full, step, &without_rows(error))
+                }
+                Err(error) if is_login_refused(error) => {
+                    tell(OutageCause::Login, step, &without_rows(error))
+                }
                 // The timeout has been counted towards that outage.
                 _ if is_known_away() => {}
                 Err(error) if ErrorClass::of(error) != Some(ErrorClass::Canceled) => {

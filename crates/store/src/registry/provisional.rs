@@ -15,8 +15,14 @@ impl RoutingTable {
     /// every source is taken to have one that keeps order. That one also responds, if the source sets `respond_within`
     /// and none of `handlers` does.
     pub fn provisional(config: &Settings, handlers: &[HandlerRow]) -> Self {
-        let responding: Vec<&HandlerRow> = handlers.iter().filter(|handler| handler.routing.respond).collect();
-        let mut snapshot = Snapshot { generation: NO_GENERATION, ..Snapshot::default() };
+        let responding: Vec<&HandlerRow> = handlers
+            .iter()
+            .filter(|handler| handler.routing.respond)
+            .collect();
+        let mut snapshot = Snapshot {
+            generation: NO_GENERATION,
+            ..Snapshot::default()
+        };
         for (source, id) in config.sources.values().zip(1..) {
             let name = source.name.as_str();
             snapshot.sources.push((
@@ -27,7 +33,10 @@ impl RoutingTable {
                 None,
                 None,
             ));
-            let known: Vec<_> = responding.iter().filter(|handler| takes(&handler.from, name)).collect();
+            let known: Vec<_> = responding
+                .iter()
+                .filter(|handler| takes(&handler.from, name))
+                .collect();
             let unknown = unknown_handler(source, known.is_empty());
             for handler in known.into_iter().copied().chain([&unknown]) {
                 snapshot.subscriptions.push(SubscriptionRow {
@@ -54,7 +63,10 @@ fn unknown_handler(source: &SourceSettings, may_respond: bool) -> HandlerRow {
         from: source.name.to_string(),
         patterns: vec!["*".to_owned()],
         ordering: "lane",
-        routing: Routing { respond: may_respond && source.respond_within.is_some(), ..Routing::default() },
+        routing: Routing {
+            respond: may_respond && source.respond_within.is_some(),
+            ..Routing::default()
+        },
         script: None,
     }
 }

@@ -12,7 +12,11 @@ use crate::sql::registry::Routing;
 impl Routing {
     /// How long an idle lane waits after its first job is recorded.
     pub fn lane_wait_ms(&self) -> i32 {
-        if self.quiet_ms > 0 { self.quiet_ms } else { self.delay_ms.saturating_add(self.reorder_ms) }
+        if self.quiet_ms > 0 {
+            self.quiet_ms
+        } else {
+            self.delay_ms.saturating_add(self.reorder_ms)
+        }
     }
 
     /// Returns the handler's own locations for the ordering key and version. They override the source's locations.
@@ -35,8 +39,17 @@ pub struct Placement {
 impl Placement {
     /// Parses the locations, and skips those that only a newer release can parse.
     pub fn of(ordering_key: &[String], version: &[String]) -> Self {
-        let read = |texts: &[String]| texts.iter().filter_map(|text| Locate::parse(text).ok()).collect();
-        Self { ordering_key: read(ordering_key), version: read(version), written: ordering_key.to_vec() }
+        let read = |texts: &[String]| {
+            texts
+                .iter()
+                .filter_map(|text| Locate::parse(text).ok())
+                .collect()
+        };
+        Self {
+            ordering_key: read(ordering_key),
+            version: read(version),
+            written: ordering_key.to_vec(),
+        }
     }
 }
 
@@ -52,44 +65,79 @@ pub struct RequestParts<'a> {
 
 impl<'a> RequestParts<'a> {
     pub fn of(stored: &'a Stored) -> Self {
-        Self { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body }
+        Self {
+            method: &stored.method,
+            target: &stored.target,
+            headers: &stored.headers,
+            body: &stored.body,
+        }
     }
 
     /// The object of the request's event, or of the batch element at `pointer`.
     pub fn object(&self, provider: &Provider, pointer: Option<&str>) -> Option<Object> {
-        self.read(|request| provider.objects_at(request, &[pointer])).pop()?
+        self.read(|request| provider.objects_at(request, &[pointer]))
+            .pop()?
     }
 
     /// Calls `read` with the request in the form that providers take.
     pub fn read<T>(&self, read: impl FnOnce(&Request<'_>) -> T) -> T {
         let headers = headers::decode(self.headers);
-        let request = Request { method: self.method, url: self.target, headers: &headers, body: self.body };
+        let request = Request {
+            method: self.method,
+            url: self.target,
+            headers: &headers,
+            body: self.body,
+        };
         aside(Packed::of(&headers, self.body).is_some(), || read(&request))
     }
 
     /// Extracts each event's ordering key and version, once for each set of locations in `placements`. Values that
     /// can't be found are left out.
-    pub fn place(&self, provider: &Provider, pointers: &[Option<&str>], placements: &[&Placement]) -> Vec<Vec<Placed>> {
+    pub fn place(
+        &self,
+        provider: &Provider,
+        pointers: &[Option<&str>],
+        placements: &[&Placement],
+    ) -> Vec<Vec<Placed>> {
         if placements.is_empty() {
             return Vec::new();
         }
         let headers = headers::decode(self.headers);
-        let request = Request { method: self.method, url: self.target, headers: &headers, body: self.body };
+        let request = Request {
+            method: self.method,
+            url: self.target,
+            headers: &headers,
+            body: self.body,
+        };
         let places: Vec<Places<'_>> = placements
             .iter()
-            .map(|placement| Places { ordering_key: &placement.ordering_key, version: &placement.version })
+            .map(|placement| Places {
+                ordering_key: &placement.ordering_key,
+                version: &placement.version,
+            })
             .collect();
-        let by_event =
-            aside(Packed::of(&headers, self.body).is_some(), || place(provider, &request, pointers, &places));
-        (0..placements.len()).map(|n| by_event.iter().map(|placed| placed[n].clone()).collect()).collect()
+        let by_event = aside(Packed::of(&headers, self.body).is_some(), || {
+            place(provider, &request, pointers, &places)
+        });
+        (0..placements.len())
+            .map(|n| by_event.iter().map(|placed| placed[n].clone()).collect())
+            .collect()
     }
 
     /// Like [`RequestParts::place`], for one event and one placement. `provider` is a name, and only built-in providers can
     /// be found by name. For a custom provider, `Provider::DEFAULT` is used instead. The result is the same, because
     /// custom providers and the default both read JSON values from the plain request body.
-    pub fn place_one(&self, provider: &str, pointer: Option<&str>, placement: &Placement) -> Placed {
+    pub fn place_one(
+        &self,
+        provider: &str,
+        pointer: Option<&str>,
+        placement: &Placement,
+    ) -> Placed {
         let provider = find(provider).copied().unwrap_or(Provider::DEFAULT);
-        self.place(&provider, &[pointer], &[placement]).pop().and_then(|mut placed| placed.pop()).unwrap_or_default()
+        self.place(&provider, &[pointer], &[placement])
+            .pop()
+            .and_then(|mut placed| placed.pop())
+            .unwrap_or_default()
     }
 }
 
@@ -100,7 +148,10 @@ mod tests {
     #[test]
     fn a_handler_without_options_has_the_row_it_always_had() {
         assert_eq!(serde_json::to_string(&Routing::default()).unwrap(), "{}");
-        assert_eq!(serde_json::from_str::<Routing>("{}").unwrap(), Routing::default());
+        assert_eq!(
+            serde_json::from_str::<Routing>("{}").unwrap(),
+            Routing::default()
+        );
     }
 
     #[test]
@@ -109,6 +160,9 @@ mod tests {
         let routing: Routing = serde_json::from_str(row).unwrap();
         assert_eq!(routing.reorder_ms, 1500);
         let placement = routing.placement().unwrap();
-        assert_eq!((placement.ordering_key, placement.version), (vec![Locate::Json("/a")], Vec::new()));
+        assert_eq!(
+            (placement.ordering_key, placement.version),
+            (vec![Locate::Json("/a")], Vec::new())
+        );
     }
 }

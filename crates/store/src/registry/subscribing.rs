@@ -22,11 +22,26 @@ pub(super) async fn subscribe(
     release: i64,
     in_file: &[SourceRow],
 ) -> sqlx::Result<bool> {
-    let Decision { wanted, dropped, heirs, renamed } =
-        decide(store::candidates(&mut *tx).await?, declared, release, in_file);
+    let Decision {
+        wanted,
+        dropped,
+        heirs,
+        renamed,
+    } = decide(
+        store::candidates(&mut *tx).await?,
+        declared,
+        release,
+        in_file,
+    );
     let (sources, handlers): (Vec<i32>, Vec<i32>) = wanted.into_iter().unzip();
     let changed = store::subscribe(&mut *tx, &sources, &handlers, &dropped).await?;
-    for Heir { old, new, handler, is_new_source } in heirs {
+    for Heir {
+        old,
+        new,
+        handler,
+        is_new_source,
+    } in heirs
+    {
         pauses::inherit(&mut *tx, old, new, handler, is_new_source).await?;
     }
     for (old, new) in renamed {
@@ -60,35 +75,65 @@ struct Heir {
     is_new_source: bool,
 }
 
-fn decide(candidates: Candidates, declared: &[HandlerRow], release: i64, in_file: &[SourceRow]) -> Decision {
-    let Candidates { sources, handlers, links } = candidates;
-    let ids = Names::of(sources.iter().map(|source| (source.name.as_str(), source.id)));
+fn decide(
+    candidates: Candidates,
+    declared: &[HandlerRow],
+    release: i64,
+    in_file: &[SourceRow],
+) -> Decision {
+    let Candidates {
+        sources,
+        handlers,
+        links,
+    } = candidates;
+    let ids = Names::of(
+        sources
+            .iter()
+            .map(|source| (source.name.as_str(), source.id)),
+    );
     let file = Names::of(in_file.iter().map(|source| (source.name.as_str(), source)));
-    let declared: HashSet<&str> = declared.iter().map(|handler| handler.name.as_str()).collect();
+    let declared: HashSet<&str> = declared
+        .iter()
+        .map(|handler| handler.name.as_str())
+        .collect();
     let sources: HashMap<i32, _> = sources.iter().map(|source| (source.id, source)).collect();
     let mut wanted: BTreeSet<(i32, i32)> = BTreeSet::new();
     for handler in &handlers {
-        wanted.extend(ids.taken_by(&handler.sources).into_iter().map(|source| (source, handler.id)));
+        wanted.extend(
+            ids.taken_by(&handler.sources)
+                .into_iter()
+                .map(|source| (source, handler.id)),
+        );
     }
-    let handlers: HashMap<i32, _> = handlers.iter().map(|handler| (handler.id, handler)).collect();
+    let handlers: HashMap<i32, _> = handlers
+        .iter()
+        .map(|handler| (handler.id, handler))
+        .collect();
 
     // The names that a source may have been given in the file: if the file lacks it, the sources of the same kind that the
     // handler takes instead.
     let renamed_to = |link: &Link| -> Vec<&str> {
-        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler)) else {
+        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler))
+        else {
             return Vec::new();
         };
         if is_internal(&old.name) || file.0.contains_key(old.name.as_str()) {
             return Vec::new();
         }
         let is_alike = |new: &&SourceRow| {
-            (&new.provider, &new.tenant, new.is_template) == (&old.provider, &old.tenant, old.is_template)
+            (&new.provider, &new.tenant, new.is_template)
+                == (&old.provider, &old.tenant, old.is_template)
         };
-        file.taken_by(&handler.sources).into_iter().filter(is_alike).map(|new| new.name.as_str()).collect()
+        file.taken_by(&handler.sources)
+            .into_iter()
+            .filter(is_alike)
+            .map(|new| new.name.as_str())
+            .collect()
     };
     let keeps = |link: &Link| {
         handlers.get(&link.handler).is_some_and(|handler| {
-            let is_declared = handler.release == release && declared.contains(handler.name.as_str());
+            let is_declared =
+                handler.release == release && declared.contains(handler.name.as_str());
             !is_declared || !renamed_to(link).is_empty()
         })
     };
@@ -104,12 +149,19 @@ fn decide(candidates: Candidates, declared: &[HandlerRow], release: i64, in_file
     }
 
     // Only new subscriptions inherit, so a pause that the operator has lifted since does not come back.
-    let served = || links.iter().filter(|link| handlers.contains_key(&link.handler));
-    let subscribed: HashSet<(i32, i32)> = served().map(|link| (link.source, link.handler)).collect();
+    let served = || {
+        links
+            .iter()
+            .filter(|link| handlers.contains_key(&link.handler))
+    };
+    let subscribed: HashSet<(i32, i32)> =
+        served().map(|link| (link.source, link.handler)).collect();
     let with_handlers: HashSet<i32> = served().map(|link| link.source).collect();
     let mut heirs = Vec::new();
     for old in served().filter(|link| link.is_paused) {
-        let new = renamed_to(old).into_iter().filter_map(|name| ids.0.get(name).copied());
+        let new = renamed_to(old)
+            .into_iter()
+            .filter_map(|name| ids.0.get(name).copied());
         for new in new.filter(|new| !subscribed.contains(&(*new, old.handler))) {
             heirs.push(Heir {
                 old: old.source,
@@ -122,14 +174,27 @@ fn decide(candidates: Candidates, declared: &[HandlerRow], release: i64, in_file
 
     let mut pairs = BTreeSet::new();
     for link in served() {
-        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler)) else { continue };
+        let (Some(old), Some(handler)) = (sources.get(&link.source), handlers.get(&link.handler))
+        else {
+            continue;
+        };
         // A wildcard or a list also keeps the sources that were removed long ago.
         if old.is_in_use || !handler.sources.contains(['*', ',']) {
-            let new = renamed_to(link).into_iter().filter_map(|name| ids.0.get(name).copied());
-            pairs.extend(new.filter(|new| !with_handlers.contains(new)).map(|new| (old.first, new)));
+            let new = renamed_to(link)
+                .into_iter()
+                .filter_map(|name| ids.0.get(name).copied());
+            pairs.extend(
+                new.filter(|new| !with_handlers.contains(new))
+                    .map(|new| (old.first, new)),
+            );
         }
     }
-    Decision { wanted, dropped, heirs, renamed: unambiguous(&pairs) }
+    Decision {
+        wanted,
+        dropped,
+        heirs,
+        renamed: unambiguous(&pairs),
+    }
 }
 
 /// The pairs whose sources are in no other pair. If several alike sources come or go at once, nobody knows which is which.
@@ -138,7 +203,11 @@ fn unambiguous(pairs: &BTreeSet<(i32, i32)>) -> Vec<(i32, i32)> {
     for source in pairs.iter().flat_map(|(old, new)| [*old, *new]) {
         *uses.entry(source).or_default() += 1;
     }
-    pairs.iter().copied().filter(|(old, new)| uses.get(old) == Some(&1) && uses.get(new) == Some(&1)).collect()
+    pairs
+        .iter()
+        .copied()
+        .filter(|(old, new)| uses.get(old) == Some(&1) && uses.get(new) == Some(&1))
+        .collect()
 }
 
 /// Something for each name of a source.
@@ -151,10 +220,16 @@ impl<'a, T: Copy> Names<'a, T> {
 
     /// Those of the sources that a handler's `from` matches, in no order.
     fn taken_by(&self, from: &str) -> Vec<T> {
-        let Ok(pattern) = sources_of(from) else { return Vec::new() };
+        let Ok(pattern) = sources_of(from) else {
+            return Vec::new();
+        };
         if pattern.is_exact() {
             return self.0.get(pattern.as_str()).copied().into_iter().collect();
         }
-        self.0.iter().filter(|(name, _)| matches(&pattern, name)).map(|(_, source)| *source).collect()
+        self.0
+            .iter()
+            .filter(|(name, _)| matches(&pattern, name))
+            .map(|(_, source)| *source)
+            .collect()
     }
 }

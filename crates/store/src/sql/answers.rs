@@ -19,12 +19,28 @@ use super::{JobKey, data_keys, sql};
 pub async fn insert(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    JobKey { delivery, event, subscription, .. }: JobKey,
+    JobKey {
+        delivery,
+        event,
+        subscription,
+        ..
+    }: JobKey,
     answer: &Answer,
 ) -> sqlx::Result<bool> {
-    let key = AnswerKey { delivery, event, subscription };
-    let StoredAnswer { data_key, headers, body } =
-        keys.seal_answer(key, headers::encode_map(&answer.headers), answer.body.to_vec())?;
+    let key = AnswerKey {
+        delivery,
+        event,
+        subscription,
+    };
+    let StoredAnswer {
+        data_key,
+        headers,
+        body,
+    } = keys.seal_answer(
+        key,
+        headers::encode_map(&answer.headers),
+        answer.body.to_vec(),
+    )?;
     let query = "\
          insert into hookgate.answers (retention, delivery, event, subscription, status, headers, body, data_key)
          select d.retention, $1, $2, $3, $4, $5, $6, $7 from hookgate.deliveries d where d.id = $1
@@ -32,7 +48,19 @@ pub async fn insert(
             set status = excluded.status, headers = excluded.headers, body = excluded.body,
                 data_key = excluded.data_key, answered_at = excluded.answered_at";
     let status = answer.status.as_u16() as i16;
-    Ok(sql!(query, delivery, event, subscription, status, headers, body, data_key).affected(conn).await? == 1)
+    Ok(sql!(
+        query,
+        delivery,
+        event,
+        subscription,
+        status,
+        headers,
+        body,
+        data_key
+    )
+    .affected(conn)
+    .await?
+        == 1)
 }
 
 /// A row returned by `decided`. The caller can stop waiting for this response: either the response is stored, or it
@@ -90,14 +118,28 @@ impl Decided {
         conn: &mut PgConnection,
         keys: &DataKeys,
     ) -> sqlx::Result<(AnswerKey, Option<Answer>)> {
-        let key = AnswerKey { delivery: self.delivery, event: self.event, subscription: self.subscription };
-        let (mut headers, mut body) = (self.headers.unwrap_or_default(), self.body.unwrap_or_default());
+        let key = AnswerKey {
+            delivery: self.delivery,
+            event: self.event,
+            subscription: self.subscription,
+        };
+        let (mut headers, mut body) = (
+            self.headers.unwrap_or_default(),
+            self.body.unwrap_or_default(),
+        );
         if let Some(data_key) = self.data_key {
-            (headers, body) = data_keys::cipher(conn, keys, data_key).await?.open_answer(key, &headers, &body)?;
+            (headers, body) = data_keys::cipher(conn, keys, data_key)
+                .await?
+                .open_answer(key, &headers, &body)?;
         }
-        let status = self.status.and_then(|status| StatusCode::from_u16(status.unsigned_abs()).ok());
-        let answer =
-            status.map(|status| Answer { status, headers: headers::decode_map(&headers), body: Bytes::from(body) });
+        let status = self
+            .status
+            .and_then(|status| StatusCode::from_u16(status.unsigned_abs()).ok());
+        let answer = status.map(|status| Answer {
+            status,
+            headers: headers::decode_map(&headers),
+            body: Bytes::from(body),
+        });
         Ok((key, answer))
     }
 }

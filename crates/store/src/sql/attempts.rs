@@ -17,7 +17,8 @@ const UNCLEAR: &str = "(a.outcome in ('lost', 'timeout', 'panic', 'held')
          and (a.status not between 300 and 499 or a.status in (302, 303, 408)) is true)";
 
 /// SQL condition: the forward attempt `a` failed without a response. The request may or may not have been sent.
-const UNANSWERED: &str = "(a.outcome in ('failed', 'permanent') and a.status is null and a.called is not false)";
+const UNANSWERED: &str =
+    "(a.outcome in ('failed', 'permanent') and a.status is null and a.called is not false)";
 
 /// SQL condition: a script skipped the event of the attempt `a`, and no run has delivered it. So a replay repeats
 /// nothing. With `order = "latest"` it could still override a newer event, so such a job counts as finished.
@@ -139,5 +140,10 @@ pub async fn cut_off_too_often(
                                       = (k.delivery, k.event, k.subscription, k.run)) a
                         where a.is_lost
                           and a.started_at < coalesce((select started_at from hookgate.workers where id = $5), 'infinity'))";
-    sql!(query).bind_jobs(jobs).bind(worker).bind(i64::from(most)).all(conn).await
+    sql!(query)
+        .bind_jobs(jobs)
+        .bind(worker)
+        .bind(i64::from(most))
+        .all(conn)
+        .await
 }

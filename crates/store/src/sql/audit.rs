@@ -18,7 +18,9 @@ pub async fn audit(
         "insert into hookgate.audit (actor, action, object, detail, about) values ($1, $2, $3::text, $4, ({}))",
         about(action, object).unwrap_or_else(|| "null".to_owned())
     );
-    sql!(AssertSqlSafe(query), actor, action, object, detail).run(conn).await
+    sql!(AssertSqlSafe(query), actor, action, object, detail)
+        .run(conn)
+        .await
 }
 
 /// A query that describes the object whose id is `$3`. It leaves out event ids and ordering keys, because an erasure
@@ -27,7 +29,9 @@ fn about(action: &str, object: &str) -> Option<String> {
     let is_uuid = Uuid::try_parse(object).is_ok();
     let is_number = object.parse::<i64>().is_ok();
     let numbered = |noun: &str, table: &str, what: &str| {
-        format!("select '{noun} ' || id || coalesce({what}, '') from hookgate.{table} where id = $3::text::bigint")
+        format!(
+            "select '{noun} ' || id || coalesce({what}, '') from hookgate.{table} where id = $3::text::bigint"
+        )
     };
     let selected = |filter: &str| {
         format!(

@@ -69,12 +69,22 @@ const COLUMNS: &str = "name, state, failures, counting_since, openings, opened_a
 impl FromRow<'_, PgRow> for Named {
     fn from_row(row: &PgRow) -> sqlx::Result<Self> {
         let state: &str = row.try_get("state")?;
-        let probe = match (row.try_get("probe_worker")?, row.try_get("probe_claim")?, row.try_get("probe_until")?) {
-            (Some(worker), Some(n), Some(until)) => Some(Probe { by: Token { worker, n }, until }),
+        let probe = match (
+            row.try_get("probe_worker")?,
+            row.try_get("probe_claim")?,
+            row.try_get("probe_until")?,
+        ) {
+            (Some(worker), Some(n), Some(until)) => Some(Probe {
+                by: Token { worker, n },
+                until,
+            }),
             _ => None,
         };
         let breaker = Breaker {
-            state: [State::Open, State::HalfOpen].into_iter().find(|s| s.as_str() == state).unwrap_or_default(),
+            state: [State::Open, State::HalfOpen]
+                .into_iter()
+                .find(|s| s.as_str() == state)
+                .unwrap_or_default(),
             failures: row.try_get("failures").map(i32::unsigned_abs)?,
             counting_since: row.try_get("counting_since")?,
             openings: row.try_get("openings").map(i32::unsigned_abs)?,
@@ -83,7 +93,11 @@ impl FromRow<'_, PgRow> for Named {
             closed_at: row.try_get("closed_at")?,
             probe,
         };
-        Ok(Self { name: row.try_get("name")?, breaker, now: row.try_get("now")? })
+        Ok(Self {
+            name: row.try_get("name")?,
+            breaker,
+            now: row.try_get("now")?,
+        })
     }
 }
 
@@ -95,7 +109,12 @@ pub(crate) async fn read(conn: &mut PgConnection, names: &[String]) -> sqlx::Res
 
 /// Returns the names of the breakers that have the prefix `start`.
 pub async fn beginning_with(conn: &mut PgConnection, start: &str) -> sqlx::Result<Vec<String>> {
-    sql!("select name from hookgate.breakers where starts_with(name, $1)", start).values(conn).await
+    sql!(
+        "select name from hookgate.breakers where starts_with(name, $1)",
+        start
+    )
+    .values(conn)
+    .await
 }
 
 /// Locks a circuit breaker's row. If the row is missing, it is created in the closed state.
@@ -110,7 +129,8 @@ pub async fn lock(conn: &mut PgConnection, name: &str) -> sqlx::Result<Named> {
 
 /// Locks a breaker. Returns `None` if the breaker has no row.
 pub async fn lock_known(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Named>> {
-    let query = format!("select {COLUMNS} from hookgate.breakers where name = $1 for no key update");
+    let query =
+        format!("select {COLUMNS} from hookgate.breakers where name = $1 for no key update");
     sql!(AssertSqlSafe(query), name).optional(conn).await
 }
 
@@ -183,5 +203,7 @@ pub async fn forget_former(
 
 /// Counts the breakers in each state, for the metrics.
 pub async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
-    sql!("select state, count(*) from hookgate.breakers group by state").all(conn).await
+    sql!("select state, count(*) from hookgate.breakers group by state")
+        .all(conn)
+        .await
 }

@@ -37,5 +37,9 @@ pub async fn release(
               where ctid = any(array(select unnest(jobs) from burst where ends_in <= 0))
          )
          select lane, ends_in from burst where ends_in > 0";
-    Ok(sql!(query, lanes, are_debounced).all::<(LaneKey, f64)>(conn).await?.into_iter().collect())
+    Ok(sql!(query, lanes, are_debounced)
+        .all::<(LaneKey, f64)>(conn)
+        .await?
+        .into_iter()
+        .collect())
 }

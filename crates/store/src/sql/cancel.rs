@@ -26,7 +26,10 @@ pub struct JobSelection {
 
 impl JobSelection {
     fn deliveries(&self) -> (Uuid, Uuid) {
-        (self.delivery.unwrap_or(Uuid::nil()), self.delivery.unwrap_or(Uuid::max()))
+        (
+            self.delivery.unwrap_or(Uuid::nil()),
+            self.delivery.unwrap_or(Uuid::max()),
+        )
     }
 }
 
@@ -39,7 +42,12 @@ pub struct Picked {
 }
 
 /// A key that sorts before all real job keys. Pagination starts from it.
-pub const FIRST: JobKey = JobKey { delivery: Uuid::nil(), event: i32::MIN, subscription: 0, run: 0 };
+pub const FIRST: JobKey = JobKey {
+    delivery: Uuid::nil(),
+    event: i32::MIN,
+    subscription: 0,
+    run: 0,
+};
 
 /// Returns the selected jobs whose keys are greater than `after`, oldest delivery first. Paging this way scans the
 /// primary key only once. Call this function in a separate transaction, after [`super::session::plan_by_index`].
@@ -49,7 +57,17 @@ pub async fn pick(
     after: JobKey,
     limit: i64,
 ) -> sqlx::Result<Vec<Picked>> {
-    picking(wanted, after, limit, ("hookgate.jobs", "order by delivery, event, subscription, run")).all(conn).await
+    picking(
+        wanted,
+        after,
+        limit,
+        (
+            "hookgate.jobs",
+            "order by delivery, event, subscription, run",
+        ),
+    )
+    .all(conn)
+    .await
 }
 
 /// Like [`pick`], for the jobs of these lanes, in no order.
@@ -61,10 +79,18 @@ pub async fn pick_in(
 ) -> sqlx::Result<Vec<Picked>> {
     let jobs = "(select j.* from (select distinct unnest($13::bytea[])) l(lane),
                         lateral (select * from hookgate.jobs j where j.lane = l.lane offset 0) j)";
-    picking(wanted, after, limit, (jobs, "")).bind(lanes).all(conn).await
+    picking(wanted, after, limit, (jobs, ""))
+        .bind(lanes)
+        .all(conn)
+        .await
 }
 
-fn picking(wanted: &JobSelection, after: JobKey, limit: i64, (jobs, order): (&str, &str)) -> Statement {
+fn picking(
+    wanted: &JobSelection,
+    after: JobKey,
+    limit: i64,
+    (jobs, order): (&str, &str),
+) -> Statement {
     let (first, last) = wanted.deliveries();
     let is_selected = is_among("j.subscription", "$8");
     let is_of_tenant = serves(("j.subscription", "j.tenant_key"), "$12::text");
@@ -77,8 +103,26 @@ fn picking(wanted: &JobSelection, after: JobKey, limit: i64, (jobs, order): (&st
             and ($10 or state <> 'running')
           {order} limit $11"
     );
-    let JobSelection { subscriptions, tenant, event, run, running, .. } = wanted;
-    sql!(AssertSqlSafe(query), first, last, after, event, subscriptions, run, running, limit, tenant)
+    let JobSelection {
+        subscriptions,
+        tenant,
+        event,
+        run,
+        running,
+        ..
+    } = wanted;
+    sql!(
+        AssertSqlSafe(query),
+        first,
+        last,
+        after,
+        event,
+        subscriptions,
+        run,
+        running,
+        limit,
+        tenant
+    )
 }
 
 /// Returns how many of the selected jobs would be cancelled, and how many are running.
@@ -110,7 +154,12 @@ pub async fn count(conn: &mut PgConnection, wanted: &JobSelection) -> sqlx::Resu
 
 /// Locks lanes in sorted order. Call it before touching any of their jobs.
 pub async fn lock(conn: &mut PgConnection, lanes: &[&[u8]]) -> sqlx::Result<()> {
-    sql!("select from hookgate.lanes where lane = any($1) order by lane for no key update", lanes).run(conn).await
+    sql!(
+        "select from hookgate.lanes where lane = any($1) order by lane for no key update",
+        lanes
+    )
+    .run(conn)
+    .await
 }
 
 /// The details that are stored with cancelled jobs.
@@ -193,7 +242,14 @@ pub async fn cancel(
                  on conflict do nothing
          )
          select delivery, event, subscription, run, lane from gone";
-    sql!(query).bind_jobs(jobs).bind(locked).bind(running).bind(note.text).bind(note.redriven_to).all(conn).await
+    sql!(query)
+        .bind_jobs(jobs)
+        .bind(locked)
+        .bind(running)
+        .bind(note.text)
+        .bind(note.redriven_to)
+        .all(conn)
+        .await
 }
 
 /// Adds what a program printed to the record of the attempt that was cancelled, or taken for lost, while it ran.
@@ -203,5 +259,7 @@ pub async fn keep_output(conn: &mut PgConnection, job: &Job, output: &str) -> sq
           where (delivery, event, subscription, run) = ($1, $2, $3, $4) and attempt = $5 and retention = $6
             -- Such an attempt has an error until its delivery is erased.
             and outcome in ('cancelled', 'lost') and error is not null";
-    sql!(query, job.key(), job.attempt, &job.retention, output).run(conn).await
+    sql!(query, job.key(), job.attempt, &job.retention, output)
+        .run(conn)
+        .await
 }

@@ -73,9 +73,28 @@ pub async fn insert(
                 topic = case c.topic when '' then excluded.topic else c.topic end,
                 payload = case c.topic when '' then excluded.payload else c.payload end,
                 data_key = case c.topic when '' then excluded.data_key else c.data_key end";
-    let Message { id, topic, ordering_key, operation, .. } = message;
+    let Message {
+        id,
+        topic,
+        ordering_key,
+        operation,
+        ..
+    } = message;
     let ordering_key = ordering_key.as_deref().unwrap_or_default();
-    Ok(sql!(query, job, step, id, topic, ordering_key, payload, data_key, operation).affected(conn).await? == 1)
+    Ok(sql!(
+        query,
+        job,
+        step,
+        id,
+        topic,
+        ordering_key,
+        payload,
+        data_key,
+        operation
+    )
+    .affected(conn)
+    .await?
+        == 1)
 }
 
 /// How far the compensation of an undone step has come. If it is neither unfinished nor dead, it has succeeded.
@@ -107,7 +126,15 @@ pub async fn undoing(conn: &mut PgConnection, step: Uuid, message: Uuid) -> sqlx
                   where d.run = 0 and d.redriven_to is null limit 1) as dead,
                 coalesce((select extract(epoch from clock_timestamp() - undone_at) from hookgate.durable_steps where key = $1),
                          0)::float8 as ago";
-    sql!(query, step, message, receipt_key(&message.to_string()).as_slice(), OUTBOX).one(conn).await
+    sql!(
+        query,
+        step,
+        message,
+        receipt_key(&message.to_string()).as_slice(),
+        OUTBOX
+    )
+    .one(conn)
+    .await
 }
 
 /// Locks jobs that died in the last 24 hours and still have unpublished compensations. This can happen in two ways. A

@@ -42,7 +42,10 @@ impl Limits {
 
     /// The value in force. Without an archive there is no row for it.
     pub fn get(&self, setting: &str) -> Option<i64> {
-        self.0.get(setting).copied().or((setting == ARCHIVE).then_some(0))
+        self.0
+            .get(setting)
+            .copied()
+            .or((setting == ARCHIVE).then_some(0))
     }
 
     /// Whether a day must be archived before it is dropped.
@@ -64,7 +67,10 @@ impl Limits {
             return self.0;
         }
         for setting in [SHORT, STANDARD, LONG] {
-            if let Some(value) = self.0.insert(setting.to_owned(), FOR_EVER.as_millis() as i64) {
+            if let Some(value) = self
+                .0
+                .insert(setting.to_owned(), FOR_EVER.as_millis() as i64)
+            {
                 self.0.insert(format!("{BEFORE_ARCHIVE}{setting}"), value);
             }
         }
@@ -75,7 +81,9 @@ impl Limits {
     fn of_rows(mut rows: BTreeMap<String, i64>) -> Self {
         for setting in [SHORT, STANDARD, LONG] {
             let value = rows.remove(&format!("{BEFORE_ARCHIVE}{setting}"));
-            if let Some(value) = value.filter(|_| rows.get(setting) == Some(&(FOR_EVER.as_millis() as i64))) {
+            if let Some(value) =
+                value.filter(|_| rows.get(setting) == Some(&(FOR_EVER.as_millis() as i64)))
+            {
                 rows.insert(setting.to_owned(), value);
             }
         }
@@ -83,10 +91,19 @@ impl Limits {
     }
 
     pub fn retention(&self) -> Retention {
-        let of = |setting| self.0.get(setting).map_or(FOR_EVER, |ms| Duration::from_millis(ms.unsigned_abs()));
+        let of = |setting| {
+            self.0
+                .get(setting)
+                .map_or(FOR_EVER, |ms| Duration::from_millis(ms.unsigned_abs()))
+        };
         let (short, standard, long) = (of(SHORT), of(STANDARD), of(LONG));
         // Limits are lowered one by one, and receipts must outlive the payloads at every moment.
-        Retention { receipts: of(RECEIPTS).max(short).max(standard).max(long), short, standard, long }
+        Retention {
+            receipts: of(RECEIPTS).max(short).max(standard).max(long),
+            short,
+            standard,
+            long,
+        }
     }
 
     /// The most requests and bytes that the quarantine keeps of one source.
@@ -98,7 +115,9 @@ impl Limits {
 
 /// The limits in force.
 pub async fn limits(conn: &mut PgConnection) -> sqlx::Result<Limits> {
-    let rows: Vec<(String, i64)> = sql!("select setting, value from hookgate.limits").all(conn).await?;
+    let rows: Vec<(String, i64)> = sql!("select setting, value from hookgate.limits")
+        .all(conn)
+        .await?;
     Ok(Limits::of_rows(rows.into_iter().collect()))
 }
 
@@ -107,7 +126,12 @@ pub async fn set_limits(conn: &mut PgConnection, new: &Limits) -> sqlx::Result<b
     let mut all = limits(conn).await?;
     all.0.extend(new.0.clone());
     let (settings, values): (Vec<String>, Vec<i64>) = all.into_rows().into_iter().unzip();
-    let removed = sql!("delete from hookgate.limits where setting <> all($1)", &settings).affected(conn).await?;
+    let removed = sql!(
+        "delete from hookgate.limits where setting <> all($1)",
+        &settings
+    )
+    .affected(conn)
+    .await?;
     let query = "\
          insert into hookgate.limits as l (setting, value) select * from unnest($1::text[], $2::bigint[])
              on conflict (setting) do update set value = excluded.value where l.value <> excluded.value";
@@ -115,7 +139,11 @@ pub async fn set_limits(conn: &mut PgConnection, new: &Limits) -> sqlx::Result<b
 }
 
 /// Sets the retention classes of sources.
-pub async fn set_classes(conn: &mut PgConnection, sources: &[&str], classes: &[&str]) -> sqlx::Result<()> {
+pub async fn set_classes(
+    conn: &mut PgConnection,
+    sources: &[&str],
+    classes: &[&str],
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.sources s set retention = w.class from unnest($1::text[], $2::text[]) as w(name, class)
           where s.name = w.name";
@@ -131,7 +159,9 @@ pub struct Leading {
 }
 
 pub async fn leading(conn: &mut PgConnection) -> sqlx::Result<Leading> {
-    sql!("select release, fingerprint, since from hookgate.configuration").one(conn).await
+    sql!("select release, fingerprint, since from hookgate.configuration")
+        .one(conn)
+        .await
 }
 
 pub async fn lead(conn: &mut PgConnection, release: i64, fingerprint: &str) -> sqlx::Result<()> {
@@ -185,7 +215,10 @@ pub async fn sources(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, S
                 (select digest from hookgate.setting_digests d where d.kind = 'source' and d.name = s.name)
            from hookgate.sources s where s.template is null";
     let rows: Vec<StoredSource> = sql!(query).all(conn).await?;
-    Ok(rows.into_iter().map(|row| (row.name.clone(), row)).collect())
+    Ok(rows
+        .into_iter()
+        .map(|row| (row.name.clone(), row))
+        .collect())
 }
 
 /// A handler as it is in force.
@@ -208,7 +241,10 @@ pub async fn handlers(conn: &mut PgConnection) -> sqlx::Result<BTreeMap<String, 
                 (select digest from hookgate.setting_digests d where d.kind = 'handler' and d.name = h.name)
            from hookgate.handlers h";
     let rows: Vec<StoredHandler> = sql!(query).all(conn).await?;
-    Ok(rows.into_iter().map(|row| (row.name.clone(), row)).collect())
+    Ok(rows
+        .into_iter()
+        .map(|row| (row.name.clone(), row))
+        .collect())
 }
 
 /// Stores the digests of those sources or handlers (`kind`) whose rows have this release. Returns whether anything
@@ -219,14 +255,20 @@ pub async fn set_digests(
     digests: &BTreeMap<String, String>,
     release: i64,
 ) -> sqlx::Result<bool> {
-    let (names, digests): (Vec<&str>, Vec<&str>) = digests.iter().map(|(name, digest)| (&**name, &**digest)).unzip();
+    let (names, digests): (Vec<&str>, Vec<&str>) = digests
+        .iter()
+        .map(|(name, digest)| (&**name, &**digest))
+        .unzip();
     let query = "\
          insert into hookgate.setting_digests as d (kind, name, digest)
          select $1, w.name, w.digest from unnest($2::text[], $3::text[]) as w(name, digest)
           where $4 = case $1 when 'source' then (select release from hookgate.sources where name = w.name)
                              else (select release from hookgate.handlers where name = w.name) end
              on conflict (kind, name) do update set digest = excluded.digest where d.digest <> excluded.digest";
-    Ok(sql!(query, kind, names, digests, release).affected(conn).await? > 0)
+    Ok(sql!(query, kind, names, digests, release)
+        .affected(conn)
+        .await?
+        > 0)
 }
 
 /// Notes that these sources were removed on purpose. Their rows in `sources` stay, because deliveries refer to them.
@@ -278,7 +320,10 @@ pub async fn has_receipts_before(conn: &mut PgConnection, end: Uuid) -> sqlx::Re
 }
 
 /// Whether the quarantine holds more requests or bytes of any source than this.
-pub async fn quarantine_exceeds(conn: &mut PgConnection, (requests, bytes): (i64, i64)) -> sqlx::Result<bool> {
+pub async fn quarantine_exceeds(
+    conn: &mut PgConnection,
+    (requests, bytes): (i64, i64),
+) -> sqlx::Result<bool> {
     let query = "select exists (select from hookgate.refusals group by source having count(*) > $1 or sum(bytes) > $2)";
     sql!(query, requests, bytes).value(conn).await
 }
@@ -291,7 +336,8 @@ pub async fn announce(
     release: i64,
     wait: Option<Duration>,
 ) -> sqlx::Result<bool> {
-    let (settings, values): (Vec<&str>, Vec<i64>) = lower.iter().map(|(name, value)| (&**name, *value)).unzip();
+    let (settings, values): (Vec<&str>, Vec<i64>) =
+        lower.iter().map(|(name, value)| (&**name, *value)).unzip();
     let query = "\
          insert into hookgate.announced_limits as a (setting, value, release, due_at)
          select setting, value, $3, clock_timestamp() + make_interval(secs => $4)
@@ -300,7 +346,16 @@ pub async fn announce(
             set value = excluded.value, release = excluded.release,
                 due_at = coalesce(case when a.value = excluded.value then a.due_at end, excluded.due_at)
           where (a.value, a.release) <> (excluded.value, excluded.release)";
-    Ok(sql!(query, settings, values, release, wait.map(|wait| wait.as_secs_f64())).affected(conn).await? > 0)
+    Ok(sql!(
+        query,
+        settings,
+        values,
+        release,
+        wait.map(|wait| wait.as_secs_f64())
+    )
+    .affected(conn)
+    .await?
+        > 0)
 }
 
 /// Ends the announcements of these settings. Returns whether there was any.

@@ -15,7 +15,9 @@ pub async fn made(conn: &mut PgConnection, within: Option<Duration>) -> sqlx::Re
          select number, key_id, sealed from hookgate.data_keys
           where $1::float8 is null or made_at > now() - $1 * interval '1 second'
           order by made_at, number";
-    sql!(query, within.map(|within| within.as_secs_f64())).all(conn).await
+    sql!(query, within.map(|within| within.as_secs_f64()))
+        .all(conn)
+        .await
 }
 
 /// Returns the cipher for this key number. On a cache miss, reads the key from the database, because another gateway
@@ -30,8 +32,15 @@ pub async fn cipher(conn: &mut PgConnection, keys: &DataKeys, number: i32) -> sq
 }
 
 /// Decrypts `text` in place. If decryption fails, replaces the text with the reason. Unencrypted text is unchanged.
-pub async fn open_text(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid, text: &mut Option<String>) {
-    let Some((number, sealed)) = text.as_deref().and_then(sealed_text) else { return };
+pub async fn open_text(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    delivery: Uuid,
+    text: &mut Option<String>,
+) {
+    let Some((number, sealed)) = text.as_deref().and_then(sealed_text) else {
+        return;
+    };
     let opened = match cipher(conn, keys, number).await {
         Ok(cipher) => cipher.open_text(delivery, &sealed).map_err(Into::into),
         Err(error) => Err(error),
@@ -50,7 +59,10 @@ pub async fn insert(conn: &mut PgConnection, key: &Sealed) -> sqlx::Result<DataK
         let query = "\
              insert into hookgate.data_keys (number, key_id, sealed) overriding system value values ($1, $2, $3)
              on conflict do nothing returning number, key_id, sealed";
-        if let Some(row) = sql!(query, new_number(), key.key.as_slice(), &key.bytes).optional(conn).await? {
+        if let Some(row) = sql!(query, new_number(), key.key.as_slice(), &key.bytes)
+            .optional(conn)
+            .await?
+        {
             return Ok(row);
         }
     }
@@ -61,16 +73,25 @@ pub async fn put_back(conn: &mut PgConnection, row: &DataKey) -> sqlx::Result<()
     let query = "\
          insert into hookgate.data_keys (number, key_id, sealed) overriding system value values ($1, $2, $3)
          on conflict do nothing";
-    sql!(query, row.number, &row.key_id, &row.sealed).run(conn).await
+    sql!(query, row.number, &row.key_id, &row.sealed)
+        .run(conn)
+        .await
 }
 
 /// Stores a data key that was re-encrypted with another sealing key.
 pub async fn replace(conn: &mut PgConnection, number: i32, key: &Sealed) -> sqlx::Result<()> {
     let query = "update hookgate.data_keys set key_id = $2, sealed = $3 where number = $1";
-    sql!(query, number, key.key.as_slice(), &key.bytes).run(conn).await
+    sql!(query, number, key.key.as_slice(), &key.bytes)
+        .run(conn)
+        .await
 }
 
 /// Deletes data keys. All data encrypted with them becomes unreadable.
 pub async fn forget(conn: &mut PgConnection, numbers: &[i32]) -> sqlx::Result<()> {
-    sql!("delete from hookgate.data_keys where number = any($1)", numbers).run(conn).await
+    sql!(
+        "delete from hookgate.data_keys where number = any($1)",
+        numbers
+    )
+    .run(conn)
+    .await
 }

@@ -49,7 +49,10 @@ pub fn how_it_ended(exit: ExitStatus) -> String {
 
 /// SQL condition: a redelivery requeues the dead job in the row `x`. A sender knows nothing of why it is dead.
 pub fn sender_requeues(x: &str) -> String {
-    format!("({x}.reason <> 'cancelled' and {x}.dismissed_at is null and not {})", is_uncertain(x))
+    format!(
+        "({x}.reason <> 'cancelled' and {x}.dismissed_at is null and not {})",
+        is_uncertain(x)
+    )
 }
 
 /// A job that went back into the queue.
@@ -64,7 +67,10 @@ pub struct Redriven {
 impl Redriven {
     /// The first of the job's events that is also in `events`.
     pub fn first_of(&self, events: &HashSet<i32>) -> Option<i32> {
-        let own = self.elements.as_deref().unwrap_or(std::slice::from_ref(&self.event));
+        let own = self
+            .elements
+            .as_deref()
+            .unwrap_or(std::slice::from_ref(&self.event));
         own.iter().copied().find(|event| events.contains(event))
     }
 }
@@ -98,8 +104,14 @@ pub async fn redrive(
 ) -> sqlx::Result<Vec<Redriven>> {
     let (may_run, bulk) = match asking {
         Requester::Sender => (sender_requeues("x"), None),
-        Requester::Operator { bulk, runs_uncertain: false } => (format!("not {}", is_uncertain("x")), bulk),
-        Requester::Operator { bulk, runs_uncertain: true } => ("true".to_owned(), bulk),
+        Requester::Operator {
+            bulk,
+            runs_uncertain: false,
+        } => (format!("not {}", is_uncertain("x")), bulk),
+        Requester::Operator {
+            bulk,
+            runs_uncertain: true,
+        } => ("true".to_owned(), bulk),
     };
     let tenant_key = super::tenants::key_of("x");
     let query = format!(
@@ -163,5 +175,14 @@ pub async fn redrive(
           where (select count(*) from lane) >= 0
          returning subscription, out_of_order, event, elements"
     );
-    sql!(AssertSqlSafe(query), deliveries, events, subscriptions, bulk.is_some(), bulk).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        deliveries,
+        events,
+        subscriptions,
+        bulk.is_some(),
+        bulk
+    )
+    .all(conn)
+    .await
 }

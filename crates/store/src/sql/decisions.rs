@@ -32,14 +32,18 @@ impl DecisionRow {
         keys: &DataKeys,
         job: JobKey,
     ) -> sqlx::Result<Option<Decided<Vec<u8>>>> {
-        Ok(match (self.decision.as_deref(), self.result, self.data_key) {
-            (Some("approved"), ..) => Some(Decided::Repeat),
-            (Some("confirmed"), Some(result), None) => Some(Decided::Happened(result)),
-            (Some("confirmed"), Some(sealed), Some(number)) => Some(Decided::Happened(
-                data_keys::cipher(conn, keys, number).await?.open_result(job.delivery, &sealed)?,
-            )),
-            _ => None,
-        })
+        Ok(
+            match (self.decision.as_deref(), self.result, self.data_key) {
+                (Some("approved"), ..) => Some(Decided::Repeat),
+                (Some("confirmed"), Some(result), None) => Some(Decided::Happened(result)),
+                (Some("confirmed"), Some(sealed), Some(number)) => Some(Decided::Happened(
+                    data_keys::cipher(conn, keys, number)
+                        .await?
+                        .open_result(job.delivery, &sealed)?,
+                )),
+                _ => None,
+            },
+        )
     }
 }
 
@@ -57,13 +61,24 @@ pub async fn about_step(
             and held_at > (select started_at from hookgate.durable_steps where key = $4)
           order by id desc"
     );
-    let rows: Vec<DecisionRow> =
-        sql!(AssertSqlSafe(query), job.delivery, job.event, job.subscription, step).all(conn).await?;
+    let rows: Vec<DecisionRow> = sql!(
+        AssertSqlSafe(query),
+        job.delivery,
+        job.event,
+        job.subscription,
+        step
+    )
+    .all(conn)
+    .await?;
     for mut row in rows {
         // A hold of an earlier release has the step's key only in the text that the person was shown.
         if row.step.is_none() {
             data_keys::open_text(&mut *conn, keys, job.delivery, &mut row.why).await;
-            if !row.why.as_ref().is_some_and(|why| why.contains(&step.to_string())) {
+            if !row
+                .why
+                .as_ref()
+                .is_some_and(|why| why.contains(&step.to_string()))
+            {
                 continue;
             }
         }
@@ -79,7 +94,11 @@ const SHORT: usize = 100;
 
 /// The JSON of the header `hookgate-decisions`. Only the newest decision can have a long result, so that the header
 /// stays small: a handler stores a result before it asks again.
-pub async fn about_questions(conn: &mut PgConnection, keys: &DataKeys, job: JobKey) -> sqlx::Result<Option<String>> {
+pub async fn about_questions(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    job: JobKey,
+) -> sqlx::Result<Option<String>> {
     let query = format!(
         "select case when not {OUTLIVED} then decision end as decision, step, null::text as why, result, data_key
            from (select distinct on (step) * from hookgate.holds
@@ -93,8 +112,10 @@ pub async fn about_questions(conn: &mut PgConnection, keys: &DataKeys, job: JobK
         match row.open(conn, keys, job).await? {
             Some(Decided::Repeat) => members.push(format!(r#""{question}":{{"happened":false}}"#)),
             Some(Decided::Happened(result)) if age == 0 || result.len() <= SHORT => {
-                members
-                    .push(format!(r#""{question}":{{"happened":true,"result":{}}}"#, String::from_utf8_lossy(&result)));
+                members.push(format!(
+                    r#""{question}":{{"happened":true,"result":{}}}"#,
+                    String::from_utf8_lossy(&result)
+                ));
             }
             _ => {}
         }
@@ -103,7 +124,12 @@ pub async fn about_questions(conn: &mut PgConnection, keys: &DataKeys, job: JobK
 }
 
 /// Stores the result that a person gave for a step's call. The step takes it when its job runs again.
-pub async fn keep_result(conn: &mut PgConnection, keys: &DataKeys, hold: &Hold, result: &[u8]) -> sqlx::Result<()> {
+pub async fn keep_result(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    hold: &Hold,
+    result: &[u8],
+) -> sqlx::Result<()> {
     let (data_key, result) = keys.seal_result(hold.key.delivery, result)?;
     let query = "update hookgate.holds set result = $2, data_key = $3 where id = $1";
     sql!(query, hold.id, result, data_key).run(conn).await

@@ -83,7 +83,9 @@ impl Stored {
 
 impl fmt::Debug for Stored {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Stored").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("Stored")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -126,7 +128,10 @@ impl PayloadRow {
             origins: Some(new.origins.clone()),
             reused: None,
         };
-        Self(Carried::Written(Box::new(Row { stored, data_key: new.data_key })))
+        Self(Carried::Written(Box::new(Row {
+            stored,
+            data_key: new.data_key,
+        })))
     }
 
     /// Decodes and decrypts the payload without a query. Returns `None` if the row has no valid payload, or the
@@ -167,7 +172,11 @@ impl Row {
 
     fn decrypt(self, data_key: i32, cipher: &Cipher) -> sqlx::Result<Stored> {
         let mut stored = self.stored;
-        let sealed = SealedRequest { data_key, head: stored.headers, body: stored.body };
+        let sealed = SealedRequest {
+            data_key,
+            head: stored.headers,
+            body: stored.body,
+        };
         (stored.target, stored.headers, stored.body) = cipher.open_request(stored.id, &sealed)?;
         Ok(stored)
     }
@@ -215,7 +224,10 @@ pub async fn small_payloads(
     jobs: &[&Job],
     largest: i32,
 ) -> sqlx::Result<HashMap<Uuid, PayloadRow>> {
-    let (ids, retentions): (Vec<_>, Vec<_>) = jobs.iter().map(|job| (job.delivery, job.retention.as_str())).unzip();
+    let (ids, retentions): (Vec<_>, Vec<_>) = jobs
+        .iter()
+        .map(|job| (job.delivery, job.retention.as_str()))
+        .unzip();
     small_by_id(conn, &ids, &retentions, largest).await
 }
 
@@ -226,12 +238,25 @@ pub async fn small_by_id(
     retentions: &[&str],
     largest: i32,
 ) -> sqlx::Result<HashMap<Uuid, PayloadRow>> {
-    let rows = sql!("select * from hookgate.small_deliveries($1, $2, $3)", ids, retentions, largest).rows(conn).await?;
-    rows.into_iter().map(|row| Ok((row.try_get("id")?, PayloadRow::read(row)))).collect()
+    let rows = sql!(
+        "select * from hookgate.small_deliveries($1, $2, $3)",
+        ids,
+        retentions,
+        largest
+    )
+    .rows(conn)
+    .await?;
+    rows.into_iter()
+        .map(|row| Ok((row.try_get("id")?, PayloadRow::read(row))))
+        .collect()
 }
 
 /// Loads and decrypts the given deliveries, except those that were purged.
-pub async fn load_many(conn: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -> sqlx::Result<Vec<Stored>> {
+pub async fn load_many(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<Stored>> {
     let rows: Vec<Row> = sql!(AssertSqlSafe(select_sql(None)), ids).all(conn).await?;
     let mut loaded = Vec::with_capacity(rows.len());
     for row in rows {
@@ -243,9 +268,14 @@ pub async fn load_many(conn: &mut PgConnection, keys: &DataKeys, ids: &[Uuid]) -
 /// Returns the size of a delivery's body in bytes, or `None` if the delivery was purged.
 pub async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> sqlx::Result<Option<i32>> {
     let table = partitions::of("deliveries", retention, id);
-    let measuring =
-        format!("select octet_length(body) from hookgate.{} where id = $1", table.as_deref().unwrap_or("deliveries"));
-    match sql!(AssertSqlSafe(measuring), id).optional_value(conn).await {
+    let measuring = format!(
+        "select octet_length(body) from hookgate.{} where id = $1",
+        table.as_deref().unwrap_or("deliveries")
+    );
+    match sql!(AssertSqlSafe(measuring), id)
+        .optional_value(conn)
+        .await
+    {
         Err(error) if table.is_some_and(|table| is_missing_table(&table, &error)) => Ok(None),
         size => size,
     }
@@ -255,7 +285,9 @@ pub async fn size(conn: &mut PgConnection, id: Uuid, retention: &str) -> sqlx::R
 /// `false` if the missing table is a different one.
 pub(super) fn is_missing_table(table: &str, error: &sqlx::Error) -> bool {
     ErrorClass::of(error) == Some(ErrorClass::NoTable)
-        && error.as_database_error().is_some_and(|refusal| refusal.message().contains(table))
+        && error
+            .as_database_error()
+            .is_some_and(|refusal| refusal.message().contains(table))
 }
 
 /// SQL that lists those rows of the CTE `delivery` in `late_deliveries` that are recorded late. Readers that follow

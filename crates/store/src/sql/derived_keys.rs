@@ -10,17 +10,32 @@ pub const READABLE: usize = 512;
 /// Derives a key from the parts that identify the work. `kind` is a namespace that prevents collisions between
 /// different uses. Never change an existing `kind`, because all its keys would change.
 pub fn derived(kind: &str, parts: &[&[u8]]) -> Uuid {
-    as_uuid(hash_parts(Sha256::new().chain_update(kind).chain_update(b"\0"), parts))
+    as_uuid(hash_parts(
+        Sha256::new().chain_update(kind).chain_update(b"\0"),
+        parts,
+    ))
 }
 
 /// A job's downstream key. The run and attempt numbers are left out, so retries and replays get the same key.
-pub fn downstream(origin: Option<Uuid>, delivery: Uuid, event: i32, handler: &str, intent: u32) -> Uuid {
-    origin.map_or_else(|| of_job(delivery, event, handler, intent), |origin| of_work(origin, handler, intent))
+pub fn downstream(
+    origin: Option<Uuid>,
+    delivery: Uuid,
+    event: i32,
+    handler: &str,
+    intent: u32,
+) -> Uuid {
+    origin.map_or_else(
+        || of_job(delivery, event, handler, intent),
+        |origin| of_work(origin, handler, intent),
+    )
 }
 
 /// The downstream key of a job whose event has an origin (see `receipts/origins.rs`).
 pub(crate) fn of_work(origin: Uuid, handler: &str, intent: u32) -> Uuid {
-    derived("hookgate downstream key 2", &[origin.as_bytes(), handler.as_bytes(), &intent.to_be_bytes()])
+    derived(
+        "hookgate downstream key 2",
+        &[origin.as_bytes(), handler.as_bytes(), &intent.to_be_bytes()],
+    )
 }
 
 /// Identifies a job in the `owner` column of its durable steps. It is also the job's downstream key, if its event has
@@ -42,7 +57,10 @@ pub fn of_step(downstream: Uuid, name: &str) -> Uuid {
 }
 
 pub fn of_once(scope: &str, business_key: &str) -> Uuid {
-    derived("hookgate once 1", &[scope.as_bytes(), business_key.as_bytes()])
+    derived(
+        "hookgate once 1",
+        &[scope.as_bytes(), business_key.as_bytes()],
+    )
 }
 
 /// Hashes an event's deduplication key into the fixed-size key under which its receipt is stored.

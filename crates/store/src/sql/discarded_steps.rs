@@ -13,9 +13,18 @@ use super::{JobKey, sql};
 pub const MAX_STEPS: usize = 10;
 
 /// Records that the replay `run` discards these steps of these jobs.
-pub async fn record(conn: &mut PgConnection, run: i32, steps: &[String], jobs: &[&NewJob]) -> sqlx::Result<()> {
-    let jobs: Value = jobs.iter().map(|job| json!({"event": job.event, "subscription": job.subscription})).collect();
-    let query = "update hookgate.replays set discarded_steps = $2, discarded_for = $3 where run = $1";
+pub async fn record(
+    conn: &mut PgConnection,
+    run: i32,
+    steps: &[String],
+    jobs: &[&NewJob],
+) -> sqlx::Result<()> {
+    let jobs: Value = jobs
+        .iter()
+        .map(|job| json!({"event": job.event, "subscription": job.subscription}))
+        .collect();
+    let query =
+        "update hookgate.replays set discarded_steps = $2, discarded_for = $3 where run = $1";
     sql!(query, run, steps, jobs).run(conn).await
 }
 
@@ -30,7 +39,15 @@ pub async fn of_job(conn: &mut PgConnection, job: JobKey) -> sqlx::Result<Option
                   group by name
                   order by token desc, name
                   limit $4) newest";
-    sql!(query, job.delivery, job.event, job.subscription, MAX_STEPS as i64).value(conn).await
+    sql!(
+        query,
+        job.delivery,
+        job.event,
+        job.subscription,
+        MAX_STEPS as i64
+    )
+    .value(conn)
+    .await
 }
 
 /// Whether the handler runs in another process, where a handler package may store its steps.

@@ -111,13 +111,20 @@ pub async fn queues(
                   union all
                  select *, true from unnest($6::int[], $7::smallint[], $8::bool[], $9::bigint[])) q";
     let [jobs, lanes] = after;
-    sql!(query, jobs.map(|at| at.0), jobs.map(|at| at.1), lanes.map(|at| at.0), lanes.map(|at| at.1), most)
-        .bind_column(hinted, |queue| queue.subscription)
-        .bind_column(hinted, |queue| queue.class)
-        .bind_column(hinted, |queue| queue.in_lanes)
-        .bind_column(hinted, |queue| queue.tenant_key)
-        .all(conn)
-        .await
+    sql!(
+        query,
+        jobs.map(|at| at.0),
+        jobs.map(|at| at.1),
+        lanes.map(|at| at.0),
+        lanes.map(|at| at.1),
+        most
+    )
+    .bind_column(hinted, |queue| queue.subscription)
+    .bind_column(hinted, |queue| queue.class)
+    .bind_column(hinted, |queue| queue.in_lanes)
+    .bind_column(hinted, |queue| queue.tenant_key)
+    .all(conn)
+    .await
 }
 
 /// Like [`queues`], for one index of tenants' queues. [`queues`] takes their work for the subscription's own.
@@ -131,7 +138,9 @@ pub async fn of_tenants(
     let rows = match in_lanes {
         true => format!("lanes w where {lanes}"),
         false => {
-            format!("jobs w where {jobs} and state in ('ready', 'waiting') and (snoozed_until > now()) is not true")
+            format!(
+                "jobs w where {jobs} and state in ('ready', 'waiting') and (snoozed_until > now()) is not true"
+            )
         }
     };
     let query = format!(
@@ -150,12 +159,18 @@ pub async fn of_tenants(
                   where id = q.subscription and not paused and not hookgate.is_paused(q.tenant_key)) as declared
            from q where n > 0"
     );
-    sql!(AssertSqlSafe(query), after.0, after.1, after.2, most).all(conn).await
+    sql!(AssertSqlSafe(query), after.0, after.1, after.2, most)
+        .all(conn)
+        .await
 }
 
 /// Returns the first subscription above `after` that has a retry waiting, is not paused, and is one of `declared` or
 /// takes its settings from one of them. Reads only queues that have work in the future.
-pub async fn next_waiting(conn: &mut PgConnection, declared: &[i32], after: i32) -> sqlx::Result<Option<i32>> {
+pub async fn next_waiting(
+    conn: &mut PgConnection,
+    declared: &[i32],
+    after: i32,
+) -> sqlx::Result<Option<i32>> {
     let query = "\
          with recursive alone(id) as (
              select $2::int
@@ -206,7 +221,8 @@ mod tests {
         select gen_random_uuid(), 0, n % 3 * 1000 + 1000, 0, 'standard', 0, now(), 'ready' from generate_series(1, 900) n";
 
     async fn rows_read(conn: &mut PgConnection) -> i64 {
-        let query = "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
+        let query =
+            "select sum(seq_tup_read + idx_tup_fetch)::bigint from pg_stat_xact_user_tables";
         sqlx::query_scalar(query).fetch_one(conn).await.unwrap()
     }
 
@@ -218,14 +234,34 @@ mod tests {
         let mut tx = pool.begin().await.unwrap();
         plan_by_index(&mut tx).await.unwrap();
         let before = rows_read(&mut tx).await;
-        assert!(matches!(declared(&mut tx).await.unwrap()[..], [Declared { id: 1, has_endpoints: true, .. }]));
+        assert!(matches!(
+            declared(&mut tx).await.unwrap()[..],
+            [Declared {
+                id: 1,
+                has_endpoints: true,
+                ..
+            }]
+        ));
         let mut step = async |after, hinted: &[Queue]| -> Vec<_> {
-            let found = queues(&mut tx, [Some(after), Some(START)], 2, hinted).await.unwrap();
-            found.iter().map(|queue| (queue.subscription, queue.declared)).collect()
+            let found = queues(&mut tx, [Some(after), Some(START)], 2, hinted)
+                .await
+                .unwrap();
+            found
+                .iter()
+                .map(|queue| (queue.subscription, queue.declared))
+                .collect()
         };
         assert_eq!(step(START, &[]).await, [(1000, Some(1)), (2000, None)]);
-        let hint = Queue { subscription: 7, tenant_key: None, class: 0, in_lanes: true };
-        assert_eq!(step((2000, 0, 0), &[hint]).await, [(3000, Some(1)), (7, Some(1))]);
+        let hint = Queue {
+            subscription: 7,
+            tenant_key: None,
+            class: 0,
+            in_lanes: true,
+        };
+        assert_eq!(
+            step((2000, 0, 0), &[hint]).await,
+            [(3000, Some(1)), (7, Some(1))]
+        );
         assert_eq!(next_waiting(&mut tx, &[1], 0).await.unwrap(), Some(3));
         assert_eq!(next_waiting(&mut tx, &[1], 3001).await.unwrap(), None);
         let read = rows_read(&mut tx).await - before;

@@ -78,7 +78,11 @@ pub enum StepState {
 /// claim.
 ///
 /// A call with another input is not reserved either. A reserved call is listed in `open_calls` until it has a result.
-pub async fn begin(conn: &mut PgConnection, wanted: StepRequest<'_>, at_most: Duration) -> sqlx::Result<Option<Begun>> {
+pub async fn begin(
+    conn: &mut PgConnection,
+    wanted: StepRequest<'_>,
+    at_most: Duration,
+) -> sqlx::Result<Option<Begun>> {
     let query = "\
          with step as (
              insert into hookgate.durable_steps as s (key, owner, delivery, name, busy_until, input)
@@ -101,11 +105,31 @@ pub async fn begin(conn: &mut PgConnection, wanted: StepRequest<'_>, at_most: Du
          select starts, extract(epoch from clock_timestamp() - started_at)::float8 as age,
                 coalesce(extract(epoch from clock_timestamp() - called_until), 0)::float8 as quiet
            from step";
-    let StepRequest { key, owner, job, name, input, verifies, .. } = wanted;
+    let StepRequest {
+        key,
+        owner,
+        job,
+        name,
+        input,
+        verifies,
+        ..
+    } = wanted;
     let seconds = at_most.as_secs_f64();
-    sql!(query, key, owner, job.delivery, name, seconds, input, job.event, job.subscription, job.run, verifies)
-        .optional(conn)
-        .await
+    sql!(
+        query,
+        key,
+        owner,
+        job.delivery,
+        name,
+        seconds,
+        input,
+        job.event,
+        job.subscription,
+        job.run,
+        verifies
+    )
+    .optional(conn)
+    .await
 }
 
 #[derive(FromRow)]
@@ -135,23 +159,50 @@ pub async fn result(
                 (undone_at < $4
                  and not exists (select from hookgate.compensations c where c.step = $1 and c.delivery = $2)) is true as is_spent
            from hookgate.durable_steps where key = $1";
-    let row: Option<StepRow> =
-        sql!(query, wanted.key, wanted.job.delivery, wanted.input, wanted.shared_since).optional(conn).await?;
+    let row: Option<StepRow> = sql!(
+        query,
+        wanted.key,
+        wanted.job.delivery,
+        wanted.input,
+        wanted.shared_since
+    )
+    .optional(conn)
+    .await?;
     let (result, data_key, is_undone) = match row {
         Some(StepRow { is_spent: true, .. }) => return Ok(Some(StepState::Spent)),
-        Some(StepRow { has_other_input: true, is_undone: false, .. }) => return Ok(Some(StepState::OtherInput)),
-        Some(StepRow { result: Some(result), data_key, is_undone, .. }) => (result, data_key, is_undone),
+        Some(StepRow {
+            has_other_input: true,
+            is_undone: false,
+            ..
+        }) => return Ok(Some(StepState::OtherInput)),
+        Some(StepRow {
+            result: Some(result),
+            data_key,
+            is_undone,
+            ..
+        }) => (result, data_key, is_undone),
         _ => return Ok(None),
     };
     let result = match data_key {
-        Some(number) => data_keys::cipher(conn, keys, number).await?.open_result(wanted.key, &result)?,
+        Some(number) => data_keys::cipher(conn, keys, number)
+            .await?
+            .open_result(wanted.key, &result)?,
         None => result,
     };
-    Ok(Some(if is_undone { StepState::Undone(result) } else { StepState::Ended(result) }))
+    Ok(Some(if is_undone {
+        StepState::Undone(result)
+    } else {
+        StepState::Ended(result)
+    }))
 }
 
 /// Stores the result of a call. Returns false if there is a result already, or no row.
-pub async fn finish(conn: &mut PgConnection, keys: &DataKeys, key: Uuid, result: &[u8]) -> sqlx::Result<bool> {
+pub async fn finish(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    key: Uuid,
+    result: &[u8],
+) -> sqlx::Result<bool> {
     let (data_key, result) = keys.seal_result(key, result)?;
     let query = "\
          with step as (
@@ -175,14 +226,27 @@ pub async fn start_over(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<()> 
 ///
 /// `busy_until` then says when the last call ended, so an attempt that made no call restores the earlier time. Nothing
 /// changes if the step was started again after start number `starts`.
-pub async fn release(conn: &mut PgConnection, key: Uuid, starts: i32, left: Left) -> sqlx::Result<()> {
+pub async fn release(
+    conn: &mut PgConnection,
+    key: Uuid,
+    starts: i32,
+    left: Left,
+) -> sqlx::Result<()> {
     let query = "\
          with step as (
              update hookgate.durable_steps set busy_until = coalesce(case when $3 then called_until end, clock_timestamp())
               where key = $1 and starts = $2 and ended_at is null returning key
          )
          delete from hookgate.open_calls where step = (select key from step) and $4";
-    sql!(query, key, starts, left == Left::Uncalled, left == Left::Refused).run(conn).await
+    sql!(
+        query,
+        key,
+        starts,
+        left == Left::Uncalled,
+        left == Left::Refused
+    )
+    .run(conn)
+    .await
 }
 
 /// Returns the idempotency keys of the jobs that started a durable step for these deliveries. Steps that were undone

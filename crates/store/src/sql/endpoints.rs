@@ -36,7 +36,12 @@ pub struct EndpointRow {
 impl EndpointRow {
     /// Returns `None` for a deleted endpoint.
     pub fn credentials(&self, keys: &SealingKeys) -> Option<Result<Credentials, Unopened>> {
-        Some(Credentials::open(keys, &self.name, self.key_id.as_ref()?, self.sealed.as_ref()?))
+        Some(Credentials::open(
+            keys,
+            &self.name,
+            self.key_id.as_ref()?,
+            self.sealed.as_ref()?,
+        ))
     }
 }
 
@@ -72,12 +77,17 @@ pub(super) const HISTORY: &str = "\
                (select oid from pg_database where datname = current_database()))";
 
 pub async fn last_change(conn: &mut PgConnection) -> sqlx::Result<LastChange> {
-    let query = format!("select {HISTORY} as history, version, forgotten from hookgate.endpoint_changes");
+    let query =
+        format!("select {HISTORY} as history, version, forgotten from hookgate.endpoint_changes");
     sql!(sqlx::AssertSqlSafe(query)).one(conn).await
 }
 
 /// Up to `limit` endpoints that changed after the version `after`, deleted ones too, in the order of their versions.
-pub async fn changes(conn: &mut PgConnection, after: i64, limit: i64) -> sqlx::Result<Vec<EndpointRow>> {
+pub async fn changes(
+    conn: &mut PgConnection,
+    after: i64,
+    limit: i64,
+) -> sqlx::Result<Vec<EndpointRow>> {
     let query = select_rows!(
         "(select * from hookgate.endpoints where version > $1 order by version limit $2) e
           cross join lateral (select name, tenant from hookgate.sources where id = e.source offset 0) s",
@@ -88,9 +98,15 @@ pub async fn changes(conn: &mut PgConnection, after: i64, limit: i64) -> sqlx::R
 
 /// The endpoint with this name, also if it is deleted.
 pub async fn by_name(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<EndpointRow>> {
-    sql!(select_rows!("hookgate.endpoints e join hookgate.sources s on s.id = e.source", "where s.name = $1"), name)
-        .optional(conn)
-        .await
+    sql!(
+        select_rows!(
+            "hookgate.endpoints e join hookgate.sources s on s.id = e.source",
+            "where s.name = $1"
+        ),
+        name
+    )
+    .optional(conn)
+    .await
 }
 
 /// Makes other changes of endpoints wait until this transaction ends. Returns the database's time.
@@ -182,8 +198,12 @@ pub async fn write(conn: &mut PgConnection, endpoints: &[Written]) -> sqlx::Resu
         .bind_column(endpoints, |one| one.template)
         .bind_column(endpoints, |one| one.state.as_str())
         .bind_column(endpoints, |one| &one.metadata)
-        .bind_column(endpoints, |one| one.sealed.as_ref().map(|sealed| sealed.key.as_slice()))
-        .bind_column(endpoints, |one| one.sealed.as_ref().map(|sealed| sealed.bytes.as_slice()))
+        .bind_column(endpoints, |one| {
+            one.sealed.as_ref().map(|sealed| sealed.key.as_slice())
+        })
+        .bind_column(endpoints, |one| {
+            one.sealed.as_ref().map(|sealed| sealed.bytes.as_slice())
+        })
         .bind_column(endpoints, |one| &one.secrets)
         .bind_column(endpoints, |one| one.has_repair)
         .run(conn)
@@ -200,7 +220,11 @@ pub struct SealedRow {
 }
 
 /// The credentials of up to `limit` endpoints whose id is above `after`, in the order of their ids.
-pub async fn sealed_after(conn: &mut PgConnection, after: i32, limit: i64) -> sqlx::Result<Vec<SealedRow>> {
+pub async fn sealed_after(
+    conn: &mut PgConnection,
+    after: i32,
+    limit: i64,
+) -> sqlx::Result<Vec<SealedRow>> {
     let query = "\
          select source, (select name from hookgate.sources where id = e.source), key_id, sealed
            from hookgate.endpoints e where source > $1 and sealed is not null order by source limit $2";
@@ -226,7 +250,10 @@ pub async fn replace_sealed(conn: &mut PgConnection, rows: &[(i32, Sealed)]) -> 
 }
 
 /// The names and tenants of those of these endpoints that exist, deleted or not.
-pub async fn tenants_of(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<Vec<(String, String)>> {
+pub async fn tenants_of(
+    conn: &mut PgConnection,
+    names: &[String],
+) -> sqlx::Result<Vec<(String, String)>> {
     let query = "\
          select w.name, coalesce(s.tenant, '')
            from unnest($1::text[]) as w(name)

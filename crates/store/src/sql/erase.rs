@@ -37,18 +37,24 @@ pub struct Member {
 }
 
 /// A subquery that pairs each delivery with the messages that its jobs published, or may publish to undo their steps.
-const MESSAGES: &str =
-    "(select delivery, message from hookgate.published union all select delivery, message from hookgate.compensations)";
+const MESSAGES: &str = "(select delivery, message from hookgate.published union all select delivery, message from hookgate.compensations)";
 
 /// Returns up to `limit` deliveries of the window that match the scope and are not erased yet, oldest first.
-pub async fn next(conn: &mut PgConnection, window: &Window, scope: &Scope, limit: i64) -> sqlx::Result<Vec<Uuid>> {
+pub async fn next(
+    conn: &mut PgConnection,
+    window: &Window,
+    scope: &Scope,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
         "select d.id from ({}) d, {} f where d.erased_at is null and {} order by d.id limit $11",
         window.rows(COLUMNS),
         given(4),
         covers("f")
     );
-    sql!(AssertSqlSafe(query), window, scope, limit).values(conn).await
+    sql!(AssertSqlSafe(query), window, scope, limit)
+        .values(conn)
+        .await
 }
 
 /// The SQL columns `message` and `is_compensation` of a [`Member`], for the delivery `d` and its source `s`.
@@ -60,7 +66,11 @@ pub fn kind() -> String {
 }
 
 /// Describes those of these deliveries that are not erased yet.
-pub async fn members(conn: &mut PgConnection, ids: &[Uuid], scope: &Scope) -> sqlx::Result<Vec<Member>> {
+pub async fn members(
+    conn: &mut PgConnection,
+    ids: &[Uuid],
+    scope: &Scope,
+) -> sqlx::Result<Vec<Member>> {
     let query = format!(
         "select d.id, d.received_at, coalesce({}, false) as matches, {} as held,
                 w.running is not null or w.publishing
@@ -87,21 +97,29 @@ pub async fn members(conn: &mut PgConnection, ids: &[Uuid], scope: &Scope) -> sq
 
 /// Locks these deliveries' dead jobs so that the jobs can't be requeued. The caller must have locked the deliveries.
 pub async fn lock_dead(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
-    let query =
-        "select from hookgate.dead where delivery = any($1) order by delivery, event, subscription, run for update";
+    let query = "select from hookgate.dead where delivery = any($1) order by delivery, event, subscription, run for update";
     sql!(query, ids).run(conn).await
 }
 
 /// Finds the messages and compensations of these deliveries' jobs. Returns pairs of (delivery, message).
 pub async fn messages_of(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<Vec<(Uuid, Uuid)>> {
-    let query = format!("select distinct delivery, message from {MESSAGES} m where delivery = any($1)");
+    let query =
+        format!("select distinct delivery, message from {MESSAGES} m where delivery = any($1)");
     sql!(AssertSqlSafe(query), ids).all(conn).await
 }
 
 /// Finds the deliveries that these messages came from. Returns pairs of (delivery, message). Compensations have no
 /// index by message, so they are searched only if `undoing` is set.
-pub async fn origins(conn: &mut PgConnection, messages: &[Uuid], undoing: bool) -> sqlx::Result<Vec<(Uuid, Uuid)>> {
-    let table = if undoing { MESSAGES } else { "hookgate.published" };
+pub async fn origins(
+    conn: &mut PgConnection,
+    messages: &[Uuid],
+    undoing: bool,
+) -> sqlx::Result<Vec<(Uuid, Uuid)>> {
+    let table = if undoing {
+        MESSAGES
+    } else {
+        "hookgate.published"
+    };
     let query = format!("select distinct delivery, message from {table} m where message = any($1)");
     sql!(AssertSqlSafe(query), messages).all(conn).await
 }
@@ -188,19 +206,35 @@ pub async fn idle_lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Res
 fn refused() -> String {
     let held = RequestKind::Refusal.is_held();
     let matches = RequestKind::Refusal.covers("f");
-    format!("select d.id, {held} as held from {AS_DELIVERIES} d, {} f where {matches}", given(1))
+    format!(
+        "select d.id, {held} as held from {AS_DELIVERIES} d, {} f where {matches}",
+        given(1)
+    )
 }
 
 /// Counts the refused requests that match the scope: those that no legal hold protects, and the others.
 pub async fn count_refusals(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<(i64, i64)> {
-    let query = format!("select count(*) filter (where not held), count(*) filter (where held) from ({}) r", refused());
+    let query = format!(
+        "select count(*) filter (where not held), count(*) filter (where held) from ({}) r",
+        refused()
+    );
     sql!(AssertSqlSafe(query), scope).one(conn).await
 }
 
 /// Returns refused requests that match the scope, starting after the id `after`. Skips requests under a legal hold.
-pub async fn refusals(conn: &mut PgConnection, scope: &Scope, after: Uuid, limit: i64) -> sqlx::Result<Vec<Uuid>> {
-    let query = format!("select id from ({}) r where id > $8 and not held order by id limit $9", refused());
-    sql!(AssertSqlSafe(query), scope, after, limit).values(conn).await
+pub async fn refusals(
+    conn: &mut PgConnection,
+    scope: &Scope,
+    after: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
+    let query = format!(
+        "select id from ({}) r where id > $8 and not held order by id limit $9",
+        refused()
+    );
+    sql!(AssertSqlSafe(query), scope, after, limit)
+        .values(conn)
+        .await
 }
 
 /// Returns the SQL `from` and `where` clauses for the outbox messages that match the scope in $1 to $7, and that no
@@ -226,7 +260,11 @@ fn waiting() -> String {
 }
 
 /// Counts the messages that [`messages`] would delete.
-pub async fn count_messages(conn: &mut PgConnection, scope: &Scope, outbox: &str) -> sqlx::Result<i64> {
+pub async fn count_messages(
+    conn: &mut PgConnection,
+    scope: &Scope,
+    outbox: &str,
+) -> sqlx::Result<i64> {
     let query = format!("select count(*) {}", waiting());
     sql!(AssertSqlSafe(query), scope, outbox).value(conn).await
 }
@@ -235,7 +273,9 @@ pub async fn count_messages(conn: &mut PgConnection, scope: &Scope, outbox: &str
 /// is the name of the source that such deliveries belong to.
 pub async fn messages(conn: &mut PgConnection, scope: &Scope, outbox: &str) -> sqlx::Result<u64> {
     let query = format!("delete {}", waiting());
-    sql!(AssertSqlSafe(query), scope, outbox).affected(conn).await
+    sql!(AssertSqlSafe(query), scope, outbox)
+        .affected(conn)
+        .await
 }
 
 /// Whether an erasure covers all requests that this source received at the timestamp of the UUIDv7 `first`. Erasures

@@ -13,7 +13,9 @@ use super::sql;
 /// of skipped deliveries are reset. A partial scan could count a skipped delivery twice, because the counters do not
 /// record which deliveries were skipped.
 fn rewind(to: &str) -> String {
-    let cursor = format!("case when left_unfinished + left_held > 0 then after else greatest(after, {to}) end");
+    let cursor = format!(
+        "case when left_unfinished + left_held > 0 then after else greatest(after, {to}) end"
+    );
     format!(
         "state = 'running', ended_at = null, left_unfinished = 0, left_held = 0, cursor = {cursor},
          reach = case when reach is not null then {cursor} end"
@@ -24,15 +26,21 @@ fn rewind(to: &str) -> String {
 /// stored long after they were received, so an erasure may have missed them.
 pub async fn rescan(conn: &mut PgConnection, first: Uuid, last: Uuid) -> sqlx::Result<()> {
     // An erasure whose cursor is still behind them may be in a step that has searched their range.
-    let query =
-        "update hookgate.erasures set rescans = rescans + 1 where after < $2 and last >= $1 and state = 'running'";
+    let query = "update hookgate.erasures set rescans = rescans + 1 where after < $2 and last >= $1 and state = 'running'";
     sql!(query, first, last).run(conn).await?;
     let query = format!(
         "update hookgate.erasures set {}
           where after < $2 and last >= $1 and (state = 'done' or state = 'running' and cursor >= $1)",
         rewind("$3")
     );
-    sql!(AssertSqlSafe(query), first, last, Uuid::from_u128(first.as_u128().saturating_sub(1))).run(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        first,
+        last,
+        Uuid::from_u128(first.as_u128().saturating_sub(1))
+    )
+    .run(conn)
+    .await
 }
 
 /// Restarts erasures that may have missed a webhook which was received but not yet committed. Committing a webhook can

@@ -33,14 +33,22 @@ pub struct Day {
 
 /// Returns a retention class's days that ended before `end`, oldest first. A day is listed while any of its tables
 /// still exists.
-pub async fn days(conn: &mut PgConnection, class: &'static str, end: DateTime<Utc>) -> sqlx::Result<Vec<Day>> {
+pub async fn days(
+    conn: &mut PgConnection,
+    class: &'static str,
+    end: DateTime<Utc>,
+) -> sqlx::Result<Vec<Day>> {
     let query = "\
          select relname::text from pg_class
           where relnamespace = 'hookgate'::regnamespace and relkind = 'r'
             and relname ~ ('^(deliveries|copies|attempts)_' || $1 || '_[0-9]{8}$')";
     let names: Vec<String> = sql!(query, class).values(conn).await?;
     let dated = |name: String| NaiveDate::parse_from_str(name.rsplit('_').next()?, "%Y%m%d").ok();
-    let mut days: Vec<NaiveDate> = names.into_iter().filter_map(dated).filter(|day| *day < end.date_naive()).collect();
+    let mut days: Vec<NaiveDate> = names
+        .into_iter()
+        .filter_map(dated)
+        .filter(|day| *day < end.date_naive())
+        .collect();
     days.sort_unstable();
     days.dedup();
     Ok(days.into_iter().map(|day| Day { class, day }).collect())
@@ -49,29 +57,39 @@ pub async fn days(conn: &mut PgConnection, class: &'static str, end: DateTime<Ut
 impl Day {
     /// The range of ids of this day; the end is exclusive.
     fn ids(&self) -> (Uuid, Uuid) {
-        (first_id(self.day), self.day.succ_opt().map_or(Uuid::max(), first_id))
+        (
+            first_id(self.day),
+            self.day.succ_opt().map_or(Uuid::max(), first_id),
+        )
     }
 
     /// Returns whether this day's partition of `parent` is attached, being detached or detached. Returns `None` if the
     /// table does not exist.
-    pub async fn attachment(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<Option<Attachment>> {
+    pub async fn attachment(
+        &self,
+        conn: &mut PgConnection,
+        parent: &str,
+    ) -> sqlx::Result<Option<Attachment>> {
         let query = "\
              select i.inhrelid is not null, coalesce(i.inhdetachpending, false)
                from pg_class c left join pg_inherits i on i.inhrelid = c.oid
               where c.relnamespace = 'hookgate'::regnamespace and c.relname = $1";
-        let found: Option<(bool, bool)> = sql!(query, name(parent, self.class, self.day)).optional(conn).await?;
-        Ok(found.map(|(is_child, is_pending)| match (is_child, is_pending) {
-            (_, true) => Attachment::Detaching,
-            (true, false) => Attachment::Attached,
-            (false, false) => Attachment::Detached,
-        }))
+        let found: Option<(bool, bool)> = sql!(query, name(parent, self.class, self.day))
+            .optional(conn)
+            .await?;
+        Ok(
+            found.map(|(is_child, is_pending)| match (is_child, is_pending) {
+                (_, true) => Attachment::Detaching,
+                (true, false) => Attachment::Attached,
+                (false, false) => Attachment::Detached,
+            }),
+        )
     }
 
     /// Whether unfinished jobs need payloads of this day.
     pub async fn is_wanted(&self, conn: &mut PgConnection) -> sqlx::Result<bool> {
         let (first, end) = self.ids();
-        let query =
-            "select exists (select from hookgate.jobs where delivery >= $1 and delivery < $2 and retention = $3)";
+        let query = "select exists (select from hookgate.jobs where delivery >= $1 and delivery < $2 and retention = $3)";
         sql!(query, first, end, self.class).value(conn).await
     }
 
@@ -89,7 +107,12 @@ impl Day {
 
     /// Detaches this day's partition from `parent`. Must run outside a transaction. Waits for open transactions that
     /// use the parent table, but does not block new ones.
-    pub async fn detach(&self, conn: &mut PgConnection, parent: &str, attachment: Attachment) -> sqlx::Result<()> {
+    pub async fn detach(
+        &self,
+        conn: &mut PgConnection,
+        parent: &str,
+        attachment: Attachment,
+    ) -> sqlx::Result<()> {
         let how = match attachment {
             Attachment::Attached => "concurrently",
             Attachment::Detaching => "finalize",
@@ -101,7 +124,10 @@ impl Day {
         let table = name(parent, self.class, self.day);
         execute_raw(
             conn,
-            format!("alter table hookgate.{parent}_{} detach partition hookgate.{table} {how}", self.class),
+            format!(
+                "alter table hookgate.{parent}_{} detach partition hookgate.{table} {how}",
+                self.class
+            ),
         )
         .await
     }
@@ -133,14 +159,20 @@ impl Day {
 
     /// Drops a detached table.
     pub async fn drop(&self, conn: &mut PgConnection, parent: &str) -> sqlx::Result<()> {
-        execute_raw(conn, format!("drop table if exists hookgate.{}", name(parent, self.class, self.day))).await
+        execute_raw(
+            conn,
+            format!(
+                "drop table if exists hookgate.{}",
+                name(parent, self.class, self.day)
+            ),
+        )
+        .await
     }
 
     /// Whether the time range of an active legal hold overlaps this day. The hold's other filters are ignored.
     pub async fn may_be_held(&self, conn: &mut PgConnection) -> sqlx::Result<bool> {
         let (first, end) = self.ids();
-        let query =
-            "select exists (select from hookgate.legal_holds where released_at is null and after < $2 and last >= $1)";
+        let query = "select exists (select from hookgate.legal_holds where released_at is null and after < $2 and last >= $1)";
         sql!(query, first, end).value(conn).await
     }
 
@@ -153,11 +185,19 @@ impl Day {
                                and (ordering_key is not null
                                     or tenant is not null and exists (select from hookgate.sources where tenant_place is not null)))";
         let by_key: bool = sql!(query).value(conn).await?;
-        Ok(by_key.then_some(Range { after: Uuid::from_u128(first.as_u128().saturating_sub(1)), last: end }))
+        Ok(by_key.then_some(Range {
+            after: Uuid::from_u128(first.as_u128().saturating_sub(1)),
+            last: end,
+        }))
     }
 
     /// Returns up to `limit` of this day's deliveries with ids above `after`, and whether each is under a legal hold.
-    pub async fn next(&self, conn: &mut PgConnection, after: Uuid, limit: i64) -> sqlx::Result<Vec<(Uuid, bool)>> {
+    pub async fn next(
+        &self,
+        conn: &mut PgConnection,
+        after: Uuid,
+        limit: i64,
+    ) -> sqlx::Result<Vec<(Uuid, bool)>> {
         let sql = format!(
             "select d.id, {} from (select {COLUMNS} from hookgate.{} where id > $1 order by id limit $2) d order by d.id",
             is_held(),
@@ -173,7 +213,10 @@ impl Day {
         let table = |parent| name(parent, self.class, self.day);
         // A replay locks the delivery before queuing a job. Taking the same lock waits for any such replay, so the
         // delete below sees the new job.
-        let lock = format!("select from hookgate.{} where id = any($1) order by id for update", table("deliveries"));
+        let lock = format!(
+            "select from hookgate.{} where id = any($1) order by id for update",
+            table("deliveries")
+        );
         sql!(AssertSqlSafe(lock), ids).run(conn).await?;
         let delete = format!(
             "with gone as (
@@ -201,7 +244,12 @@ impl Day {
 
     /// Deletes up to `limit` of this day's rows in `table`, which is one of [`COMPANIONS`], and returns how many.
     /// Call it after dropping the day's deliveries.
-    pub async fn purge(&self, conn: &mut PgConnection, table: &'static str, limit: i64) -> sqlx::Result<u64> {
+    pub async fn purge(
+        &self,
+        conn: &mut PgConnection,
+        table: &'static str,
+        limit: i64,
+    ) -> sqlx::Result<u64> {
         let (first, end) = self.ids();
         let query = format!(
             "delete from hookgate.{table}
@@ -209,13 +257,18 @@ impl Day {
                                       where delivery >= $1 and delivery < $2 and retention = $3
                                       limit $4 for update skip locked))"
         );
-        sql!(AssertSqlSafe(query), first, end, self.class, limit).affected(conn).await
+        sql!(AssertSqlSafe(query), first, end, self.class, limit)
+            .affected(conn)
+            .await
     }
 }
 
 /// When the last delivery of any source before `time` was received, even if it has expired. Of the expired ones only the
 /// newest is known, so the result is `time` if that one is later.
-pub async fn last_received(conn: &mut PgConnection, time: DateTime<Utc>) -> sqlx::Result<Option<DateTime<Utc>>> {
+pub async fn last_received(
+    conn: &mut PgConnection,
+    time: DateTime<Utc>,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
     let stored = CLASSES.map(|class| {
         format!("(select id from hookgate.deliveries where retention = '{class}' and id < $1 order by id desc limit 1)")
     });
@@ -224,14 +277,18 @@ pub async fn last_received(conn: &mut PgConnection, time: DateTime<Utc>) -> sqlx
          order by id desc limit 1",
         stored.join(" union all ")
     );
-    let id: Option<Uuid> = sql!(AssertSqlSafe(query), first_id_at(time)).optional_value(conn).await?;
+    let id: Option<Uuid> = sql!(AssertSqlSafe(query), first_id_at(time))
+        .optional_value(conn)
+        .await?;
     Ok(id.and_then(stamped_at))
 }
 
 /// Runs a statement with the simple query protocol, so that it needs no transaction, as DETACH … CONCURRENTLY requires.
 /// There is no risk of SQL injection, because callers build the statement only from constants and dates.
 async fn execute_raw(conn: &mut PgConnection, statement: String) -> sqlx::Result<()> {
-    sqlx::raw_sql(AssertSqlSafe(statement)).execute(conn).await?;
+    sqlx::raw_sql(AssertSqlSafe(statement))
+        .execute(conn)
+        .await?;
     Ok(())
 }
 
@@ -241,13 +298,25 @@ pub const COMPANIONS: [&str; 4] = ["dead", "answers", "restored_dead", "restored
 /// The tables that track handlers' side effects: results of durable steps, business keys, compensations and approvals.
 /// The list of late deliveries expires in the same way. In each, the column `delivery` names the newest delivery that
 /// needs the row.
-pub const GUARDS: [&str; 7] =
-    ["durable_steps", "open_calls", "once", "compensations", "holds", "late_deliveries", "published"];
+pub const GUARDS: [&str; 7] = [
+    "durable_steps",
+    "open_calls",
+    "once",
+    "compensations",
+    "holds",
+    "late_deliveries",
+    "published",
+];
 
 /// Deletes up to `limit` rows whose delivery is older than `end`, and returns how many. `table` must be one of
 /// [`GUARDS`]. A row is kept if its delivery has an unfinished job. While any legal hold is active, a row is also kept
 /// if its delivery still exists, because the hold may be protecting that delivery.
-pub async fn purge(conn: &mut PgConnection, table: &'static str, end: Uuid, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge(
+    conn: &mut PgConnection,
+    table: &'static str,
+    end: Uuid,
+    limit: i64,
+) -> sqlx::Result<u64> {
     // Keep compensations while their step exists. A newer delivery may share the step, and the compensation rows show
     // which jobs still rely on the step.
     let and = if table == "compensations" {

@@ -139,13 +139,33 @@ impl Period {
             let query = "\
                  select delivery from hookgate.late_deliveries
                   where recorded_at between $1 and $2 and delivery > $3 and delivery <= $4 order by delivery limit $5";
-            let late: Vec<Uuid> = sql!(query, self.began_at, self.ended_at, cursor, first, limit).values(conn).await?;
-            let cursor = late.last().copied().filter(|_| late.len() as i64 == limit).unwrap_or(first);
+            let late: Vec<Uuid> = sql!(query, self.began_at, self.ended_at, cursor, first, limit)
+                .values(conn)
+                .await?;
+            let cursor = late
+                .last()
+                .copied()
+                .filter(|_| late.len() as i64 == limit)
+                .unwrap_or(first);
             return Ok((late, Some(cursor)));
         }
-        let end = scan::nth(conn, Range { after: cursor, last }, Order::OldestFirst, limit).await?;
+        let end = scan::nth(
+            conn,
+            Range {
+                after: cursor,
+                last,
+            },
+            Order::OldestFirst,
+            limit,
+        )
+        .await?;
         let query = "select id from hookgate.deliveries where id > $1 and id <= $2";
-        Ok((sql!(query, cursor, end.unwrap_or(last)).values(conn).await?, end))
+        Ok((
+            sql!(query, cursor, end.unwrap_or(last))
+                .values(conn)
+                .await?,
+            end,
+        ))
     }
 }
 
@@ -185,7 +205,12 @@ pub async fn lock_gap(conn: &mut PgConnection) -> sqlx::Result<Option<Gap>> {
 
 /// A gap that is not stored, for each handler of a source, with the selection that the handler has now. It leaves
 /// out the time before a handler existed.
-pub async fn gaps_at(conn: &mut PgConnection, source: &str, period: Period, runs: bool) -> sqlx::Result<Vec<Gap>> {
+pub async fn gaps_at(
+    conn: &mut PgConnection,
+    source: &str,
+    period: Period,
+    runs: bool,
+) -> sqlx::Result<Vec<Gap>> {
     let query = "\
          select 0::bigint as id, h.id as handler_id, h.name as handler, x.selection as before, x.selection as after,
                 greatest($2, case when not exists (select from hookgate.former_selections f where f.handler = h.id)
@@ -194,18 +219,39 @@ pub async fn gaps_at(conn: &mut PgConnection, source: &str, period: Period, runs
            from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler,
                 lateral (select jsonb_build_array(h.sources, h.patterns, h.routing -> 'when') as selection) x
           where u.active and u.source = (select id from hookgate.sources where name = $1) order by h.id";
-    sql!(query, source, period.began_at, period.ended_at, runs, Uuid::nil()).all(conn).await
+    sql!(
+        query,
+        source,
+        period.began_at,
+        period.ended_at,
+        runs,
+        Uuid::nil()
+    )
+    .all(conn)
+    .await
 }
 
 /// Up to `limit` further deliveries that may have been recorded in a gap, and the next cursor unless they are the last.
-pub async fn next(conn: &mut PgConnection, gap: &Gap, limit: i64) -> sqlx::Result<(Vec<Uuid>, Option<Uuid>)> {
+pub async fn next(
+    conn: &mut PgConnection,
+    gap: &Gap,
+    limit: i64,
+) -> sqlx::Result<(Vec<Uuid>, Option<Uuid>)> {
     gap.period.next(conn, gap.cursor, limit).await
 }
 
 /// Moves a gap's cursor. Without one, the gap goes.
 pub async fn advance(conn: &mut PgConnection, gap: &Gap, cursor: Option<Uuid>) -> sqlx::Result<()> {
     match cursor {
-        Some(id) => sql!("update hookgate.selection_gaps set cursor = $2 where id = $1", gap.id, id).run(conn).await,
+        Some(id) => {
+            sql!(
+                "update hookgate.selection_gaps set cursor = $2 where id = $1",
+                gap.id,
+                id
+            )
+            .run(conn)
+            .await
+        }
         None => {
             // A dismissed event is remembered for as long as a gap can find it again.
             let query = format!(
@@ -233,7 +279,11 @@ pub struct Candidate {
 
 /// Those of these deliveries that were recorded in a gap, and have an event of a type that both selections take. A
 /// delivery that is parked as a conflict is left to its own finding.
-pub async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sqlx::Result<Vec<Candidate>> {
+pub async fn candidates(
+    conn: &mut PgConnection,
+    gap: &Gap,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<Candidate>> {
     let went_to = |handler: &str| {
         format!(
             "exists (select from (select subscription from hookgate.jobs where delivery = d.id
@@ -243,8 +293,12 @@ pub async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sql
                       where {handler})"
         )
     };
-    let has_type =
-        |patterns| format!("exists (select from unnest({patterns}::text[]) as p(type) where {})", takes("p.type"));
+    let has_type = |patterns| {
+        format!(
+            "exists (select from unnest({patterns}::text[]) as p(type) where {})",
+            takes("p.type")
+        )
+    };
     let query = format!(
         "select d.id, d.received_at, t.name as declared, u.active as is_subscribed,
                 t.provider = 'api' or d.conflict_with is not null or {} or d.events > 1 and {} as is_doubtful
@@ -274,7 +328,18 @@ pub async fn candidates(conn: &mut PgConnection, gap: &Gap, ids: &[Uuid]) -> sql
         false => it.events.iter().map(|one| like(one)).collect(),
     });
     let Period { began_at, ended_at } = gap.period;
-    sql!(AssertSqlSafe(query), ids, gap.handler_id, began_at, ended_at, before, after, gap.runs).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        ids,
+        gap.handler_id,
+        began_at,
+        ended_at,
+        before,
+        after,
+        gap.runs
+    )
+    .all(conn)
+    .await
 }
 
 /// The handlers whose gaps have waited for their search for more than a minute.

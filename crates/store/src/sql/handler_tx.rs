@@ -36,15 +36,26 @@ pub fn mark(token: Token, left: Duration) -> String {
 
 /// Whether the transaction that [`mark`] tagged is still open.
 pub async fn is_marked(conn: &mut PgConnection, token: Token) -> sqlx::Result<bool> {
-    sql!("select current_setting('hookgate.claim', true) is not distinct from $1", token_text(token)).value(conn).await
+    sql!(
+        "select current_setting('hookgate.claim', true) is not distinct from $1",
+        token_text(token)
+    )
+    .value(conn)
+    .await
 }
 
 /// Prepares the handler's transaction for storing the job's result. Returns whether the transaction that [`mark`]
 /// tagged is still open. Removes the job's statement timeout and makes the planner prefer indexes. Also sets the idle
 /// timeout to `idle_at_most`, because the next statements lock the lane or the job, and a frozen process must not keep
 /// that lock for long.
-pub async fn take_back(conn: &mut PgConnection, token: Token, idle_at_most: Duration) -> sqlx::Result<bool> {
-    let planning = ONCE_BY_INDEX.map(|(name, value)| format!("set local {name} = {value}; ")).concat();
+pub async fn take_back(
+    conn: &mut PgConnection,
+    token: Token,
+    idle_at_most: Duration,
+) -> sqlx::Result<bool> {
+    let planning = ONCE_BY_INDEX
+        .map(|(name, value)| format!("set local {name} = {value}; "))
+        .concat();
     // Send all statements in one simple-protocol message. SET is not planned, so nothing needs to be prepared.
     let taken = format!(
         "set local idle_in_transaction_session_timeout = {}; set local statement_timeout = 0; {planning}\
@@ -59,7 +70,15 @@ pub async fn take_back(conn: &mut PgConnection, token: Token, idle_at_most: Dura
 /// Returns statements that check the tag and apply `update`, or else fail, so that a commit can follow them in the same
 /// message. Returns `None` unless the update is the bare success of a job outside lanes.
 pub fn finishing(update: &JobUpdate, lock_wait: Duration) -> Option<[String; 3]> {
-    let (JobKey { delivery, event, subscription, run }, _) = update.job.filter(|_| update.is_plain())?;
+    let (
+        JobKey {
+            delivery,
+            event,
+            subscription,
+            run,
+        },
+        _,
+    ) = update.job.filter(|_| update.is_plain())?;
     let Some(AttemptRow {
         outcome: "ok",
         started_at: Some(started_at),
@@ -82,16 +101,27 @@ pub fn finishing(update: &JobUpdate, lock_wait: Duration) -> Option<[String; 3]>
         update.token.n,
         started_at.to_rfc3339()
     );
-    Some(["set local statement_timeout = 0".to_owned(), "savepoint finishing".to_owned(), finish])
+    Some([
+        "set local statement_timeout = 0".to_owned(),
+        "savepoint finishing".to_owned(),
+        finish,
+    ])
 }
 
 /// Leaves the session ready for [`take_back`] after the statement `step` of [`finishing`] failed with `error`. Returns
 /// that error if the handler's writes are lost.
-pub async fn undo_finishing(conn: &mut PgConnection, step: usize, error: sqlx::Error) -> sqlx::Result<()> {
+pub async fn undo_finishing(
+    conn: &mut PgConnection,
+    step: usize,
+    error: sqlx::Error,
+) -> sqlx::Result<()> {
     match step {
         // There is no transaction, which `take_back` will find.
         1 if ErrorClass::of(&error) == Some(ErrorClass::Transaction) => Ok(()),
-        2 => sqlx::raw_sql("rollback to savepoint finishing").execute(conn).await.map(drop),
+        2 => sqlx::raw_sql("rollback to savepoint finishing")
+            .execute(conn)
+            .await
+            .map(drop),
         _ => Err(error),
     }
 }

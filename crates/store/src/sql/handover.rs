@@ -38,7 +38,12 @@ const STAYS: &str = "(exists (select from hookgate.compensations c
 
 impl Movable {
     pub fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
+        JobKey {
+            delivery: self.delivery,
+            event: self.event,
+            subscription: self.subscription,
+            run: self.run,
+        }
     }
 
     /// Returns the indexes, within the delivery, of the events that this job processes.
@@ -62,10 +67,18 @@ pub async fn pick(
     let is_selected = is_among("j.subscription", "$5");
     let tables = [
         ("jobs", false, "state <> 'running'"),
-        ("dead", true, "redriven_to is null and not erased and dismissed_at is null"),
+        (
+            "dead",
+            true,
+            "redriven_to is null and not erased and dismissed_at is null",
+        ),
     ];
     for (table, is_dead, may_move) in tables {
-        let is_uncertain = if is_dead { is_uncertain("j") } else { "false".to_owned() };
+        let is_uncertain = if is_dead {
+            is_uncertain("j")
+        } else {
+            "false".to_owned()
+        };
         let query = format!(
             "select delivery, event, subscription, run, lane, elements, {is_dead} as is_dead,
                     {is_uncertain} or {STAYS} as stays
@@ -135,7 +148,11 @@ pub async fn lock_jobs(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Result
 /// Finds the deliveries that are commands (`provider = "api"`) and that the handler may already have executed, in the
 /// original job or in a replay. A forward's attempt is ignored if the destination clearly refused the call. Other kinds
 /// of handler don't record whether a call was refused, so each of their attempts is assumed to have taken effect.
-pub async fn tried_commands(conn: &mut PgConnection, deliveries: &[Uuid], handler: &str) -> sqlx::Result<Vec<Uuid>> {
+pub async fn tried_commands(
+    conn: &mut PgConnection,
+    deliveries: &[Uuid],
+    handler: &str,
+) -> sqlx::Result<Vec<Uuid>> {
     let query = format!(
         "select distinct a.delivery from hookgate.attempts a
            join hookgate.subscriptions u on u.id = a.subscription
@@ -145,7 +162,9 @@ pub async fn tried_commands(conn: &mut PgConnection, deliveries: &[Uuid], handle
             and (a.outcome = 'ok' or {} or h.kind <> 'forward' and a.outcome <> 'cancelled')",
         may_have_acted()
     );
-    sql!(AssertSqlSafe(query), deliveries, handler).values(conn).await
+    sql!(AssertSqlSafe(query), deliveries, handler)
+        .values(conn)
+        .await
 }
 
 /// Returns the events of these deliveries that a subscription has already handled or has a job for. These events need
@@ -174,7 +193,12 @@ pub async fn already_covered(
 }
 
 /// Marks dead jobs as handed over, and returns their keys. Skips jobs that are no longer dead or are already marked.
-pub async fn hand_over(conn: &mut PgConnection, jobs: &[JobKey], to: &str, text: &str) -> sqlx::Result<Vec<JobKey>> {
+pub async fn hand_over(
+    conn: &mut PgConnection,
+    jobs: &[JobKey],
+    to: &str,
+    text: &str,
+) -> sqlx::Result<Vec<JobKey>> {
     let query = "\
          with target as materialized (
              -- As in `cancel`, the locking lateral subquery forces a primary key lookup for each job.
@@ -190,7 +214,12 @@ pub async fn hand_over(conn: &mut PgConnection, jobs: &[JobKey], to: &str, text:
            from target t
           where (d.delivery, d.event, d.subscription, d.run) = (t.delivery, t.event, t.subscription, t.run)
          returning d.delivery, d.event, d.subscription, d.run";
-    sql!(query).bind_jobs(jobs).bind(to).bind(text).all(conn).await
+    sql!(query)
+        .bind_jobs(jobs)
+        .bind(to)
+        .bind(text)
+        .all(conn)
+        .await
 }
 
 /// Marks a new job `out_of_order` if the handler `from` has ended a newer event in the lane that the job has left.

@@ -43,7 +43,15 @@ pub async fn open(
          select $1, $2, $3, $4, $5::text, clock_timestamp() + least($6::float8, own) * interval '1 millisecond', $7::uuid
            from (select min((sender ->> 'hold_for_ms')::float8) as own
                    from hookgate.deliveries where id = $1 and $5::text is null) d";
-    sql!(query, key, why, expires_in.map(|wait| wait.as_millis() as f64), step).run(conn).await
+    sql!(
+        query,
+        key,
+        why,
+        expires_in.map(|wait| wait.as_millis() as f64),
+        step
+    )
+    .run(conn)
+    .await
 }
 
 /// Whether the decision on the job's latest approval request lets the job run.
@@ -134,7 +142,10 @@ pub async fn decide(
                 may_have_run = {MAY_HAVE_RUN}
           where id = $1 and decision is null"
     );
-    Ok(sql!(AssertSqlSafe(query), hold.id, decision, by, reason).affected(conn).await? == 1)
+    Ok(sql!(AssertSqlSafe(query), hold.id, decision, by, reason)
+        .affected(conn)
+        .await?
+        == 1)
 }
 
 /// Requeues a held job with a full set of retries. The caller must have locked the job and its lane.

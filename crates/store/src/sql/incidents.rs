@@ -38,7 +38,12 @@ pub struct Heard {
 
 /// Whether any handler subscribes to this source.
 pub async fn are_wanted(conn: &mut PgConnection, source: &str) -> sqlx::Result<bool> {
-    sql!(sqlx::AssertSqlSafe(format!("select {}", has_subscriber("$1"))), source).value(conn).await
+    sql!(
+        sqlx::AssertSqlSafe(format!("select {}", has_subscriber("$1"))),
+        source
+    )
+    .value(conn)
+    .await
 }
 
 /// SQL condition: a handler subscribes to the source whose name is the SQL expression `name`.
@@ -66,7 +71,9 @@ pub async fn note(conn: &mut PgConnection, found: &[Problem]) -> sqlx::Result<()
 
 /// Deletes problems that have not been seen for 30 minutes. If such a problem recurs, it is reported again.
 pub async fn forget(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("delete from hookgate.incidents where seen_at < clock_timestamp() - interval '30 minutes'").run(conn).await
+    sql!("delete from hookgate.incidents where seen_at < clock_timestamp() - interval '30 minutes'")
+        .run(conn)
+        .await
 }
 
 /// The problems that are not reported yet, oldest first.
@@ -77,14 +84,21 @@ pub async fn unreported(conn: &mut PgConnection) -> sqlx::Result<Vec<Incident>> 
 
 /// Marks a problem as reported.
 pub async fn reported(conn: &mut PgConnection, id: i64) -> sqlx::Result<()> {
-    sql!("update hookgate.incidents set reported = true where id = $1", id).run(conn).await
+    sql!(
+        "update hookgate.incidents set reported = true where id = $1",
+        id
+    )
+    .run(conn)
+    .await
 }
 
 /// Stores when each source received its last event, and its longest gap between events. The stored gap shrinks
 /// gradually over a month. Otherwise, after one long outage, equally long gaps would look normal forever.
 pub async fn hear(conn: &mut PgConnection, heard: &[Heard]) -> sqlx::Result<()> {
-    let (names, times): (Vec<&str>, Vec<DateTime<Utc>>) =
-        heard.iter().filter_map(|one| Some((one.source.as_str(), one.at?))).unzip();
+    let (names, times): (Vec<&str>, Vec<DateTime<Utc>>) = heard
+        .iter()
+        .filter_map(|one| Some((one.source.as_str(), one.at?)))
+        .unzip();
     let query = "\
          insert into hookgate.arrivals as a (source, first_at, last_at)
          select s.id, h.at, h.at

@@ -55,12 +55,24 @@ pub struct NextJob {
 impl JobUpdate {
     /// An update that only ends the claim.
     pub fn unclaim(target: ClaimTarget, token: Token, lane: LaneTransition) -> Self {
-        Self { target, token, job: None, dead_error: None, attempt: None, lane, mark: None, next: None }
+        Self {
+            target,
+            token,
+            job: None,
+            dead_error: None,
+            attempt: None,
+            lane,
+            mark: None,
+            next: None,
+        }
     }
 
     /// Whether this update does nothing but complete a successful job that has no lane.
     pub(super) fn is_plain(&self) -> bool {
-        matches!((&self.target, &self.job), (ClaimTarget::Job(_), Some((_, Transition::Done))))
+        matches!(
+            (&self.target, &self.job),
+            (ClaimTarget::Job(_), Some((_, Transition::Done)))
+        )
     }
 }
 
@@ -86,7 +98,11 @@ pub struct AttemptRow {
 impl AttemptRow {
     /// An attempt whose result is unknown, because its worker stopped or crashed.
     pub fn lost(why: &str) -> Self {
-        Self { outcome: "lost", error: Some(why.to_owned()), ..Self::default() }
+        Self {
+            outcome: "lost",
+            error: Some(why.to_owned()),
+            ..Self::default()
+        }
     }
 }
 
@@ -148,7 +164,11 @@ pub async fn apply(
     if updates.is_empty() {
         return Ok(Vec::new());
     }
-    let rows: Vec<Row<'_>> = updates.iter().enumerate().map(|(n, update)| Row(n, update)).collect();
+    let rows: Vec<Row<'_>> = updates
+        .iter()
+        .enumerate()
+        .map(|(n, update)| Row(n, update))
+        .collect();
     let rows = serde_json::to_string(&rows).map_err(|error| sqlx::Error::Encode(error.into()))?;
     let statement: &'static str = match logged {
         true if updates.iter().all(|update| update.is_plain()) => include_str!("finish.sql"),
@@ -184,7 +204,12 @@ impl Serialize for Row<'_> {
         if let ClaimTarget::Lane(lane) = update.target {
             row.serialize_entry("lane", &format!("\\x{}", hex::encode(lane)))?;
         }
-        row.serialize_entry("leaves", &update.job.is_some_and(|(_, transition)| leaves_queue(transition)))?;
+        row.serialize_entry(
+            "leaves",
+            &update
+                .job
+                .is_some_and(|(_, transition)| leaves_queue(transition)),
+        )?;
         if let Some((key, transition)) = update.job {
             row.serialize_entry("delivery", &key.delivery)?;
             row.serialize_entry("event", &key.event)?;
@@ -196,7 +221,14 @@ impl Serialize for Row<'_> {
             row.serialize_entry("started_at", &attempt.started_at)?;
             write_given(&mut row, "status", attempt.status)?;
             write_given(&mut row, "called", attempt.called)?;
-            write_given(&mut row, "error", attempt.error.as_deref().map(|text| storable(text, ERROR_LIMIT)))?;
+            write_given(
+                &mut row,
+                "error",
+                attempt
+                    .error
+                    .as_deref()
+                    .map(|text| storable(text, ERROR_LIMIT)),
+            )?;
             if let Some(script) = &attempt.script {
                 row.serialize_entry("script", script)?;
                 row.serialize_entry("sent", &attempt.sent)?;
@@ -205,7 +237,11 @@ impl Serialize for Row<'_> {
                 row.serialize_entry("output", output)?;
             }
         }
-        write_given(&mut row, "halts", (update.lane == LaneTransition::Halts).then_some(true))?;
+        write_given(
+            &mut row,
+            "halts",
+            (update.lane == LaneTransition::Halts).then_some(true),
+        )?;
         write_given(
             &mut row,
             "unless_more",
@@ -223,28 +259,49 @@ impl Serialize for Row<'_> {
             row.serialize_entry("mark", &mark.seq)?;
             row.serialize_entry("must_raise", &mark.must_raise)?;
         }
-        if let Some(NextJob { key, rank, largest_payload }) = update.next {
+        if let Some(NextJob {
+            key,
+            rank,
+            largest_payload,
+        }) = update.next
+        {
             row.serialize_entry("next_delivery", &key.delivery)?;
             row.serialize_entry("next_event", &key.event)?;
             row.serialize_entry("next_run", &key.run)?;
             row.serialize_entry("next_first", &(rank == Rank::First))?;
-            write_given(&mut row, "next_tied", (rank == Rank::Newest { ambiguous: true }).then_some(true))?;
+            write_given(
+                &mut row,
+                "next_tied",
+                (rank == Rank::Newest { ambiguous: true }).then_some(true),
+            )?;
             row.serialize_entry("next_largest", &largest_payload)?;
         }
         // All jobs of a lane have the same subscription, so read it from either the finished job or the next job.
-        let of = update.job.as_ref().map(|(key, _)| key).or(update.next.as_ref().map(|next| &next.key));
+        let of = update
+            .job
+            .as_ref()
+            .map(|(key, _)| key)
+            .or(update.next.as_ref().map(|next| &next.key));
         row.serialize_entry("subscription", &of.map(|key| key.subscription))?;
         row.end()
     }
 }
 
 /// Leaves out `None`, because Postgres takes time for each field that it parses.
-fn write_given<M: SerializeMap>(row: &mut M, name: &str, value: Option<impl Serialize>) -> Result<(), M::Error> {
+fn write_given<M: SerializeMap>(
+    row: &mut M,
+    name: &str,
+    value: Option<impl Serialize>,
+) -> Result<(), M::Error> {
     value.map_or(Ok(()), |value| row.serialize_entry(name, &value))
 }
 
 /// Writes the changes to a job's row: its state, the increments of its counters, and its delay.
-fn write_transition<M: SerializeMap>(row: &mut M, update: &JobUpdate, transition: Transition) -> Result<(), M::Error> {
+fn write_transition<M: SerializeMap>(
+    row: &mut M,
+    update: &JobUpdate,
+    transition: Transition,
+) -> Result<(), M::Error> {
     if !leaves_queue(transition) {
         row.serialize_entry("state", transition.to())?;
     }
@@ -256,7 +313,9 @@ fn write_transition<M: SerializeMap>(row: &mut M, update: &JobUpdate, transition
     match transition {
         Transition::Done | Transition::Interrupted => Ok(()),
         Transition::Retry { wait } => retry(wait, false),
-        Transition::RetryOutside { wait } => retry(wait, matches!(update.target, ClaimTarget::Lane(_))),
+        Transition::RetryOutside { wait } => {
+            retry(wait, matches!(update.target, ClaimTarget::Lane(_)))
+        }
         Transition::Halt => retry(Duration::ZERO, false),
         Transition::Snooze { wait } => row.serialize_entry("snooze", &milliseconds(wait)),
         Transition::Defer { wait, starts_timer } => {
@@ -269,12 +328,21 @@ fn write_transition<M: SerializeMap>(row: &mut M, update: &JobUpdate, transition
         }
         Transition::NotStarted { wait } => {
             row.serialize_entry("attempts", &-1)?;
-            row.serialize_entry("wait", &Some(wait).filter(|wait| !wait.is_zero()).map(milliseconds))
+            row.serialize_entry(
+                "wait",
+                &Some(wait).filter(|wait| !wait.is_zero()).map(milliseconds),
+            )
         }
         Transition::Rescued => row.serialize_entry("rescues", &1),
         Transition::Dead(death) => {
             row.serialize_entry("dead_reason", death.as_str())?;
-            row.serialize_entry("dead_error", &update.dead_error.as_deref().map(|text| storable(text, ERROR_LIMIT)))
+            row.serialize_entry(
+                "dead_error",
+                &update
+                    .dead_error
+                    .as_deref()
+                    .map(|text| storable(text, ERROR_LIMIT)),
+            )
         }
     }
 }

@@ -61,33 +61,61 @@ pub struct Started {
 impl Job {
     /// A job outside lanes during its first attempt.
     pub fn first_attempt(delivery: Uuid, event: i32) -> Self {
-        Self { delivery, event, attempt: 1, is_due: true, ..Self::default() }
+        Self {
+            delivery,
+            event,
+            attempt: 1,
+            is_due: true,
+            ..Self::default()
+        }
     }
 
     /// Whether a newer event can make this job unnecessary. It can't if the job's object is unknown, or if the job has
     /// several events. Then `object` and `version` describe only the first.
     pub fn is_replaceable(&self) -> bool {
-        self.object != Some(UNKNOWN) && self.elements.as_ref().is_none_or(|events| events.len() == 1)
+        self.object != Some(UNKNOWN)
+            && self
+                .elements
+                .as_ref()
+                .is_none_or(|events| events.len() == 1)
     }
 
     pub fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
+        JobKey {
+            delivery: self.delivery,
+            event: self.event,
+            subscription: self.subscription,
+            run: self.run,
+        }
     }
 
     /// Returns the lane that a worker claims to run this job, or the job itself if it has no lane.
     pub fn target(&self) -> ClaimTarget {
-        self.lane.map_or(ClaimTarget::Job(self.key()), ClaimTarget::Lane)
+        self.lane
+            .map_or(ClaimTarget::Job(self.key()), ClaimTarget::Lane)
     }
 
     /// The queue in which the job's lane is likely to be when this job has ended, if it has a lane.
     pub fn queue_of_lane(&self) -> Option<Queue> {
         let class = if self.run == 0 { 0 } else { 2 };
-        self.lane.map(|_| Queue { subscription: self.subscription, tenant_key: self.tenant_key, class, in_lanes: true })
+        self.lane.map(|_| Queue {
+            subscription: self.subscription,
+            tenant_key: self.tenant_key,
+            class,
+            in_lanes: true,
+        })
     }
 
     /// Updates this in-memory job with the values that the database returned when the attempt started.
     pub fn started(&mut self, started: Started) {
-        let Started { attempt, out_of_order, ambiguous, failures, snoozed_ms, failing_ms } = started;
+        let Started {
+            attempt,
+            out_of_order,
+            ambiguous,
+            failures,
+            snoozed_ms,
+            failing_ms,
+        } = started;
         (self.attempt, self.out_of_order, self.ambiguous) = (attempt, out_of_order, ambiguous);
         (self.failures, self.snoozed_ms, self.failing_ms) = (failures, snoozed_ms, failing_ms);
     }
@@ -103,7 +131,10 @@ pub async fn narrow(conn: &mut PgConnection, job: JobKey, token: Token) -> sqlx:
             and ((j.worker, j.claim) is not distinct from ($5, $6)
                  or exists (select from hookgate.lanes l
                              where l.lane = j.lane and (l.worker, l.claim) is not distinct from ($5, $6)))";
-    Ok(sql!(query, job, token.worker, token.n).affected(conn).await? == 1)
+    Ok(sql!(query, job, token.worker, token.n)
+        .affected(conn)
+        .await?
+        == 1)
 }
 
 /// Whether all of these jobs are still marked as running, and neither their handler nor one of their lanes is paused.
@@ -123,7 +154,11 @@ pub async fn all_may_run(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::Resu
 /// Returns the first jobs of each lane in arrival order, skipping snoozed jobs. Returns at most `limits[i]` jobs for
 /// `lanes[i]`. Run this as a separate statement after locking the lanes, so that it gets a new snapshot. The locking
 /// statement's snapshot could miss jobs that a lane's `pending` counter already includes.
-pub async fn heads(conn: &mut PgConnection, lanes: &[LaneKey], limits: &[i64]) -> sqlx::Result<Vec<Job>> {
+pub async fn heads(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    limits: &[i64],
+) -> sqlx::Result<Vec<Job>> {
     let query = "\
          select h.*
            from unnest($1::bytea[], $2::bigint[]) as c(lane, most)
@@ -176,7 +211,11 @@ const LOST: &str = "select j.delivery, j.event, j.subscription, j.run, j.lane, j
       from hookgate.jobs j";
 
 /// Locks the jobs that `worker` has claimed outside lanes. Skips jobs whose result is being stored right now.
-pub async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i64) -> sqlx::Result<Vec<Lost>> {
+pub async fn lock_orphans(
+    conn: &mut PgConnection,
+    worker: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Lost>> {
     let orphans = format!(
         "{LOST} where j.worker = $1 order by j.delivery, j.event, j.subscription, j.run
           limit $2 for no key update of j skip locked"

@@ -17,7 +17,11 @@ pub struct LockedLane {
 impl LockedLane {
     /// Describes the lane's state for the audit trail.
     pub fn as_text(&self) -> String {
-        let until = if self.pausing { ", paused after the running job" } else { "" };
+        let until = if self.pausing {
+            ", paused after the running job"
+        } else {
+            ""
+        };
         format!("{}{until}", self.state)
     }
 }
@@ -66,7 +70,13 @@ pub async fn dead_head(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<
         "select x.delivery, x.event, x.subscription, x.run, x.reason = $2 as has_escaped
            from hookgate.lanes l cross join lateral ({DEAD_HEAD}) x where l.lane = $1"
     );
-    sql!(AssertSqlSafe(query), lane.as_slice(), Death::TransactionEscaped.as_str()).optional(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        lane.as_slice(),
+        Death::TransactionEscaped.as_str()
+    )
+    .optional(conn)
+    .await
 }
 
 /// Pauses the lane, so that no worker claims it until it is resumed.
@@ -78,8 +88,18 @@ pub async fn pause(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<()> 
 /// Sets whether the lane should be paused once its worker releases it. The running job is not interrupted.
 ///
 /// A new event can't undo a pause, because recording changes only the state of an idle lane.
-pub async fn set_pausing(conn: &mut PgConnection, lane: &LaneKey, pausing: bool) -> sqlx::Result<()> {
-    sql!("update hookgate.lanes set pausing = $2 where lane = $1", lane.as_slice(), pausing).run(conn).await
+pub async fn set_pausing(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    pausing: bool,
+) -> sqlx::Result<()> {
+    sql!(
+        "update hookgate.lanes set pausing = $2 where lane = $1",
+        lane.as_slice(),
+        pausing
+    )
+    .run(conn)
+    .await
 }
 
 /// Resumes the lane. If the lane has pending jobs, a worker can claim it immediately.
@@ -93,7 +113,11 @@ pub async fn resume(conn: &mut PgConnection, lane: &LaneKey) -> sqlx::Result<()>
 
 /// Returns the lane's running job, or its next job if none is running. The flag says whether that job has failed
 /// and is not snoozed.
-pub async fn head(conn: &mut PgConnection, lane: &LaneKey, latest: bool) -> sqlx::Result<Option<(JobKey, bool)>> {
+pub async fn head(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    latest: bool,
+) -> sqlx::Result<Option<(JobKey, bool)>> {
     let query = "\
          select delivery, event, subscription, run, has_failed
            from hookgate.jobs, lateral (select failing_since is not null and snoozed_until is null) f(has_failed)
@@ -105,14 +129,29 @@ pub async fn head(conn: &mut PgConnection, lane: &LaneKey, latest: bool) -> sqlx
                    $2 and not has_failed,
                    case when $2 then version end desc nulls last, case when $2 then -seq else seq end, run
           limit 1";
-    let found: Option<(uuid::Uuid, i32, i32, i32, bool)> = sql!(query, lane.as_slice(), latest).optional(conn).await?;
-    Ok(found
-        .map(|(delivery, event, subscription, run, failed)| (JobKey { delivery, event, subscription, run }, failed)))
+    let found: Option<(uuid::Uuid, i32, i32, i32, bool)> =
+        sql!(query, lane.as_slice(), latest).optional(conn).await?;
+    Ok(found.map(|(delivery, event, subscription, run, failed)| {
+        (
+            JobKey {
+                delivery,
+                event,
+                subscription,
+                run,
+            },
+            failed,
+        )
+    }))
 }
 
 /// Moves the lane's queued jobs to `dead` in one statement, and returns how many were moved. If `only` is set, moves
 /// just that job. Running jobs are never moved. A later redrive restores the jobs' original positions in the lane.
-pub async fn mark_dead(conn: &mut PgConnection, lane: &LaneKey, only: Option<JobKey>, why: &str) -> sqlx::Result<i64> {
+pub async fn mark_dead(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    only: Option<JobKey>,
+    why: &str,
+) -> sqlx::Result<i64> {
     let query = "\
          with gone as (
              delete from hookgate.jobs

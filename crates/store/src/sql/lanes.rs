@@ -63,7 +63,11 @@ pub(super) const SEQUENCE: &str = "
 ///
 /// Keys and versions that were read in different ways can't be compared. So with `order = "latest"`, the jobs from before
 /// such a change all run in order, unless they came late. After them, the lane forgets a version of the former kind.
-pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> sqlx::Result<Vec<ClaimedLane>> {
+pub async fn take(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    token: Token,
+) -> sqlx::Result<Vec<ClaimedLane>> {
     let query = format!(
         "update hookgate.lanes l
             set state = 'claimed', worker = $2, claim = $3, touched_at = now(),
@@ -97,23 +101,36 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], token: Token) -> s
                         else false end as has_unread_objects,
                    (select s.routing ? 'quiet_ms' from hookgate.routes s where s.id = l.subscription) is true as is_debounced"
     );
-    sql!(AssertSqlSafe(query), lanes, token.worker, token.n).all(conn).await
+    sql!(AssertSqlSafe(query), lanes, token.worker, token.n)
+        .all(conn)
+        .await
 }
 
 /// Locks a lane that is claimed under this token, and waits for the lock if necessary. Returns `false` if the claim was
 /// lost.
-pub async fn lock_held(conn: &mut PgConnection, lane: &LaneKey, token: Token) -> sqlx::Result<bool> {
+pub async fn lock_held(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    token: Token,
+) -> sqlx::Result<bool> {
     // Tests recognise this statement by the words "may update hookgate.lanes" in its SQL comment.
     let query = "\
          -- Locks the lane first, so that `job_updates.sql` may update hookgate.lanes.
          select true from hookgate.lanes
           where lane = $1 and (worker, claim) is not distinct from ($2, $3) for no key update";
-    Ok(sql!(query, lane.as_slice(), token.worker, token.n).optional_row(conn).await?.is_some())
+    Ok(sql!(query, lane.as_slice(), token.worker, token.n)
+        .optional_row(conn)
+        .await?
+        .is_some())
 }
 
 /// Locks those of these lanes that `worker` has claimed, in sorted order and by their primary key, and waits for the
 /// locks if necessary. Returns each with the number of its claim.
-pub async fn lock_all(conn: &mut PgConnection, lanes: &[LaneKey], worker: Uuid) -> sqlx::Result<Vec<(LaneKey, i64)>> {
+pub async fn lock_all(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    worker: Uuid,
+) -> sqlx::Result<Vec<(LaneKey, i64)>> {
     let query = "\
          select lane, claim from hookgate.lanes
           where lane = any($1) and worker is not distinct from $2 order by lane for no key update";
@@ -122,7 +139,11 @@ pub async fn lock_all(conn: &mut PgConnection, lanes: &[LaneKey], worker: Uuid) 
 
 /// Locks the lanes that `worker` has claimed, for crash recovery. Skips lanes that are already locked, so that a worker
 /// that is storing a result can finish.
-pub async fn lock_orphans(conn: &mut PgConnection, worker: Uuid, limit: i64) -> sqlx::Result<Vec<Orphan>> {
+pub async fn lock_orphans(
+    conn: &mut PgConnection,
+    worker: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Orphan>> {
     let query = "\
          select l.lane, l.claim,
                 (select coalesce((s.routing ->> 'halts')::boolean, false)
@@ -144,7 +165,9 @@ pub struct Orphan {
 
 /// Counts the lanes in each state except `idle`, for the metrics.
 pub async fn count_by_state(conn: &mut PgConnection) -> sqlx::Result<Vec<(String, i64)>> {
-    sql!("select state, count(*) from hookgate.lanes where state <> 'idle' group by state").all(conn).await
+    sql!("select state, count(*) from hookgate.lanes where state <> 'idle' group by state")
+        .all(conn)
+        .await
 }
 
 /// Scans a range of table pages, and deletes up to `limit` lanes that have been idle for `age`. For a lane that stores
@@ -166,9 +189,16 @@ pub async fn purge_idle(
                    and not exists (select from hookgate.dead d where d.lane = l.lane offset 0)
                  limit $5 for update skip locked))"
     );
-    sql!(AssertSqlSafe(query), pages.start, pages.end, age.as_secs_f64(), marked.as_secs_f64(), limit)
-        .affected(conn)
-        .await
+    sql!(
+        AssertSqlSafe(query),
+        pages.start,
+        pages.end,
+        age.as_secs_f64(),
+        marked.as_secs_f64(),
+        limit
+    )
+    .affected(conn)
+    .await
 }
 
 /// A lane whose `pending` counter was corrected because it did not match the actual number of jobs.
@@ -228,12 +258,19 @@ pub async fn recount(conn: &mut PgConnection, lanes: &[Vec<u8>]) -> sqlx::Result
 /// front, so the caller can then safely requeue jobs, add jobs or make jobs due.
 ///
 /// A lane that was purged is inserted again as idle, because a missing row can't be locked.
-pub async fn lock(conn: &mut PgConnection, events: &[(Uuid, i32)], jobs: &[&NewJob]) -> sqlx::Result<()> {
+pub async fn lock(
+    conn: &mut PgConnection,
+    events: &[(Uuid, i32)],
+    jobs: &[&NewJob],
+) -> sqlx::Result<()> {
     if events.is_empty() && jobs.is_empty() {
         return Ok(());
     }
     let (deliveries, numbers): (Vec<Uuid>, Vec<i32>) = events.iter().copied().unzip();
-    let ordered: Vec<_> = jobs.iter().filter_map(|job| Some((job.lane.as_ref()?, job.subscription))).collect();
+    let ordered: Vec<_> = jobs
+        .iter()
+        .filter_map(|job| Some((job.lane.as_ref()?, job.subscription)))
+        .collect();
     let query = "\
          with event as materialized (
              -- `in (..) is true` looks up events in a hash table. A join may be planned as a nested loop, which takes

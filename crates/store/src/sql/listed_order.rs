@@ -16,7 +16,11 @@ const OBJECTS: &str = "\
              where k.value is not null and k.key !~ '^(..)?tenant'";
 
 /// Notes the order of listed events, which are pairs of a receipt key and a time that no other has.
-pub async fn note(conn: &mut PgConnection, source: i32, events: &[([u8; 16], DateTime<Utc>)]) -> sqlx::Result<()> {
+pub async fn note(
+    conn: &mut PgConnection,
+    source: i32,
+    events: &[([u8; 16], DateTime<Utc>)],
+) -> sqlx::Result<()> {
     let query = format!(
         "with listed as materialized (
              select e.*, (select delivery from hookgate.receipts r where r.source = $1 and r.key = e.key)
@@ -63,7 +67,10 @@ pub struct Recovered {
 
 /// Each event's place: its time, but behind the older events of its keys and ahead of the newer ones. A key whose events
 /// arrived in the wrong order has no such place, and is passed over. If two keys disagree, the earlier place wins.
-pub async fn places(conn: &mut PgConnection, events: &[Recovered]) -> sqlx::Result<Vec<Option<DateTime<Utc>>>> {
+pub async fn places(
+    conn: &mut PgConnection,
+    events: &[Recovered],
+) -> sqlx::Result<Vec<Option<DateTime<Utc>>>> {
     // The distance in the list, with each second shrunk to 20 ms. So the missing events that lie between keep their order.
     let room = |since: &str, until: &str| {
         format!(
@@ -99,5 +106,8 @@ pub async fn places(conn: &mut PgConnection, events: &[Recovered]) -> sqlx::Resu
         .bind_column(events, |event| event.ordering_key.as_deref())
         .bind_column(events, |event| event.handler_keys.as_ref());
     let places: Vec<i64> = statement.values(conn).await?;
-    Ok(places.into_iter().map(DateTime::from_timestamp_micros).collect())
+    Ok(places
+        .into_iter()
+        .map(DateTime::from_timestamp_micros)
+        .collect())
 }

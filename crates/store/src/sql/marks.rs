@@ -43,7 +43,12 @@ pub async fn look(conn: &mut PgConnection) -> sqlx::Result<(bool, Incarnation)> 
 
 /// The ids of the cluster and the database, which a restart and a failover keep. `None` if the role may not read them.
 pub async fn cluster(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {
-    if !plain::<bool>(conn, "select has_function_privilege('pg_control_system()', 'execute')".into()).await? {
+    if !plain::<bool>(
+        conn,
+        "select has_function_privilege('pg_control_system()', 'execute')".into(),
+    )
+    .await?
+    {
         return Ok(None);
     }
     let query = "select system_identifier || '/' || d.oid from pg_control_system(), pg_database d
@@ -54,7 +59,12 @@ pub async fn cluster(conn: &mut PgConnection) -> sqlx::Result<Option<String>> {
 /// The timeline, which grows when a standby is promoted, but not when a copy of the files is started. It begins the name
 /// of a WAL file: <https://www.postgresql.org/docs/current/continuous-archiving.html#BACKUP-TIMELINES>
 pub async fn timeline(conn: &mut PgConnection) -> sqlx::Result<Option<u32>> {
-    match plain::<String>(conn, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)".into()).await {
+    match plain::<String>(
+        conn,
+        "select left(pg_walfile_name(pg_current_wal_lsn()), 8)".into(),
+    )
+    .await
+    {
         Ok(digits) => Ok(u32::from_str_radix(&digits, 16).ok()),
         // Some managed servers have no WAL files.
         Err(sqlx::Error::Database(_)) => Ok(None),
@@ -67,7 +77,10 @@ pub async fn timeline(conn: &mut PgConnection) -> sqlx::Result<Option<u32>> {
 ///
 /// With `--jobs` that order does not hold. So a session of `pg_restore` counts too, if the tables `are_new` or one of
 /// them lacks its primary key. Otherwise it may be loading other tables.
-pub(crate) async fn is_being_restored(conn: &mut PgConnection, are_new: bool) -> sqlx::Result<bool> {
+pub(crate) async fn is_being_restored(
+    conn: &mut PgConnection,
+    are_new: bool,
+) -> sqlx::Result<bool> {
     let query = format!(
         "select not exists (select from pg_trigger where tgrelid = to_regclass('hookgate.outbox') and tgname = 'stamp_commit')
              or exists (select from pg_stat_activity where datname = current_database() and application_name = 'pg_restore')
@@ -82,33 +95,69 @@ pub(crate) async fn is_being_restored(conn: &mut PgConnection, are_new: bool) ->
 
 /// A process's mark, or 0 if it has none.
 pub async fn mark(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<i64> {
-    plain(conn, format!("select coalesce((select mark from hookgate.marks where process = '{process}'), 0)")).await
+    plain(
+        conn,
+        format!(
+            "select coalesce((select mark from hookgate.marks where process = '{process}'), 0)"
+        ),
+    )
+    .await
 }
 
 pub(crate) async fn has_delivery(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
-    plain(conn, format!("select exists (select from hookgate.deliveries where id = '{id}')")).await
+    plain(
+        conn,
+        format!("select exists (select from hookgate.deliveries where id = '{id}')"),
+    )
+    .await
 }
 
 pub(crate) async fn has_proxy_key(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
-    plain(conn, format!("select exists (select from hookgate.proxy_keys where id = '{id}')")).await
+    plain(
+        conn,
+        format!("select exists (select from hookgate.proxy_keys where id = '{id}')"),
+    )
+    .await
 }
 
 /// Records that the process has found everything that it committed at `previous`. Approvals become valid again once it is
 /// certain that none was used in a lost commit. Returns `false` if the data was reloaded from a dump.
-pub(crate) async fn confirm(conn: &mut PgConnection, process: Uuid, previous: &Whereabouts) -> sqlx::Result<bool> {
-    plain(conn, format!("select hookgate.confirm_continuity('{process}', {})", previous.started)).await
+pub(crate) async fn confirm(
+    conn: &mut PgConnection,
+    process: Uuid,
+    previous: &Whereabouts,
+) -> sqlx::Result<bool> {
+    plain(
+        conn,
+        format!(
+            "select hookgate.confirm_continuity('{process}', {})",
+            previous.started
+        ),
+    )
+    .await
 }
 
 /// Records that the process has shut down, so that the others don't wait for its confirmation after a failover.
-pub(crate) async fn note_stopped(conn: &mut PgConnection, process: Uuid, mark: i64) -> sqlx::Result<()> {
-    sql!("update hookgate.marks set has_stopped = true where process = $1 and mark >= $2", process, mark)
-        .run(conn)
-        .await
+pub(crate) async fn note_stopped(
+    conn: &mut PgConnection,
+    process: Uuid,
+    mark: i64,
+) -> sqlx::Result<()> {
+    sql!(
+        "update hookgate.marks set has_stopped = true where process = $1 and mark >= $2",
+        process,
+        mark
+    )
+    .run(conn)
+    .await
 }
 
 /// `query` must contain no input but ids and numbers.
 async fn plain<T: super::DecodeValue>(conn: &mut PgConnection, query: String) -> sqlx::Result<T> {
-    sqlx::raw_sql(AssertSqlSafe(query)).fetch_one(conn).await?.try_get(0)
+    sqlx::raw_sql(AssertSqlSafe(query))
+        .fetch_one(conn)
+        .await?
+        .try_get(0)
 }
 
 /// Raises a process's mark and returns it. Returns no row if the mark is below `at_least`.
@@ -146,7 +195,9 @@ pub(crate) async fn set(
                 went_back_to = case when $3 is null then m.went_back_to else m.at end,
                 lost_deliveries = coalesce($3, m.lost_deliveries)
          returning mark";
-    sql!(query, process, last, lost_deliveries).value(conn).await
+    sql!(query, process, last, lost_deliveries)
+        .value(conn)
+        .await
 }
 
 /// A source can't deliver while all gateways are stopped, so that time must not count as its silence.
@@ -160,8 +211,7 @@ async fn discount_downtime(conn: &mut PgConnection) -> sqlx::Result<()> {
 
 /// Notes that the database lacks what an earlier process has written, though it is not known since when.
 pub async fn note_behind(conn: &mut PgConnection, process: Uuid) -> sqlx::Result<()> {
-    let query =
-        "update hookgate.marks set went_back_at = clock_timestamp() where process = $1 and went_back_at is null";
+    let query = "update hookgate.marks set went_back_at = clock_timestamp() where process = $1 and went_back_at is null";
     sql!(query, process).run(conn).await?;
     note_restore(conn).await
 }
@@ -189,8 +239,16 @@ async fn note_unwatched(conn: &mut PgConnection) -> sqlx::Result<()> {
          having max(at) < pg_postmaster_start_time()
             and not exists (select from hookgate.files_seen where restored_at > pg_postmaster_start_time())
             and (exists (select from hookgate.proxies) or exists (select from hookgate.sources where provider = 'api'))";
-    let Some::<DateTime<Utc>>(seen) = sql!(query).optional_value(&mut *conn).await? else { return Ok(()) };
-    notices::note(conn, notices::UNWATCHED, "database", &seen.format("%Y-%m-%d %H:%M UTC").to_string()).await
+    let Some::<DateTime<Utc>>(seen) = sql!(query).optional_value(&mut *conn).await? else {
+        return Ok(());
+    };
+    notices::note(
+        conn,
+        notices::UNWATCHED,
+        "database",
+        &seen.format("%Y-%m-%d %H:%M UTC").to_string(),
+    )
+    .await
 }
 
 /// That processes have found the database behind.
@@ -228,9 +286,11 @@ mod tests {
         set(&mut conn, process, 0, None).await.unwrap();
         let (_, before) = look(&mut conn).await.unwrap();
 
-        conn.execute("vacuum (full, freeze) hookgate.migrations, hookgate.proxy_holds, hookgate.registry")
-            .await
-            .unwrap();
+        conn.execute(
+            "vacuum (full, freeze) hookgate.migrations, hookgate.proxy_holds, hookgate.registry",
+        )
+        .await
+        .unwrap();
         assert_eq!(look(&mut conn).await.unwrap().1.table_id, before.table_id);
         assert!(confirm(&mut conn, process, &before.place).await.unwrap());
 

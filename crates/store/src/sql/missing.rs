@@ -24,7 +24,9 @@ pub async fn unknown(
             and not exists (select from hookgate.expired_receipts r where r.source = $1 and r.key = e.key offset 0)
             and not exists (select from hookgate.erased_events r where r.source = $1 and r.key = e.key offset 0)
             and e.happened_at > all (select until from hookgate.erased_times where source = $1)";
-    let statement = sql!(query, source).bind_column(events, |(key, _)| *key).bind_column(events, |(_, at)| *at);
+    let statement = sql!(query, source)
+        .bind_column(events, |(key, _)| *key)
+        .bind_column(events, |(_, at)| *at);
     let keys: Vec<[u8; 16]> = statement.values(conn).await?;
     Ok(keys.into_iter().collect())
 }
@@ -38,16 +40,25 @@ pub async fn times(
          select e.source, e.key, m.happened_at from unnest($1::int[], $2::bytea[]) as e(source, key)
           cross join lateral (select happened_at from hookgate.missing_events m
                                where m.source = e.source and m.key = e.key offset 0) m";
-    let statement = sql!(query).bind_column(events, |(source, _)| *source).bind_column(events, |(_, key)| *key);
+    let statement = sql!(query)
+        .bind_column(events, |(source, _)| *source)
+        .bind_column(events, |(_, key)| *key);
     let rows: Vec<(i32, [u8; 16], DateTime<Utc>)> = statement.all(conn).await?;
-    Ok(rows.into_iter().map(|(source, key, at)| ((source, key), at)).collect())
+    Ok(rows
+        .into_iter()
+        .map(|(source, key, at)| ((source, key), at))
+        .collect())
 }
 
 /// Lets these events be known by their ids alone. Call it when their rows of `missing_events` are deleted: a webhook
 /// may have been recorded just as its row was written, and a resend with other bytes may still be under way.
 ///
 /// Locks the receipts in the order of their keys, as recording does.
-pub async fn stop_awaiting(conn: &mut PgConnection, source: i32, keys: &[[u8; 16]]) -> sqlx::Result<()> {
+pub async fn stop_awaiting(
+    conn: &mut PgConnection,
+    source: i32,
+    keys: &[[u8; 16]],
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.receipts set by_id = true
           where source = $1
@@ -57,7 +68,11 @@ pub async fn stop_awaiting(conn: &mut PgConnection, source: i32, keys: &[[u8; 16
 }
 
 /// Notes that events without a receipt were erased. They are remembered for longer than any provider lists them.
-pub async fn note_erased(conn: &mut PgConnection, source: &str, keys: &[[u8; 16]]) -> sqlx::Result<()> {
+pub async fn note_erased(
+    conn: &mut PgConnection,
+    source: &str,
+    keys: &[[u8; 16]],
+) -> sqlx::Result<()> {
     if keys.is_empty() {
         return Ok(());
     }
@@ -85,7 +100,10 @@ pub async fn note_erased_until(
 }
 
 /// Notes that a request which an intake log had set aside was erased.
-pub async fn note_erased_request(conn: &mut PgConnection, request: &Unrecorded) -> sqlx::Result<()> {
+pub async fn note_erased_request(
+    conn: &mut PgConnection,
+    request: &Unrecorded,
+) -> sqlx::Result<()> {
     match request.id {
         Some(_) => note_erased(conn, &request.source, &request.receipt_keys).await,
         None => note_erased_until(conn, Some(&request.source), request.received_at).await,

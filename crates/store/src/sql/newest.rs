@@ -87,7 +87,11 @@ const FOLLOWS_REPLAYED_MARK: &str = "
 /// replay goes by arrival, so it can reach an older event after the newest. Only then is a forced replay `stale`.
 ///
 /// For the `overlapping` providers, a job is ambiguous if its lane has handled a higher version of any object.
-pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], overlapping: &[&str]) -> sqlx::Result<Vec<Newest>> {
+pub async fn take(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    overlapping: &[&str],
+) -> sqlx::Result<Vec<Newest>> {
     let competing = competing_jobs();
     let remembered = superseded::remembered();
     let query = format!("\
@@ -206,7 +210,9 @@ pub async fn take(conn: &mut PgConnection, lanes: &[LaneKey], overlapping: &[&st
                            and (select provider from hookgate.sources
                                  where id = (select source from hookgate.subscriptions where id = q.subscription)) = any($2)
                            as overlaps_newer) a");
-    sql!(AssertSqlSafe(query), lanes, overlapping, NO_KEY).all(conn).await
+    sql!(AssertSqlSafe(query), lanes, overlapping, NO_KEY)
+        .all(conn)
+        .await
 }
 
 /// The maximum number of jobs in a lane that are sorted at a time. Sorting is meant to fix the order of events that

@@ -41,7 +41,12 @@ pub struct Notice {
 }
 
 /// `detail` is stored in the clear, so it must quote nothing of a request or a response.
-pub async fn note(conn: &mut PgConnection, kind: &str, about: &str, detail: &str) -> sqlx::Result<()> {
+pub async fn note(
+    conn: &mut PgConnection,
+    kind: &str,
+    about: &str,
+    detail: &str,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.notices (kind, about, detail) values ($1, $2, $3)
              on conflict (kind, about) do update set detail = excluded.detail, seen_at = excluded.seen_at";
@@ -49,8 +54,16 @@ pub async fn note(conn: &mut PgConnection, kind: &str, about: &str, detail: &str
 }
 
 /// Logs and notes [`RESENT`].
-pub async fn note_resent(conn: &mut PgConnection, handler: &str, downstream_key: &str) -> sqlx::Result<()> {
-    tracing::warn!(handler, downstream_key, "lookup.resent: `lookup` found nothing, so the request is sent again");
+pub async fn note_resent(
+    conn: &mut PgConnection,
+    handler: &str,
+    downstream_key: &str,
+) -> sqlx::Result<()> {
+    tracing::warn!(
+        handler,
+        downstream_key,
+        "lookup.resent: `lookup` found nothing, so the request is sent again"
+    );
     note(conn, RESENT, handler, downstream_key).await
 }
 

@@ -46,7 +46,11 @@ const OPTIONS: &str = "
     offset 0";
 
 /// Returns the first `limit` jobs without an object in each of these lanes.
-pub async fn unread_jobs(conn: &mut PgConnection, lanes: &[LaneKey], limit: i64) -> sqlx::Result<Vec<Unread>> {
+pub async fn unread_jobs(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    limit: i64,
+) -> sqlx::Result<Vec<Unread>> {
     let query = format!(
         "select l.lane, j.*, o.*
            from unnest($1::bytea[]) as c(lane)
@@ -72,7 +76,9 @@ pub async fn unread_marks(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::R
                                  and outcome in ('ok', 'skipped')
                                limit 1) a on true"
     );
-    sql!(AssertSqlSafe(query), lanes, Uuid::nil()).all(conn).await
+    sql!(AssertSqlSafe(query), lanes, Uuid::nil())
+        .all(conn)
+        .await
 }
 
 /// What was read for an [`Unread`].
@@ -112,7 +118,9 @@ pub async fn assign_jobs(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result
         .bind_jobs(&keys)
         .bind_column(jobs, |read| read.object)
         .bind_column(jobs, |read| read.version)
-        .bind_column(jobs, |read| read.object.is_none() || !read.bundled.is_empty())
+        .bind_column(jobs, |read| {
+            read.object.is_none() || !read.bundled.is_empty()
+        })
         .run(conn)
         .await
 }
@@ -122,7 +130,10 @@ pub async fn assign_jobs(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result
 ///
 /// The caller has not locked these lanes, so the rows are written in a fixed order.
 pub async fn record_bundled(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Result<()> {
-    let bundled: Vec<(LaneKey, Option<i64>)> = jobs.iter().flat_map(|read| read.bundled.iter().copied()).collect();
+    let bundled: Vec<(LaneKey, Option<i64>)> = jobs
+        .iter()
+        .flat_map(|read| read.bundled.iter().copied())
+        .collect();
     if bundled.is_empty() {
         return Ok(());
     }
@@ -134,7 +145,9 @@ pub async fn record_bundled(conn: &mut PgConnection, jobs: &[Read]) -> sqlx::Res
              on conflict (lane, object) do update set version = excluded.version, touched_at = excluded.touched_at
           where m.version is null or m.version < excluded.version";
     let (lanes, versions): (Vec<LaneKey>, Vec<Option<i64>>) = bundled.into_iter().unzip();
-    sql!(query, lanes.as_slice(), versions.as_slice(), UNKNOWN).run(conn).await
+    sql!(query, lanes.as_slice(), versions.as_slice(), UNKNOWN)
+        .run(conn)
+        .await
 }
 
 /// Copies a lane's mark to its object. If the request was unreadable, the version is kept without an object, and makes
@@ -158,12 +171,25 @@ pub async fn assign_mark(conn: &mut PgConnection, mark: &Read) -> sqlx::Result<(
                 touched_at = excluded.touched_at
           where hookgate.passes_mark(m.lane, m.object, $4, excluded.version, excluded.seq)"
     );
-    sql!(AssertSqlSafe(query), mark.lane.as_slice(), mark.object, mark.version, mark.job.subscription).run(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        mark.lane.as_slice(),
+        mark.object,
+        mark.version,
+        mark.job.subscription
+    )
+    .run(conn)
+    .await
 }
 
 /// Scans a range of table pages, and deletes up to `limit` marks that have not changed for `age`. A mark is kept while
 /// its object may have a dead job, which a replay would compare with it.
-pub async fn purge_marks(conn: &mut PgConnection, pages: Range<i64>, age: Duration, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge_marks(
+    conn: &mut PgConnection,
+    pages: Range<i64>,
+    age: Duration,
+    limit: i64,
+) -> sqlx::Result<u64> {
     let query = format!(
         "delete from hookgate.object_marks
           where ctid = any(array(
@@ -173,5 +199,13 @@ pub async fn purge_marks(conn: &mut PgConnection, pages: Range<i64>, age: Durati
                                     where d.lane = m.lane and coalesce(d.object, m.object) = m.object offset 0)
                  limit $4 for update skip locked))"
     );
-    sql!(AssertSqlSafe(query), pages.start, pages.end, age.as_secs_f64(), limit).affected(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        pages.start,
+        pages.end,
+        age.as_secs_f64(),
+        limit
+    )
+    .affected(conn)
+    .await
 }

@@ -7,7 +7,12 @@ use uuid::Uuid;
 use super::sql;
 
 pub async fn is_known(conn: &mut PgConnection, key: Uuid) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.once where key = $1)", key).value(conn).await
+    sql!(
+        "select exists (select from hookgate.once where key = $1)",
+        key
+    )
+    .value(conn)
+    .await
 }
 
 /// Records the key as processed, in the handler's transaction. Returns `false` if the key was already processed. If
@@ -18,6 +23,12 @@ pub async fn claim(conn: &mut PgConnection, key: Uuid, delivery: Uuid) -> sqlx::
         return Ok(true);
     }
     // Link the key to the newest delivery, so that the key is kept as long as that delivery can be replayed.
-    sql!("update hookgate.once set delivery = $2 where key = $1 and delivery < $2", key, delivery).run(conn).await?;
+    sql!(
+        "update hookgate.once set delivery = $2 where key = $1 and delivery < $2",
+        key,
+        delivery
+    )
+    .run(conn)
+    .await?;
     Ok(false)
 }

@@ -74,7 +74,15 @@ pub async fn take(
                    null::bigint as tenant_key,
                    0 as failures, 0 as rescues, 0::bigint as snoozed_ms, null::bigint as failing_ms, false as out_of_order,
                    false as ambiguous";
-    sql!(query, handlers, lease.as_secs_f64(), overdue.as_secs_f64(), limit).all(conn).await
+    sql!(
+        query,
+        handlers,
+        lease.as_secs_f64(),
+        overdue.as_secs_f64(),
+        limit
+    )
+    .all(conn)
+    .await
 }
 
 /// Locks the dead job, so that it is not requeued meanwhile, and then the step, so that no job begins it. Returns false
@@ -87,13 +95,20 @@ pub async fn lock(conn: &mut PgConnection, call: &Abandoned) -> sqlx::Result<boo
         return Ok(false);
     }
     let query = "select from hookgate.durable_steps where key = $1 and starts = $2 and ended_at is null for update";
-    Ok(sql!(query, call.step, call.starts).optional_row(conn).await?.is_some())
+    Ok(sql!(query, call.step, call.starts)
+        .optional_row(conn)
+        .await?
+        .is_some())
 }
 
 /// Sets the time of the next check, and the number of checks in a row that got no answer.
-pub async fn postpone(conn: &mut PgConnection, step: Uuid, wait: Duration, tries: i32) -> sqlx::Result<()> {
-    let query =
-        "update hookgate.open_calls set check_at = now() + $2 * interval '1 second', tries = $3 where step = $1";
+pub async fn postpone(
+    conn: &mut PgConnection,
+    step: Uuid,
+    wait: Duration,
+    tries: i32,
+) -> sqlx::Result<()> {
+    let query = "update hookgate.open_calls set check_at = now() + $2 * interval '1 second', tries = $3 where step = $1";
     sql!(query, step, wait.as_secs_f64(), tries).run(conn).await
 }
 
@@ -140,7 +155,12 @@ pub async fn unsettled(conn: &mut PgConnection, within: Duration) -> sqlx::Resul
 }
 
 /// Adds `note` to the error of the call's dead job, unless the job was erased. The caller has locked the job.
-pub async fn annotate(conn: &mut PgConnection, keys: &DataKeys, call: &Abandoned, note: &str) -> sqlx::Result<()> {
+pub async fn annotate(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    call: &Abandoned,
+    note: &str,
+) -> sqlx::Result<()> {
     if call.is_erased {
         return Ok(());
     }
@@ -148,7 +168,18 @@ pub async fn annotate(conn: &mut PgConnection, keys: &DataKeys, call: &Abandoned
     let query = "select error from hookgate.dead where (delivery, event, subscription, run) = ($1, $2, $3, $4)";
     let mut error: Option<String> = sql!(query, job).value(conn).await?;
     data_keys::open_text(&mut *conn, keys, job.delivery, &mut error).await;
-    let before = error.map(|error| format!("{}; then: ", storable(&error, ERROR_KEPT))).unwrap_or_default();
+    let before = error
+        .map(|error| format!("{}; then: ", storable(&error, ERROR_KEPT)))
+        .unwrap_or_default();
     let query = "update hookgate.dead set error = $5 where (delivery, event, subscription, run) = ($1, $2, $3, $4)";
-    sql!(query, job, keys.seal_text(job.delivery, &format!("{before}{}", storable(note, LONGEST_NOTE)))).run(conn).await
+    sql!(
+        query,
+        job,
+        keys.seal_text(
+            job.delivery,
+            &format!("{before}{}", storable(note, LONGEST_NOTE))
+        )
+    )
+    .run(conn)
+    .await
 }

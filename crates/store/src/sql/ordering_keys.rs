@@ -71,7 +71,11 @@ pub struct Unread {
 const COLUMNS: &str = "id, retention, source, received_at, handler_keys, erased_at";
 
 /// Returns the deliveries of the window that have unread keys, oldest first.
-pub async fn unread_in(conn: &mut PgConnection, window: &Window, source: Option<i32>) -> sqlx::Result<Vec<Unread>> {
+pub async fn unread_in(
+    conn: &mut PgConnection,
+    window: &Window,
+    source: Option<i32>,
+) -> sqlx::Result<Vec<Unread>> {
     let query = format!(
         "select d.id, d.retention, {} from ({}) d where {} and {} order by d.id",
         places(),
@@ -99,7 +103,9 @@ pub async fn any_unread(conn: &mut PgConnection, range: Range) -> sqlx::Result<b
               where {})",
         is_unread()
     );
-    sql!(AssertSqlSafe(query), range.after, range.last).value(conn).await
+    sql!(AssertSqlSafe(query), range.after, range.last)
+        .value(conn)
+        .await
 }
 
 /// SQL: a hash of all that [`is_unread`] reads apart from the request.
@@ -173,7 +179,11 @@ pub async fn refusals(
     only: Option<&[Uuid]>,
     limit: i64,
 ) -> sqlx::Result<Vec<RefusalReading>> {
-    let among = if only.is_some() { "id = any($2)" } else { "$2::uuid[] is null" };
+    let among = if only.is_some() {
+        "id = any($2)"
+    } else {
+        "$2::uuid[] is null"
+    };
     let query = format!(
         "select d.id, s.name as source, s.provider, d.read_as, {} as is_unread, {}
            from (select id, source, received_at, handler_keys, read_as, null::timestamptz as erased_at
@@ -183,7 +193,9 @@ pub async fn refusals(
         is_unread(),
         places()
     );
-    sql!(AssertSqlSafe(query), after, only, limit).all(conn).await
+    sql!(AssertSqlSafe(query), after, only, limit)
+        .all(conn)
+        .await
 }
 
 /// Stores what was read from a refused request. `claims` has the columns `claims` and `read_as`, if they change.
@@ -198,12 +210,16 @@ pub async fn describe_refusal(
          update hookgate.refusals
             set claims = coalesce($2, claims), read_as = coalesce($3, read_as), handler_keys = coalesce(handler_keys, '{}') || $4
           where id = $1";
-    sql!(query, id, claims, read_as, handler_keys).run(conn).await
+    sql!(query, id, claims, read_as, handler_keys)
+        .run(conn)
+        .await
 }
 
 /// Turns JIT compilation off for the rest of this transaction. The planner overestimates the subqueries that compare
 /// requests with filters, and would spend more time on compiling them for every partition than on running them.
 /// <https://www.postgresql.org/docs/current/jit-decision.html>
 pub async fn without_jit(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select set_config('jit', 'off', true)").run(conn).await
+    sql!("select set_config('jit', 'off', true)")
+        .run(conn)
+        .await
 }

@@ -31,7 +31,9 @@ pub struct Message {
 /// Leaves out the payload and the key, so that they can't be logged by accident.
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Message").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("Message")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -44,7 +46,12 @@ struct SealedMessage {
 
 /// Adds a message to the outbox. Does nothing if the message is already there from an earlier run of the handler. Also
 /// records the `delivery` that it comes from, so that an erasure of that delivery finds it.
-pub async fn add(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid, message: &Message) -> sqlx::Result<()> {
+pub async fn add(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    delivery: Uuid,
+    message: &Message,
+) -> sqlx::Result<()> {
     let (data_key, payload) = keys.seal_message(message.id, &message.payload)?;
     let query = "\
          with origin as (
@@ -52,8 +59,29 @@ pub async fn add(conn: &mut PgConnection, keys: &DataKeys, delivery: Uuid, messa
          )
          insert into hookgate.outbox (id, aggregatetype, aggregateid, type, payload, data_key, operation, hops, depth)
          values ($1, split_part($2, '.', 1), $3, $2, $4::json, $5, $6, $7, $8) on conflict (id) do nothing";
-    let Message { id, topic, ordering_key, operation, hops, depth, .. } = message;
-    sql!(query, id, topic, ordering_key, payload, data_key, operation, hops, depth, delivery).run(conn).await
+    let Message {
+        id,
+        topic,
+        ordering_key,
+        operation,
+        hops,
+        depth,
+        ..
+    } = message;
+    sql!(
+        query,
+        id,
+        topic,
+        ordering_key,
+        payload,
+        data_key,
+        operation,
+        hops,
+        depth,
+        delivery
+    )
+    .run(conn)
+    .await
 }
 
 /// What a poll of the outbox finds.
@@ -71,7 +99,10 @@ pub(super) fn has_takers() -> String {
 }
 
 pub async fn look(conn: &mut PgConnection) -> sqlx::Result<Look> {
-    let query = format!("select {HAS_MESSAGES} as has_messages, {} as has_takers", has_takers());
+    let query = format!(
+        "select {HAS_MESSAGES} as has_messages, {} as has_takers",
+        has_takers()
+    );
     sql!(AssertSqlSafe(query)).one(conn).await
 }
 
@@ -90,7 +121,12 @@ pub async fn lead(conn: &mut PgConnection) -> sqlx::Result<Option<DateTime<Utc>>
 
 /// Returns up to `limit` of the oldest messages, in publication order. Stops once the messages' total size reaches
 /// `bytes`. The message that crosses this limit is included, so even an oversized message is returned.
-pub async fn oldest(conn: &mut PgConnection, keys: &DataKeys, limit: i64, bytes: i64) -> sqlx::Result<Vec<Message>> {
+pub async fn oldest(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    limit: i64,
+    bytes: i64,
+) -> sqlx::Result<Vec<Message>> {
     let query = "\
          select id, type as topic, aggregateid as ordering_key, payload::text as payload, data_key, operation, hops, depth
            from (select *, sum(size) over (order by at, id) - size as before
@@ -100,10 +136,15 @@ pub async fn oldest(conn: &mut PgConnection, keys: &DataKeys, limit: i64, bytes:
           order by at, id";
     let rows: Vec<SealedMessage> = sql!(query, limit, bytes).all(conn).await?;
     let mut messages = Vec::with_capacity(rows.len());
-    for SealedMessage { mut message, data_key } in rows {
+    for SealedMessage {
+        mut message,
+        data_key,
+    } in rows
+    {
         if let Some(number) = data_key {
-            message.payload =
-                data_keys::cipher(conn, keys, number).await?.open_message(message.id, &message.payload)?;
+            message.payload = data_keys::cipher(conn, keys, number)
+                .await?
+                .open_message(message.id, &message.payload)?;
         }
         messages.push(message);
     }
@@ -112,7 +153,9 @@ pub async fn oldest(conn: &mut PgConnection, keys: &DataKeys, limit: i64, bytes:
 
 /// Deletes messages that have been recorded as deliveries.
 pub async fn remove(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<()> {
-    sql!("delete from hookgate.outbox where id = any($1)", ids).run(conn).await
+    sql!("delete from hookgate.outbox where id = any($1)", ids)
+        .run(conn)
+        .await
 }
 
 /// Counts the messages that have waited for longer than `late`. Returns their number and the first one's age in seconds.
@@ -138,5 +181,7 @@ pub async fn unhandled(conn: &mut PgConnection) -> sqlx::Result<(i64, Vec<String
                           and not exists (select from hookgate.published p where p.message = d.provider_id::uuid) end",
         search::state(None)
     );
-    sql!(AssertSqlSafe(query), OUTBOX, search::EXAMINED).one(conn).await
+    sql!(AssertSqlSafe(query), OUTBOX, search::EXAMINED)
+        .one(conn)
+        .await
 }

@@ -36,7 +36,11 @@ pub async fn now(conn: &mut PgConnection) -> sqlx::Result<DateTime<Utc>> {
 }
 
 /// Returns the days in `from ..= to` for which at least one partition is missing.
-pub async fn missing(conn: &mut PgConnection, from: NaiveDate, to: NaiveDate) -> sqlx::Result<Vec<NaiveDate>> {
+pub async fn missing(
+    conn: &mut PgConnection,
+    from: NaiveDate,
+    to: NaiveDate,
+) -> sqlx::Result<Vec<NaiveDate>> {
     let query = "\
          select c.relname::text from pg_inherits i join pg_class c on c.oid = i.inhrelid
           where c.relnamespace = 'hookgate'::regnamespace";
@@ -63,7 +67,9 @@ pub(crate) fn of(parent: &str, class: &str, delivery: Uuid) -> Option<String> {
 /// Returns the names of all partitions that must exist for a day. If any of them was dropped, `missing` reports the
 /// day.
 fn names(day: NaiveDate) -> impl Iterator<Item = String> {
-    PARENTS.iter().flat_map(move |parent| CLASSES.iter().map(move |class| name(parent, class, day)))
+    PARENTS
+        .iter()
+        .flat_map(move |parent| CLASSES.iter().map(move |class| name(parent, class, day)))
 }
 
 /// Creates a day's partitions. Several gateways may call this at once, each in its own transaction. An advisory lock
@@ -73,10 +79,16 @@ pub(crate) async fn create(conn: &mut PgConnection, day: NaiveDate) -> sqlx::Res
 }
 
 /// Like [`create`], for some retention classes.
-pub async fn create_of(conn: &mut PgConnection, classes: &[&'static str], day: NaiveDate) -> sqlx::Result<()> {
+pub async fn create_of(
+    conn: &mut PgConnection,
+    classes: &[&'static str],
+    day: NaiveDate,
+) -> sqlx::Result<()> {
     // While an ALTER TABLE waits for a lock, other sessions queue behind it. So limit that wait.
     sql!("set local lock_timeout = '1s'").run(conn).await?;
-    sql!("select pg_advisory_xact_lock(hashtext('hookgate.partitions'))").run(conn).await?;
+    sql!("select pg_advisory_xact_lock(hashtext('hookgate.partitions'))")
+        .run(conn)
+        .await?;
     let Some(next) = day.checked_add_days(Days::new(1)) else {
         return Ok(());
     };
@@ -84,14 +96,20 @@ pub async fn create_of(conn: &mut PgConnection, classes: &[&'static str], day: N
     for parent in PARENTS {
         for class in classes {
             let partition = name(parent, class, day);
-            let exists: bool =
-                sql!("select to_regclass('hookgate.' || $1) is not null", &partition).value(conn).await?;
+            let exists: bool = sql!(
+                "select to_regclass('hookgate.' || $1) is not null",
+                &partition
+            )
+            .value(conn)
+            .await?;
             if exists {
                 continue;
             }
             // No risk of SQL injection: the statements are built only from constants and dates.
             for statement in [
-                format!("create table hookgate.{partition} (like hookgate.{parent}_{class} including all)"),
+                format!(
+                    "create table hookgate.{partition} (like hookgate.{parent}_{class} including all)"
+                ),
                 format!(
                     "alter table hookgate.{parent}_{class} attach partition hookgate.{partition} \
                      for values from ('{from}') to ('{to}')"
@@ -107,7 +125,11 @@ pub async fn create_of(conn: &mut PgConnection, classes: &[&'static str], day: N
 /// Lets rows be deleted from a day's partition of `copies`, if the database has a publication. That table has no primary
 /// key, and Postgres refuses to delete rows of a published table that it can't identify:
 /// <https://www.postgresql.org/docs/current/logical-replication-publication.html>. The lock is on this partition only.
-pub async fn allow_deletes(conn: &mut PgConnection, class: &str, day: NaiveDate) -> sqlx::Result<()> {
+pub async fn allow_deletes(
+    conn: &mut PgConnection,
+    class: &str,
+    day: NaiveDate,
+) -> sqlx::Result<()> {
     let partition = name("copies", class, day);
     let query = "\
          select exists (select from pg_class, pg_publication
@@ -129,10 +151,16 @@ mod tests {
     fn a_day_is_a_range_of_ids() {
         let day = NaiveDate::from_ymd_opt(2026, 11, 30).unwrap();
         let first = first_id(day);
-        assert_eq!(stamped_at(first).unwrap().to_rfc3339(), "2026-11-30T00:00:00+00:00");
+        assert_eq!(
+            stamped_at(first).unwrap().to_rfc3339(),
+            "2026-11-30T00:00:00+00:00"
+        );
         let seconds = stamped_at(first).unwrap().timestamp() as u64;
         let stamp = uuid::Timestamp::from_unix(uuid::NoContext, seconds, 0);
-        assert!(Uuid::new_v7(stamp) > first, "an id of that day sorts into its range");
+        assert!(
+            Uuid::new_v7(stamp) > first,
+            "an id of that day sorts into its range"
+        );
         assert!(Uuid::new_v7(stamp) < first_id(day.succ_opt().unwrap()));
     }
 }

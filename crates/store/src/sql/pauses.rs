@@ -40,7 +40,11 @@ impl Scope<'_> {
     }
 
     pub fn tenant(&self) -> Option<&str> {
-        if let Self::Tenant(tenant) = self { Some(tenant) } else { None }
+        if let Self::Tenant(tenant) = self {
+            Some(tenant)
+        } else {
+            None
+        }
     }
 
     pub fn handler(&self) -> Option<&str> {
@@ -63,20 +67,42 @@ impl Scope<'_> {
 /// created. The lock does not block the recording of webhooks, which does not lock that row. Older
 /// gateways on the same database reload their pauses when the counter changes.
 pub async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("update hookgate.registry set pauses = pauses + 1").run(conn).await
+    sql!("update hookgate.registry set pauses = pauses + 1")
+        .run(conn)
+        .await
 }
 
 /// Pauses a scope. Returns `false` if the scope does not exist or is paused already.
-pub async fn set(conn: &mut PgConnection, scope: Scope<'_>, actor: &str, reason: Option<&str>) -> sqlx::Result<bool> {
+pub async fn set(
+    conn: &mut PgConnection,
+    scope: Scope<'_>,
+    actor: &str,
+    reason: Option<&str>,
+) -> sqlx::Result<bool> {
     let Some(row) = scope.row() else {
         let query = "\
              insert into hookgate.tenant_pauses (tenant, paused_by, paused_reason) values ($1, $2, $3) on conflict do nothing";
         mark_endpoints(conn, scope.tenant(), true).await?;
-        return Ok(sql!(query, scope.tenant(), actor, reason).affected(conn).await? > 0);
+        return Ok(sql!(query, scope.tenant(), actor, reason)
+            .affected(conn)
+            .await?
+            > 0);
     };
-    let update = row.replace("{}", "paused_at = now(), paused_by = $3, paused_reason = $4");
+    let update = row.replace(
+        "{}",
+        "paused_at = now(), paused_by = $3, paused_reason = $4",
+    );
     let query = format!("update {update} and p.paused_at is null");
-    Ok(sql!(AssertSqlSafe(query), scope.handler(), scope.source(), actor, reason).affected(conn).await? > 0)
+    Ok(sql!(
+        AssertSqlSafe(query),
+        scope.handler(),
+        scope.source(),
+        actor,
+        reason
+    )
+    .affected(conn)
+    .await?
+        > 0)
 }
 
 /// Removes the pause on exactly this scope, keeping any broader or narrower pauses. Returns `false` if this scope had
@@ -84,17 +110,31 @@ pub async fn set(conn: &mut PgConnection, scope: Scope<'_>, actor: &str, reason:
 pub async fn lift(conn: &mut PgConnection, scope: Scope<'_>) -> sqlx::Result<bool> {
     let Some(row) = scope.row() else {
         mark_endpoints(conn, scope.tenant(), false).await?;
-        return Ok(
-            sql!("delete from hookgate.tenant_pauses where tenant = $1", scope.tenant()).affected(conn).await? > 0
-        );
+        return Ok(sql!(
+            "delete from hookgate.tenant_pauses where tenant = $1",
+            scope.tenant()
+        )
+        .affected(conn)
+        .await?
+            > 0);
     };
-    let update = row.replace("{}", "paused_at = null, paused_by = null, paused_reason = null");
+    let update = row.replace(
+        "{}",
+        "paused_at = null, paused_by = null, paused_reason = null",
+    );
     let query = format!("update {update} and p.paused_at is not null");
-    Ok(sql!(AssertSqlSafe(query), scope.handler(), scope.source()).affected(conn).await? > 0)
+    Ok(sql!(AssertSqlSafe(query), scope.handler(), scope.source())
+        .affected(conn)
+        .await?
+        > 0)
 }
 
 /// Notes a tenant's pause in the rows of its endpoints.
-async fn mark_endpoints(conn: &mut PgConnection, tenant: Option<&str>, is_paused: bool) -> sqlx::Result<()> {
+async fn mark_endpoints(
+    conn: &mut PgConnection,
+    tenant: Option<&str>,
+    is_paused: bool,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.sources set tenant_paused = $2 where tenant = $1 and template is not null and tenant_paused <> $2";
     sql!(query, tenant, is_paused).run(conn).await
@@ -107,8 +147,13 @@ pub async fn subscribe(conn: &mut PgConnection, source: &str, handler: &str) -> 
            join hookgate.subscriptions p on p.source = s.template
            join hookgate.handlers h on h.id = p.handler
           where s.name = $1 and h.name = $2";
-    match sql!(query, source, handler).optional::<(i32, i32)>(conn).await? {
-        Some((endpoint, parent)) => super::sources::subscribe_endpoints(conn, &[endpoint], &[parent]).await,
+    match sql!(query, source, handler)
+        .optional::<(i32, i32)>(conn)
+        .await?
+    {
+        Some((endpoint, parent)) => {
+            super::sources::subscribe_endpoints(conn, &[endpoint], &[parent]).await
+        }
         None => Ok(()),
     }
 }

@@ -34,7 +34,12 @@ impl Queue {
 
     /// The six queues that a subscription has apart from its tenants'.
     pub fn all_of(subscription: i32) -> impl Iterator<Item = Self> {
-        (0..6).map(move |n| Self { subscription, tenant_key: None, class: n / 2, in_lanes: n % 2 == 0 })
+        (0..6).map(move |n| Self {
+            subscription,
+            tenant_key: None,
+            class: n / 2,
+            in_lanes: n % 2 == 0,
+        })
     }
 }
 
@@ -135,7 +140,11 @@ impl Picked {
 /// - `skip locked` skips rows that are being changed to add a job or to store a result. A later search finds them.
 /// - The subquery on `routes` has a limit. Otherwise the planner would turn it into an index join and could
 ///   read the queues in another order: see [`super::session::BY_INDEX`].
-pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> sqlx::Result<Option<Found>> {
+pub async fn pick(
+    conn: &mut PgConnection,
+    groups: &[&Group],
+    terms: Terms,
+) -> sqlx::Result<Option<Found>> {
     // Postgres has no arrays of arrays with different lengths. So pass the scans of all groups as one list. For each
     // group, `first` and `last` say where its scans start and end in that list.
     let mut scans = Vec::<&Scan>::new();
@@ -147,8 +156,14 @@ pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> s
         last.push(scans.len() as i32);
     }
     static STATEMENTS: LazyLock<[String; 2]> = LazyLock::new(|| [false, true].map(statement));
-    let query = STATEMENTS[usize::from(scans.iter().any(|scan| scan.queue.tenant_key.is_some()))].as_str();
-    let Terms { token, generation, within, payloads } = terms;
+    let query =
+        STATEMENTS[usize::from(scans.iter().any(|scan| scan.queue.tenant_key.is_some()))].as_str();
+    let Terms {
+        token,
+        generation,
+        within,
+        payloads,
+    } = terms;
     let mut rows = sql!(query)
         .bind_column(groups, |group| group.slots)
         .bind(first)
@@ -172,29 +187,43 @@ pub async fn pick(conn: &mut PgConnection, groups: &[&Group], terms: Terms) -> s
     // The joins may reorder the rows. The first is then the one that says that the terms held.
     rows.sort_by_cached_key(|row| row.try_get::<i64, _>("n").ok());
     let mut rows = rows.into_iter();
-    let Some(first) = rows.next() else { return Ok(None) };
+    let Some(first) = rows.next() else {
+        return Ok(None);
+    };
     let took = Duration::try_from_secs_f64(first.try_get("took")?).unwrap_or_default();
-    let mut found = Found { took, ..Found::default() };
+    let mut found = Found {
+        took,
+        ..Found::default()
+    };
     for row in rows {
         found.picked.push(Picked::from_row(&row)?);
         if row.try_get::<Option<i32>, _>("attempt")?.is_some() {
-            found.jobs.push((Job::from_row(&row)?, PayloadRow::read(row)));
+            found
+                .jobs
+                .push((Job::from_row(&row)?, PayloadRow::read(row)));
         }
     }
     Ok(Some(found))
 }
 
 /// SQL conditions that choose the indexes `lanes_of_tenant` and `jobs_of_tenant`.
-pub(super) const OF_TENANTS: [&str; 2] =
-    ["tenant_key is not null and state || '' = 'ready'", "tenant_key is not null and num_nulls(lane) = 1"];
+pub(super) const OF_TENANTS: [&str; 2] = [
+    "tenant_key is not null and state || '' = 'ready'",
+    "tenant_key is not null and num_nulls(lane) = 1",
+];
 
 /// Postgres sets up every part of a statement, so only a claim for tenants has their scans.
 fn statement(has_tenants: bool) -> String {
     let generation = super::registry::generation_sql!();
-    let mut scans =
-        scans_of(["state = 'ready'", "lane is null"], "g.tenant_key is null and num_nulls(tenant_key) <> 0");
+    let mut scans = scans_of(
+        ["state = 'ready'", "lane is null"],
+        "g.tenant_key is null and num_nulls(tenant_key) <> 0",
+    );
     if has_tenants {
-        scans = format!("{scans} union all {}", scans_of(OF_TENANTS, "tenant_key = g.tenant_key"));
+        scans = format!(
+            "{scans} union all {}",
+            scans_of(OF_TENANTS, "tenant_key = g.tenant_key")
+        );
     }
     format!(
         "with terms as materialized (
@@ -300,8 +329,13 @@ pub async fn first_before(
         .bind_column(marks, |(_, mark)| *mark)
         .all(conn)
         .await?;
-    let took = rows.last().and_then(|(_, seconds)| Duration::try_from_secs_f64(*seconds).ok());
-    Ok((rows.into_iter().map(|(first, _)| first).collect(), took.unwrap_or_default()))
+    let took = rows
+        .last()
+        .and_then(|(_, seconds)| Duration::try_from_secs_f64(*seconds).ok());
+    Ok((
+        rows.into_iter().map(|(first, _)| first).collect(),
+        took.unwrap_or_default(),
+    ))
 }
 
 /// Cuts short the retry delay of one job, so that a circuit breaker can use the job as its probe now. Returns whether
@@ -372,19 +406,72 @@ mod tests {
         .fetch_one(&mut *tx)
         .await
         .unwrap();
-        let queue = Queue { subscription, tenant_key: None, class: 0, in_lanes: false };
-        let group = Group { slots: 10, rescues_below: 3, scans: vec![Scan { queue, at_most: 10, from: Some(mark) }] };
+        let queue = Queue {
+            subscription,
+            tenant_key: None,
+            class: 0,
+            in_lanes: false,
+        };
+        let group = Group {
+            slots: 10,
+            rescues_below: 3,
+            scans: vec![Scan {
+                queue,
+                at_most: 10,
+                from: Some(mark),
+            }],
+        };
         let generation = crate::sql::registry::generation(&mut tx).await.unwrap();
-        let token = Token { worker: uuid::Uuid::nil(), n: 1 };
-        let terms = Terms { token, generation, within: Duration::from_secs(3600), payloads: None };
-        for broken in [Terms { generation: generation - 1, ..terms }, Terms { within: Duration::ZERO, ..terms }] {
+        let token = Token {
+            worker: uuid::Uuid::nil(),
+            n: 1,
+        };
+        let terms = Terms {
+            token,
+            generation,
+            within: Duration::from_secs(3600),
+            payloads: None,
+        };
+        for broken in [
+            Terms {
+                generation: generation - 1,
+                ..terms
+            },
+            Terms {
+                within: Duration::ZERO,
+                ..terms
+            },
+        ] {
             assert!(pick(&mut tx, &[&group], broken).await.unwrap().is_none());
         }
         let Found { picked, jobs, .. } = pick(&mut tx, &[&group], terms).await.unwrap().unwrap();
-        assert_eq!(jobs.iter().map(|(job, _)| (job.event, job.attempt)).collect::<Vec<_>>(), [(20, 1)]);
-        assert_eq!(picked.iter().map(|job| (mark - job.due).num_milliseconds()).collect::<Vec<_>>(), [20]);
-        let marks = [(Queue { in_lanes: true, ..queue }, mark), (queue, mark)];
+        assert_eq!(
+            jobs.iter()
+                .map(|(job, _)| (job.event, job.attempt))
+                .collect::<Vec<_>>(),
+            [(20, 1)]
+        );
+        assert_eq!(
+            picked
+                .iter()
+                .map(|job| (mark - job.due).num_milliseconds())
+                .collect::<Vec<_>>(),
+            [20]
+        );
+        let marks = [
+            (
+                Queue {
+                    in_lanes: true,
+                    ..queue
+                },
+                mark,
+            ),
+            (queue, mark),
+        ];
         let earliest = mark - chrono::TimeDelta::seconds(5);
-        assert_eq!(first_before(&mut tx, &marks).await.unwrap().0, [None, Some(earliest)]);
+        assert_eq!(
+            first_before(&mut tx, &marks).await.unwrap().0,
+            [None, Some(earliest)]
+        );
     }
 }

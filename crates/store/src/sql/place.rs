@@ -21,8 +21,7 @@ pub struct Place {
 
 /// SQL for the first sequence number that the group of new jobs `j` needs in their lane. It is never ahead of the
 /// database's clock, which jobs without a [`Place`] use, also if the group has late ones.
-pub(super) const FIRST: &str =
-    "(extract(epoch from least(clock_timestamp(), max(coalesce(j.received_at, 'infinity')))) * 1000000)::bigint";
+pub(super) const FIRST: &str = "(extract(epoch from least(clock_timestamp(), max(coalesce(j.received_at, 'infinity')))) * 1000000)::bigint";
 
 /// SQL for the `seq` and the `out_of_order` of the new job `j`, which has the columns of a [`Place`] or nulls. `end` is
 /// its `seq` at the end of the lane.

@@ -17,7 +17,9 @@ pub const RECENT: &str = "seen_at > now() - interval '1 day'";
 /// SQL condition: a running process that meets a condition has this mark. With `is true`, Postgres hashes the marks once,
 /// and only if a row asks. A join may read them all for each row.
 pub(super) fn has_mark(processes: &str, mark: &str) -> String {
-    format!("(({mark} in (select unnest(marks) from hookgate.processes where {RUNNING} and {processes})) is true)")
+    format!(
+        "(({mark} in (select unnest(marks) from hookgate.processes where {RUNNING} and {processes})) is true)"
+    )
 }
 
 /// A running process.
@@ -72,7 +74,18 @@ pub async fn put(
                 holds_requests = excluded.holds_requests, secret_marks = excluded.secret_marks,
                 marks = excluded.marks, seen_at = clock_timestamp(),
                 file_since = case when p.fingerprint = excluded.fingerprint then p.file_since else clock_timestamp() end";
-    let ProcessRow { id, host, pid, address, roles, release, fingerprint, differences, step, .. } = process;
+    let ProcessRow {
+        id,
+        host,
+        pid,
+        address,
+        roles,
+        release,
+        fingerprint,
+        differences,
+        step,
+        ..
+    } = process;
     sql!(
         query,
         id,
@@ -118,7 +131,12 @@ pub async fn intake_faults(conn: &mut PgConnection) -> sqlx::Result<Vec<(String,
 ///
 /// Returns none while a process may run whose marks are unknown: one of an earlier release with another file, or one that
 /// has just declared its file and not stored its row yet.
-pub async fn unclaimed(conn: &mut PgConnection, id: Uuid, settings: &[i64], names: &[i64]) -> sqlx::Result<Vec<i64>> {
+pub async fn unclaimed(
+    conn: &mut PgConnection,
+    id: Uuid,
+    settings: &[i64],
+    names: &[i64],
+) -> sqlx::Result<Vec<i64>> {
     let query = format!(
         "with running as materialized (select id, release, file_since, fingerprint, marks from hookgate.processes where {RUNNING}),
          own as (select * from running where id = $1),
@@ -137,7 +155,9 @@ pub async fn unclaimed(conn: &mut PgConnection, id: Uuid, settings: &[i64], name
                              where declared_at > clock_timestamp() - interval '15 seconds'
                                and declared not in (select fingerprint from running))"
     );
-    sql!(AssertSqlSafe(query), id, settings, names).values(conn).await
+    sql!(AssertSqlSafe(query), id, settings, names)
+        .values(conn)
+        .await
 }
 
 /// Notes in the rows of silent processes that settings with these marks are taken from them. They may only be cut off.
@@ -150,11 +170,18 @@ pub async fn overrule(conn: &mut PgConnection, marks: &[i64]) -> sqlx::Result<()
 }
 
 pub async fn end_overruling(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
-    sql!("update hookgate.processes set is_overruled = false where id = $1", id).run(conn).await
+    sql!(
+        "update hookgate.processes set is_overruled = false where id = $1",
+        id
+    )
+    .run(conn)
+    .await
 }
 
 pub async fn leave(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
-    sql!("delete from hookgate.processes where id = $1", id).run(conn).await
+    sql!("delete from hookgate.processes where id = $1", id)
+        .run(conn)
+        .await
 }
 
 /// Lists up to 1,000 running processes.
@@ -169,7 +196,9 @@ pub async fn running(conn: &mut PgConnection) -> sqlx::Result<Vec<ProcessRow>> {
 
 /// Whether a running process has the bucket log.
 pub async fn any_has_bucket_log(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let query = format!("select exists (select from hookgate.processes where {RUNNING} and intake_log = 's3')");
+    let query = format!(
+        "select exists (select from hookgate.processes where {RUNNING} and intake_log = 's3')"
+    );
     sql!(AssertSqlSafe(query)).value(conn).await
 }
 

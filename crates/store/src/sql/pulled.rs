@@ -52,7 +52,11 @@ pub async fn all(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<Leas
 }
 
 /// Returns the job with this key, if the job is running and `worker` holds its claim.
-pub async fn one(conn: &mut PgConnection, worker: Uuid, key: JobKey) -> sqlx::Result<Option<Leased>> {
+pub async fn one(
+    conn: &mut PgConnection,
+    worker: Uuid,
+    key: JobKey,
+) -> sqlx::Result<Option<Leased>> {
     let query = format!(
         "with held as materialized (select $2::uuid as delivery, $3::int as event, $4::int as subscription, $5::int as run) select {SEQUENCE}, {LEASED}"
     );
@@ -60,7 +64,12 @@ pub async fn one(conn: &mut PgConnection, worker: Uuid, key: JobKey) -> sqlx::Re
 }
 
 /// The outcome of an attempt that this worker made.
-pub async fn outcome(conn: &mut PgConnection, worker: Uuid, key: JobKey, attempt: i32) -> sqlx::Result<Option<String>> {
+pub async fn outcome(
+    conn: &mut PgConnection,
+    worker: Uuid,
+    key: JobKey,
+    attempt: i32,
+) -> sqlx::Result<Option<String>> {
     let query = "\
          select outcome from hookgate.attempts
           where (delivery, event, subscription, run, attempt) = ($2, $3, $4, $5, $6) and worker = $1";

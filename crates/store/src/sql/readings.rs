@@ -14,7 +14,11 @@ use super::rivals::Rivals;
 use super::scope::is_held;
 use super::sql;
 
-const READINGS: Rivals = Rivals { table: "hookgate.readings", subject: &["source"], counts: "true" };
+const READINGS: Rivals = Rivals {
+    table: "hookgate.readings",
+    subject: &["source"],
+    counts: "true",
+};
 
 /// Where a process finds the types, keys and versions of a source's events.
 #[derive(Debug)]
@@ -29,7 +33,11 @@ pub struct Reading<'a> {
 }
 
 /// Notes the readings that a process has had for the time `age`. Its row in `processes` has their marks already.
-pub async fn note(conn: &mut PgConnection, readings: &[Reading<'_>], age: Duration) -> sqlx::Result<()> {
+pub async fn note(
+    conn: &mut PgConnection,
+    readings: &[Reading<'_>],
+    age: Duration,
+) -> sqlx::Result<()> {
     let query = "\
          with resumed as (
              update hookgate.readings set ended_at = null, cursor = default
@@ -110,7 +118,9 @@ pub async fn lock_given_up(
          {} and g.source <> all($2) order by g.began_at limit 1 for update of g skip locked",
         given_up("id = $1")
     );
-    sql!(AssertSqlSafe(query), process, unsettled).optional(conn).await
+    sql!(AssertSqlSafe(query), process, unsettled)
+        .optional(conn)
+        .await
 }
 
 /// Ends a reading's period, and keeps its keys and versions apart from later ones (see [`super::lanes::take`]). The caller
@@ -124,11 +134,23 @@ pub async fn begin_search(conn: &mut PgConnection, reading: &GivenUp) -> sqlx::R
          update hookgate.subscriptions
             set placed_since = e.seq, versioned_since = case when $4 then e.seq else versioned_since end
            from ended e where ($3 or $4) and source = (select id from hookgate.sources where name = $2)";
-    sql!(query, reading.mark, &reading.source, reading.has_other_keys, reading.has_other_versions).run(conn).await
+    sql!(
+        query,
+        reading.mark,
+        &reading.source,
+        reading.has_other_keys,
+        reading.has_other_versions
+    )
+    .run(conn)
+    .await
 }
 
 /// Examines up to `limit` further deliveries of a reading's period, and returns those of its source.
-pub async fn advance(conn: &mut PgConnection, reading: &GivenUp, limit: i64) -> sqlx::Result<Vec<Uuid>> {
+pub async fn advance(
+    conn: &mut PgConnection,
+    reading: &GivenUp,
+    limit: i64,
+) -> sqlx::Result<Vec<Uuid>> {
     let (ids, cursor) = reading.period.next(conn, reading.cursor, limit).await?;
     let Period { began_at, ended_at } = reading.period;
     let query = "\
@@ -137,17 +159,35 @@ pub async fn advance(conn: &mut PgConnection, reading: &GivenUp, limit: i64) -> 
           where d.id = any($3) and d.recorded_at between $5 and $6 and d.erased_at is null and d.restored_at is null
             and (select coalesce(template, id) from hookgate.sources where id = d.source)
                 = (select id from hookgate.sources where name = $4)";
-    sql!(query, reading.mark, cursor.unwrap_or(Uuid::max()), ids, &reading.source, began_at, ended_at)
-        .values(conn)
-        .await
+    sql!(
+        query,
+        reading.mark,
+        cursor.unwrap_or(Uuid::max()),
+        ids,
+        &reading.source,
+        began_at,
+        ended_at
+    )
+    .values(conn)
+    .await
 }
 
 pub async fn forget(conn: &mut PgConnection, reading: &GivenUp) -> sqlx::Result<()> {
-    sql!("delete from hookgate.readings where mark = $1", reading.mark).run(conn).await
+    sql!(
+        "delete from hookgate.readings where mark = $1",
+        reading.mark
+    )
+    .run(conn)
+    .await
 }
 
 /// Gives an event of a locked delivery another type, unless that could take the delivery out of a legal hold.
-pub async fn retype(conn: &mut PgConnection, id: Uuid, event: i32, event_type: &str) -> sqlx::Result<()> {
+pub async fn retype(
+    conn: &mut PgConnection,
+    id: Uuid,
+    event: i32,
+    event_type: &str,
+) -> sqlx::Result<()> {
     let query = format!(
         "update hookgate.deliveries d
             set event_type = case when $2 = 0 then $3 else event_type end,
@@ -156,5 +196,7 @@ pub async fn retype(conn: &mut PgConnection, id: Uuid, event: i32, event_type: &
             and not (exists (select from hookgate.legal_holds where released_at is null and event is not null) and {})",
         is_held()
     );
-    sql!(AssertSqlSafe(query), id, event, event_type).run(conn).await
+    sql!(AssertSqlSafe(query), id, event, event_type)
+        .run(conn)
+        .await
 }

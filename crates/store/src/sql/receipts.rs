@@ -46,7 +46,10 @@ pub type Receipts = HashMap<(i32, [u8; 16]), Receipt>;
 ///
 /// Run this as a separate statement after `record` has tried to insert the receipts. If a concurrent transaction
 /// inserted the same key first, the recording statement can't see that row.
-pub async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewReceipt>) -> sqlx::Result<Receipts> {
+pub async fn find(
+    conn: &mut PgConnection,
+    wanted: impl Iterator<Item = &NewReceipt>,
+) -> sqlx::Result<Receipts> {
     let (sources, keys): (Vec<i32>, Vec<[u8; 16]>) = wanted.map(|r| (r.source, r.key)).unzip();
     let query = "\
          select r.source, r.key, r.delivery, r.event, r.fingerprint, r.by_id is true as by_id,
@@ -57,7 +60,10 @@ pub async fn find(conn: &mut PgConnection, wanted: impl Iterator<Item = &NewRece
           -- if the plan was cached while the table was small.
           cross join lateral (select * from hookgate.receipts r where r.source = w.source and r.key = w.key offset 0) r";
     let found: Vec<Receipt> = sql!(query, &sources, &keys).all(conn).await?;
-    Ok(found.into_iter().map(|receipt| ((receipt.source, receipt.key), receipt)).collect())
+    Ok(found
+        .into_iter()
+        .map(|receipt| ((receipt.source, receipt.key), receipt))
+        .collect())
 }
 
 /// Copies these events' receipts from their legacy dedup keys to the current keys, because recording detects duplicates
@@ -89,7 +95,11 @@ pub(super) async fn carry_over(conn: &mut PgConnection, events: &[NewReceipt]) -
 /// `conflicts`. If those rows stayed, their bodies would still count as already received, and could never be stored
 /// again. The legacy receipt under `former_key` is deleted too, because [`carry_over`] would otherwise restore the
 /// expired receipt.
-pub async fn expire(conn: &mut PgConnection, receipt: &Receipt, former_key: Option<[u8; 16]>) -> sqlx::Result<()> {
+pub async fn expire(
+    conn: &mut PgConnection,
+    receipt: &Receipt,
+    former_key: Option<[u8; 16]>,
+) -> sqlx::Result<()> {
     let query = format!(
         "with gone as (
              delete from hookgate.receipts where source = $1 and key in ($2, $4) and delivery = $3
@@ -100,13 +110,27 @@ pub async fn expire(conn: &mut PgConnection, receipt: &Receipt, former_key: Opti
          ), kept as ({KEEP_EXPIRED})
          delete from hookgate.conflicts c using gone where (c.source, c.key) = (gone.source, gone.key)",
     );
-    sql!(AssertSqlSafe(query), receipt.source, receipt.key, receipt.delivery, former_key).run(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        receipt.source,
+        receipt.key,
+        receipt.delivery,
+        former_key
+    )
+    .run(conn)
+    .await
 }
 
 /// Returns the id of the delivery that was recorded with this dedup key, if any.
-pub async fn delivery(conn: &mut PgConnection, source: i32, key: &[u8; 16]) -> sqlx::Result<Option<Uuid>> {
+pub async fn delivery(
+    conn: &mut PgConnection,
+    source: i32,
+    key: &[u8; 16],
+) -> sqlx::Result<Option<Uuid>> {
     let query = "select delivery from hookgate.receipts where source = $1 and key = $2";
-    sql!(query, source, key.as_slice()).optional_value(conn).await
+    sql!(query, source, key.as_slice())
+        .optional_value(conn)
+        .await
 }
 
 /// Locks an event's receipt, so that a transaction which changes nothing still writes to the write-ahead log. Only then
@@ -118,7 +142,12 @@ pub async fn touch(conn: &mut PgConnection, event: &NewReceipt) -> sqlx::Result<
 
 /// Scans a range of table pages, and deletes up to `limit` receipts whose delivery id is below `end`, along with their
 /// rows in `contents` and `conflicts`. Returns how many receipts were deleted. Locked receipts are left for the next run.
-pub async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge(
+    conn: &mut PgConnection,
+    pages: Range<i64>,
+    end: Uuid,
+    limit: i64,
+) -> sqlx::Result<u64> {
     let query = format!(
         "with old as materialized (
              select ctid from hookgate.receipts
@@ -135,7 +164,9 @@ pub async fn purge(conn: &mut PgConnection, pages: Range<i64>, end: Uuid, limit:
          ), kept as ({KEEP_EXPIRED})
          select count(*) from gone",
     );
-    let gone: i64 = sql!(AssertSqlSafe(query), pages.start, pages.end, end, limit).value(conn).await?;
+    let gone: i64 = sql!(AssertSqlSafe(query), pages.start, pages.end, end, limit)
+        .value(conn)
+        .await?;
     Ok(gone.unsigned_abs())
 }
 
@@ -149,7 +180,10 @@ pub struct ReceiptBody {
 
 impl ReceiptBody {
     pub fn of(event: &NewReceipt) -> Self {
-        Self { fingerprint: event.fingerprint, turn: event.turn }
+        Self {
+            fingerprint: event.fingerprint,
+            turn: event.turn,
+        }
     }
 
     /// The turn of a body that returns right after this one. It is the same if the events are resent to a restored backup.
@@ -159,12 +193,18 @@ impl ReceiptBody {
 
     /// The value of `conflicts.fingerprint`: the fingerprint, followed by the turn if there is one.
     pub fn stored(&self) -> Vec<u8> {
-        self.fingerprint.into_iter().chain(self.turn.into_iter().flatten()).collect()
+        self.fingerprint
+            .into_iter()
+            .chain(self.turn.into_iter().flatten())
+            .collect()
     }
 
     fn from_stored(stored: &[u8]) -> Option<Self> {
         let (fingerprint, turn) = stored.split_first_chunk()?;
-        Some(Self { fingerprint: *fingerprint, turn: turn.try_into().ok() })
+        Some(Self {
+            fingerprint: *fingerprint,
+            turn: turn.try_into().ok(),
+        })
     }
 }
 
@@ -195,15 +235,37 @@ pub async fn history(
                    order by delivery desc, event desc limit cardinality($3))) found
           order by delivery, event"
     );
-    let bodies: Vec<Vec<u8>> =
-        sql!(AssertSqlSafe(query), receipt.source, receipt.key, fingerprints, own, before).values(conn).await?;
-    Ok(bodies.iter().filter_map(|stored| ReceiptBody::from_stored(stored)).collect())
+    let bodies: Vec<Vec<u8>> = sql!(
+        AssertSqlSafe(query),
+        receipt.source,
+        receipt.key,
+        fingerprints,
+        own,
+        before
+    )
+    .values(conn)
+    .await?;
+    Ok(bodies
+        .iter()
+        .filter_map(|stored| ReceiptBody::from_stored(stored))
+        .collect())
 }
 
 /// Returns the first delivery after this event's that brought a body with the same key.
-pub async fn next_delivery(conn: &mut PgConnection, event: &NewReceipt) -> sqlx::Result<Option<Uuid>> {
-    let query = format!("select delivery from {BODIES} where delivery > $3 order by delivery limit 1");
-    sql!(AssertSqlSafe(query), event.source, event.key, event.delivery).optional_value(conn).await
+pub async fn next_delivery(
+    conn: &mut PgConnection,
+    event: &NewReceipt,
+) -> sqlx::Result<Option<Uuid>> {
+    let query =
+        format!("select delivery from {BODIES} where delivery > $3 order by delivery limit 1");
+    sql!(
+        AssertSqlSafe(query),
+        event.source,
+        event.key,
+        event.delivery
+    )
+    .optional_value(conn)
+    .await
 }
 
 /// Whether a conflicting body has been seen before with the same dedup key.
@@ -216,28 +278,51 @@ pub enum ConflictNote {
 }
 
 /// Records that a different body arrived with an existing dedup key. Each [`ReceiptBody`] is recorded only once.
-pub async fn note_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<ConflictNote> {
+pub async fn note_conflict(
+    conn: &mut PgConnection,
+    receipt: &NewReceipt,
+) -> sqlx::Result<ConflictNote> {
     let query = "\
          insert into hookgate.conflicts (source, key, fingerprint, delivery, event)
          values ($1, $2, $3, $4, $5) on conflict do nothing";
     let body = ReceiptBody::of(receipt).stored();
-    let inserted = sql!(query, receipt.source, receipt.key.as_slice(), body, receipt.delivery, receipt.event)
-        .affected(conn)
-        .await?;
+    let inserted = sql!(
+        query,
+        receipt.source,
+        receipt.key.as_slice(),
+        body,
+        receipt.delivery,
+        receipt.event
+    )
+    .affected(conn)
+    .await?;
     if inserted == 1 {
         // Limit the count, because it can be huge. If a provider uses one id for all events, every event is a conflict
         // for the same key.
-        let query =
-            "select count(*) from (select from hookgate.conflicts where source = $1 and key = $2 limit 1025) counted";
-        let bodies = sql!(query, receipt.source, receipt.key.as_slice()).value(conn).await?;
+        let query = "select count(*) from (select from hookgate.conflicts where source = $1 and key = $2 limit 1025) counted";
+        let bodies = sql!(query, receipt.source, receipt.key.as_slice())
+            .value(conn)
+            .await?;
         return Ok(ConflictNote::First { bodies });
     }
-    let (delivery, event) = find_conflict(conn, receipt).await?.ok_or(sqlx::Error::RowNotFound)?;
+    let (delivery, event) = find_conflict(conn, receipt)
+        .await?
+        .ok_or(sqlx::Error::RowNotFound)?;
     Ok(ConflictNote::Known { delivery, event })
 }
 
 /// Returns the event that was stored as a conflict with this key and [`ReceiptBody`], if there is one.
-pub async fn find_conflict(conn: &mut PgConnection, receipt: &NewReceipt) -> sqlx::Result<Option<(Uuid, i32)>> {
+pub async fn find_conflict(
+    conn: &mut PgConnection,
+    receipt: &NewReceipt,
+) -> sqlx::Result<Option<(Uuid, i32)>> {
     let query = "select delivery, event from hookgate.conflicts where source = $1 and key = $2 and fingerprint = $3";
-    sql!(query, receipt.source, receipt.key, ReceiptBody::of(receipt).stored()).optional(conn).await
+    sql!(
+        query,
+        receipt.source,
+        receipt.key,
+        ReceiptBody::of(receipt).stored()
+    )
+    .optional(conn)
+    .await
 }

@@ -174,10 +174,18 @@ pub async fn record(
     batch: &NewRows<'_>,
     offer: Option<&Offer>,
 ) -> sqlx::Result<RecordedRows> {
-    let rekeyed: Vec<_> = batch.receipts.iter().filter(|receipt| receipt.former_key.is_some()).copied().collect();
+    let rekeyed: Vec<_> = batch
+        .receipts
+        .iter()
+        .filter(|receipt| receipt.former_key.is_some())
+        .copied()
+        .collect();
     receipts::carry_over(&mut *conn, &rekeyed).await?;
     let needs = Needs {
-        repeats: batch.receipts.iter().any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
+        repeats: batch
+            .receipts
+            .iter()
+            .any(|receipt| receipt.guard != Guard::Off || receipt.mistyped),
         endpoints: !batch.endpoints.is_empty(),
         whole: batch.jobs.iter().any(|job| job.elements.is_some()),
         tenants: batch.jobs.iter().any(|job| job.tenant_key.is_some()),
@@ -187,27 +195,53 @@ pub async fn record(
     };
     if batch.deliveries.is_empty() {
         // An empty batch prepares a connection for the first requests, whose jobs may be in lanes.
-        query(generation, batch, offer, Needs { lanes: true, ..needs }).run(&mut *conn).await?;
+        query(
+            generation,
+            batch,
+            offer,
+            Needs {
+                lanes: true,
+                ..needs
+            },
+        )
+        .run(&mut *conn)
+        .await?;
     }
     let row = query(generation, batch, offer, needs).row(conn).await?;
     let deliveries: Vec<Uuid> = row.try_get("deliveries")?;
     let events: Vec<i32> = row.try_get("events")?;
-    let taken = if needs.offer { offer::taken(&row)? } else { Taken::new() };
+    let taken = if needs.offer {
+        offer::taken(&row)?
+    } else {
+        Taken::new()
+    };
     Ok(RecordedRows {
         has_queued: row.try_get::<i64, _>("jobs")? > taken.len() as i64,
         taken,
         generation: row.try_get("generation")?,
         new: deliveries.into_iter().zip(events).collect(),
         stored: row.try_get("stored")?,
-        repeats: if needs.repeats { Repeat::all(&row)? } else { Vec::new() },
+        repeats: if needs.repeats {
+            Repeat::all(&row)?
+        } else {
+            Vec::new()
+        },
         at: row.try_get("at")?,
     })
 }
 
 /// Chooses the statement, and binds each column of the batch as an array.
 fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Needs) -> Statement {
-    let NewRows { deliveries, receipts, jobs, endpoints } = batch;
-    let size = deliveries.iter().map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW).sum();
+    let NewRows {
+        deliveries,
+        receipts,
+        jobs,
+        endpoints,
+    } = batch;
+    let size = deliveries
+        .iter()
+        .map(|d| d.headers.len() + d.body.len() + REST_OF_A_ROW)
+        .sum();
     let places = places(batch);
     let mut query = Statement::with_capacity(statement::text(needs), ARGUMENTS, size)
         .bind(generation)
@@ -240,18 +274,36 @@ fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Nee
         .bind(jobs.iter().map(|j| j.event).bind_iter())
         .bind(jobs.iter().map(|j| j.subscription).bind_iter())
         .bind(jobs.iter().map(|j| j.retention.as_str()).bind_iter())
-        .bind(jobs.iter().map(|j| j.lane.as_ref().map(|(key, _)| *key)).bind_iter())
-        .bind(jobs.iter().map(|j| j.lane.as_ref().map(|(_, label)| label.as_str())).bind_iter())
+        .bind(
+            jobs.iter()
+                .map(|j| j.lane.as_ref().map(|(key, _)| *key))
+                .bind_iter(),
+        )
+        .bind(
+            jobs.iter()
+                .map(|j| j.lane.as_ref().map(|(_, label)| label.as_str()))
+                .bind_iter(),
+        )
         .bind(jobs.iter().map(|j| j.version).bind_iter())
         .bind(jobs.iter().map(|j| j.elements.is_some()).bind_iter())
         .bind(jobs.iter().map(|j| j.wait_ms).bind_iter())
         .bind(jobs.iter().map(|j| j.eager).bind_iter())
         // $34 to $38. Each list in `filtered` is passed as text, because `unnest` would flatten a nested array.
-        .bind(deliveries.iter().map(|d| d.filtered.as_deref().map(array)).bind_iter())
+        .bind(
+            deliveries
+                .iter()
+                .map(|d| d.filtered.as_deref().map(array))
+                .bind_iter(),
+        )
         .bind(deliveries.iter().map(|d| d.data_key).bind_iter())
         .bind(deliveries.iter().map(|d| d.sender.map(Json)).bind_iter())
         .bind(deliveries.iter().map(|d| d.origins.as_slice()).bind_iter())
-        .bind(deliveries.iter().map(|d| d.handler_keys.as_ref()).bind_iter())
+        .bind(
+            deliveries
+                .iter()
+                .map(|d| d.handler_keys.as_ref())
+                .bind_iter(),
+        )
         // $39 to $41
         .bind(places.iter().map(|p| p.map(|p| p.received_at)).bind_iter())
         .bind(places.iter().map(|p| p.map(|p| p.answered_at)).bind_iter())
@@ -277,7 +329,11 @@ fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Nee
     }
     let mut subscriptions = Vec::new();
     for (_, ids) in endpoints {
-        subscriptions.extend(ids.subscriptions.iter().map(|&(parent, own)| (own, ids.source, parent)));
+        subscriptions.extend(
+            ids.subscriptions
+                .iter()
+                .map(|&(parent, own)| (own, ids.source, parent)),
+        );
     }
     // The last five
     query
@@ -289,15 +345,33 @@ fn query(generation: i64, batch: &NewRows<'_>, offer: Option<&Offer>, needs: Nee
 }
 
 /// The place of each job. Empty if no job in a lane has one, because `unnest` pads a short array with nulls.
-fn places(NewRows { deliveries, jobs, .. }: &NewRows<'_>) -> Vec<Option<Place>> {
-    if jobs.iter().all(|job| job.lane.is_none()) || deliveries.iter().all(|delivery| delivery.place.is_none()) {
+fn places(
+    NewRows {
+        deliveries, jobs, ..
+    }: &NewRows<'_>,
+) -> Vec<Option<Place>> {
+    if jobs.iter().all(|job| job.lane.is_none())
+        || deliveries.iter().all(|delivery| delivery.place.is_none())
+    {
         return Vec::new();
     }
-    let places: HashMap<Uuid, Place> = deliveries.iter().filter_map(|d| Some((d.id, d.place?))).collect();
-    jobs.iter().map(|job| places.get(&job.delivery).copied()).collect()
+    let places: HashMap<Uuid, Place> = deliveries
+        .iter()
+        .filter_map(|d| Some((d.id, d.place?)))
+        .collect();
+    jobs.iter()
+        .map(|job| places.get(&job.delivery).copied())
+        .collect()
 }
 
 /// Formats numbers as the text of a Postgres array.
 fn array(numbers: &[i32]) -> String {
-    format!("{{{}}}", numbers.iter().map(i32::to_string).collect::<Vec<_>>().join(","))
+    format!(
+        "{{{}}}",
+        numbers
+            .iter()
+            .map(i32::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    )
 }

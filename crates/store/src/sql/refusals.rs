@@ -31,7 +31,9 @@ pub struct NewRefusal {
 /// Takes a lock that lets only one transaction at a time add refused requests. Without the lock, two gateways could
 /// together exceed the storage limits.
 pub async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select pg_advisory_xact_lock(hashtext('hookgate.refusals'))").run(conn).await
+    sql!("select pg_advisory_xact_lock(hashtext('hookgate.refusals'))")
+        .run(conn)
+        .await
 }
 
 /// Stores a source's refused requests in order, and returns how many were stored. `most` limits how many stored
@@ -78,7 +80,12 @@ pub(super) const AS_DELIVERIES: &str =
 
 /// Deletes a source's oldest refused requests, until the rest fit within the limits `requests` and `bytes`. Requests
 /// under a legal hold go last.
-pub async fn trim(conn: &mut PgConnection, source: &str, requests: i64, bytes: i64) -> sqlx::Result<()> {
+pub async fn trim(
+    conn: &mut PgConnection,
+    source: &str,
+    requests: i64,
+    bytes: i64,
+) -> sqlx::Result<()> {
     let query = format!(
         "delete from hookgate.refusals r
           using (select id, row_number() over newest as requests, sum(bytes) over newest as bytes
@@ -87,12 +94,18 @@ pub async fn trim(conn: &mut PgConnection, source: &str, requests: i64, bytes: i
           where k.id = r.id and (k.requests > $2 or k.bytes > $3)",
         RequestKind::Refusal.is_surely_held()
     );
-    sql!(AssertSqlSafe(query), source, requests, bytes).run(conn).await
+    sql!(AssertSqlSafe(query), source, requests, bytes)
+        .run(conn)
+        .await
 }
 
 /// Deletes up to `limit` requests that are past their source's retention, and returns how many. Requests under a legal
 /// hold stay.
-pub async fn purge(conn: &mut PgConnection, retention: &Retention, limit: i64) -> sqlx::Result<u64> {
+pub async fn purge(
+    conn: &mut PgConnection,
+    retention: &Retention,
+    limit: i64,
+) -> sqlx::Result<u64> {
     let query = format!(
         "delete from hookgate.refusals
           where id in (select d.id from {AS_DELIVERIES} d join hookgate.sources s
@@ -103,8 +116,11 @@ pub async fn purge(conn: &mut PgConnection, retention: &Retention, limit: i64) -
                         limit $4)",
         RequestKind::Refusal.is_held()
     );
-    let [short, standard, long] = [retention.short, retention.standard, retention.long].map(|age| age.as_secs_f64());
-    sql!(AssertSqlSafe(query), short, standard, long, limit).affected(conn).await
+    let [short, standard, long] =
+        [retention.short, retention.standard, retention.long].map(|age| age.as_secs_f64());
+    sql!(AssertSqlSafe(query), short, standard, long, limit)
+        .affected(conn)
+        .await
 }
 
 /// A stored refused request, with its payload. The `Debug` output omits the payload.
@@ -125,7 +141,9 @@ pub struct StoredRefusal {
 
 impl fmt::Debug for StoredRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoredRefusal").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("StoredRefusal")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -137,16 +155,30 @@ struct SealedRefusal {
 }
 
 /// Loads a refused request and decrypts its payload.
-pub async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<StoredRefusal>> {
+pub async fn load(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+) -> sqlx::Result<Option<StoredRefusal>> {
     let query = "\
          select r.id, s.name as source, s.provider, r.received_at, r.reason, r.peer, r.method, r.base, r.target, r.headers,
                 r.body, r.data_key
            from hookgate.refusals r join hookgate.sources s on s.id = r.source
           where r.id = $1";
     let row: Option<SealedRefusal> = sql!(query, id).optional(conn).await?;
-    let Some(SealedRefusal { mut refusal, data_key }) = row else { return Ok(None) };
+    let Some(SealedRefusal {
+        mut refusal,
+        data_key,
+    }) = row
+    else {
+        return Ok(None);
+    };
     if let Some(data_key) = data_key {
-        let sealed = SealedRequest { data_key, head: refusal.headers, body: refusal.body };
+        let sealed = SealedRequest {
+            data_key,
+            head: refusal.headers,
+            body: refusal.body,
+        };
         let cipher = data_keys::cipher(conn, keys, data_key).await?;
         (refusal.target, refusal.headers, refusal.body) = cipher.open_request(id, &sealed)?;
     }
@@ -155,7 +187,9 @@ pub async fn load(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::R
 
 /// Deletes these refused requests from the quarantine, and returns how many were still there.
 pub async fn delete(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Result<u64> {
-    sql!("delete from hookgate.refusals where id = any($1)", ids).affected(conn).await
+    sql!("delete from hookgate.refusals where id = any($1)", ids)
+        .affected(conn)
+        .await
 }
 
 /// Updates the stored reason of quarantined requests that were checked again and are still refused.
@@ -163,5 +197,9 @@ pub async fn refuse_again(conn: &mut PgConnection, refused: &[(Uuid, &str)]) -> 
     let query = "\
          update hookgate.refusals r set reason = n.reason
            from unnest($1::uuid[], $2::text[]) as n (id, reason) where r.id = n.id and r.reason <> n.reason";
-    sql!(query).bind_column(refused, |(id, _)| id).bind_column(refused, |(_, reason)| reason).run(conn).await
+    sql!(query)
+        .bind_column(refused, |(id, _)| id)
+        .bind_column(refused, |(_, reason)| reason)
+        .run(conn)
+        .await
 }

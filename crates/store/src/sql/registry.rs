@@ -14,7 +14,9 @@ use uuid::Uuid;
 use super::sources::subscribe_endpoints;
 use super::sql;
 pub use declaring::subscribe_inactive;
-pub(crate) use declaring::{Candidates, Link, candidates, subscribe, upsert_handlers, upsert_sources};
+pub(crate) use declaring::{
+    Candidates, Link, candidates, subscribe, upsert_handlers, upsert_sources,
+};
 
 /// The settings of a source that a gateway writes to the table `sources`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,14 +121,20 @@ pub(super) use generation_sql;
 /// The lock on the table waits for the holders of [`lock_shared`]. Table locks are granted in request order, so this
 /// gets its turn on a busy gateway too.
 pub async fn lock(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("lock table hookgate.registry in exclusive mode").run(conn).await?;
-    sql!("select from hookgate.registry for update").run(conn).await
+    sql!("lock table hookgate.registry in exclusive mode")
+        .run(conn)
+        .await?;
+    sql!("select from hookgate.registry for update")
+        .run(conn)
+        .await
 }
 
 /// Increments the registry's generation. After the commit, recording refuses any batch of deliveries that was prepared
 /// for the old generation. The gateway then decides again which jobs to create for that batch.
 pub async fn raise(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("update hookgate.registry set generation = generation + 1").run(conn).await
+    sql!("update hookgate.registry set generation = generation + 1")
+        .run(conn)
+        .await
 }
 
 /// Like [`raise`], to a number that the database had in no state that it has lost.
@@ -137,7 +145,10 @@ pub async fn raise_beyond_all(conn: &mut PgConnection) -> sqlx::Result<()> {
 }
 
 /// The `from` patterns of the handlers that get a source's events.
-pub(crate) async fn patterns_on(conn: &mut PgConnection, source: &str) -> sqlx::Result<Vec<String>> {
+pub(crate) async fn patterns_on(
+    conn: &mut PgConnection,
+    source: &str,
+) -> sqlx::Result<Vec<String>> {
     let query = "\
          select distinct h.sources from hookgate.sources s
            join hookgate.subscriptions u on u.source = s.id
@@ -148,7 +159,14 @@ pub(crate) async fn patterns_on(conn: &mut PgConnection, source: &str) -> sqlx::
 
 /// A source's name, id, retention class and conflict policy, since when it has had `repair`, and its `tenant_place`. That
 /// is empty if it no longer applies.
-pub type SourceInSnapshot = (String, i32, String, String, Option<DateTime<Utc>>, Option<Json<Vec<String>>>);
+pub type SourceInSnapshot = (
+    String,
+    i32,
+    String,
+    String,
+    Option<DateTime<Utc>>,
+    Option<Json<Vec<String>>>,
+);
 
 /// What handlers are told of a source.
 #[derive(Debug, Clone, PartialEq, Eq, FromRow)]
@@ -178,17 +196,31 @@ pub async fn snapshot(conn: &mut PgConnection) -> sqlx::Result<Snapshot> {
                from hookgate.sources
               where template is null order by id";
         let rows = sql!(query).rows(conn).await?;
-        let sources = rows.iter().map(FromRow::from_row).collect::<Result<_, _>>()?;
-        let labels = rows.iter().map(FromRow::from_row).collect::<Result<_, _>>()?;
+        let sources = rows
+            .iter()
+            .map(FromRow::from_row)
+            .collect::<Result<_, _>>()?;
+        let labels = rows
+            .iter()
+            .map(FromRow::from_row)
+            .collect::<Result<_, _>>()?;
         let subscriptions = subscriptions(&mut *conn, false).await?;
         if self::generation(conn).await? == generation {
-            return Ok(Snapshot { generation, sources, labels, subscriptions });
+            return Ok(Snapshot {
+                generation,
+                sources,
+                labels,
+                subscriptions,
+            });
         }
     }
 }
 
 /// Returns the subscriptions, without those of endpoints. Includes those of retired handlers only if `retired` is true.
-pub async fn subscriptions(conn: &mut PgConnection, retired: bool) -> sqlx::Result<Vec<SubscriptionRow>> {
+pub async fn subscriptions(
+    conn: &mut PgConnection,
+    retired: bool,
+) -> sqlx::Result<Vec<SubscriptionRow>> {
     let query = "\
          select u.id, u.source, h.name as handler, u.patterns, u.ordering, u.routing, u.active,
                 (select weight from hookgate.sources where id = u.source),
@@ -238,7 +270,10 @@ pub async fn subscriptions_on(
         subscribe_endpoints(&mut *conn, &endpoints, &parents).await?;
         found = sql!(QUERY, sources).all(conn).await?;
     }
-    Ok(found.into_iter().filter_map(|Inherited { row, own }| Some(SubscriptionRow { id: own?, ..row })).collect())
+    Ok(found
+        .into_iter()
+        .filter_map(|Inherited { row, own }| Some(SubscriptionRow { id: own?, ..row }))
+        .collect())
 }
 
 /// Blocks registry changes until this transaction ends, with the same lock that recording takes. A concurrent command
@@ -249,12 +284,15 @@ pub async fn subscriptions_on(
 ///
 /// An advisory lock would not hold off older gateways, which don't know it.
 pub async fn lock_shared(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("lock table hookgate.registry in row share mode").run(conn).await
+    sql!("lock table hookgate.registry in row share mode")
+        .run(conn)
+        .await
 }
 
 /// Whether a handler is retired. The caller must have locked the registry, so that the result can't become outdated.
 pub async fn is_retired(conn: &mut PgConnection, handler: &str) -> sqlx::Result<bool> {
-    let query = "select exists (select from hookgate.handlers where name = $1 and retired_at is not null)";
+    let query =
+        "select exists (select from hookgate.handlers where name = $1 and retired_at is not null)";
     sql!(query, handler).value(conn).await
 }
 
@@ -298,7 +336,11 @@ pub async fn places(
 }
 
 /// Whether a handler and a source with these names exist.
-pub async fn known(conn: &mut PgConnection, handler: &str, source: &str) -> sqlx::Result<(bool, bool)> {
+pub async fn known(
+    conn: &mut PgConnection,
+    handler: &str,
+    source: &str,
+) -> sqlx::Result<(bool, bool)> {
     let query = "\
          select exists (select from hookgate.handlers where name = $1),
                 exists (select from hookgate.sources where name = $2)";
@@ -307,17 +349,24 @@ pub async fn known(conn: &mut PgConnection, handler: &str, source: &str) -> sqlx
 
 /// The registry's generation.
 pub async fn generation(conn: &mut PgConnection) -> sqlx::Result<i64> {
-    sql!(concat!("select ", generation_sql!(), " from hookgate.registry")).value(conn).await
+    sql!(concat!(
+        "select ",
+        generation_sql!(),
+        " from hookgate.registry"
+    ))
+    .value(conn)
+    .await
 }
 
 /// The names of all sources and handlers, or `None` if the database was never migrated.
 pub async fn names(conn: &mut PgConnection) -> sqlx::Result<Option<Vec<String>>> {
-    let there: bool = sql!("select to_regclass('hookgate.handlers') is not null").value(conn).await?;
+    let there: bool = sql!("select to_regclass('hookgate.handlers') is not null")
+        .value(conn)
+        .await?;
     if !there {
         return Ok(None);
     }
     // Only an endpoint's name has a dot. The column `template` may not exist yet.
-    let query =
-        "select name from hookgate.sources where name not like '%.%' union all select name from hookgate.handlers";
+    let query = "select name from hookgate.sources where name not like '%.%' union all select name from hookgate.handlers";
     sql!(query).values(conn).await.map(Some)
 }

@@ -7,7 +7,11 @@ use super::sql;
 
 /// Notes that `new` is a new name of `old`, and so of all its other names. Returns both names. The caller has locked the
 /// registry.
-pub(crate) async fn connect(conn: &mut PgConnection, old: i32, new: i32) -> sqlx::Result<(String, String)> {
+pub(crate) async fn connect(
+    conn: &mut PgConnection,
+    old: i32,
+    new: i32,
+) -> sqlx::Result<(String, String)> {
     let query = "\
          with family as (
              select array_agg(distinct n) as ids from hookgate.sources s, unnest(s.aliases || s.id) n where s.id in ($1, $2)
@@ -20,11 +24,16 @@ pub(crate) async fn connect(conn: &mut PgConnection, old: i32, new: i32) -> sqlx
 
 /// Restates the legal holds for releases that know no `aliases` or no `tenant_from`. This one needs no copy.
 pub async fn copy_holds(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select hookgate.copy_holds(), hookgate.widen_holds()").run(conn).await
+    sql!("select hookgate.copy_holds(), hookgate.widen_holds()")
+        .run(conn)
+        .await
 }
 
 /// The other names of a source.
-pub async fn other_names(conn: &mut PgConnection, source: Option<i32>) -> sqlx::Result<Vec<String>> {
+pub async fn other_names(
+    conn: &mut PgConnection,
+    source: Option<i32>,
+) -> sqlx::Result<Vec<String>> {
     let query = "\
          select a.name from hookgate.sources s join hookgate.sources a on a.id = any(s.aliases) where s.id = $1 order by 1";
     sql!(query, source).values(conn).await

@@ -44,9 +44,18 @@ impl Repeat {
         let firsts: Vec<Uuid> = row.try_get("again_firsts")?;
         let parked: Vec<bool> = row.try_get("again_held")?;
         let mistyped: Vec<bool> = row.try_get("again_mistyped")?;
-        let found = deliveries.into_iter().zip(events).zip(firsts).zip(parked.into_iter().zip(mistyped));
-        let repeat =
-            |(((delivery, event), first), (parked, mistyped))| Self { delivery, event, first, parked, mistyped };
+        let found = deliveries
+            .into_iter()
+            .zip(events)
+            .zip(firsts)
+            .zip(parked.into_iter().zip(mistyped));
+        let repeat = |(((delivery, event), first), (parked, mistyped))| Self {
+            delivery,
+            event,
+            first,
+            parked,
+            mistyped,
+        };
         Ok(found.map(repeat).collect())
     }
 }

@@ -55,7 +55,10 @@ pub struct ExistingJob {
 /// Returns the state of each subscription's past and present jobs for these deliveries. All tables are read in one
 /// snapshot, so a job that finishes concurrently is not missed. If a job for a whole batch was split, an event has the
 /// attempts of two jobs, and the newest attempt names its job.
-pub async fn existing_jobs(conn: &mut PgConnection, deliveries: &[Uuid]) -> sqlx::Result<Vec<ExistingJob>> {
+pub async fn existing_jobs(
+    conn: &mut PgConnection,
+    deliveries: &[Uuid],
+) -> sqlx::Result<Vec<ExistingJob>> {
     let query = format!(
         "select delivery, e.event, subscription, (array_agg(w.event order by rank, at desc, w.event))[1] as job,
                 (array_agg(w.elements is not null order by rank, at desc, w.event))[1] as is_whole,
@@ -126,9 +129,10 @@ pub async fn insert(
     handlers: &[String],
     forced: bool,
 ) -> sqlx::Result<i32> {
-    let query =
-        "insert into hookgate.replays (asked_by, delivery, handlers, forced) values ($1, $2, $3, $4) returning run";
-    sql!(query, asked_by, delivery, handlers, forced).value(conn).await
+    let query = "insert into hookgate.replays (asked_by, delivery, handlers, forced) values ($1, $2, $3, $4) returning run";
+    sql!(query, asked_by, delivery, handlers, forced)
+        .value(conn)
+        .await
 }
 
 /// The record of a replay that reran jobs that had already finished.
@@ -141,12 +145,21 @@ pub struct ReplayRow {
     pub forced: bool,
 }
 
-pub async fn asked_at(conn: &mut PgConnection, run: i32) -> sqlx::Result<Option<chrono::DateTime<chrono::Utc>>> {
-    sql!("select asked_at from hookgate.replays where run = $1", run).optional_value(conn).await
+pub async fn asked_at(
+    conn: &mut PgConnection,
+    run: i32,
+) -> sqlx::Result<Option<chrono::DateTime<chrono::Utc>>> {
+    sql!("select asked_at from hookgate.replays where run = $1", run)
+        .optional_value(conn)
+        .await
 }
 
 /// The first `limit` replays of a delivery.
-pub async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<ReplayRow>> {
+pub async fn of(
+    conn: &mut PgConnection,
+    delivery: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<ReplayRow>> {
     let query = "\
          select run, asked_at as at, asked_by as by, handlers, forced
            from hookgate.replays where delivery = $1 order by run limit $2";
@@ -167,7 +180,12 @@ pub struct Queued<'a> {
 impl<'a> Queued<'a> {
     /// Prepares `job` to be queued for its first run, at the end of its lane.
     pub fn first(job: &'a NewJob) -> Self {
-        Self { job, run: 0, seq: None, place: None }
+        Self {
+            job,
+            run: 0,
+            seq: None,
+            place: None,
+        }
     }
 }
 
@@ -191,7 +209,9 @@ pub async fn queue(conn: &mut PgConnection, jobs: &[Queued<'_>]) -> sqlx::Result
                 "tenant_key": job.tenant_key, "came_at": super::partitions::stamped_at(job.delivery),
             })
         });
-        queued += sql!(AssertSqlSafe(queue_sql()), rows.collect::<Value>()).affected(conn).await?;
+        queued += sql!(AssertSqlSafe(queue_sql()), rows.collect::<Value>())
+            .affected(conn)
+            .await?;
     }
     Ok(queued)
 }

@@ -27,16 +27,30 @@ pub async fn claim(conn: &mut PgConnection, id: Uuid, fingerprint: [u8; 16]) -> 
 }
 
 /// Returns the request that first used this key, with its stored response decrypted.
-pub async fn earlier(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<EarlierRequest>> {
+pub async fn earlier(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+) -> sqlx::Result<Option<EarlierRequest>> {
     let query = "\
          select fingerprint, extract(epoch from clock_timestamp() - began_at)::float8 as age, status, headers, body, data_key
            from hookgate.request_keys where id = $1";
     let mut earlier: Option<EarlierRequest> = sql!(query, id).optional(conn).await?;
-    if let Some(EarlierRequest { data_key: Some(data_key), headers: Some(headers), body: Some(body), .. }) =
-        &mut earlier
+    if let Some(EarlierRequest {
+        data_key: Some(data_key),
+        headers: Some(headers),
+        body: Some(body),
+        ..
+    }) = &mut earlier
     {
-        let sealed = SealedRequest { data_key: *data_key, head: std::mem::take(headers), body: std::mem::take(body) };
-        (_, *headers, *body) = data_keys::cipher(conn, keys, *data_key).await?.open_request(id, &sealed)?;
+        let sealed = SealedRequest {
+            data_key: *data_key,
+            head: std::mem::take(headers),
+            body: std::mem::take(body),
+        };
+        (_, *headers, *body) = data_keys::cipher(conn, keys, *data_key)
+            .await?
+            .open_request(id, &sealed)?;
     }
     Ok(earlier)
 }
@@ -49,15 +63,21 @@ pub async fn finish(
     (status, headers, body): (u16, &[u8], &[u8]),
 ) -> sqlx::Result<()> {
     let sealed = keys.seal_request(id, "", headers, body)?;
-    let (headers, body) = sealed.as_ref().map_or((headers, body), |sealed| (&sealed.head, &sealed.body));
+    let (headers, body) = sealed
+        .as_ref()
+        .map_or((headers, body), |sealed| (&sealed.head, &sealed.body));
     let query = "update hookgate.request_keys set status = $2, headers = $3, body = $4, data_key = $5 where id = $1";
     let data_key = sealed.as_ref().map(|sealed| sealed.data_key);
-    sql!(query, id, status.cast_signed(), headers, body, data_key).run(conn).await
+    sql!(query, id, status.cast_signed(), headers, body, data_key)
+        .run(conn)
+        .await
 }
 
 /// Releases the idempotency key of a request that changed nothing, so that the key can be used again.
 pub async fn free(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<()> {
-    sql!("delete from hookgate.request_keys where id = $1", id).run(conn).await
+    sql!("delete from hookgate.request_keys where id = $1", id)
+        .run(conn)
+        .await
 }
 
 /// Deletes the headers and bodies of stored responses older than `age`. The idempotency keys remain marked as used.
@@ -70,6 +90,7 @@ pub async fn forget_answers(conn: &mut PgConnection, age: Duration) -> sqlx::Res
 
 /// Deletes keys that are older than `age`.
 pub async fn purge(conn: &mut PgConnection, age: Duration) -> sqlx::Result<()> {
-    let query = "delete from hookgate.request_keys where began_at < now() - make_interval(secs => $1)";
+    let query =
+        "delete from hookgate.request_keys where began_at < now() - make_interval(secs => $1)";
     sql!(query, age.as_secs_f64()).run(conn).await
 }

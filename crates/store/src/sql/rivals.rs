@@ -22,7 +22,9 @@ impl Rivals {
     pub(super) async fn note(&self, conn: &mut PgConnection) -> sqlx::Result<()> {
         let Self { table, counts, .. } = self;
         let subject = self.subject.join(", ");
-        let shared = format!("select {subject} from {table} where {counts} group by {subject} having count(*) > 1");
+        let shared = format!(
+            "select {subject} from {table} where {counts} group by {subject} having count(*) > 1"
+        );
         let query = format!(
             "update {table} set has_rival = not has_rival
               where mark in (select mark from {table} where has_rival <> ({counts} and ({subject}) in ({shared}))
@@ -34,7 +36,11 @@ impl Rivals {
     /// SQL from `from` on: each row `g` that is given up, with each rival `e` of the processes that meet a condition.
     pub(super) fn given_up(&self, processes: &str) -> String {
         let table = self.table;
-        let same: Vec<_> = self.subject.iter().map(|column| format!("e.{column} = g.{column}")).collect();
+        let same: Vec<_> = self
+            .subject
+            .iter()
+            .map(|column| format!("e.{column} = g.{column}"))
+            .collect();
         format!(
             "from {table} g join {table} e on e.has_rival and {} where g.has_rival and not {} and {}",
             same.join(" and "),

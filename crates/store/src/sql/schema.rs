@@ -8,11 +8,15 @@ use super::sql;
 
 /// The migrations that were applied, or none if the database was never migrated.
 pub(crate) async fn applied(conn: &mut PgConnection) -> sqlx::Result<Vec<i64>> {
-    let there: bool = sql!("select to_regclass('hookgate.migrations') is not null").value(conn).await?;
+    let there: bool = sql!("select to_regclass('hookgate.migrations') is not null")
+        .value(conn)
+        .await?;
     if !there {
         return Ok(Vec::new());
     }
-    sql!("select version from hookgate.migrations where success").values(conn).await
+    sql!("select version from hookgate.migrations where success")
+        .values(conn)
+        .await
 }
 
 /// What the session's role lacks. Names are quoted for use in SQL.

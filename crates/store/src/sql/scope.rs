@@ -26,7 +26,10 @@ pub struct Scope {
 
 impl Scope {
     pub fn range(&self) -> Range {
-        Range { after: self.after, last: self.last }
+        Range {
+            after: self.after,
+            last: self.last,
+        }
     }
 }
 
@@ -54,7 +57,11 @@ pub fn selects_by_name(of: &str, name: &str, tenant: &str) -> String {
 
 /// Like [`selects`], and also true if the source may have some requests of the tenant.
 pub fn may_select(of: &str, source: &str, tenant: &str) -> String {
-    format!("({} or {of} = any({SOURCES}) and {})", selects(of, source, tenant), selects(of, source, "null::text"))
+    format!(
+        "({} or {of} = any({SOURCES}) and {})",
+        selects(of, source, tenant),
+        selects(of, source, "null::text")
+    )
 }
 
 /// SQL condition: the job or lane of the subscription `of` with this tenant's `key` belongs to `tenant`, unless that is null. The
@@ -70,7 +77,11 @@ pub fn serves((of, key): (&str, &str), tenant: &str) -> String {
 
 /// The id of the source, template or endpoint with this name. With `tenant`, only a source that may have its requests
 /// is found.
-pub async fn source_id(conn: &mut PgConnection, name: &str, tenant: Option<&str>) -> sqlx::Result<Option<i32>> {
+pub async fn source_id(
+    conn: &mut PgConnection,
+    name: &str,
+    tenant: Option<&str>,
+) -> sqlx::Result<Option<i32>> {
     let query = "\
          select id from hookgate.sources
           where name = $1 and ($2::text is null or is_template or tenant = $2 or tenant_place is not null)";
@@ -78,7 +89,8 @@ pub async fn source_id(conn: &mut PgConnection, name: &str, tenant: Option<&str>
 }
 
 /// The columns of `deliveries` that [`covers`] and [`is_held`] read.
-pub(super) const COLUMNS: &str = "id, source, received_at, event_type, ordering_key, batch, handler_keys, erased_at";
+pub(super) const COLUMNS: &str =
+    "id, source, received_at, event_type, ordering_key, batch, handler_keys, erased_at";
 
 /// Returns a subquery that turns seven parameters, numbered from `first`, into a row with the columns of a [`Scope`]. A
 /// [`Scope`] among the arguments of `sql!` fills the parameters.
@@ -92,7 +104,10 @@ pub fn given(first: usize) -> String {
         "uuid as last",
         "text as tenant",
     ];
-    let columns: Vec<String> = (first..).zip(columns).map(|(n, column)| format!("${n}::{column}")).collect();
+    let columns: Vec<String> = (first..)
+        .zip(columns)
+        .map(|(n, column)| format!("${n}::{column}"))
+        .collect();
     format!("(select {})", columns.join(", "))
 }
 
@@ -117,10 +132,20 @@ impl RequestKind {
     /// matched. A tenant that is read from requests is like a key.
     fn covers_or(self, scope: &str, (any_type, any_key): (&str, &str), is_hold: bool) -> String {
         let key = format!("{scope}.ordering_key");
-        let stored = |key: &str| if self == Self::Refusal { hashed(key) } else { key.to_owned() };
+        let stored = |key: &str| {
+            if self == Self::Refusal {
+                hashed(key)
+            } else {
+                key.to_owned()
+            }
+        };
         let tenant = stored(&format!("(chr(1) || {scope}.tenant)"));
         let in_force = "(select d.handler_keys -> z.tenant_place::text from hookgate.sources z where z.id = d.source)";
-        let has_tenant = if is_hold { has_key(&tenant) } else { format!("({in_force} ? {tenant})") };
+        let has_tenant = if is_hold {
+            has_key(&tenant)
+        } else {
+            format!("({in_force} ? {tenant})")
+        };
         format!(
             "d.id > {scope}.after and d.id <= {scope}.last
              and {}
@@ -143,7 +168,11 @@ impl RequestKind {
             Self::Refusal => "d.batch is null",
             Self::Opaque => "true",
         };
-        under_a_hold(&self.covers_or("h", (is_unknown, &format!("{is_unknown} or {}", is_unread())), true))
+        under_a_hold(&self.covers_or(
+            "h",
+            (is_unknown, &format!("{is_unknown} or {}", is_unread())),
+            true,
+        ))
     }
 
     /// SQL condition: what has been read of `d` puts it under an active legal hold.
@@ -176,7 +205,11 @@ pub fn may_cover(scope: &str) -> String {
 
 /// Like [`may_select`], for the source of the archived object `o`.
 pub fn selects_object(source: &str, tenant: &str) -> String {
-    may_select("(select id from hookgate.sources where name = o.source)", source, tenant)
+    may_select(
+        "(select id from hookgate.sources where name = o.source)",
+        source,
+        tenant,
+    )
 }
 
 /// SQL condition: an active legal hold may cover a delivery of the archived object `o`.

@@ -32,7 +32,11 @@ pub struct Transformed {
 
 impl ScriptRow {
     pub fn new(definition: String) -> Self {
-        Self { id: derived("hookgate script 1", &[definition.as_bytes()]), definition, written_at: Mutex::default() }
+        Self {
+            id: derived("hookgate script 1", &[definition.as_bytes()]),
+            definition,
+            written_at: Mutex::default(),
+        }
     }
 
     /// Whether the row must be written before an attempt names it. What was written before `joined_at` may be gone.
@@ -47,7 +51,9 @@ impl ScriptRow {
 
 impl fmt::Debug for ScriptRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ScriptRow").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("ScriptRow")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }
 
@@ -59,7 +65,9 @@ pub async fn write(conn: &mut PgConnection, script: &ScriptRow) -> sqlx::Result<
 }
 
 pub async fn definition(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<String>> {
-    sql!("select definition from hookgate.scripts where id = $1", id).optional_value(conn).await
+    sql!("select definition from hookgate.scripts where id = $1", id)
+        .optional_value(conn)
+        .await
 }
 
 /// Deletes the scripts that no attempt can name, because they were last used before the oldest day that Postgres or the

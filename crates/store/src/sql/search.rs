@@ -45,7 +45,11 @@ impl JsonSchema for Stamp {
 
 /// Translates an event pattern for LIKE: `*` matches any characters, every other character matches itself.
 pub fn like(pattern: &str) -> String {
-    pattern.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_").replace('*', "%")
+    pattern
+        .replace('\\', r"\\")
+        .replace('%', r"\%")
+        .replace('_', r"\_")
+        .replace('*', "%")
 }
 
 /// Like [`like`], as SQL, for a pattern that is stored.
@@ -61,11 +65,15 @@ pub fn like_stored(pattern: &str) -> String {
 /// `of` is an SQL array of subscriptions. With it, only their jobs count.
 pub fn state(of: Option<&str>) -> String {
     let (counts, is_filtered) = match of {
-        Some(of) => (format!("x.subscription = any({of})"), format!("d.filtered && {of}")),
+        Some(of) => (
+            format!("x.subscription = any({of})"),
+            format!("d.filtered && {of}"),
+        ),
         None => ("true".to_owned(), "d.filtered is not null".to_owned()),
     };
     let has_dead_job = |condition: &str| {
-        let wanted = format!("x.delivery = d.id and x.redriven_to is null and {condition} and {counts}");
+        let wanted =
+            format!("x.delivery = d.id and x.redriven_to is null and {condition} and {counts}");
         format!(
             "exists (select from hookgate.dead x where {wanted}) or exists (select from hookgate.restored_dead x where {wanted})"
         )
@@ -106,6 +114,9 @@ mod tests {
     #[test]
     fn a_moment_is_shown_in_utc_with_microseconds() {
         let moment = chrono::DateTime::from_timestamp_micros(1_764_530_000_000_001).unwrap();
-        assert_eq!(serde_json::to_value(Stamp(moment)).unwrap(), "2025-11-30T19:13:20.000001Z");
+        assert_eq!(
+            serde_json::to_value(Stamp(moment)).unwrap(),
+            "2025-11-30T19:13:20.000001Z"
+        );
     }
 }

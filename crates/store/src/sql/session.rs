@@ -48,15 +48,16 @@ pub async fn plan_by_index(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// Sends a notification on a channel, in a transaction of its own. NOTIFY takes a global lock at commit. If
 /// transactions that write data used NOTIFY, they could commit only one at a time.
 pub(crate) async fn notify(pool: &PgPool, channel: &str, payload: &str) -> sqlx::Result<()> {
-    sql!("select pg_notify($1, $2)", channel, payload).run(&mut *pool.acquire().await?).await
+    sql!("select pg_notify($1, $2)", channel, payload)
+        .run(&mut *pool.acquire().await?)
+        .await
 }
 
 /// SQL that returns true if the server accepts writes and the session has no open transaction. An open transaction is
 /// detected by comparing timestamps: in the simple query protocol, `transaction_timestamp()` equals
 /// `statement_timestamp()` only in a transaction's first message.
 /// <https://www.postgresql.org/docs/current/functions-datetime.html#FUNCTIONS-DATETIME-CURRENT>
-pub(super) const IS_USABLE: &str =
-    "select current_setting('transaction_read_only') = 'off' and transaction_timestamp() = statement_timestamp()";
+pub(super) const IS_USABLE: &str = "select current_setting('transaction_read_only') = 'off' and transaction_timestamp() = statement_timestamp()";
 
 /// Whether this session's server accepts writes.
 pub async fn may_write(conn: &mut PgConnection) -> sqlx::Result<bool> {
@@ -65,7 +66,10 @@ pub async fn may_write(conn: &mut PgConnection) -> sqlx::Result<bool> {
 
 /// The value of a setting, as `show` writes it. Nothing is prepared, so this works behind any pooler.
 pub(crate) async fn setting(conn: &mut PgConnection, name: &'static str) -> sqlx::Result<String> {
-    sqlx::raw_sql(AssertSqlSafe(format!("show {name}"))).fetch_one(conn).await?.try_get(0)
+    sqlx::raw_sql(AssertSqlSafe(format!("show {name}")))
+        .fetch_one(conn)
+        .await?
+        .try_get(0)
 }
 
 /// Whether a pool may hand out this connection. See [`IS_USABLE`].
@@ -77,18 +81,24 @@ pub(crate) async fn is_usable(conn: &mut PgConnection) -> sqlx::Result<bool> {
 /// Avoids `discard all`, because that command would also drop the prepared statements. `reset all` does not reset the
 /// session's user and role.
 fn forgetting() -> String {
-    format!("reset session authorization; reset role; reset all; discard temp; {IS_USABLE}, pg_advisory_unlock_all()")
+    format!(
+        "reset session authorization; reset role; reset all; discard temp; {IS_USABLE}, pg_advisory_unlock_all()"
+    )
 }
 
 /// Resets the session with [`forgetting`], and returns the same as [`is_usable`].
 pub(crate) async fn forget(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    let mut rows = sqlx::raw_sql(AssertSqlSafe(forgetting())).fetch_all(conn).await?;
+    let mut rows = sqlx::raw_sql(AssertSqlSafe(forgetting()))
+        .fetch_all(conn)
+        .await?;
     rows.pop().ok_or(sqlx::Error::RowNotFound)?.try_get(0)
 }
 
 /// Runs `statements`, which start with BEGIN, without sqlx's knowledge.
 pub(crate) async fn begin(conn: &mut PgConnection, statements: String) -> sqlx::Result<()> {
-    conn.execute(sqlx::raw_sql(AssertSqlSafe(statements))).await.map(drop)
+    conn.execute(sqlx::raw_sql(AssertSqlSafe(statements)))
+        .await
+        .map(drop)
 }
 
 /// What became of [`commit_after`].
@@ -103,9 +113,22 @@ pub(crate) enum Commit {
 /// Runs `steps`, which are one statement each, commits without sqlx's knowledge, resets the session if `forgets` is
 /// set, and checks it. All this is one message, of which Postgres skips the rest after an error.
 /// <https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-MULTI-STATEMENT>
-pub(crate) async fn commit_after(conn: &mut PgConnection, steps: &[String], forgets: bool) -> sqlx::Result<Commit> {
-    let check = if forgets { forgetting() } else { IS_USABLE.to_owned() };
-    let message = steps.iter().map(String::as_str).chain(["commit", &check]).collect::<Vec<_>>().join("; ");
+pub(crate) async fn commit_after(
+    conn: &mut PgConnection,
+    steps: &[String],
+    forgets: bool,
+) -> sqlx::Result<Commit> {
+    let check = if forgets {
+        forgetting()
+    } else {
+        IS_USABLE.to_owned()
+    };
+    let message = steps
+        .iter()
+        .map(String::as_str)
+        .chain(["commit", &check])
+        .collect::<Vec<_>>()
+        .join("; ");
     let mut answers = conn.fetch_many(sqlx::raw_sql(AssertSqlSafe(message)));
     let mut step = 0;
     let mut last_row = None;
@@ -118,7 +141,9 @@ pub(crate) async fn commit_after(conn: &mut PgConnection, steps: &[String], forg
             Err(error) => return Err(error),
         }
     }
-    Ok(Commit::Done { is_usable: last_row.is_some_and(|row| row.try_get(0).unwrap_or(false)) })
+    Ok(Commit::Done {
+        is_usable: last_row.is_some_and(|row| row.try_get(0).unwrap_or(false)),
+    })
 }
 
 /// Ends sessions that hold row locks while their client has stopped reading a statement's result. Affects only sessions
@@ -127,7 +152,11 @@ pub(crate) async fn commit_after(conn: &mut PgConnection, steps: &[String], forg
 /// Postgres keeps a statement's locks until it has sent the whole result. If the client is frozen and the result does
 /// not fit into the socket's buffer, the session waits in the state `ClientWrite`. No Postgres timeout ends that wait.
 /// <https://www.postgresql.org/docs/current/monitoring-stats.html#WAIT-EVENT-CLIENT-TABLE>
-pub async fn end_blocked(conn: &mut PgConnection, names: &[String], after: Duration) -> sqlx::Result<usize> {
+pub async fn end_blocked(
+    conn: &mut PgConnection,
+    names: &[String],
+    after: Duration,
+) -> sqlx::Result<usize> {
     let query = "\
          select pg_terminate_backend(pid) from pg_stat_activity
           where datname = current_database() and usename = session_user
@@ -139,7 +168,12 @@ pub async fn end_blocked(conn: &mut PgConnection, names: &[String], after: Durat
 /// Limits the duration of each statement in this transaction. The setting ends with the transaction, so this also works
 /// behind a pooler.
 pub async fn bound_statements(conn: &mut PgConnection, longest: Duration) -> sqlx::Result<()> {
-    sql!("select set_config('statement_timeout', $1, true)", format!("{}ms", longest.as_millis())).run(conn).await
+    sql!(
+        "select set_config('statement_timeout', $1, true)",
+        format!("{}ms", longest.as_millis())
+    )
+    .run(conn)
+    .await
 }
 
 /// The oldest open snapshot of this database, which keeps vacuum from removing dead rows.

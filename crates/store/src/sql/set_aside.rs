@@ -27,7 +27,11 @@ pub struct Unrecorded {
 
 impl Unrecorded {
     pub fn opaque(source: &str, received_at: DateTime<Utc>) -> Self {
-        Self { source: source.to_owned(), received_at, ..Self::default() }
+        Self {
+            source: source.to_owned(),
+            received_at,
+            ..Self::default()
+        }
     }
 }
 
@@ -38,8 +42,16 @@ pub struct Standing {
     pub held: bool,
 }
 
-pub async fn standing(conn: &mut PgConnection, request: &Unrecorded, scope: &Scope) -> sqlx::Result<Standing> {
-    let kind = if request.id.is_some() { RequestKind::Delivery } else { RequestKind::Opaque };
+pub async fn standing(
+    conn: &mut PgConnection,
+    request: &Unrecorded,
+    scope: &Scope,
+) -> sqlx::Result<Standing> {
+    let kind = if request.id.is_some() {
+        RequestKind::Delivery
+    } else {
+        RequestKind::Opaque
+    };
     let query = format!(
         "select coalesce({}, false) as matches, {} as held
            from (select $1::uuid as id, (select id from hookgate.sources where name = $2) as source,
@@ -49,11 +61,30 @@ pub async fn standing(conn: &mut PgConnection, request: &Unrecorded, scope: &Sco
         kind.is_held(),
         given(8)
     );
-    let Unrecorded { id, source, received_at, event_type, ordering_key, batch, handler_keys, .. } = request;
+    let Unrecorded {
+        id,
+        source,
+        received_at,
+        event_type,
+        ordering_key,
+        batch,
+        handler_keys,
+        ..
+    } = request;
     let id = id.unwrap_or_else(|| first_id_at(*received_at));
-    sql!(AssertSqlSafe(query), id, source, received_at, event_type, ordering_key, batch, handler_keys, scope)
-        .one(conn)
-        .await
+    sql!(
+        AssertSqlSafe(query),
+        id,
+        source,
+        received_at,
+        event_type,
+        ordering_key,
+        batch,
+        handler_keys,
+        scope
+    )
+    .one(conn)
+    .await
 }
 
 /// Whether a legal hold may cover any request that was received until `time`.

@@ -69,7 +69,8 @@ impl Sign {
     /// `$1` is the workers' lease in milliseconds.
     fn condition(self) -> String {
         const CLAIMED_LANE: &str = "exists (select from hookgate.lanes where worker is not null)";
-        let running = |table| format!("exists (select from hookgate.{table} where state = 'running')");
+        let running =
+            |table| format!("exists (select from hookgate.{table} where state = 'running')");
         let alerts = || incidents::has_subscriber(&format!("'{}'", builtin_source::SOURCE));
         match self {
             Self::Jobs => format!(
@@ -158,9 +159,15 @@ impl Sight {
 ///
 /// There are only two texts, so that a session keeps their plans. The short one is for the outbox's frequent looks,
 /// because behind a pooler each is planned anew.
-pub(crate) async fn look(conn: &mut PgConnection, asked: Signs, lease: Duration) -> sqlx::Result<Sight> {
+pub(crate) async fn look(
+    conn: &mut PgConnection,
+    asked: Signs,
+    lease: Duration,
+) -> sqlx::Result<Sight> {
     let of_outbox = Signs::default().with(&[Sign::Messages, Sign::Takers]);
-    let written = Sign::ALL.into_iter().filter(|sign| asked != of_outbox || of_outbox.has(*sign));
+    let written = Sign::ALL
+        .into_iter()
+        .filter(|sign| asked != of_outbox || of_outbox.has(*sign));
     let shown = written.map(|sign| {
         let (bit, condition) = (sign.bit(), sign.condition());
         format!("case when $2 & {bit} = 0 then 0 when {condition} then {bit} else 0 end")
@@ -174,5 +181,12 @@ pub(crate) async fn look(conn: &mut PgConnection, asked: Signs, lease: Duration)
         generation = generation_sql!(),
         history = endpoints::HISTORY
     );
-    sql!(AssertSqlSafe(query), lease.as_millis() as f64, asked.0, asked.has(Sign::Endpoints)).one(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        lease.as_millis() as f64,
+        asked.0,
+        asked.has(Sign::Endpoints)
+    )
+    .one(conn)
+    .await
 }

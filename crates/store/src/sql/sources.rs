@@ -35,12 +35,18 @@ pub struct OwnIds {
 impl OwnIds {
     /// The endpoint's subscription that has the settings of the template's subscription `parent`.
     pub fn subscription(&self, parent: i32) -> Option<i32> {
-        self.subscriptions.iter().find(|(of, _)| *of == parent).map(|(_, own)| *own)
+        self.subscriptions
+            .iter()
+            .find(|(of, _)| *of == parent)
+            .map(|(_, own)| *own)
     }
 }
 
 /// The ids of these endpoints by name, with the subscriptions that they have so far. Deleted ones are included.
-pub async fn own_ids(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<HashMap<String, OwnIds>> {
+pub async fn own_ids(
+    conn: &mut PgConnection,
+    names: &[String],
+) -> sqlx::Result<HashMap<String, OwnIds>> {
     // No condition on `template` or `parent` is in a `where`. Statistics from before the first endpoints would make their
     // partial indexes look empty, and Postgres would read them whole.
     let query = "\
@@ -53,7 +59,13 @@ pub async fn own_ids(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<
           where s.template is not null";
     let rows: Vec<(String, i32, Vec<i32>, Vec<i32>)> = sql!(query, names).all(conn).await?;
     let ids = rows.into_iter().map(|(name, source, parents, ids)| {
-        (name, OwnIds { source, subscriptions: parents.into_iter().zip(ids).collect() })
+        (
+            name,
+            OwnIds {
+                source,
+                subscriptions: parents.into_iter().zip(ids).collect(),
+            },
+        )
     });
     Ok(ids.collect())
 }
@@ -63,7 +75,11 @@ pub async fn own_ids(conn: &mut PgConnection, names: &[String]) -> sqlx::Result<
 ///
 /// The lock on the endpoint's row orders this with a pause of the endpoint: either the pause is seen here, or whoever
 /// pauses sees the new row.
-pub async fn subscribe_endpoints(conn: &mut PgConnection, sources: &[i32], parents: &[i32]) -> sqlx::Result<()> {
+pub async fn subscribe_endpoints(
+    conn: &mut PgConnection,
+    sources: &[i32],
+    parents: &[i32],
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.subscriptions as u (source, handler, parent, patterns, ordering, active, paused)
          select w.source, p.handler, w.parent, '{}', 'none', false, s.paused_at is not null or s.tenant_paused

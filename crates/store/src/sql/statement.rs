@@ -21,7 +21,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::query::Query;
-use sqlx::{Arguments, Decode, Encode, Executor, FromRow, PgConnection, Postgres, Row, SqlSafeStr, Type};
+use sqlx::{
+    Arguments, Decode, Encode, Executor, FromRow, PgConnection, Postgres, Row, SqlSafeStr, Type,
+};
 
 use super::JobKey;
 use super::scope::Scope;
@@ -58,15 +60,34 @@ impl<'a, T: Encode<'a, Postgres> + Type<Postgres>> Argument<'a> for T {
 /// Fills four parameters.
 impl Argument<'_> for JobKey {
     fn bind_to(self, statement: Statement) -> Statement {
-        statement.bind(self.delivery).bind(self.event).bind(self.subscription).bind(self.run)
+        statement
+            .bind(self.delivery)
+            .bind(self.event)
+            .bind(self.subscription)
+            .bind(self.run)
     }
 }
 
 /// Fills the seven parameters of [`super::scope::given`].
 impl Argument<'_> for &Scope {
     fn bind_to(self, statement: Statement) -> Statement {
-        let Scope { source, event, ordering_key, ids, after, last, tenant } = self;
-        statement.bind(source).bind(event).bind(ordering_key).bind(ids).bind(after).bind(last).bind(tenant)
+        let Scope {
+            source,
+            event,
+            ordering_key,
+            ids,
+            after,
+            last,
+            tenant,
+        } = self;
+        statement
+            .bind(source)
+            .bind(event)
+            .bind(ordering_key)
+            .bind(ids)
+            .bind(after)
+            .bind(last)
+            .bind(tenant)
     }
 }
 
@@ -134,7 +155,11 @@ impl Statement {
     }
 
     pub async fn optional<T: DecodeRow>(self, conn: &mut PgConnection) -> sqlx::Result<Option<T>> {
-        self.optional_row(conn).await?.as_ref().map(T::from_row).transpose()
+        self.optional_row(conn)
+            .await?
+            .as_ref()
+            .map(T::from_row)
+            .transpose()
     }
 
     pub async fn values<T: DecodeValue>(self, conn: &mut PgConnection) -> sqlx::Result<Vec<T>> {
@@ -145,8 +170,14 @@ impl Statement {
         self.row(conn).await?.try_get(0)
     }
 
-    pub async fn optional_value<T: DecodeValue>(self, conn: &mut PgConnection) -> sqlx::Result<Option<T>> {
-        self.optional_row(conn).await?.map(|row| row.try_get(0)).transpose()
+    pub async fn optional_value<T: DecodeValue>(
+        self,
+        conn: &mut PgConnection,
+    ) -> sqlx::Result<Option<T>> {
+        self.optional_row(conn)
+            .await?
+            .map(|row| row.try_get(0))
+            .transpose()
     }
 
     pub fn rows(self, conn: &mut PgConnection) -> BoxFuture<'_, sqlx::Result<Vec<PgRow>>> {
@@ -157,12 +188,19 @@ impl Statement {
         conn.fetch_one(self.0)
     }
 
-    pub fn optional_row(self, conn: &mut PgConnection) -> BoxFuture<'_, sqlx::Result<Option<PgRow>>> {
+    pub fn optional_row(
+        self,
+        conn: &mut PgConnection,
+    ) -> BoxFuture<'_, sqlx::Result<Option<PgRow>>> {
         conn.fetch_optional(self.0)
     }
 
     /// Decodes each row as it arrives, so that a large result is not in memory twice.
-    async fn collect<T>(self, conn: &mut PgConnection, decode: fn(&PgRow) -> sqlx::Result<T>) -> sqlx::Result<Vec<T>> {
+    async fn collect<T>(
+        self,
+        conn: &mut PgConnection,
+        decode: fn(&PgRow) -> sqlx::Result<T>,
+    ) -> sqlx::Result<Vec<T>> {
         let mut rows = self.stream(conn);
         let mut decoded = Vec::new();
         while let Some(row) = rows.try_next().await? {

@@ -49,7 +49,9 @@ pub async fn note(conn: &mut PgConnection, streaks: &[(String, Streak)]) -> sqlx
         .bind_column(streaks, |(handler, _)| handler.as_str())
         .bind_column(streaks, |(_, streak)| streak.succeeded.map(ago))
         .bind_column(streaks, |(_, streak)| streak.failed.map(|(at, _)| ago(at)))
-        .bind_column(streaks, |(_, streak)| streak.failed.map(|(_, delivery)| delivery))
+        .bind_column(streaks, |(_, streak)| {
+            streak.failed.map(|(_, delivery)| delivery)
+        })
         .bind_column(streaks, |(_, streak)| streak.doubted)
         .bind_column(streaks, |(_, streak)| streak.doubted_delivery)
         .run(conn)

@@ -48,21 +48,39 @@ pub async fn start(
                 out_of_order = j.out_of_order or h.done_seq > j.seq or coalesce(h.version > j.version, false)
            from head h
           where j.ctid = any(array(select job_at from head union all select job_at from behind where goes))";
-    sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(token.worker).bind(token.n).bind(tried).affected(conn).await
+    sql!(query)
+        .bind_jobs(jobs)
+        .bind(lane.as_slice())
+        .bind(token.worker)
+        .bind(token.n)
+        .bind(tried)
+        .affected(conn)
+        .await
 }
 
 /// The lane's jobs that carry the token.
-pub async fn running(conn: &mut PgConnection, lane: &LaneKey, token: Token) -> sqlx::Result<Vec<JobKey>> {
+pub async fn running(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    token: Token,
+) -> sqlx::Result<Vec<JobKey>> {
     let query = "\
          select delivery, event, subscription, run from hookgate.jobs
           where lane = $1 and worker = $2 and claim = $3
           order by seq, run";
-    sql!(query, lane.as_slice(), token.worker, token.n).all(conn).await
+    sql!(query, lane.as_slice(), token.worker, token.n)
+        .all(conn)
+        .await
 }
 
 /// Does the lane's part for jobs that are about to be done or dead under their own claims. The caller must roll back
 /// unless it then ends all of them. Jobs that die remember their lane, so that a redrive returns them to it.
-pub async fn leave(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], die: bool) -> sqlx::Result<()> {
+pub async fn leave(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    jobs: &[JobKey],
+    die: bool,
+) -> sqlx::Result<()> {
     let query = "\
          with leaving as materialized (
              select j.*
@@ -85,10 +103,25 @@ pub async fn leave(conn: &mut PgConnection, lane: &LaneKey, jobs: &[JobKey], die
                 version = case when not $6 and (select routing ? 'quiet_ms' from hookgate.routes where id = subscription)
                                then greatest(version, (select max(version) from leaving)) else version end
           where lane = $5 and (select count(*) from marked) >= 0";
-    sql!(query).bind_jobs(jobs).bind(lane.as_slice()).bind(die).run(conn).await
+    sql!(query)
+        .bind_jobs(jobs)
+        .bind(lane.as_slice())
+        .bind(die)
+        .run(conn)
+        .await
 }
 
 /// Like [`leave`] for jobs that no handler took. They change neither the lane's position nor any object's version.
-pub async fn leave_unhandled(conn: &mut PgConnection, lane: &LaneKey, jobs: i64) -> sqlx::Result<()> {
-    sql!("update hookgate.lanes set pending = pending - $2 where lane = $1", lane.as_slice(), jobs).run(conn).await
+pub async fn leave_unhandled(
+    conn: &mut PgConnection,
+    lane: &LaneKey,
+    jobs: i64,
+) -> sqlx::Result<()> {
+    sql!(
+        "update hookgate.lanes set pending = pending - $2 where lane = $1",
+        lane.as_slice(),
+        jobs
+    )
+    .run(conn)
+    .await
 }

@@ -11,7 +11,8 @@ use crate::hashes::NO_KEY;
 use crate::tenant::{self, NOBODY, TenantKey};
 
 /// SQL for the tenant of the delivery `d`, whose source is `s`.
-pub const OF_DELIVERY: &str = "coalesce(s.tenant, hookgate.tenant_of(d.handler_keys -> s.tenant_place::text))";
+pub const OF_DELIVERY: &str =
+    "coalesce(s.tenant, hookgate.tenant_of(d.handler_keys -> s.tenant_place::text))";
 
 /// SQL for the ids of the sources that have or had `tenant_from`.
 pub const SOURCES: &str = "array(select id from hookgate.sources where tenant_place is not null)";
@@ -29,12 +30,18 @@ pub fn key_of(row: &str) -> String {
 
 /// Whether any source has or had `tenant_from`.
 pub async fn are_read(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.sources where tenant_place is not null)").value(conn).await
+    sql!("select exists (select from hookgate.sources where tenant_place is not null)")
+        .value(conn)
+        .await
 }
 
 /// When a source's `tenant_from` last changed.
-pub async fn changed_at(conn: &mut PgConnection) -> sqlx::Result<Option<chrono::DateTime<chrono::Utc>>> {
-    sql!("select max(tenants_changed_at) from hookgate.sources where tenant_place is not null").value(conn).await
+pub async fn changed_at(
+    conn: &mut PgConnection,
+) -> sqlx::Result<Option<chrono::DateTime<chrono::Utc>>> {
+    sql!("select max(tenants_changed_at) from hookgate.sources where tenant_place is not null")
+        .value(conn)
+        .await
 }
 
 /// The keys that new jobs of these deliveries get. Leaves out those that get none.
@@ -58,12 +65,21 @@ pub async fn own(conn: &mut PgConnection, ids: &[Uuid], tenant: &str) -> sqlx::R
 
 /// Whether a source or a recent delivery has this tenant.
 pub async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
-    if lookup::sources(conn, None, Some(tenant)).await?.is_some_and(|own| !own.is_empty()) {
+    if lookup::sources(conn, None, Some(tenant))
+        .await?
+        .is_some_and(|own| !own.is_empty())
+    {
         return Ok(true);
     }
     let lead = Lead::of(conn, Clue::None, None, Some(tenant)).await?;
-    let all = Range { after: Uuid::nil(), last: Uuid::max() };
-    let candidates = lookup::window(conn, &lead, (all, Order::NewestFirst), 10).await?.ids.unwrap_or_default();
+    let all = Range {
+        after: Uuid::nil(),
+        last: Uuid::max(),
+    };
+    let candidates = lookup::window(conn, &lead, (all, Order::NewestFirst), 10)
+        .await?
+        .ids
+        .unwrap_or_default();
     Ok(!own(conn, &candidates, tenant).await?.is_empty())
 }
 
@@ -78,13 +94,20 @@ pub async fn lanes(conn: &mut PgConnection, lanes: &[LaneKey]) -> sqlx::Result<V
     let query = "\
          select l.lane from unnest($1::bytea[], $2::bytea[]) as f(first, last)
           cross join lateral (select lane from hookgate.lanes where lane between f.first and f.last and tenant_key < 0 offset 0) l";
-    sql!(query).bind_column(lanes, |it| forms(*it)[0]).bind_column(lanes, |it| forms(*it)[1]).values(conn).await
+    sql!(query)
+        .bind_column(lanes, |it| forms(*it)[0])
+        .bind_column(lanes, |it| forms(*it)[1])
+        .values(conn)
+        .await
 }
 
 /// A key moves to another lane when `tenant_from` changes, or if an event gets no tenant, as at an earlier release. Marks the jobs
 /// of these claimed lanes that such a lane has overtaken, and returns the lanes that must wait for one from before a change. No
 /// job becomes stale, because the other lane may have another tenant's object.
-pub async fn follow_change(conn: &mut PgConnection, lanes: &[&ClaimedLane]) -> sqlx::Result<Vec<LaneKey>> {
+pub async fn follow_change(
+    conn: &mut PgConnection,
+    lanes: &[&ClaimedLane],
+) -> sqlx::Result<Vec<LaneKey>> {
     if lanes.is_empty() {
         return Ok(Vec::new());
     }

@@ -25,7 +25,11 @@ pub struct Tie {
 }
 
 /// The ties in these lanes that have a new event. With `order = "latest"`, only that of each object's highest version.
-pub async fn find(conn: &mut PgConnection, lanes: &[LaneKey], providers: &[&str]) -> sqlx::Result<Vec<Tie>> {
+pub async fn find(
+    conn: &mut PgConnection,
+    lanes: &[LaneKey],
+    providers: &[&str],
+) -> sqlx::Result<Vec<Tie>> {
     let competing = competing_jobs();
     let query = format!(
         "select l.lane, l.subscription, s.is_latest, g.object, g.version, g.queued,
@@ -61,7 +65,9 @@ pub async fn find(conn: &mut PgConnection, lanes: &[LaneKey], providers: &[&str]
                                  and version = g.version and run = 0) d
           where g.is_new and (g.is_highest or not s.is_latest) and (g.jobs > 1 or g.version = m.version or d.dead is not null)"
     );
-    sql!(AssertSqlSafe(query), lanes, providers, Uuid::nil()).all(conn).await
+    sql!(AssertSqlSafe(query), lanes, providers, Uuid::nil())
+        .all(conn)
+        .await
 }
 
 /// What is known of a queued event's place in its tie.

@@ -13,8 +13,11 @@ use super::gaps::REMEMBERED;
 use super::rivals::Rivals;
 use super::sql;
 
-pub(super) const TREATMENTS: Rivals =
-    Rivals { table: "hookgate.treatments", subject: &["name", "aspect"], counts: "not is_ended" };
+pub(super) const TREATMENTS: Rivals = Rivals {
+    table: "hookgate.treatments",
+    subject: &["name", "aspect"],
+    counts: "not is_ended",
+};
 
 states! {
     /// Which setting a treatment is.
@@ -117,7 +120,10 @@ pub async fn settle(
            from given_up u where u.mark = t.mark",
         TREATMENTS.given_up("id = $1")
     );
-    let are_any = sql!(AssertSqlSafe(query), process, handlers, sources).affected(&mut *conn).await? > 0;
+    let are_any = sql!(AssertSqlSafe(query), process, handlers, sources)
+        .affected(&mut *conn)
+        .await?
+        > 0;
     if are_any {
         TREATMENTS.note(conn).await?;
     }

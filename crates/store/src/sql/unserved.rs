@@ -26,7 +26,9 @@ pub async fn note(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<()> 
            from (select h.id, {IS_SERVED} as served from hookgate.handlers h) w
           where h.id = w.id and (h.unserved_since is null) <> w.served"
     );
-    sql!(AssertSqlSafe(query), lease.as_millis() as f64).run(conn).await
+    sql!(AssertSqlSafe(query), lease.as_millis() as f64)
+        .run(conn)
+        .await
 }
 
 /// A handler with jobs that has had no worker for longer than [`TOLERATED`].
@@ -72,18 +74,23 @@ pub async fn tell(conn: &mut PgConnection) -> sqlx::Result<Vec<Unserved>> {
                      where (select handler from hookgate.subscriptions where id = j.subscription) = h.id) as jobs",
         routes_with("jobs", "lane is null")
     );
-    sql!(AssertSqlSafe(query), TOLERATED.as_millis() as f64).all(conn).await
+    sql!(AssertSqlSafe(query), TOLERATED.as_millis() as f64)
+        .all(conn)
+        .await
 }
 
 /// All handlers without a worker for longer than [`TOLERATED`], with or without jobs.
 pub async fn names(conn: &mut PgConnection) -> sqlx::Result<Vec<String>> {
-    let query =
-        "select name from hookgate.handlers where unserved_since < clock_timestamp() - $1 * interval '1 millisecond'";
+    let query = "select name from hookgate.handlers where unserved_since < clock_timestamp() - $1 * interval '1 millisecond'";
     sql!(query, TOLERATED.as_millis() as f64).values(conn).await
 }
 
 /// Returns which of these handlers have unclaimed jobs that have been due for longer than `by`.
-pub async fn overdue(conn: &mut PgConnection, handlers: &[&str], by: Duration) -> sqlx::Result<Vec<String>> {
+pub async fn overdue(
+    conn: &mut PgConnection,
+    handlers: &[&str],
+    by: Duration,
+) -> sqlx::Result<Vec<String>> {
     let is_overdue = "due < now() - $2 * interval '1 millisecond' and hookgate.is_paused(tenant_key) is not true";
     let alone = format!(
         "lane is null and state in ('ready', 'waiting') and {is_overdue}
@@ -96,7 +103,9 @@ pub async fn overdue(conn: &mut PgConnection, handlers: &[&str], by: Duration) -
         routes_with("jobs", &alone),
         routes_with("lanes", &format!("state = 'ready' and {is_overdue}"))
     );
-    sql!(AssertSqlSafe(query), handlers, by.as_millis() as f64).values(conn).await
+    sql!(AssertSqlSafe(query), handlers, by.as_millis() as f64)
+        .values(conn)
+        .await
 }
 
 /// Returns retired handlers that still have queued jobs, which no worker will run. This happens if a retry or a replay

@@ -25,7 +25,10 @@ impl Delays {
         let is_delayed = "j.state = 'ready' and j.waits_since is not null and j.due > now()";
         match self {
             Self::Keep => "j.state = 'waiting'".to_owned(),
-            _ => format!("(j.state = 'waiting' or {is_delayed} and j.due > {})", self.new_due()),
+            _ => format!(
+                "(j.state = 'waiting' or {is_delayed} and j.due > {})",
+                self.new_due()
+            ),
         }
     }
 
@@ -104,7 +107,9 @@ pub async fn run_now(
     .all(conn)
     .await?;
     let each = |(delivery, events, subscription): (Uuid, Vec<i32>, i32)| {
-        events.into_iter().map(move |event| (delivery, event, subscription))
+        events
+            .into_iter()
+            .map(move |event| (delivery, event, subscription))
     };
     Ok(made_due.into_iter().flat_map(each).collect())
 }

@@ -28,7 +28,16 @@ pub async fn introduce(conn: &mut PgConnection, worker: &Introduction) -> sqlx::
              on conflict (id) do update
             set heartbeat_at = clock_timestamp(), release = excluded.release, config_hash = excluded.config_hash,
                 handlers = excluded.handlers";
-    sql!(query, worker.id, &worker.host, worker.release, &worker.config_hash, &worker.handlers).run(conn).await
+    sql!(
+        query,
+        worker.id,
+        &worker.host,
+        worker.release,
+        &worker.config_hash,
+        &worker.handlers
+    )
+    .run(conn)
+    .await
 }
 
 /// Whether every running worker holds a command that asks for approval.
@@ -50,7 +59,8 @@ async fn all(conn: &mut PgConnection, column: &'static str) -> sqlx::Result<bool
     sql!(sqlx::AssertSqlSafe(query)).value(conn).await
 }
 
-const BEAT: &str = "update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1";
+const BEAT: &str =
+    "update hookgate.workers set heartbeat_at = clock_timestamp(), handlers = $2 where id = $1";
 
 /// Updates the worker's heartbeat and handler list. Returns `false` if the row was deleted, in which case the worker
 /// must register again. Reads no other table, so that a lock on the queues can't make a worker appear dead.
@@ -95,18 +105,45 @@ pub async fn lend(conn: &mut PgConnection, lease: &Lease) -> sqlx::Result<bool> 
     let query = "\
          insert into hookgate.workers (id, host, release, config_hash, handlers, former_keys, leased_until)
          values ($1, $2, 0, '', array[$3], false, clock_timestamp() + $4 * interval '1 millisecond') on conflict (id) do nothing";
-    let Lease { token, claim, handler, length } = lease;
-    Ok(sql!(query, token.worker, claim, handler, length.as_millis() as f64).affected(conn).await? == 1)
+    let Lease {
+        token,
+        claim,
+        handler,
+        length,
+    } = lease;
+    Ok(sql!(
+        query,
+        token.worker,
+        claim,
+        handler,
+        length.as_millis() as f64
+    )
+    .affected(conn)
+    .await?
+        == 1)
 }
 
 /// Returns when an external worker's lease expires, or `None` if there is no such lease.
-pub async fn leased_until(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<Option<DateTime<Utc>>> {
-    Ok(sql!("select leased_until from hookgate.workers where id = $1", id).optional_value(conn).await?.flatten())
+pub async fn leased_until(
+    conn: &mut PgConnection,
+    id: Uuid,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
+    Ok(sql!(
+        "select leased_until from hookgate.workers where id = $1",
+        id
+    )
+    .optional_value(conn)
+    .await?
+    .flatten())
 }
 
 /// Sets the lease to expire `length` from now, and returns the new deadline. Returns `None` if the lease has already
 /// expired or has no jobs left.
-pub async fn extend(conn: &mut PgConnection, id: Uuid, length: Duration) -> sqlx::Result<Option<DateTime<Utc>>> {
+pub async fn extend(
+    conn: &mut PgConnection,
+    id: Uuid,
+    length: Duration,
+) -> sqlx::Result<Option<DateTime<Utc>>> {
     let query = "\
          update hookgate.workers w
             set heartbeat_at = clock_timestamp(), leased_until = clock_timestamp() + $2 * interval '1 millisecond'
@@ -114,7 +151,9 @@ pub async fn extend(conn: &mut PgConnection, id: Uuid, length: Duration) -> sqlx
             and (exists (select from hookgate.lanes where worker = w.id)
                  or exists (select from hookgate.jobs where worker = w.id))
          returning leased_until";
-    sql!(query, id, length.as_millis() as f64).optional_value(conn).await
+    sql!(query, id, length.as_millis() as f64)
+        .optional_value(conn)
+        .await
 }
 
 /// Deletes expired leases that have no jobs left. A lease with jobs is kept, so that crash recovery can find the jobs.
@@ -133,7 +172,11 @@ pub async fn forget_leases(conn: &mut PgConnection) -> sqlx::Result<()> {
 /// Also returns workers that hold a claim but have no row, since nothing else would find their claims. This happens if
 /// a worker freezes, has its row deleted, and then resumes and claims a job. External (pull) workers are included if
 /// `leased` is true.
-pub async fn silent(conn: &mut PgConnection, lease: Duration, leased: bool) -> sqlx::Result<Vec<Uuid>> {
+pub async fn silent(
+    conn: &mut PgConnection,
+    lease: Duration,
+    leased: bool,
+) -> sqlx::Result<Vec<Uuid>> {
     let query = "\
          (select id from hookgate.workers
            where coalesce(leased_until, heartbeat_at + $1 * interval '1 millisecond') < clock_timestamp()
@@ -145,11 +188,17 @@ pub async fn silent(conn: &mut PgConnection, lease: Duration, leased: bool) -> s
          union
          select worker from hookgate.jobs j
           where worker is not null and not exists (select from hookgate.workers where id = j.worker)";
-    sql!(query, lease.as_millis() as f64, leased).values(conn).await
+    sql!(query, lease.as_millis() as f64, leased)
+        .values(conn)
+        .await
 }
 
 /// Whether the worker is registered and its lease has not expired.
-pub async fn has_valid_lease(conn: &mut PgConnection, id: Uuid, lease: Duration) -> sqlx::Result<bool> {
+pub async fn has_valid_lease(
+    conn: &mut PgConnection,
+    id: Uuid,
+    lease: Duration,
+) -> sqlx::Result<bool> {
     let query = "\
          select exists (select from hookgate.workers
                          where id = $1
@@ -178,11 +227,17 @@ pub async fn alive(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<i64
 }
 
 /// Whether the lane or job is still claimed with this token.
-pub async fn holds(conn: &mut PgConnection, target: ClaimTarget, token: Token) -> sqlx::Result<bool> {
+pub async fn holds(
+    conn: &mut PgConnection,
+    target: ClaimTarget,
+    token: Token,
+) -> sqlx::Result<bool> {
     match target {
         ClaimTarget::Lane(lane) => {
             let query = "select exists (select from hookgate.lanes where lane = $1 and worker = $2 and claim = $3)";
-            sql!(query, lane.as_slice(), token.worker, token.n).value(conn).await
+            sql!(query, lane.as_slice(), token.worker, token.n)
+                .value(conn)
+                .await
         }
         ClaimTarget::Job(key) => {
             let query = "\
@@ -195,14 +250,30 @@ pub async fn holds(conn: &mut PgConnection, target: ClaimTarget, token: Token) -
 }
 
 /// Returns the lanes and jobs that `worker` has claimed, each with its claim number.
-pub async fn held_by(conn: &mut PgConnection, worker: Uuid) -> sqlx::Result<Vec<(ClaimTarget, i64)>> {
+pub async fn held_by(
+    conn: &mut PgConnection,
+    worker: Uuid,
+) -> sqlx::Result<Vec<(ClaimTarget, i64)>> {
     let query = "select lane, claim from hookgate.lanes where worker = $1";
     let lanes: Vec<(Vec<u8>, i64)> = sql!(query, worker).all(conn).await?;
-    let query = "select delivery, event, subscription, run, claim from hookgate.jobs where worker = $1";
+    let query =
+        "select delivery, event, subscription, run, claim from hookgate.jobs where worker = $1";
     let jobs: Vec<(Uuid, i32, i32, i32, i64)> = sql!(query, worker).all(conn).await?;
-    let lanes = lanes.into_iter().filter_map(|(lane, n)| Some((ClaimTarget::Lane(lane.try_into().ok()?), n)));
-    let jobs = jobs.into_iter().map(|(delivery, event, subscription, run, n)| {
-        (ClaimTarget::Job(JobKey { delivery, event, subscription, run }), n)
-    });
+    let lanes = lanes
+        .into_iter()
+        .filter_map(|(lane, n)| Some((ClaimTarget::Lane(lane.try_into().ok()?), n)));
+    let jobs = jobs
+        .into_iter()
+        .map(|(delivery, event, subscription, run, n)| {
+            (
+                ClaimTarget::Job(JobKey {
+                    delivery,
+                    event,
+                    subscription,
+                    run,
+                }),
+                n,
+            )
+        });
     Ok(lanes.chain(jobs).collect())
 }

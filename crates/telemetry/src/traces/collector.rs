@@ -47,9 +47,15 @@ impl Collector {
     pub(super) fn new(url: Url, traces: &Traces, dialer: &Dialer) -> Result<Self, Trouble> {
         let standard = traces.standard();
         let tls = standard.tls.clone();
-        let connection =
-            Connection { connect_timeout: standard.timeout, http2: Http2::Never, tls, proxy: None, proxy_auth: None };
-        let service = Service::new(url.clone(), connection, &WORDING, dialer).map_err(Trouble::Client)?;
+        let connection = Connection {
+            connect_timeout: standard.timeout,
+            http2: Http2::Never,
+            tls,
+            proxy: None,
+            proxy_auth: None,
+        };
+        let service =
+            Service::new(url.clone(), connection, &WORDING, dialer).map_err(Trouble::Client)?;
         let mut headers = standard.headers.clone();
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         if let Some(auth) = &traces.auth {
@@ -58,12 +64,30 @@ impl Collector {
         let mut echoes = Echoes::default();
         echoes.add_sensitive(&headers);
         let resource = resource(traces);
-        Ok(Self { service, url, headers, echoes, protobuf: standard.protobuf, gzip: standard.gzip, resource })
+        Ok(Self {
+            service,
+            url,
+            headers,
+            echoes,
+            protobuf: standard.protobuf,
+            gzip: standard.gzip,
+            resource,
+        })
     }
 
-    pub(super) async fn send(&mut self, request: &Request, timeout: Duration) -> Result<(), Trouble> {
+    pub(super) async fn send(
+        &mut self,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<(), Trouble> {
         let sent = self.post(request, timeout).await;
-        let wants_other = matches!(sent, Err(Trouble::Refused { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, .. }));
+        let wants_other = matches!(
+            sent,
+            Err(Trouble::Refused {
+                status: StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                ..
+            })
+        );
         if !wants_other || self.protobuf.is_some() {
             return sent;
         }
@@ -74,7 +98,10 @@ impl Collector {
     async fn post(&self, request: &Request, timeout: Duration) -> Result<(), Trouble> {
         let (content_type, mut body) = match self.protobuf {
             Some(true) => (PROTOBUF, request.encode_to_vec()),
-            Some(false) | None => (JSON, serde_json::to_vec(request).map_err(|error| Trouble::Client(error.into()))?),
+            Some(false) | None => (
+                JSON,
+                serde_json::to_vec(request).map_err(|error| Trouble::Client(error.into()))?,
+            ),
         };
         let mut headers = self.headers.clone();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -84,17 +111,36 @@ impl Collector {
             body = compressed;
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        let sent = self.service.exchange((Method::POST, &self.url), headers, body.into(), &self.echoes, LONGEST_BODY);
-        let sent = tokio::time::timeout(timeout, sent).await.map_err(|late| Trouble::Unreachable(late.into()))?;
+        let sent = self.service.exchange(
+            (Method::POST, &self.url),
+            headers,
+            body.into(),
+            &self.echoes,
+            LONGEST_BODY,
+        );
+        let sent = tokio::time::timeout(timeout, sent)
+            .await
+            .map_err(|late| Trouble::Unreachable(late.into()))?;
         let response = sent.map_err(|failure| Trouble::Unreachable(failure.why.into()))?;
         let status = response.status();
         let wait = retry_after(response.headers(), chrono::Utc::now());
-        let named = response.headers().get(header::CONTENT_TYPE).map_or(content_type.as_bytes(), HeaderValue::as_bytes);
-        let read = if named.starts_with(PROTOBUF.as_bytes()) { protobuf_answer } else { json_answer };
+        let named = response
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .map_or(content_type.as_bytes(), HeaderValue::as_bytes);
+        let read = if named.starts_with(PROTOBUF.as_bytes()) {
+            protobuf_answer
+        } else {
+            json_answer
+        };
         let answer = read(response.body(), status.is_success()).unwrap_or_default();
         let message = self.echoes.quote(answer.error_message.as_bytes());
         match answer.rejected_spans {
-            _ if !status.is_success() => Err(Trouble::Refused { status, wait, message }),
+            _ if !status.is_success() => Err(Trouble::Refused {
+                status,
+                wait,
+                message,
+            }),
             0 if message.is_empty() => Ok(()),
             0 => Err(Trouble::Remark(message)),
             spans => Err(Trouble::Rejected { spans, message }),
@@ -114,7 +160,10 @@ fn resource(traces: &Traces) -> Vec<KeyValue> {
     let mut resource = vec![
         attribute("service.name", "hookgate"),
         attribute("service.version", env!("CARGO_PKG_VERSION")),
-        attribute("host.name", rustix::system::uname().nodename().to_string_lossy()),
+        attribute(
+            "host.name",
+            rustix::system::uname().nodename().to_string_lossy(),
+        ),
         number("process.pid", std::process::id()),
     ];
     resource.retain(|own| !configured.contains_key(&own.key));

@@ -30,45 +30,86 @@ pub fn number(key: &str, value: impl Into<i64>) -> KeyValue {
 }
 
 fn pair(key: String, value: any_value::Value) -> KeyValue {
-    KeyValue { key, value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() }
+    KeyValue {
+        key,
+        value: Some(AnyValue { value: Some(value) }),
+        ..KeyValue::default()
+    }
 }
 
 pub(super) fn ended(span: Span, at: SystemTime) -> Ended {
-    let nanos = |at: SystemTime| at.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
+    let nanos =
+        |at: SystemTime| at.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64;
     Ended {
         trace_id: span.context.trace_id.to_be_bytes().into(),
         span_id: span.context.span_id.to_be_bytes().into(),
-        parent_span_id: span.parent.map(|parent| parent.span_id.to_be_bytes().into()).unwrap_or_default(),
+        parent_span_id: span
+            .parent
+            .map(|parent| parent.span_id.to_be_bytes().into())
+            .unwrap_or_default(),
         name: span.name,
         kind: span.kind.into(),
         start_time_unix_nano: nanos(span.started),
         end_time_unix_nano: nanos(at),
         attributes: span.attributes,
-        status: span.error.map(|error| Status { message: error.to_owned(), code: StatusCode::Error.into() }),
+        status: span.error.map(|error| Status {
+            message: error.to_owned(),
+            code: StatusCode::Error.into(),
+        }),
         ..Ended::default()
     }
 }
 
 pub(super) fn request(resource: &[KeyValue], spans: Vec<Ended>) -> Request {
     let version = env!("CARGO_PKG_VERSION").to_owned();
-    let scope = Some(InstrumentationScope { name: "hookgate".to_owned(), version, ..Default::default() });
-    let scope_spans = vec![ScopeSpans { scope, spans, ..Default::default() }];
-    let resource = Some(Resource { attributes: resource.to_vec(), ..Default::default() });
-    Request { resource_spans: vec![ResourceSpans { resource, scope_spans, ..Default::default() }] }
+    let scope = Some(InstrumentationScope {
+        name: "hookgate".to_owned(),
+        version,
+        ..Default::default()
+    });
+    let scope_spans = vec![ScopeSpans {
+        scope,
+        spans,
+        ..Default::default()
+    }];
+    let resource = Some(Resource {
+        attributes: resource.to_vec(),
+        ..Default::default()
+    });
+    Request {
+        resource_spans: vec![ResourceSpans {
+            resource,
+            scope_spans,
+            ..Default::default()
+        }],
+    }
 }
 
 /// A failure's body is a `google.rpc.Status`, whose message is field 2, like that of a partial success.
 pub(super) fn protobuf_answer(body: &[u8], is_success: bool) -> Option<Answer> {
-    if is_success { ExportTraceServiceResponse::decode(body).ok()?.partial_success } else { Answer::decode(body).ok() }
+    if is_success {
+        ExportTraceServiceResponse::decode(body)
+            .ok()?
+            .partial_success
+    } else {
+        Answer::decode(body).ok()
+    }
 }
 
 /// The crate's own reader refuses a count in quotes, which is how OTLP writes it.
 pub(super) fn json_answer(body: &[u8], is_success: bool) -> Option<Answer> {
     let body: Value = serde_json::from_slice(body).ok()?;
     let count = &body["partialSuccess"]["rejectedSpans"];
-    let message = if is_success { &body["partialSuccess"]["errorMessage"] } else { &body["message"] };
+    let message = if is_success {
+        &body["partialSuccess"]["errorMessage"]
+    } else {
+        &body["message"]
+    };
     Some(Answer {
-        rejected_spans: count.as_i64().or_else(|| count.as_str()?.parse().ok()).unwrap_or(0),
+        rejected_spans: count
+            .as_i64()
+            .or_else(|| count.as_str()?.parse().ok())
+            .unwrap_or(0),
         error_message: message.as_str().unwrap_or_default().to_owned(),
     })
 }
@@ -82,10 +123,17 @@ mod tests {
 
     #[test]
     fn a_span_has_the_bytes_that_the_official_python_package_writes() {
-        let context = SpanContext { trace_id: 0x0102, span_id: 3, is_sampled: true };
+        let context = SpanContext {
+            trace_id: 0x0102,
+            span_id: 3,
+            is_sampled: true,
+        };
         let span = Span {
             context,
-            parent: Some(SpanContext { span_id: 4, ..context }),
+            parent: Some(SpanContext {
+                span_id: 4,
+                ..context
+            }),
             name: "attempt".into(),
             kind: SpanKind::Client,
             started: UNIX_EPOCH + Duration::from_secs(1),
@@ -95,7 +143,10 @@ mod tests {
         let expected = "0a100000000000000000000000000000010212080000000000000003220800000000000000042a0761747465\
             6d707430033900ca9a3b000000004100943577000000004a090a016112040a02c3a94a080a0162120318f703\
             4a100a0163120b18ffffffffffffffffff017a0a12066661696c65641802";
-        assert_eq!(hex::encode(ended(span, UNIX_EPOCH + Duration::from_secs(2)).encode_to_vec()), expected);
+        assert_eq!(
+            hex::encode(ended(span, UNIX_EPOCH + Duration::from_secs(2)).encode_to_vec()),
+            expected
+        );
     }
 
     #[test]

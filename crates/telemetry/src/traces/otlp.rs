@@ -56,7 +56,11 @@ impl Exporter {
                 }
                 item = timeout_at(due, self.queue.recv()).await.ok().flatten();
             }
-            let pause = if spans.is_empty() { None } else { self.export(&mut collector, spans).await };
+            let pause = if spans.is_empty() {
+                None
+            } else {
+                self.export(&mut collector, spans).await
+            };
             match self.lost.swap(0, Ordering::Relaxed) {
                 0 => {}
                 spans => self.log.ended(Err(Trouble::TooMany(spans))),
@@ -75,7 +79,11 @@ impl Exporter {
         let deadline = Instant::now() + self.traces.standard().patience;
         let mut waits = 0;
         loop {
-            let timeout = self.traces.standard().timeout.min(deadline.saturating_duration_since(Instant::now()));
+            let timeout = self
+                .traces
+                .standard()
+                .timeout
+                .min(deadline.saturating_duration_since(Instant::now()));
             let trouble = match collector.send(&request, timeout).await {
                 Err(trouble) if trouble.is_transient() => trouble,
                 sent => {
@@ -85,7 +93,8 @@ impl Exporter {
             };
             // The jitter keeps gateways from returning to a collector all at once.
             let asked = trouble.wait().unwrap_or_default().min(LONGEST_PAUSE);
-            let next = Instant::now() + asked.max(BACKOFF.jittered(waits, rand::random_range(0.5..1.0)));
+            let next =
+                Instant::now() + asked.max(BACKOFF.jittered(waits, rand::random_range(0.5..1.0)));
             waits += 1;
             if next < deadline && !self.closing.is_cancelled() {
                 self.log.retrying(&trouble);
@@ -101,6 +110,9 @@ impl Exporter {
 
     /// Returns `false` as soon as the gateway stops.
     async fn wait(&self, until: Instant) -> bool {
-        self.closing.run_until_cancelled(sleep_until(until)).await.is_some()
+        self.closing
+            .run_until_cancelled(sleep_until(until))
+            .await
+            .is_some()
     }
 }

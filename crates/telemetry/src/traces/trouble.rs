@@ -19,17 +19,27 @@ pub(super) enum Trouble {
     #[error("the collector can't be reached; it must take OTLP over HTTP, usually on port 4318")]
     Unreachable(#[source] BoxError),
     #[error("the collector answered {status}{}", quoted(.message))]
-    Refused { status: StatusCode, wait: Option<Duration>, message: String },
+    Refused {
+        status: StatusCode,
+        wait: Option<Duration>,
+        message: String,
+    },
     #[error("the collector rejected {spans} of the spans{}", quoted(.message))]
     Rejected { spans: i64, message: String },
     #[error("the collector accepted the spans{}", quoted(.0))]
     Remark(String),
-    #[error("the queue was full for {0} of the spans, because the collector is too slow; lower `traces.sample`")]
+    #[error(
+        "the queue was full for {0} of the spans, because the collector is too slow; lower `traces.sample`"
+    )]
     TooMany(u64),
 }
 
 fn quoted(message: &str) -> String {
-    if message.is_empty() { String::new() } else { format!(", and said {message:?}") }
+    if message.is_empty() {
+        String::new()
+    } else {
+        format!(", and said {message:?}")
+    }
 }
 
 impl Trouble {
@@ -44,7 +54,11 @@ impl Trouble {
 
     /// How long the collector asks to be left alone.
     pub(super) fn wait(&self) -> Option<Duration> {
-        if let Self::Refused { wait, .. } = self { *wait } else { None }
+        if let Self::Refused { wait, .. } = self {
+            *wait
+        } else {
+            None
+        }
     }
 }
 
@@ -59,7 +73,10 @@ impl TroubleLog {
     pub(super) fn retrying(&mut self, trouble: &Trouble) {
         if self.begins(trouble, true) {
             let error = trouble as &dyn Error;
-            tracing::warn!(error, "traces.retrying: deliveries are not affected; logged once until it is over");
+            tracing::warn!(
+                error,
+                "traces.retrying: deliveries are not affected; logged once until it is over"
+            );
         }
     }
 
@@ -70,7 +87,10 @@ impl TroubleLog {
             Err(remark @ Trouble::Remark(_)) => tracing::warn!("traces.remark: {remark}"),
             Err(trouble) => {
                 let error = &trouble as &dyn Error;
-                tracing::warn!(error, "traces.dropped: deliveries are not affected; logged once until it is over");
+                tracing::warn!(
+                    error,
+                    "traces.dropped: deliveries are not affected; logged once until it is over"
+                );
             }
             Ok(()) if self.seen.is_empty() => {}
             Ok(()) => {
@@ -83,6 +103,8 @@ impl TroubleLog {
     }
 
     fn begins(&mut self, trouble: &Trouble, is_retried: bool) -> bool {
-        self.seen.insert((discriminant(trouble), is_retried), Instant::now()).is_none()
+        self.seen
+            .insert((discriminant(trouble), is_retried), Instant::now())
+            .is_none()
     }
 }

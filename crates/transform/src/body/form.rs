@@ -11,12 +11,21 @@ use super::text::{Check, Escape, Text, damaged, named};
 use super::{FORM, Unfit};
 
 /// What `encodeURIComponent` escapes.
-const ESCAPED: &AsciiSet = &RESERVED.remove(b'!').remove(b'*').remove(b'\'').remove(b'(').remove(b')');
+const ESCAPED: &AsciiSet = &RESERVED
+    .remove(b'!')
+    .remove(b'*')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')');
 
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) enum Value<'f> {
     Text(Cow<'f, str>),
-    File { filename: Option<Cow<'f, str>>, content_type: Option<Cow<'f, str>>, bytes: Cow<'f, [u8]> },
+    File {
+        filename: Option<Cow<'f, str>>,
+        content_type: Option<Cow<'f, str>>,
+        bytes: Cow<'f, [u8]>,
+    },
 }
 
 /// A name, and one of its values.
@@ -33,12 +42,17 @@ impl<'b> Form<'b> {
         let mut layout = Layout::of(content_type, bytes)?;
         // <https://developer.paypal.com/api/nvp-soap/ipn/IPNandPDTVariables/>
         let label = layout.slots.iter().find(|slot| {
-            slot.name == b"charset" && named(Some(&slot.value)).is_some_and(|it| it.is_ascii_compatible())
+            slot.name == b"charset"
+                && named(Some(&slot.value)).is_some_and(|it| it.is_ascii_compatible())
         });
-        if let Some(label) =
-            label.map(|slot| slot.value.clone()).filter(|_| layout.charset.is_none() && layout.boundary.is_none())
+        if let Some(label) = label
+            .map(|slot| slot.value.clone())
+            .filter(|_| layout.charset.is_none() && layout.boundary.is_none())
         {
-            layout.slots.iter_mut().for_each(|slot| _ = slot.charset.get_or_insert_with(|| label.clone()));
+            layout
+                .slots
+                .iter_mut()
+                .for_each(|slot| _ = slot.charset.get_or_insert_with(|| label.clone()));
             layout.charset = Some(label);
         }
         let values = || layout.slots.iter().map(|slot| &slot.value);
@@ -48,35 +62,69 @@ impl<'b> Form<'b> {
             && values().all(|it| str::from_utf8(it).is_ok())
         {
             layout.charset = None;
-            layout.slots.iter_mut().filter(|slot| slot.name.is_ascii()).for_each(|slot| slot.charset = None);
+            layout
+                .slots
+                .iter_mut()
+                .filter(|slot| slot.name.is_ascii())
+                .for_each(|slot| slot.charset = None);
         }
-        Some(Self { content_type, bytes, layout })
+        Some(Self {
+            content_type,
+            bytes,
+            layout,
+        })
     }
 
     pub(crate) fn encoded(bytes: &'b [u8]) -> Self {
-        let layout = Layout { boundary: None, charset: None, slots: Vec::new() };
-        Self::of(FORM, bytes).unwrap_or(Self { content_type: FORM, bytes, layout })
+        let layout = Layout {
+            boundary: None,
+            charset: None,
+            slots: Vec::new(),
+        };
+        Self::of(FORM, bytes).unwrap_or(Self {
+            content_type: FORM,
+            bytes,
+            layout,
+        })
     }
 
     pub(crate) fn fields(&self) -> impl Iterator<Item = Field<'_>> {
-        self.layout.slots.iter().map(|slot| (self.name(&slot.name).text, self.value(slot)))
+        self.layout
+            .slots
+            .iter()
+            .map(|slot| (self.name(&slot.name).text, self.value(slot)))
     }
 
     /// The index and text of the last field of this name.
     pub(super) fn document(&self, name: &str) -> Option<(usize, Text<'static>)> {
-        let (index, slot) = self.layout.slots.iter().enumerate().rfind(|(_, slot)| slot.name == name.as_bytes())?;
-        Some((index, Text::of_document(&slot.value, slot.charset.as_deref()).into_owned()))
+        let (index, slot) = self
+            .layout
+            .slots
+            .iter()
+            .enumerate()
+            .rfind(|(_, slot)| slot.name == name.as_bytes())?;
+        Some((
+            index,
+            Text::of_document(&slot.value, slot.charset.as_deref()).into_owned(),
+        ))
     }
 
     pub(super) fn has_unreadable_value(&self) -> bool {
-        self.layout.slots.iter().any(|slot| !slot.is_file && self.text(slot).is_damaged())
+        self.layout
+            .slots
+            .iter()
+            .any(|slot| !slot.is_file && self.text(slot).is_damaged())
     }
 
     /// Another character set counts too, because `URLSearchParams` reads every form as UTF-8.
     pub(crate) fn is_damaged(&self) -> bool {
         self.layout.slots.iter().any(|slot| {
-            slot.filename.iter().chain([&slot.name]).any(|name| self.name(name).is_damaged())
-                || !slot.is_file && (str::from_utf8(&slot.value).is_err() || self.text(slot).is_damaged())
+            slot.filename
+                .iter()
+                .chain([&slot.name])
+                .any(|name| self.name(name).is_damaged())
+                || !slot.is_file
+                    && (str::from_utf8(&slot.value).is_err() || self.text(slot).is_damaged())
         })
     }
 
@@ -87,8 +135,12 @@ impl<'b> Form<'b> {
     /// As in a filter, the label of a part is believed unless it says ASCII.
     fn text<'s>(&self, slot: &'s Slot) -> Text<'s> {
         match slot.charset.as_deref() {
-            Some(label) if label.eq_ignore_ascii_case(b"utf-16") => Text::of_document(&slot.value, Some(label)),
-            Some(label) if self.layout.boundary.is_some() && !label.eq_ignore_ascii_case(b"us-ascii") => {
+            Some(label) if label.eq_ignore_ascii_case(b"utf-16") => {
+                Text::of_document(&slot.value, Some(label))
+            }
+            Some(label)
+                if self.layout.boundary.is_some() && !label.eq_ignore_ascii_case(b"us-ascii") =>
+            {
                 Text::labelled(&slot.value, Some(label))
             }
             label => Text::of_value(&slot.value, label),
@@ -101,13 +153,31 @@ impl<'b> Form<'b> {
         }
         let [filename, content_type] =
             [&slot.filename, &slot.content_type].map(|it| Some(self.name(it.as_ref()?).text));
-        Value::File { filename, content_type, bytes: Cow::Borrowed(&slot.value) }
+        Value::File {
+            filename,
+            content_type,
+            bytes: Cow::Borrowed(&slot.value),
+        }
     }
 
     /// The form with another value in one field.
     pub(super) fn with(&self, index: usize, value: &[u8]) -> Result<Vec<u8>, Unfit> {
-        let entry = |(at, slot)| if at == index { self.refilled(slot, value) } else { Ok(self.kept(slot)) };
-        Ok(self.joined(&self.layout.slots.iter().enumerate().map(entry).collect::<Result<Vec<_>, _>>()?))
+        let entry = |(at, slot)| {
+            if at == index {
+                self.refilled(slot, value)
+            } else {
+                Ok(self.kept(slot))
+            }
+        };
+        Ok(self.joined(
+            &self
+                .layout
+                .slots
+                .iter()
+                .enumerate()
+                .map(entry)
+                .collect::<Result<Vec<_>, _>>()?,
+        ))
     }
 
     /// The form with exactly these fields. Those that it does not have yet come last.
@@ -115,8 +185,12 @@ impl<'b> Form<'b> {
         let old: Vec<_> = self.fields().collect();
         // For each name: how many of its places are left, and which of `fields` have none yet.
         let mut open: HashMap<&str, (usize, VecDeque<usize>)> = HashMap::new();
-        old.iter().for_each(|(name, _)| open.entry(name).or_default().0 += 1);
-        fields.iter().enumerate().for_each(|(at, (name, _))| open.entry(name).or_default().1.push_back(at));
+        old.iter()
+            .for_each(|(name, _)| open.entry(name).or_default().0 += 1);
+        fields
+            .iter()
+            .enumerate()
+            .for_each(|(at, (name, _))| open.entry(name).or_default().1.push_back(at));
         let (mut entries, mut order) = (Vec::new(), Vec::new());
         let mut is_same = old.len() == fields.len();
         for (slot, (name, value)) in self.layout.slots.iter().zip(&old) {
@@ -136,7 +210,10 @@ impl<'b> Form<'b> {
             return Ok(self.bytes.to_vec());
         }
         self.refuse_lookalikes(&old, fields)?;
-        let mut added: Vec<_> = open.into_values().flat_map(|(_, waiting)| waiting).collect();
+        let mut added: Vec<_> = open
+            .into_values()
+            .flat_map(|(_, waiting)| waiting)
+            .collect();
         added.sort_unstable();
         for at in &added {
             entries.push(self.added(&fields[*at], check)?);
@@ -153,11 +230,21 @@ impl<'b> Form<'b> {
         old.iter()
             .zip(&self.layout.slots)
             .for_each(|(field, slot)| alike.entry(field).or_default().0.push(&slot.value));
-        new.iter().for_each(|field| alike.entry(field).or_default().1 += 1);
-        let places = |fields: &[Field<'_>]| fields.iter().filter(|(name, _)| name.contains("[][")).count();
+        new.iter()
+            .for_each(|field| alike.entry(field).or_default().1 += 1);
+        let places = |fields: &[Field<'_>]| {
+            fields
+                .iter()
+                .filter(|(name, _)| name.contains("[]["))
+                .count()
+        };
         let has_lost_items = places(new) < places(old);
-        for ((name, value), (all, _)) in alike.iter().filter(|(_, (all, left))| (1..all.len()).contains(left)) {
-            let is_damaged = matches!(value, Value::Text(text) if text.contains(char::REPLACEMENT_CHARACTER));
+        for ((name, value), (all, _)) in alike
+            .iter()
+            .filter(|(_, (all, left))| (1..all.len()).contains(left))
+        {
+            let is_damaged =
+                matches!(value, Value::Text(text) if text.contains(char::REPLACEMENT_CHARACTER));
             if is_damaged && all.iter().any(|bytes| *bytes != all[0]) {
                 return Err(damaged());
             }
@@ -172,10 +259,15 @@ impl<'b> Form<'b> {
     }
 
     /// Some fields say how the others are read, so a change to one can damage those.
-    fn read_back<'f>(&self, bytes: &[u8], fields: impl Iterator<Item = &'f Field<'f>>) -> Result<(), Unfit> {
+    fn read_back<'f>(
+        &self,
+        bytes: &[u8],
+        fields: impl Iterator<Item = &'f Field<'f>>,
+    ) -> Result<(), Unfit> {
         let form = Form::of(self.content_type, bytes);
         let mut pairs = form.iter().flat_map(Form::fields).zip(fields);
-        match pairs.find(|((_, read), (_, meant))| matches!(meant, Value::Text(_)) && read != meant) {
+        match pairs.find(|((_, read), (_, meant))| matches!(meant, Value::Text(_)) && read != meant)
+        {
             None => Ok(()),
             Some((_, (name, _))) => Err(Unfit(format!(
                 "the field `{name}` would be read in another character set: leave the field that names it alone"
@@ -187,24 +279,42 @@ impl<'b> Form<'b> {
         Cow::Borrowed(&self.bytes[slot.head.start..slot.written.end])
     }
 
-    fn changed(&self, slot: &Slot, field: &Field<'_>, check: Check<'_>) -> Result<Cow<'b, [u8]>, Unfit> {
+    fn changed(
+        &self,
+        slot: &Slot,
+        field: &Field<'_>,
+        check: Check<'_>,
+    ) -> Result<Cow<'b, [u8]>, Unfit> {
         // A file that has only moved takes its headers along.
         if matches!(field.1, Value::File { .. })
-            && let Some(own) =
-                self.layout.slots.iter().find(|other| other.name == slot.name && self.value(other) == field.1)
+            && let Some(own) = self
+                .layout
+                .slots
+                .iter()
+                .find(|other| other.name == slot.name && self.value(other) == field.1)
         {
             return Ok(self.kept(own));
         }
         match (&field.1, self.value(slot)) {
             (Value::Text(new), Value::Text(_)) => {
                 let old = self.text(slot);
-                self.refilled(slot, &old.rewritten(&old.compared(new), Escape::None, check)?)
+                self.refilled(
+                    slot,
+                    &old.rewritten(&old.compared(new), Escape::None, check)?,
+                )
             }
-            (Value::File { filename, content_type, bytes }, Value::File { filename: name, content_type: kind, .. })
-                if *filename == name && *content_type == kind =>
-            {
-                self.refilled(slot, bytes)
-            }
+            (
+                Value::File {
+                    filename,
+                    content_type,
+                    bytes,
+                },
+                Value::File {
+                    filename: name,
+                    content_type: kind,
+                    ..
+                },
+            ) if *filename == name && *content_type == kind => self.refilled(slot, bytes),
             (Value::File { bytes, .. }, Value::File { .. }) if **bytes == *slot.value => {
                 let mut part = self.added(field, check)?.into_owned();
                 let end_of_head = part.len() - bytes.len() - "\r\n\r\n".len();
@@ -219,20 +329,28 @@ impl<'b> Form<'b> {
     }
 
     fn refilled(&self, slot: &Slot, value: &[u8]) -> Result<Cow<'b, [u8]>, Unfit> {
-        self.entry(&self.head_without(slot, ["content-length:", "content-md5:"]), value)
+        self.entry(
+            &self.head_without(slot, ["content-length:", "content-md5:"]),
+            value,
+        )
     }
 
     fn head_without(&self, slot: &Slot, names: [&str; 2]) -> Vec<u8> {
         let mut is_named = false;
-        let lines = self.bytes[slot.head.clone()].split(|byte| *byte == b'\r').filter(|line| {
-            // A line that begins with a space continues the one before.
-            if let Some(line) =
-                line.strip_prefix(b"\n").filter(|line| !line.first().is_some_and(u8::is_ascii_whitespace))
-            {
-                is_named = names.iter().any(|name| line.to_ascii_lowercase().starts_with(name.as_bytes()));
-            }
-            !is_named
-        });
+        let lines = self.bytes[slot.head.clone()]
+            .split(|byte| *byte == b'\r')
+            .filter(|line| {
+                // A line that begins with a space continues the one before.
+                if let Some(line) = line
+                    .strip_prefix(b"\n")
+                    .filter(|line| !line.first().is_some_and(u8::is_ascii_whitespace))
+                {
+                    is_named = names
+                        .iter()
+                        .any(|name| line.to_ascii_lowercase().starts_with(name.as_bytes()));
+                }
+                !is_named
+            });
         lines.collect::<Vec<_>>().join(&b'\r')
     }
 
@@ -245,11 +363,25 @@ impl<'b> Form<'b> {
         match (value, &self.layout.boundary) {
             (Value::Text(text), None) => self.entry(&escaped(&written(name)?), &written(text)?),
             (Value::Text(text), Some(_)) => self.entry(&written(&head())?, &written(text)?),
-            (Value::File { filename, content_type, bytes }, Some(_)) => {
+            (
+                Value::File {
+                    filename,
+                    content_type,
+                    bytes,
+                },
+                Some(_),
+            ) => {
                 let filename = quoted(filename.as_deref().unwrap_or("blob"));
-                let content_type = line(content_type.as_deref().unwrap_or("application/octet-stream"));
+                let content_type = line(
+                    content_type
+                        .as_deref()
+                        .unwrap_or("application/octet-stream"),
+                );
                 self.entry(
-                    &written(&format!("{}; filename={filename}\r\nContent-Type: {content_type}", head()))?,
+                    &written(&format!(
+                        "{}; filename={filename}\r\nContent-Type: {content_type}",
+                        head()
+                    ))?,
                     bytes,
                 )
             }
@@ -260,21 +392,39 @@ impl<'b> Form<'b> {
     }
 
     fn entry(&self, head: &[u8], value: &[u8]) -> Result<Cow<'b, [u8]>, Unfit> {
-        let Some(boundary) = &self.layout.boundary else { return Ok([head, b"=", &escaped(value)].concat().into()) };
+        let Some(boundary) = &self.layout.boundary else {
+            return Ok([head, b"=", &escaped(value)].concat().into());
+        };
         let part = [head, b"\r\n\r\n", value].concat();
         match memchr::memmem::find(&part, &[b"\n--", &boundary[..]].concat()) {
-            Some(_) => Err(Unfit("a line of a new value begins with the form's boundary: remove or encode it".into())),
+            Some(_) => Err(Unfit(
+                "a line of a new value begins with the form's boundary: remove or encode it".into(),
+            )),
             None => Ok(part.into()),
         }
     }
 
     fn joined(&self, entries: &[Cow<'_, [u8]>]) -> Vec<u8> {
-        let Some(boundary) = &self.layout.boundary else { return entries.join(&b'&') };
+        let Some(boundary) = &self.layout.boundary else {
+            return entries.join(&b'&');
+        };
         let between = [b"\r\n--", &boundary[..]].concat();
         let closing = [&between[..], b"--\r\n"].concat();
-        let start = self.layout.slots.first().map_or(&between[2..], |slot| &self.bytes[..slot.head.start]);
-        let end = self.layout.slots.last().map_or(&closing[..], |slot| &self.bytes[slot.written.end..]);
-        if entries.is_empty() { closing[2..].to_vec() } else { [start, &entries.join(&between[..]), end].concat() }
+        let start = self
+            .layout
+            .slots
+            .first()
+            .map_or(&between[2..], |slot| &self.bytes[..slot.head.start]);
+        let end = self
+            .layout
+            .slots
+            .last()
+            .map_or(&closing[..], |slot| &self.bytes[slot.written.end..]);
+        if entries.is_empty() {
+            closing[2..].to_vec()
+        } else {
+            [start, &entries.join(&between[..]), end].concat()
+        }
     }
 }
 

@@ -26,9 +26,9 @@ pub(crate) fn has_odd_number(json: &[u8]) -> bool {
 pub(super) fn is_same(first: &[u8], second: &[u8]) -> bool {
     let mut others = Tokens(second);
     Tokens(first).all(|token| {
-        others
-            .next()
-            .is_some_and(|other| token == other || unquoted(token).is_some_and(|it| Some(it) == unquoted(other)))
+        others.next().is_some_and(|other| {
+            token == other || unquoted(token).is_some_and(|it| Some(it) == unquoted(other))
+        })
     }) && others.next().is_none()
 }
 
@@ -57,7 +57,10 @@ pub(super) fn unquoted(token: &[u8]) -> Option<Cow<'_, [u8]>> {
     }
     match token.strip_prefix(b"\"")?.strip_suffix(b"\"")? {
         plain if !plain.contains(&b'\\') => Some(plain.into()),
-        _ => serde_json::Deserializer::from_slice(token).deserialize_bytes(Content).ok().map(Cow::Owned),
+        _ => serde_json::Deserializer::from_slice(token)
+            .deserialize_bytes(Content)
+            .ok()
+            .map(Cow::Owned),
     }
 }
 
@@ -67,11 +70,21 @@ pub(super) fn well_formed<'r>(json: String, received: impl FnOnce() -> Cow<'r, s
     if !json.contains("\\ud") && !json.contains("\\uD") {
         return json;
     }
-    let broken = |token: &[u8]| unquoted(token).filter(|it| str::from_utf8(it).is_err()).map(Cow::into_owned);
-    let received = LazyCell::new(|| Tokens(received().as_bytes()).filter_map(broken).collect::<HashSet<_>>());
+    let broken = |token: &[u8]| {
+        unquoted(token)
+            .filter(|it| str::from_utf8(it).is_err())
+            .map(Cow::into_owned)
+    };
+    let received = LazyCell::new(|| {
+        Tokens(received().as_bytes())
+            .filter_map(broken)
+            .collect::<HashSet<_>>()
+    });
     let (mut mended, mut done) = (String::with_capacity(json.len()), 0);
     for place in places(&json) {
-        let Some(content) = broken(json[place.clone()].as_bytes()).filter(|it| !received.contains(it)) else {
+        let Some(content) =
+            broken(json[place.clone()].as_bytes()).filter(|it| !received.contains(it))
+        else {
             continue;
         };
         mended.push_str(&json[done..=place.start]);
@@ -99,7 +112,10 @@ pub(super) fn members(json: &str) -> Vec<Member<'_>> {
         let mut take = || json[std::mem::replace(&mut start, end)..at].trim_ascii();
         match json.as_bytes()[at] {
             b':' if depth == 1 => name = take(),
-            b',' | b'}' | b']' if depth == 1 => members.push(Member { name, value: take() }),
+            b',' | b'}' | b']' if depth == 1 => members.push(Member {
+                name,
+                value: take(),
+            }),
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth -= 1,
             _ => {}
@@ -150,7 +166,10 @@ impl<'j> Iterator for Tokens<'j> {
                 end += 1;
             }
         } else if is_number(rest) {
-            end = rest.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')).count();
+            end = rest
+                .iter()
+                .take_while(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E'))
+                .count();
         }
         let (token, rest) = rest.split_at(end.min(rest.len()));
         self.0 = rest;

@@ -22,32 +22,54 @@ pub(super) fn merged<'j>(old: &'j Text<'_>, new: &'j str) -> Merged<'j> {
 
 fn value<'j>(old: &'j str, new: &'j str, whole: &Text<'_>, depth: usize) -> Merged<'j> {
     match (old.as_bytes(), new.as_bytes()) {
-        _ if old == new => Merged { pieces: vec![old], is_same: true },
+        _ if old == new => Merged {
+            pieces: vec![old],
+            is_same: true,
+        },
         _ if json::is_same(old.as_bytes(), new.as_bytes()) => kept(old),
         ([b'{', ..], [b'{', ..]) if depth < DEEPEST => {
             object(&json::members(old), &json::members(new), whole, depth + 1)
         }
-        ([b'[', ..], [b'[', ..]) if depth < DEEPEST => list(&json::members(old), &json::members(new), whole, depth + 1),
+        ([b'[', ..], [b'[', ..]) if depth < DEEPEST => {
+            list(&json::members(old), &json::members(new), whole, depth + 1)
+        }
         _ => added(new),
     }
 }
 
 fn kept(old: &str) -> Merged<'_> {
-    Merged { pieces: json::compact(old), is_same: true }
+    Merged {
+        pieces: json::compact(old),
+        is_same: true,
+    }
 }
 
 fn added(new: &str) -> Merged<'_> {
-    Merged { pieces: vec![new], is_same: false }
+    Merged {
+        pieces: vec![new],
+        is_same: false,
+    }
 }
 
-fn object<'j>(old: &[Member<'j>], new: &[Member<'j>], whole: &Text<'_>, depth: usize) -> Merged<'j> {
+fn object<'j>(
+    old: &[Member<'j>],
+    new: &[Member<'j>],
+    whole: &Text<'_>,
+    depth: usize,
+) -> Merged<'j> {
     let mut places: HashMap<_, Vec<usize>> = HashMap::new();
     for (at, member) in old.iter().enumerate() {
-        places.entry(json::unquoted(member.name.as_bytes())).or_default().push(at);
+        places
+            .entry(json::unquoted(member.name.as_bytes()))
+            .or_default()
+            .push(at);
     }
     let mut members = Vec::new();
     for member in new {
-        match places.get(&json::unquoted(member.name.as_bytes())).and_then(|all| all.split_last()) {
+        match places
+            .get(&json::unquoted(member.name.as_bytes()))
+            .and_then(|all| all.split_last())
+        {
             // The script saw only the last of a repeated name. If it changed that, the others must not contradict it.
             Some((&last, earlier)) => {
                 let merged = value(old[last].value, member.value, whole, depth);
@@ -64,13 +86,19 @@ fn object<'j>(old: &[Member<'j>], new: &[Member<'j>], whole: &Text<'_>, depth: u
         members.sort_by_key(|(at, ..)| *at);
     }
     let is_whole = members.iter().map(|(at, ..)| *at).eq(0..old.len());
-    let named =
-        members.into_iter().map(|(_, name, it)| Merged { pieces: [&[name, ":"], &it.pieces[..]].concat(), ..it });
+    let named = members.into_iter().map(|(_, name, it)| Merged {
+        pieces: [&[name, ":"], &it.pieces[..]].concat(),
+        ..it
+    });
     joined(["{", "}"], named, is_whole)
 }
 
 fn list<'j>(old: &[Member<'j>], new: &[Member<'j>], whole: &Text<'_>, depth: usize) -> Merged<'j> {
-    let mut rest = if whole.is_damaged() && has_lookalikes(old, whole) { &[] } else { old };
+    let mut rest = if whole.is_damaged() && has_lookalikes(old, whole) {
+        &[]
+    } else {
+        old
+    };
     let items = new.iter().enumerate().map(|(at, item)| {
         // Items are taken for removed or inserted until as many are left on both sides.
         while let [first, others @ ..] = rest {
@@ -92,16 +120,27 @@ fn list<'j>(old: &[Member<'j>], new: &[Member<'j>], whole: &Text<'_>, depth: usi
 /// Whether two strings differ only in undecodable bytes. It is then not known which of them has moved where.
 fn has_lookalikes(items: &[Member<'_>], whole: &Text<'_>) -> bool {
     let mut seen = HashMap::new();
-    items.iter().flat_map(|item| json::places(item.value).map(|place| &item.value[place])).any(|token| {
-        let lost: Vec<_> = whole.gaps_in(token).into_iter().flatten().collect();
-        *seen.entry(token).or_insert_with(|| lost.clone()) != lost
-    })
+    items
+        .iter()
+        .flat_map(|item| json::places(item.value).map(|place| &item.value[place]))
+        .any(|token| {
+            let lost: Vec<_> = whole.gaps_in(token).into_iter().flatten().collect();
+            *seen.entry(token).or_insert_with(|| lost.clone()) != lost
+        })
 }
 
-fn joined<'j>([open, close]: [&'j str; 2], items: impl Iterator<Item = Merged<'j>>, is_whole: bool) -> Merged<'j> {
-    let mut all = Merged { pieces: vec![open], is_same: is_whole };
+fn joined<'j>(
+    [open, close]: [&'j str; 2],
+    items: impl Iterator<Item = Merged<'j>>,
+    is_whole: bool,
+) -> Merged<'j> {
+    let mut all = Merged {
+        pieces: vec![open],
+        is_same: is_whole,
+    };
     for (at, item) in items.enumerate() {
-        all.pieces.extend((at > 0).then_some(",").into_iter().chain(item.pieces));
+        all.pieces
+            .extend((at > 0).then_some(",").into_iter().chain(item.pieces));
         all.is_same &= item.is_same;
     }
     all.pieces.push(close);

@@ -31,7 +31,12 @@ pub(crate) enum Wrapping<'i> {
 
 /// A `content-type` without its parameters, in lower case.
 fn media_type(content_type: &str) -> String {
-    content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+    content_type
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+        .to_ascii_lowercase()
 }
 
 pub(crate) fn charset(content_type: &str) -> Option<&[u8]> {
@@ -57,8 +62,11 @@ impl Input {
 
     /// Whether a script sees replacement characters in the fields of `event.body`.
     pub(crate) fn has_unreadable_value(&self) -> bool {
-        let is_damaged_json = || matches!(self.body.trim_ascii_start(), [b'{' | b'[', ..]) && self.text().is_damaged();
-        self.form().map_or_else(is_damaged_json, |form| form.has_unreadable_value())
+        let is_damaged_json = || {
+            matches!(self.body.trim_ascii_start(), [b'{' | b'[', ..]) && self.text().is_damaged()
+        };
+        self.form()
+            .map_or_else(is_damaged_json, |form| form.has_unreadable_value())
     }
 
     pub(crate) fn query_form(&self) -> Form<'_> {
@@ -94,11 +102,21 @@ impl<'i> Damage<'i> {
     pub(crate) fn refuse(&self, text: &str) -> Result<(), Unfit> {
         let Self(input, known) = self;
         let is_damaged = || {
-            input.form().map_or_else(|| input.text().is_damaged(), |form| form.is_damaged())
+            input
+                .form()
+                .map_or_else(|| input.text().is_damaged(), |form| form.is_damaged())
                 || input.query_form().is_damaged()
-                || input.headers.values().any(|value| str::from_utf8(value.as_bytes()).is_err())
+                || input
+                    .headers
+                    .values()
+                    .any(|value| str::from_utf8(value.as_bytes()).is_err())
         };
-        let has_replacement = text.contains(char::REPLACEMENT_CHARACTER) || text.contains("%EF%BF%BD");
-        if has_replacement && *known.get_or_init(is_damaged) { Err(text::damaged()) } else { Ok(()) }
+        let has_replacement =
+            text.contains(char::REPLACEMENT_CHARACTER) || text.contains("%EF%BF%BD");
+        if has_replacement && *known.get_or_init(is_damaged) {
+            Err(text::damaged())
+        } else {
+            Ok(())
+        }
     }
 }

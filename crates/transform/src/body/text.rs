@@ -43,7 +43,11 @@ pub(super) fn damaged() -> Unfit {
 
 /// The encoding in an XML declaration: <https://www.w3.org/TR/xml/#NT-EncodingDecl>
 pub(super) fn declared_in_xml(bytes: &[u8]) -> Option<&[u8]> {
-    let declaration = bytes.trim_ascii_start().strip_prefix(b"<?xml")?.split(|byte| *byte == b'>').next()?;
+    let declaration = bytes
+        .trim_ascii_start()
+        .strip_prefix(b"<?xml")?
+        .split(|byte| *byte == b'>')
+        .next()?;
     let rest = &declaration[memchr::memmem::find(declaration, b"encoding")?..];
     rest.split(|byte| matches!(byte, b'"' | b'\'')).nth(1)
 }
@@ -61,7 +65,13 @@ fn is_wide(encoding: &'static Encoding) -> bool {
 }
 
 fn highest(label: Option<&[u8]>) -> char {
-    let has = |part: &str| label.is_some_and(|it| String::from_utf8_lossy(it).to_ascii_lowercase().contains(part));
+    let has = |part: &str| {
+        label.is_some_and(|it| {
+            String::from_utf8_lossy(it)
+                .to_ascii_lowercase()
+                .contains(part)
+        })
+    };
     match named(label) {
         None if label.is_some() && !has("utf8") && !has("utf-8") => '\x7f',
         Some(encoding) if encoding == WINDOWS_1252 && has("ascii") => '\x7f',
@@ -73,14 +83,20 @@ fn highest(label: Option<&[u8]>) -> char {
 impl<'b> Text<'b> {
     /// The start of a new text in the character set `label`.
     pub(super) fn empty(label: Option<&[u8]>) -> Self {
-        Self { has_mark: label.is_some_and(|it| it.eq_ignore_ascii_case(b"utf-16")), ..Self::labelled(b"", label) }
+        Self {
+            has_mark: label.is_some_and(|it| it.eq_ignore_ascii_case(b"utf-16")),
+            ..Self::labelled(b"", label)
+        }
     }
 
     /// A byte order mark counts first, then `label`, then an XML declaration:
     /// <https://www.rfc-editor.org/rfc/rfc7303#section-3.2>
     pub(crate) fn of_document(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
         if let Some((encoding, length)) = Encoding::for_bom(bytes) {
-            return Self { has_mark: true, ..Self::decoded(&bytes[length..], encoding) };
+            return Self {
+                has_mark: true,
+                ..Self::decoded(&bytes[length..], encoding)
+            };
         }
         Self::of_value(bytes, label.or_else(|| declared_in_xml(bytes)))
     }
@@ -90,44 +106,75 @@ impl<'b> Text<'b> {
         let is_called_wide = named(label).is_some_and(is_wide);
         let begins_document = || bytes.iter().take(2).any(|byte| b"{[< \r\n".contains(byte));
         match charset_of_document(bytes, label) {
-            Some(found) if is_wide(found) && (is_called_wide || begins_document()) => Self::decoded(bytes, found),
+            Some(found) if is_wide(found) && (is_called_wide || begins_document()) => {
+                Self::decoded(bytes, found)
+            }
             None if is_called_wide || !bytes.is_ascii() => Self::decoded(bytes, UTF_8),
             _ => Self::labelled(bytes, label),
         }
     }
 
     pub(super) fn labelled(bytes: &'b [u8], label: Option<&[u8]>) -> Self {
-        Self { highest: highest(label), ..Self::decoded(bytes, named(label).unwrap_or(UTF_8)) }
+        Self {
+            highest: highest(label),
+            ..Self::decoded(bytes, named(label).unwrap_or(UTF_8))
+        }
     }
 
     fn decoded(bytes: &'b [u8], encoding: &'static Encoding) -> Self {
         let mut gaps = Vec::new();
-        let text = encoding.decode_without_bom_handling_and_without_replacement(bytes).unwrap_or_else(|| {
-            let mut decoder = encoding.new_decoder_without_bom_handling();
-            let (mut text, mut piece, mut at) = (String::new(), String::with_capacity(1024), 0);
-            loop {
-                piece.clear();
-                let (result, read) = decoder.decode_to_string_without_replacement(&bytes[at..], &mut piece, true);
-                text.push_str(&piece);
-                at += read;
-                match result {
-                    DecoderResult::InputEmpty => break text.into(),
-                    DecoderResult::OutputFull => {}
-                    DecoderResult::Malformed(length, after) => {
-                        let start = at.saturating_sub(usize::from(length + after));
-                        let lost = std::array::from_fn(|n| bytes.get(start + n).copied().unwrap_or_default());
-                        gaps.push((text.len(), lost, length));
-                        text.push_str(REPLACEMENT);
+        let text = encoding
+            .decode_without_bom_handling_and_without_replacement(bytes)
+            .unwrap_or_else(|| {
+                let mut decoder = encoding.new_decoder_without_bom_handling();
+                let (mut text, mut piece, mut at) = (String::new(), String::with_capacity(1024), 0);
+                loop {
+                    piece.clear();
+                    let (result, read) = decoder.decode_to_string_without_replacement(
+                        &bytes[at..],
+                        &mut piece,
+                        true,
+                    );
+                    text.push_str(&piece);
+                    at += read;
+                    match result {
+                        DecoderResult::InputEmpty => break text.into(),
+                        DecoderResult::OutputFull => {}
+                        DecoderResult::Malformed(length, after) => {
+                            let start = at.saturating_sub(usize::from(length + after));
+                            let lost = std::array::from_fn(|n| {
+                                bytes.get(start + n).copied().unwrap_or_default()
+                            });
+                            gaps.push((text.len(), lost, length));
+                            text.push_str(REPLACEMENT);
+                        }
                     }
                 }
-            }
-        });
-        Self { text, encoding, highest: char::MAX, has_mark: false, gaps }
+            });
+        Self {
+            text,
+            encoding,
+            highest: char::MAX,
+            has_mark: false,
+            gaps,
+        }
     }
 
     pub(super) fn into_owned(self) -> Text<'static> {
-        let Self { text, encoding, highest, has_mark, gaps } = self;
-        Text { text: text.into_owned().into(), encoding, highest, has_mark, gaps }
+        let Self {
+            text,
+            encoding,
+            highest,
+            has_mark,
+            gaps,
+        } = self;
+        Text {
+            text: text.into_owned().into(),
+            encoding,
+            highest,
+            has_mark,
+            gaps,
+        }
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -141,9 +188,14 @@ impl<'b> Text<'b> {
     /// `new` as the start of this text, what differs, and the end of this text.
     pub(super) fn compared<'t>(&'t self, new: &'t str) -> [&'t str; 3] {
         fn shared(pairs: impl Iterator<Item = (char, char)>) -> usize {
-            pairs.take_while(|(old, new)| old == new).map(|(same, _)| same.len_utf8()).sum()
+            pairs
+                .take_while(|(old, new)| old == new)
+                .map(|(same, _)| same.len_utf8())
+                .sum()
         }
-        let (start, old) = self.text.split_at(shared(self.text.chars().zip(new.chars())));
+        let (start, old) = self
+            .text
+            .split_at(shared(self.text.chars().zip(new.chars())));
         let rest = &new[start.len()..];
         let end = shared(old.chars().rev().zip(rest.chars().rev()));
         // A word that is shared only in part may be another, which begins or ends with other undecodable bytes.
@@ -154,9 +206,13 @@ impl<'b> Text<'b> {
         let middle = &rest[..rest.len() - end];
         let [before_old, before_new] =
             [&self.text[..self.text.len() - end], middle].map(|text| text.chars().next_back());
-        if cuts(start.rsplit(is_between_words).next(), [old.chars().next(), middle.chars().next()])
-            || cuts(old[old.len() - end..].split(is_between_words).next(), [before_old, before_new])
-            || old[..old.len() - end].contains(REPLACEMENT) && self.has_lookalikes()
+        if cuts(
+            start.rsplit(is_between_words).next(),
+            [old.chars().next(), middle.chars().next()],
+        ) || cuts(
+            old[old.len() - end..].split(is_between_words).next(),
+            [before_old, before_new],
+        ) || old[..old.len() - end].contains(REPLACEMENT) && self.has_lookalikes()
         {
             return ["", new, ""];
         }
@@ -169,20 +225,35 @@ impl<'b> Text<'b> {
         let words = self.text.split(is_between_words);
         words.filter(|word| word.contains(REPLACEMENT)).any(|word| {
             let lost: Vec<_> = self.gaps_in(word).into_iter().flatten().collect();
-            seen.insert(word, lost.clone()).is_some_and(|other| other != lost)
+            seen.insert(word, lost.clone())
+                .is_some_and(|other| other != lost)
         })
     }
 
     /// The undecodable bytes with their places in `piece`. `None` if that is no slice of this text.
     pub(super) fn gaps_in(&self, piece: &str) -> Option<impl Iterator<Item = (usize, &[u8])>> {
-        let start = piece.as_ptr().addr().checked_sub(self.text.as_ptr().addr()).filter(|at| *at < self.text.len())?;
-        let [from, to] = [start, start + piece.len()].map(|end| self.gaps.partition_point(|(at, ..)| *at < end));
-        Some(self.gaps[from..to].iter().map(move |(at, lost, length)| (at - start, &lost[..usize::from(*length)])))
+        let start = piece
+            .as_ptr()
+            .addr()
+            .checked_sub(self.text.as_ptr().addr())
+            .filter(|at| *at < self.text.len())?;
+        let [from, to] =
+            [start, start + piece.len()].map(|end| self.gaps.partition_point(|(at, ..)| *at < end));
+        Some(
+            self.gaps[from..to]
+                .iter()
+                .map(move |(at, lost, length)| (at - start, &lost[..usize::from(*length)])),
+        )
     }
 
     /// Writes `pieces` as this text was written. Those that are slices of it get their undecodable bytes back. The
     /// others must pass `check`.
-    pub(crate) fn rewritten(&self, pieces: &[&str], escape: Escape, check: Check<'_>) -> Result<Vec<u8>, Unfit> {
+    pub(crate) fn rewritten(
+        &self,
+        pieces: &[&str],
+        escape: Escape,
+        check: Check<'_>,
+    ) -> Result<Vec<u8>, Unfit> {
         let mut text = String::from(if self.has_mark { "\u{feff}" } else { "" });
         let mut gaps = Vec::new();
         for piece in pieces {
@@ -198,13 +269,25 @@ impl<'b> Text<'b> {
         self.encoded(&text, &gaps, escape)
     }
 
-    fn encoded(&self, text: &str, gaps: &[(usize, &[u8])], escape: Escape) -> Result<Vec<u8>, Unfit> {
+    fn encoded(
+        &self,
+        text: &str,
+        gaps: &[(usize, &[u8])],
+        escape: Escape,
+    ) -> Result<Vec<u8>, Unfit> {
         let has_all = self.encoding.output_encoding() == UTF_8 && self.highest == char::MAX;
-        let received = LazyCell::new(|| self.text.chars().filter(|c| *c > self.highest).collect::<HashSet<_>>());
+        let received = LazyCell::new(|| {
+            self.text
+                .chars()
+                .filter(|c| *c > self.highest)
+                .collect::<HashSet<_>>()
+        });
         let mut known = HashMap::new();
         let mut has = |c: char| {
             c.is_ascii()
-                || *known.entry(c).or_insert_with(|| (c <= self.highest || received.contains(&c)) && self.keeps(c))
+                || *known.entry(c).or_insert_with(|| {
+                    (c <= self.highest || received.contains(&c)) && self.keeps(c)
+                })
         };
         let (mut bytes, mut start, mut is_in_cdata) = (Vec::with_capacity(text.len()), 0, false);
         for (end, lost) in gaps.iter().copied().chain([(text.len(), &[][..])]) {
@@ -213,8 +296,12 @@ impl<'b> Text<'b> {
                 run = escaped(&run, escape, &mut has, &mut is_in_cdata)?.into();
             }
             match self.encoding {
-                wide if wide == UTF_16LE => bytes.extend(run.encode_utf16().flat_map(u16::to_le_bytes)),
-                wide if wide == UTF_16BE => bytes.extend(run.encode_utf16().flat_map(u16::to_be_bytes)),
+                wide if wide == UTF_16LE => {
+                    bytes.extend(run.encode_utf16().flat_map(u16::to_le_bytes))
+                }
+                wide if wide == UTF_16BE => {
+                    bytes.extend(run.encode_utf16().flat_map(u16::to_be_bytes))
+                }
                 other => bytes.extend_from_slice(&other.encode(&run).0),
             }
             bytes.extend_from_slice(lost);
@@ -226,7 +313,10 @@ impl<'b> Text<'b> {
     /// Whether a character is read as it was written. Shift_JIS, for one, would make a backslash of `¥`.
     fn keeps(&self, c: char) -> bool {
         let text = c.to_string();
-        self.encoding.decode_without_bom_handling(&self.encoding.encode(&text).0).0 == text
+        self.encoding
+            .decode_without_bom_handling(&self.encoding.encode(&text).0)
+            .0
+            == text
     }
 }
 
@@ -243,7 +333,10 @@ fn escaped(
     for c in text.chars() {
         match escape {
             _ if has(c) => out.push(c),
-            Escape::Json => c.encode_utf16(&mut [0; 2]).iter().for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
+            Escape::Json => c
+                .encode_utf16(&mut [0; 2])
+                .iter()
+                .for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
             Escape::Xml if *is_in_cdata => _ = write!(out, "]]>&#{};<![CDATA[", u32::from(c)),
             Escape::Xml => _ = write!(out, "&#{};", u32::from(c)),
             Escape::None => {
@@ -254,7 +347,11 @@ fn escaped(
                 )));
             }
         }
-        *is_in_cdata = if *is_in_cdata { !out.ends_with("]]>") } else { out.ends_with("<![CDATA[") };
+        *is_in_cdata = if *is_in_cdata {
+            !out.ends_with("]]>")
+        } else {
+            out.ends_with("<![CDATA[")
+        };
     }
     Ok(out)
 }

@@ -29,29 +29,51 @@ pub(crate) struct Writer<'i> {
 impl<'i> Writer<'i> {
     /// `None` if nothing has changed.
     pub(crate) fn json(&self, new: String) -> Result<Option<Written<'i>>, Unfit> {
-        if self.chosen.is_some_and(|chosen| media_type(chosen) == MULTIPART)
+        if self
+            .chosen
+            .is_some_and(|chosen| media_type(chosen) == MULTIPART)
             && (!self.is_edit || self.other_type().is_some())
         {
             return Err(Unfit(
-                "only a received multipart form can be sent as one: leave `content-type` as it is".into(),
+                "only a received multipart form can be sent as one: leave `content-type` as it is"
+                    .into(),
             ));
         }
         let new = json::well_formed(new, || self.input.json().0.text);
-        let received = self.is_derived.then(|| self.input.json()).filter(|(old, _)| json::is_valid(&old.text));
-        let Some((old, wrapping)) = received else { return self.anew(&new, Escape::Json, JSON).map(Some) };
+        let received = self
+            .is_derived
+            .then(|| self.input.json())
+            .filter(|(old, _)| json::is_valid(&old.text));
+        let Some((old, wrapping)) = received else {
+            return self.anew(&new, Escape::Json, JSON).map(Some);
+        };
         let merged = merged(&old, &new);
         if let Wrapping::Field(form, index) = &wrapping
-            && self.other_type().is_some_and(|other| media_type(other) == FORM)
+            && self
+                .other_type()
+                .is_some_and(|other| media_type(other) == FORM)
         {
             let field = |(at, (name, value))| {
-                (name, if at == *index { Value::Text(merged.pieces.concat().into()) } else { value })
+                (
+                    name,
+                    if at == *index {
+                        Value::Text(merged.pieces.concat().into())
+                    } else {
+                        value
+                    },
+                )
             };
             return self.form(form.fields().enumerate().map(field).collect());
         }
-        let only_renames =
-            |chosen| matches!(wrapping, Wrapping::None) && old.is_utf8() && Text::empty(charset(chosen)).is_utf8();
+        let only_renames = |chosen| {
+            matches!(wrapping, Wrapping::None)
+                && old.is_utf8()
+                && Text::empty(charset(chosen)).is_utf8()
+        };
         if !self.is_edit || !self.other_type().is_none_or(only_renames) {
-            return self.anew(&merged.pieces.concat(), Escape::Json, JSON).map(Some);
+            return self
+                .anew(&merged.pieces.concat(), Escape::Json, JSON)
+                .map(Some);
         }
         if merged.is_same {
             return Ok(None);
@@ -70,8 +92,11 @@ impl<'i> Writer<'i> {
 
     /// `None` if nothing has changed.
     pub(crate) fn form(&self, mut fields: Vec<Field<'_>>) -> Result<Option<Written<'i>>, Unfit> {
-        let is_received =
-            |field: &Field<'_>| self.input.form().is_some_and(|form| form.fields().any(|it| it == *field));
+        let is_received = |field: &Field<'_>| {
+            self.input
+                .form()
+                .is_some_and(|form| form.fields().any(|it| it == *field))
+        };
         // A script can put JSON into a field by itself.
         for field in &mut fields {
             if let Value::Text(text) = &field.1
@@ -85,7 +110,9 @@ impl<'i> Writer<'i> {
         }
         let check = |text: &str| self.damage.refuse(text);
         if self.is_edit
-            && self.other_type().is_none_or(|other| media_type(other) != FORM)
+            && self
+                .other_type()
+                .is_none_or(|other| media_type(other) != FORM)
             && let Some(form) = self.input.form()
         {
             let bytes = form.edited(&fields, &check)?;
@@ -93,15 +120,19 @@ impl<'i> Writer<'i> {
         }
         // A received field that names the character set must name the new one.
         let label = String::from_utf8_lossy(self.chosen.and_then(charset).unwrap_or(b"UTF-8"));
-        for field in
-            fields.iter_mut().filter(|field| matches!(&*field.0, "charset" | "_charset_") && is_received(field))
+        for field in fields
+            .iter_mut()
+            .filter(|field| matches!(&*field.0, "charset" | "_charset_") && is_received(field))
         {
             if matches!(&field.1, Value::Text(old) if named(Some(old.as_bytes())).is_some_and(|old| Some(old) != named(Some(label.as_bytes()))))
             {
                 field.1 = Value::Text(label.to_string().into());
             }
         }
-        let empty = self.chosen.and_then(|chosen| Form::of(chosen, b"")).unwrap_or_else(|| Form::encoded(b""));
+        let empty = self
+            .chosen
+            .and_then(|chosen| Form::of(chosen, b""))
+            .unwrap_or_else(|| Form::encoded(b""));
         Ok(Some((empty.edited(&fields, &check)?, Some(FORM))))
     }
 
@@ -112,7 +143,10 @@ impl<'i> Writer<'i> {
         let is_json = json::is_document(&new);
         let (escape, new) = match new.trim_ascii_start().starts_with('<') {
             true => (Escape::Xml, new),
-            false if is_json => (Escape::Json, json::well_formed(new, || self.input.json().0.text)),
+            false if is_json => (
+                Escape::Json,
+                json::well_formed(new, || self.input.json().0.text),
+            ),
             false => (Escape::None, new),
         };
         let old = self.input.text();
@@ -122,10 +156,17 @@ impl<'i> Writer<'i> {
             _ if self.other_type().is_some() => false,
             "" => is_alike && (!old.is_utf8() || old.is_damaged()),
             _ if new == old.text => return Ok((self.input.body.to_vec(), self.received())),
-            lines if lines.ends_with("ndjson") && new.lines().all(|line| line.is_empty() || json::is_valid(line)) => {
+            lines
+                if lines.ends_with("ndjson")
+                    && new
+                        .lines()
+                        .all(|line| line.is_empty() || json::is_valid(line)) =>
+            {
                 true
             }
-            _ if is_json => (is_alike || shares_most_words(&old.text, &new)) && json::is_valid(&old.text),
+            _ if is_json => {
+                (is_alike || shares_most_words(&old.text, &new)) && json::is_valid(&old.text)
+            }
             FORM => self.is_like_form(&new),
             MULTIPART => Form::of(self.input.declared(), new.as_bytes()).is_some(),
             // XML that a script has edited is still XML.
@@ -136,11 +177,19 @@ impl<'i> Writer<'i> {
             if old.is_damaged() && is_alike && new.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(damaged());
             }
-            return self.anew(&new, escape, if is_json { JSON } else { "text/plain; charset=utf-8" });
+            return self.anew(
+                &new,
+                escape,
+                if is_json {
+                    JSON
+                } else {
+                    "text/plain; charset=utf-8"
+                },
+            );
         }
         let declared = declared_in_xml(new.as_bytes());
-        let is_redeclared =
-            charset(self.input.declared()).is_none() && declared != declared_in_xml(old.text.as_bytes());
+        let is_redeclared = charset(self.input.declared()).is_none()
+            && declared != declared_in_xml(old.text.as_bytes());
         let bytes = if is_redeclared {
             self.like(&Text::empty(declared), &[&new], escape)
         } else {
@@ -155,7 +204,9 @@ impl<'i> Writer<'i> {
             return Ok(None);
         }
         match (self.input.form(), self.input.text()) {
-            (Some(form), _) if form.is_damaged() && self.chosen.is_some_and(|it| media_type(it) == FORM) => {
+            (Some(form), _)
+                if form.is_damaged() && self.chosen.is_some_and(|it| media_type(it) == FORM) =>
+            {
                 self.form(form.fields().collect())
             }
             (None, old) if !old.is_utf8() && old.text.as_bytes() != self.input.body => {
@@ -167,7 +218,8 @@ impl<'i> Writer<'i> {
 
     pub(crate) fn bytes(&self, new: Vec<u8>) -> Result<Written<'i>, Unfit> {
         let media_type = self.input.media_type();
-        let keeps_type = new == self.input.body || !(media_type.ends_with("json") || media_type == FORM);
+        let keeps_type =
+            new == self.input.body || !(media_type.ends_with("json") || media_type == FORM);
         let is_utf8 = |bytes: &[u8]| !bytes.is_ascii() && str::from_utf8(bytes).is_ok();
         if keeps_type
             && self.chosen.is_none()
@@ -177,11 +229,17 @@ impl<'i> Writer<'i> {
         {
             return Err(Unfit("the bytes are UTF-8, and the received `content-type` says otherwise: return a string, or a `content-type`".into()));
         }
-        Ok((new, self.received().filter(|_| keeps_type).or(Some("application/octet-stream"))))
+        Ok((
+            new,
+            self.received()
+                .filter(|_| keeps_type)
+                .or(Some("application/octet-stream")),
+        ))
     }
 
     fn other_type(&self) -> Option<&'i str> {
-        self.chosen.filter(|chosen| *chosen != self.input.declared())
+        self.chosen
+            .filter(|chosen| *chosen != self.input.declared())
     }
 
     fn received(&self) -> Option<&'i str> {
@@ -190,20 +248,46 @@ impl<'i> Writer<'i> {
 
     /// Whether a text is a form that begins with one of the received form's names.
     fn is_like_form(&self, text: &str) -> bool {
-        let has = |name: &str| self.input.form().is_some_and(|form| form.fields().any(|(known, _)| known == name));
+        let has = |name: &str| {
+            self.input
+                .form()
+                .is_some_and(|form| form.fields().any(|(known, _)| known == name))
+        };
         text.contains('=')
             && !text.contains(char::is_whitespace)
-            && Form::encoded(text.as_bytes()).fields().next().is_some_and(|(name, _)| has(&name))
+            && Form::encoded(text.as_bytes())
+                .fields()
+                .next()
+                .is_some_and(|(name, _)| has(&name))
     }
 
-    fn anew(&self, text: &str, escape: Escape, content_type: &'i str) -> Result<Written<'i>, Unfit> {
-        let label = self.chosen.and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
+    fn anew(
+        &self,
+        text: &str,
+        escape: Escape,
+        content_type: &'i str,
+    ) -> Result<Written<'i>, Unfit> {
+        let label = self
+            .chosen
+            .and_then(|chosen| charset(chosen).or_else(|| declared_in_xml(text.as_bytes())));
         let written = label.unwrap_or(b"UTF-8");
-        let outdated =
-            declared_in_xml(text.as_bytes()).filter(|declared| named(Some(declared)) != named(Some(written)));
-        let renamed =
-            outdated.map(|old| text.replacen(&*String::from_utf8_lossy(old), &String::from_utf8_lossy(written), 1));
-        Ok((self.like(&Text::empty(label), &[renamed.as_deref().unwrap_or(text)], escape)?, Some(content_type)))
+        let outdated = declared_in_xml(text.as_bytes())
+            .filter(|declared| named(Some(declared)) != named(Some(written)));
+        let renamed = outdated.map(|old| {
+            text.replacen(
+                &*String::from_utf8_lossy(old),
+                &String::from_utf8_lossy(written),
+                1,
+            )
+        });
+        Ok((
+            self.like(
+                &Text::empty(label),
+                &[renamed.as_deref().unwrap_or(text)],
+                escape,
+            )?,
+            Some(content_type),
+        ))
     }
 
     fn like(&self, model: &Text<'_>, pieces: &[&str], escape: Escape) -> Result<Vec<u8>, Unfit> {

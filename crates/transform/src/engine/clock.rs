@@ -17,11 +17,18 @@ pub(super) struct Clock {
 
 impl Clock {
     pub(super) fn new(limit: Duration) -> Self {
-        Self { limit, deadline: None.into(), is_over: false.into(), ticks: 0.into(), most_ticks: u64::MAX.into() }
+        Self {
+            limit,
+            deadline: None.into(),
+            is_over: false.into(),
+            ticks: 0.into(),
+            most_ticks: u64::MAX.into(),
+        }
     }
 
     pub(super) fn start(&self) {
-        self.deadline.set(Some(thread_time().saturating_add(self.limit)));
+        self.deadline
+            .set(Some(thread_time().saturating_add(self.limit)));
         self.is_over.set(false);
         self.ticks.set(0);
     }
@@ -29,7 +36,11 @@ impl Clock {
     /// Whether the script must stop.
     pub(super) fn tick(&self) -> bool {
         self.ticks.set(self.ticks.get() + 1);
-        if self.deadline.get().is_some_and(|deadline| thread_time() > deadline) {
+        if self
+            .deadline
+            .get()
+            .is_some_and(|deadline| thread_time() > deadline)
+        {
             self.is_over.set(true);
         }
         self.is_over() || self.ticks.get() > self.most_ticks.get()
@@ -51,7 +62,9 @@ impl Clock {
 
 /// The processor time that this thread has used. It stands still while the thread waits for a processor.
 fn thread_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+    clock_gettime(ClockId::ThreadCPUTime)
+        .try_into()
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

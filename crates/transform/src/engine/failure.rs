@@ -9,7 +9,8 @@ use crate::body::Unfit;
 use crate::{Limits, ScriptError};
 
 const LONGEST_MESSAGE: usize = 400;
-const FUNCTION: &str = "write `event => ({ body: … })` or `export default function (event, env) { … }`";
+const FUNCTION: &str =
+    "write `event => ({ body: … })` or `export default function (event, env) { … }`";
 
 pub(super) enum Failure {
     /// The text can't be parsed. The place is a line and a column.
@@ -58,29 +59,57 @@ impl Failure {
             };
         }
         let thrown = ctx.catch();
-        let text = |value: Value<'_>| value.get::<Coerced<rquickjs::String<'_>>>().ok()?.to_string_lossy().ok();
-        let stack = thrown.as_object().and_then(|error| text(error.get("stack").ok()?)).unwrap_or_default();
+        let text = |value: Value<'_>| {
+            value
+                .get::<Coerced<rquickjs::String<'_>>>()
+                .ok()?
+                .to_string_lossy()
+                .ok()
+        };
+        let stack = thrown
+            .as_object()
+            .and_then(|error| text(error.get("stack").ok()?))
+            .unwrap_or_default();
         let line = place(&stack).map(|(line, _)| line);
         let is_plain = thrown.is_object() && !thrown.is_error();
-        let json = is_plain.then(|| ctx.json_stringify(&thrown).ok()??.to_string_lossy().ok()).flatten();
-        let message = json.filter(|json| json != "{}").or_else(|| text(thrown.clone()));
+        let json = is_plain
+            .then(|| ctx.json_stringify(&thrown).ok()??.to_string_lossy().ok())
+            .flatten();
+        let message = json
+            .filter(|json| json != "{}")
+            .or_else(|| text(thrown.clone()));
         // Reading the exception can throw another.
         ctx.catch();
         match message.as_deref() {
             // Without memory for an error, the engine throws `null`.
             _ if thrown.is_null() => Self::Memory { line },
-            Some(message) if message.starts_with("InternalError: out of memory") => Self::Memory { line },
+            Some(message) if message.starts_with("InternalError: out of memory") => {
+                Self::Memory { line }
+            }
             Some("InternalError: interrupted") => Self::Time {
                 line,
-                is_exact: stack.lines().next().is_some_and(|frame| !frame.contains(FILE)) && line.is_some(),
+                is_exact: stack
+                    .lines()
+                    .next()
+                    .is_some_and(|frame| !frame.contains(FILE))
+                    && line.is_some(),
             },
             // The first is an error whose message did not fit.
             Some("InternalError" | "InternalError: string too long") => Self::Memory { line },
             Some("RangeError: Maximum call stack size exceeded") => Self::Stack { line },
-            Some(message) if thrown.is_error() => Self::Thrown { message: message.to_owned(), line },
-            Some(message) => Self::Thrown { message: format!("the script threw {message}"), line },
+            Some(message) if thrown.is_error() => Self::Thrown {
+                message: message.to_owned(),
+                line,
+            },
+            Some(message) => Self::Thrown {
+                message: format!("the script threw {message}"),
+                line,
+            },
             None if thrown.is_error() => Self::Memory { line },
-            None => Self::Thrown { message: "the script threw a value that has no text".to_owned(), line },
+            None => Self::Thrown {
+                message: "the script threw a value that has no text".to_owned(),
+                line,
+            },
         }
     }
 
@@ -92,30 +121,43 @@ impl Failure {
         let thrown = ctx.catch();
         let stack = thrown.as_exception().and_then(rquickjs::Exception::stack);
         match Self::caught(ctx, &ctx.throw(thrown)) {
-            Self::Thrown { message, .. } => {
-                Self::Syntax { message, place: place(&stack.unwrap_or_default()).unwrap_or((1, 1)) }
-            }
+            Self::Thrown { message, .. } => Self::Syntax {
+                message,
+                place: place(&stack.unwrap_or_default()).unwrap_or((1, 1)),
+            },
             other => other,
         }
     }
 
     pub(super) fn line(&self) -> Option<usize> {
         match self {
-            Self::Syntax { place: (line, _), .. } => Some(*line),
-            Self::Thrown { line, .. } | Self::Time { line, .. } | Self::Memory { line } | Self::Stack { line } => *line,
+            Self::Syntax {
+                place: (line, _), ..
+            } => Some(*line),
+            Self::Thrown { line, .. }
+            | Self::Time { line, .. }
+            | Self::Memory { line }
+            | Self::Stack { line } => *line,
             Self::Output(_) | Self::NoFunction | Self::Misfit(_) => None,
         }
     }
 
     /// Whether the engine refused to change a frozen object, which may be a built-in one.
     pub(super) fn is_about_freezing(&self) -> bool {
-        let phrases = ["read-only", "not extensible", "not configurable", "could not delete"];
-        self.type_error().is_some_and(|message| phrases.iter().any(|phrase| message.contains(phrase)))
+        let phrases = [
+            "read-only",
+            "not extensible",
+            "not configurable",
+            "could not delete",
+        ];
+        self.type_error()
+            .is_some_and(|message| phrases.iter().any(|phrase| message.contains(phrase)))
     }
 
     /// Whether a BigInt was used where JavaScript accepts only a number.
     pub(super) fn is_about_bigint(&self) -> bool {
-        self.type_error().is_some_and(|message| message.to_ascii_lowercase().contains("bigint"))
+        self.type_error()
+            .is_some_and(|message| message.to_ascii_lowercase().contains("bigint"))
     }
 
     fn type_error(&self) -> Option<&str> {
@@ -125,10 +167,18 @@ impl Failure {
         }
     }
 
-    pub(super) fn explained(&self, source: &ScriptSource, limits: Limits, env: &ScriptEnv) -> ScriptError {
+    pub(super) fn explained(
+        &self,
+        source: &ScriptSource,
+        limits: Limits,
+        env: &ScriptEnv,
+    ) -> ScriptError {
         let last = source.text.trim_end().lines().count().max(1);
         let line = match self {
-            Self::Time { line, is_exact: false } => loops::line(&source.text, *line),
+            Self::Time {
+                line,
+                is_exact: false,
+            } => loops::line(&source.text, *line),
             Self::NoFunction => Some(last),
             // The engine also reads a line that follows the script.
             _ => self.line().map(|line| line.clamp(1, last)),
@@ -140,11 +190,16 @@ impl Failure {
             None => short(message),
         };
         let why = match self {
-            Self::Syntax { place: (line, _), .. } if *line > last => {
-                "SyntaxError: unexpected end of the script: close each bracket, and each only once".to_owned()
+            Self::Syntax {
+                place: (line, _), ..
+            } if *line > last => {
+                "SyntaxError: unexpected end of the script: close each bracket, and each only once"
+                    .to_owned()
             }
             Self::Syntax { message, .. } => {
-                let code = line.and_then(|line| source.text.lines().nth(line - 1)).unwrap_or_default();
+                let code = line
+                    .and_then(|line| source.text.lines().nth(line - 1))
+                    .unwrap_or_default();
                 advised(message, syntax_advice(&source.name, code.trim()))
             }
             Self::Thrown { message, .. } => advised(message, advice(message)),
@@ -159,7 +214,8 @@ impl Failure {
                 show_size(limits.memory)
             ),
             Self::Stack { .. } => {
-                "stack overflow: the script recurses without end, or the event is nested too deeply".to_owned()
+                "stack overflow: the script recurses without end, or the event is nested too deeply"
+                    .to_owned()
             }
             Self::Output(size) => format!(
                 "the result has {size} bytes, more than the output limit of {}: return less, or raise \
@@ -169,15 +225,27 @@ impl Failure {
             Self::NoFunction => format!("this is no function: {FUNCTION}"),
             Self::Misfit(message) => short(message),
         };
-        let line = line.map(|line| format!(", line {line}")).unwrap_or_default();
-        ScriptError { text: format!("{}{line}: {why}", source.name), is_transient: false }
+        let line = line
+            .map(|line| format!(", line {line}"))
+            .unwrap_or_default();
+        ScriptError {
+            text: format!("{}{line}: {why}", source.name),
+            is_transient: false,
+        }
     }
 }
 
 /// The line and column of the innermost frame of a stack trace that is in the script.
 pub(super) fn place(stack: &str) -> Option<(usize, usize)> {
-    let mut numbers = stack.split_once(&format!("{FILE}:"))?.1.split([':', ')', '\n']).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next().and_then(Result::ok).unwrap_or(1)))
+    let mut numbers = stack
+        .split_once(&format!("{FILE}:"))?
+        .1
+        .split([':', ')', '\n'])
+        .map(str::parse);
+    Some((
+        numbers.next()?.ok()?,
+        numbers.next().and_then(Result::ok).unwrap_or(1),
+    ))
 }
 
 /// Cuts a text to `most` characters, and escapes what a terminal or a log would act on.
@@ -193,17 +261,26 @@ pub(super) fn one_line(text: &str, most: usize) -> String {
     line
 }
 
-const NO_MODULES: &str = "a script can't load modules, so copy the code into it, or bundle it into one file";
+const NO_MODULES: &str =
+    "a script can't load modules, so copy the code into it, or bundle it into one file";
 
 fn syntax_advice(name: &str, code: &str) -> Option<&'static str> {
     // As in `(event: Event)` and `const id: string`.
     let has_type = |before| {
         let after = code.split(before).skip(1);
-        after.filter_map(|rest| rest.split_once(':')).any(|(name, _)| name.chars().all(char::is_alphanumeric))
+        after
+            .filter_map(|rest| rest.split_once(':'))
+            .any(|(name, _)| name.chars().all(char::is_alphanumeric))
     };
-    let starts = |words: &[&str]| words.iter().any(|word| code.trim_start_matches("export ").starts_with(word));
+    let starts = |words: &[&str]| {
+        words
+            .iter()
+            .any(|word| code.trim_start_matches("export ").starts_with(word))
+    };
     if name.ends_with(".ts") || starts(&["interface ", "type ", "enum ", "import type "]) {
-        Some("this looks like TypeScript, so compile it to JavaScript first, or write the types in JSDoc comments")
+        Some(
+            "this looks like TypeScript, so compile it to JavaScript first, or write the types in JSDoc comments",
+        )
     } else if starts(&["import ", "import{"]) {
         Some(NO_MODULES)
     } else if ["(", "const ", "let "].into_iter().any(has_type) {
@@ -211,7 +288,9 @@ fn syntax_advice(name: &str, code: &str) -> Option<&'static str> {
     } else if code.contains("await ") {
         Some("`await` works only inside an `async` function")
     } else if code.contains("=> {") && code.contains(':') {
-        Some("an arrow function that returns an object needs parentheses, as in event => ({ body: … })")
+        Some(
+            "an arrow function that returns an object needs parentheses, as in event => ({ body: … })",
+        )
     } else {
         None
     }
@@ -227,25 +306,43 @@ fn advice(message: &str) -> Option<&'static str> {
              place of 1, or Number(value) where rounding does no harm",
         );
     }
-    if message.starts_with("URIError: ") && (message.contains("surrogate") || message.contains("invalid character")) {
-        return Some("the text was cut within a character, so call toWellFormed() on it, or cut [...text]");
+    if message.starts_with("URIError: ")
+        && (message.contains("surrogate") || message.contains("invalid character"))
+    {
+        return Some(
+            "the text was cut within a character, so call toWellFormed() on it, or cut [...text]",
+        );
     }
-    Some(match message.strip_prefix("ReferenceError: ")?.strip_suffix(" is not defined")? {
-        "require" => NO_MODULES,
-        "addHandler" => {
-            "in place of Hookdeck's addHandler(\"transform\", (request, context) => …), write \
+    Some(
+        match message
+            .strip_prefix("ReferenceError: ")?
+            .strip_suffix(" is not defined")?
+        {
+            "require" => NO_MODULES,
+            "addHandler" => {
+                "in place of Hookdeck's addHandler(\"transform\", (request, context) => …), write \
              `export default (event, env) => …`; `event` has `body`, `headers`, `path` and `query`"
-        }
-        "process" => "set `transform_env`, and read it from the function's second argument, as in (event, env) => …",
-        "event" | "env" => "a script is a function, so begin it with `(event, env) =>`",
-        "fetch" | "XMLHttpRequest" | "setTimeout" | "setInterval" => "a script has no I/O and no timers",
-        "Buffer" => "use atob, btoa, TextEncoder, TextDecoder, event.bytes or Uint8Array",
-        "Blob" | "File" | "FormData" | "Headers" | "Request" | "Response" => "a script has none, so use a plain object",
-        "WeakRef" | "FinalizationRegistry" | "SharedArrayBuffer" | "Atomics" | "WebAssembly" | "Temporal" => {
-            "a script does not have it"
-        }
-        "Intl" => "a script has no locales, so use toFixed or toISOString",
-        "crypto" => "a script has no cryptography; for a unique id, use event.key",
-        _ => "check its spelling, or declare it with const or let",
-    })
+            }
+            "process" => {
+                "set `transform_env`, and read it from the function's second argument, as in (event, env) => …"
+            }
+            "event" | "env" => "a script is a function, so begin it with `(event, env) =>`",
+            "fetch" | "XMLHttpRequest" | "setTimeout" | "setInterval" => {
+                "a script has no I/O and no timers"
+            }
+            "Buffer" => "use atob, btoa, TextEncoder, TextDecoder, event.bytes or Uint8Array",
+            "Blob" | "File" | "FormData" | "Headers" | "Request" | "Response" => {
+                "a script has none, so use a plain object"
+            }
+            "WeakRef"
+            | "FinalizationRegistry"
+            | "SharedArrayBuffer"
+            | "Atomics"
+            | "WebAssembly"
+            | "Temporal" => "a script does not have it",
+            "Intl" => "a script has no locales, so use toFixed or toISOString",
+            "crypto" => "a script has no cryptography; for a unique id, use event.key",
+            _ => "check its spelling, or declare it with const or let",
+        },
+    )
 }

@@ -42,37 +42,76 @@ impl Host {
             };
         }
         let string = rquickjs::String::from_str;
-        offer!("text", host, move |ctx: Ctx<'js>| string(ctx, &host.input().text().text));
-        offer!("bytes", host, move |ctx: Ctx<'js>| TypedArray::<u8>::new_copy(ctx, &host.input().body));
-        offer!("document", host, move |ctx: Ctx<'js>| string(ctx, &host.input().json().0.text));
+        offer!("text", host, move |ctx: Ctx<'js>| string(
+            ctx,
+            &host.input().text().text
+        ));
+        offer!("bytes", host, move |ctx: Ctx<'js>| {
+            TypedArray::<u8>::new_copy(ctx, &host.input().body)
+        });
+        offer!("document", host, move |ctx: Ctx<'js>| string(
+            ctx,
+            &host.input().json().0.text
+        ));
         offer!("parsePlain", host, move |ctx: Ctx<'js>| {
             let input = host.input();
             let document = input.json().0.text;
-            let is_plain = !json::has_odd_number(document.as_bytes()) && !document.as_bytes().contains(&0);
-            is_plain.then(|| ctx.json_parse(document.into_owned())).transpose()
+            let is_plain =
+                !json::has_odd_number(document.as_bytes()) && !document.as_bytes().contains(&0);
+            is_plain
+                .then(|| ctx.json_parse(document.into_owned()))
+                .transpose()
         });
         offer!("headers", host, move || {
             let headers = &host.input().headers;
-            headers.keys().map(|name| json!([name.as_str(), header(headers, name)])).collect::<Value>().to_string()
+            headers
+                .keys()
+                .map(|name| json!([name.as_str(), header(headers, name)]))
+                .collect::<Value>()
+                .to_string()
         });
         offer!("fields", host, move |ctx: Ctx<'js>, part: String| {
             let input = host.input();
-            let form = if part == "query" { Some(input.query_form()) } else { input.form() };
+            let form = if part == "query" {
+                Some(input.query_form())
+            } else {
+                input.form()
+            };
             form.map(|form| fields(&ctx, &form)).transpose()
         });
-        offer!("contentType", host, move || host.input().content_type.clone());
-        offer!("isDeclaredJson", host, move || host.input().media_type().ends_with("json")
+        offer!("contentType", host, move || host
+            .input()
+            .content_type
+            .clone());
+        offer!("isDeclaredJson", host, move || host
+            .input()
+            .media_type()
+            .ends_with("json")
             && host.input().document.is_none());
-        offer!("isMultipart", host, move || host.input().media_type() == MULTIPART);
-        offer!("now", host, move || host.input().now.timestamp_millis() as f64);
+        offer!("isMultipart", host, move || host.input().media_type()
+            == MULTIPART);
+        offer!("now", host, move || host.input().now.timestamp_millis()
+            as f64);
         offer!("random", host, move || host.random());
-        offer!("isLogging", host, move || host.0.borrow().lines.as_ref().is_some_and(|it| it.len() <= MOST_LINES));
+        offer!("isLogging", host, move || host
+            .0
+            .borrow()
+            .lines
+            .as_ref()
+            .is_some_and(|it| it.len() <= MOST_LINES));
         offer!("log", host, move |line: String| host.log(&line));
         let has_odd_number = |text: rquickjs::String<'js>| {
-            text.to_cstring().map(|it| json::has_odd_number(it.as_bytes())).map_err(|_| rquickjs::Error::Exception)
+            text.to_cstring()
+                .map(|it| json::has_odd_number(it.as_bytes()))
+                .map_err(|_| rquickjs::Error::Exception)
         };
         object.set("hasOddNumber", Function::new(ctx.clone(), has_odd_number)?)?;
-        object.set("load", Function::new(ctx.clone(), |ctx: Ctx<'js>, name: String| modules::load(&ctx, &name))?)?;
+        object.set(
+            "load",
+            Function::new(ctx.clone(), |ctx: Ctx<'js>, name: String| {
+                modules::load(&ctx, &name)
+            })?,
+        )?;
         web::offer(&object)?;
         Ok(object)
     }
@@ -86,16 +125,25 @@ impl Host {
     fn random(&self) -> f64 {
         let seed = self.input().seed;
         let mut current = self.0.borrow_mut();
-        let hash = Sha256::new().chain_update(seed).chain_update(current.drawn.to_be_bytes()).finalize();
+        let hash = Sha256::new()
+            .chain_update(seed)
+            .chain_update(current.drawn.to_be_bytes())
+            .finalize();
         current.drawn += 1;
-        let bits = hash[..8].iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+        let bits = hash[..8]
+            .iter()
+            .fold(0, |bits, byte| bits << 8 | u64::from(*byte));
         (bits >> 11) as f64 / (1u64 << 53) as f64
     }
 
     fn log(&self, line: &str) {
         let line = one_line(&self.input().env.hide(line), LONGEST_LINE);
         if let Some(lines) = &mut self.0.borrow_mut().lines {
-            lines.push(if lines.len() < MOST_LINES { line } else { "… (further lines are left out)".to_owned() });
+            lines.push(if lines.len() < MOST_LINES {
+                line
+            } else {
+                "… (further lines are left out)".to_owned()
+            });
         }
     }
 }
@@ -147,16 +195,25 @@ pub(super) fn facts(input: &Input) -> String {
         test: input.test,
         ambiguous: input.ambiguous,
         out_of_order: input.out_of_order,
-        received_at: input.received_at.to_rfc3339_opts(SecondsFormat::Millis, true),
+        received_at: input
+            .received_at
+            .to_rfc3339_opts(SecondsFormat::Millis, true),
     };
-    let env: std::collections::BTreeMap<_, _> = input.env.entries().map(|(name, value, _)| (name, value)).collect();
+    let env: std::collections::BTreeMap<_, _> = input
+        .env
+        .entries()
+        .map(|(name, value, _)| (name, value))
+        .collect();
     // Strings and maps with string keys always serialize.
     serde_json::to_string(&(facts, env)).unwrap_or_default()
 }
 
 /// A header as a script sees it.
 pub(super) fn header(headers: &HeaderMap, name: &http::HeaderName) -> String {
-    let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let values = headers
+        .get_all(name)
+        .iter()
+        .map(|value| String::from_utf8_lossy(value.as_bytes()));
     values.collect::<Vec<_>>().join(", ")
 }
 
@@ -166,7 +223,11 @@ fn fields<'js>(ctx: &Ctx<'js>, form: &Form<'_>) -> rquickjs::Result<Array<'js>> 
     for (at, (name, value)) in form.fields().enumerate() {
         match value {
             form::Value::Text(text) => all.set(at, List((&*name, &*text)))?,
-            form::Value::File { filename, content_type, bytes } => {
+            form::Value::File {
+                filename,
+                content_type,
+                bytes,
+            } => {
                 let file = Object::new(ctx.clone())?;
                 file.set("filename", filename.as_deref())?;
                 file.set("type", content_type.as_deref())?;

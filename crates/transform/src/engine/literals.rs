@@ -14,7 +14,12 @@ pub(super) struct Literals(Vec<(usize, String)>);
 impl Literals {
     pub(super) fn of(program: &str, limits: Limits) -> Self {
         let mut found = Vec::new();
-        keep_code(program, &long_integers(program).collect::<Vec<_>>(), limits, &mut found);
+        keep_code(
+            program,
+            &long_integers(program).collect::<Vec<_>>(),
+            limits,
+            &mut found,
+        );
         Self(found)
     }
 
@@ -27,9 +32,17 @@ impl Literals {
         // A script may parse JSON out of a field, too.
         let (form, query) = (input.form(), input.query_form());
         let fields = form.iter().chain([&query]).flat_map(Form::fields);
-        let texts = fields.filter_map(|(_, value)| if let Value::Text(text) = value { Some(text) } else { None });
-        let texts: Vec<_> =
-            texts.chain([json.text]).chain(input.metadata.as_ref().map(|it| it.to_string().into())).collect();
+        let texts = fields.filter_map(|(_, value)| {
+            if let Value::Text(text) = value {
+                Some(text)
+            } else {
+                None
+            }
+        });
+        let texts: Vec<_> = texts
+            .chain([json.text])
+            .chain(input.metadata.as_ref().map(|it| it.to_string().into()))
+            .collect();
         let found = texts
             .iter()
             .flat_map(|text| long_integers(text))
@@ -48,18 +61,33 @@ impl Literals {
 
 fn long_integers(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let words = text.split(|c: char| !c.is_alphanumeric() && !"_$.".contains(c));
-    let long = words.filter(|word| word.parse::<u128>().is_ok_and(|number| number > LARGEST_SAFE));
+    let long = words.filter(|word| {
+        word.parse::<u128>()
+            .is_ok_and(|number| number > LARGEST_SAFE)
+    });
     long.map(|word| (word.as_ptr().addr() - text.as_ptr().addr(), word))
 }
 
 /// Asks the parser which of the integers are code: only in a string, a pattern or a comment can `@` replace a digit.
-fn keep_code(program: &str, integers: &[(usize, &str)], limits: Limits, found: &mut Vec<(usize, String)>) {
+fn keep_code(
+    program: &str,
+    integers: &[(usize, &str)],
+    limits: Limits,
+    found: &mut Vec<(usize, String)>,
+) {
     let mut marked = program.to_owned();
-    integers.iter().for_each(|(at, _)| marked.replace_range(at + 1..at + 2, "@"));
+    integers
+        .iter()
+        .for_each(|(at, _)| marked.replace_range(at + 1..at + 2, "@"));
     match integers {
         [] => {}
-        _ if !matches!(Realm::new(&marked, limits, false), Err(Failure::Syntax { .. })) => {}
+        _ if !matches!(
+            Realm::new(&marked, limits, false),
+            Err(Failure::Syntax { .. })
+        ) => {}
         [(at, digits)] => found.push((*at, (*digits).to_owned())),
-        _ => integers.chunks(integers.len().div_ceil(2)).for_each(|half| keep_code(program, half, limits, found)),
+        _ => integers
+            .chunks(integers.len().div_ceil(2))
+            .for_each(|half| keep_code(program, half, limits, found)),
     }
 }

@@ -6,10 +6,17 @@
 /// The line of the loop that follows the line `stopped` in the same function and loop, or else `stopped`. Without
 /// `stopped`, the line of the script's only loop.
 pub(super) fn line(script: &str, stopped: Option<usize>) -> Option<usize> {
-    let lines = (1..).zip(script.lines().map(|line| line.split("//").next().unwrap_or_default()));
+    let lines = (1..).zip(
+        script
+            .lines()
+            .map(|line| line.split("//").next().unwrap_or_default()),
+    );
     let Some(stopped) = stopped else {
         let mut loops = lines.filter(|(_, code)| has_loop(code));
-        return loops.next().filter(|_| loops.next().is_none()).map(|(number, _)| number);
+        return loops
+            .next()
+            .filter(|_| loops.next().is_none())
+            .map(|(number, _)| number);
     };
     // The lines of the braces that are open.
     let mut open = Vec::new();

@@ -40,9 +40,12 @@ struct Compiled {
 impl Compiled {
     fn new(source: &ScriptSource, limits: Limits) -> Result<Self, ScriptError> {
         match program::compile(&source.text, limits) {
-            Ok(program) => {
-                Ok(Self { source: source.clone(), literals: Literals::of(&program, limits), program, limits })
-            }
+            Ok(program) => Ok(Self {
+                source: source.clone(),
+                literals: Literals::of(&program, limits),
+                program,
+                limits,
+            }),
             Err(failure) => Err(failure.explained(source, limits, &ScriptEnv::default())),
         }
     }
@@ -57,7 +60,8 @@ impl Compiled {
             lines.push(UNREADABLE.to_owned());
         }
         let is_overdue = matches!(result, Err(Failure::Time { .. }));
-        let result = result.map_err(|failure| failure.explained(&self.source, self.limits, &input.env));
+        let result =
+            result.map_err(|failure| failure.explained(&self.source, self.limits, &input.env));
         ((result, lines.unwrap_or_default()), is_overdue)
     }
 
@@ -72,9 +76,12 @@ impl Compiled {
         loop {
             let used = shared.take_if(|_| is_frozen);
             let is_used = used.is_some();
-            let realm = used.map_or_else(|| Realm::new(&self.program, self.limits, is_frozen), Ok)?;
+            let realm =
+                used.map_or_else(|| Realm::new(&self.program, self.limits, is_frozen), Ok)?;
             let result = realm.run(input, lines);
-            if is_frozen && realm.is_at_rest() && !matches!(result, Err(Failure::Time { .. } | Failure::Memory { .. }))
+            if is_frozen
+                && realm.is_at_rest()
+                && !matches!(result, Err(Failure::Time { .. } | Failure::Memory { .. }))
             {
                 *shared = Some(realm);
             }
@@ -82,7 +89,10 @@ impl Compiled {
                 // The garbage of earlier events may have taken the memory.
                 Err(Failure::Memory { .. }) if is_used => {}
                 Err(failure) if is_frozen && failure.is_about_freezing() => is_frozen = false,
-                Err(Failure::Thrown { message, line: None }) => {
+                Err(Failure::Thrown {
+                    message,
+                    line: None,
+                }) => {
                     let realm = Realm::new(&self.program, self.limits, is_frozen)?;
                     let line = realm.line_of_throw(|realm| drop(realm.run(input, &mut None)));
                     return Err(Failure::Thrown { message, line });

@@ -22,17 +22,29 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
     let damage = Damage::of(input);
     let text = |name: &str| get::<Option<String>>(written, name);
     let headers: Option<Vec<Header>> = get(written, "headers")?;
-    let set = headers.iter().flatten().filter_map(|List((name, value))| value.as_ref().and(Some(name)));
-    let spellings = set.filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase())).cloned().collect();
+    let set = headers
+        .iter()
+        .flatten()
+        .filter_map(|List((name, value))| value.as_ref().and(Some(name)));
+    let spellings = set
+        .filter(|name| name.bytes().any(|byte| byte.is_ascii_uppercase()))
+        .cloned()
+        .collect();
     let mut headers = headers.unwrap_or_default();
     let is_variable = |List((name, value)): &mut Header| {
         input.takes_variables
             && HeaderName::try_from(name.as_str()).is_ok()
-            && value.as_ref().is_some_and(|text| HeaderValue::try_from(text).is_err())
+            && value
+                .as_ref()
+                .is_some_and(|text| HeaderValue::try_from(text).is_err())
     };
     let variables = headers.extract_if(.., is_variable);
-    let variables = variables.map(|List((name, text))| (name.to_ascii_lowercase(), text.unwrap_or_default())).collect();
-    let headers = headers.into_iter().map(|List((name, value))| header(&name, value, input, &damage));
+    let variables = variables
+        .map(|List((name, text))| (name.to_ascii_lowercase(), text.unwrap_or_default()))
+        .collect();
+    let headers = headers
+        .into_iter()
+        .map(|List((name, value))| header(&name, value, input, &damage));
     let mut output = Output {
         headers: headers.collect::<Result<_, _>>()?,
         spellings,
@@ -76,7 +88,9 @@ pub(super) fn read(written: &Object<'_>, input: &Input, limit: usize) -> Result<
 }
 
 fn get<'js, T: FromJs<'js>>(object: &Object<'js>, name: &str) -> Result<T, Failure> {
-    object.get(name).map_err(|error| Failure::caught(object.ctx(), &error))
+    object
+        .get(name)
+        .map_err(|error| Failure::caught(object.ctx(), &error))
 }
 
 fn is(object: &Object<'_>, name: &str) -> Result<bool, Failure> {
@@ -102,15 +116,26 @@ fn fields(object: &Object<'_>, name: &str) -> Result<Vec<Field<'static>>, Failur
         };
         Ok((text("name")?.unwrap_or_default(), value))
     };
-    get::<Vec<Object<'_>>>(object, name)?.iter().map(field).collect()
+    get::<Vec<Object<'_>>>(object, name)?
+        .iter()
+        .map(field)
+        .collect()
 }
 
-fn query(written: &Object<'_>, input: &Input, damage: &Damage<'_>) -> Result<Option<String>, Failure> {
+fn query(
+    written: &Object<'_>,
+    input: &Input,
+    damage: &Damage<'_>,
+) -> Result<Option<String>, Failure> {
     let Some(query) = get::<rquickjs::Value<'_>>(written, "query")?.into_object() else {
         let text: Option<String> = get(written, "query")?;
         return Ok(text.map(|text| text.strip_prefix('?').map(str::to_owned).unwrap_or(text)));
     };
-    let form = if is(&query, "isEdit")? { input.query_form() } else { Form::encoded(b"") };
+    let form = if is(&query, "isEdit")? {
+        input.query_form()
+    } else {
+        Form::encoded(b"")
+    };
     let bytes = form.edited(&fields(&query, "fields")?, &|text| damage.refuse(text))?;
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
@@ -121,14 +146,22 @@ fn header(
     input: &Input,
     damage: &Damage<'_>,
 ) -> Result<(HeaderName, Option<HeaderValue>), Failure> {
-    let name = HeaderName::try_from(name)
-        .map_err(|_| Failure::Misfit(format!("`{name}` is not a header name: use letters, digits and -")))?;
-    let Some(text) = value else { return Ok((name, None)) };
+    let name = HeaderName::try_from(name).map_err(|_| {
+        Failure::Misfit(format!(
+            "`{name}` is not a header name: use letters, digits and -"
+        ))
+    })?;
+    let Some(text) = value else {
+        return Ok((name, None));
+    };
     if (!text.is_ascii() || text.contains('%')) && text != host::header(&input.headers, &name) {
         damage.refuse(&text)?;
     }
     // A received value keeps the bytes that are not UTF-8.
-    let received = input.headers.get(&name).filter(|value| String::from_utf8_lossy(value.as_bytes()) == text);
+    let received = input
+        .headers
+        .get(&name)
+        .filter(|value| String::from_utf8_lossy(value.as_bytes()) == text);
     let value = received.cloned().map_or_else(|| HeaderValue::try_from(text), Ok).map_err(|_| {
         Failure::Misfit(format!("the header `{name}` has a line break or a control character: use encodeURIComponent"))
     })?;
@@ -136,11 +169,21 @@ fn header(
 }
 
 fn method(text: &str) -> Result<Method, Failure> {
-    text.to_ascii_uppercase().parse().map_err(|_| Failure::Misfit("`method` is not a method, such as \"PUT\"".into()))
+    text.to_ascii_uppercase()
+        .parse()
+        .map_err(|_| Failure::Misfit("`method` is not a method, such as \"PUT\"".into()))
 }
 
 fn texts(output: &Output) -> impl Iterator<Item = &String> {
-    let Output { path, query, key, subject, args, variables, .. } = output;
+    let Output {
+        path,
+        query,
+        key,
+        subject,
+        args,
+        variables,
+        ..
+    } = output;
     [path, query, key, subject]
         .into_iter()
         .flatten()
@@ -151,6 +194,11 @@ fn texts(output: &Output) -> impl Iterator<Item = &String> {
 fn size(output: &Output) -> usize {
     let Output { body, headers, .. } = output;
     let texts = texts(output).map(String::len);
-    let headers = headers.iter().map(|(name, value)| name.as_str().len() + value.as_ref().map_or(0, HeaderValue::len));
-    texts.chain(headers).chain(body.iter().map(|body| body.len())).sum()
+    let headers = headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.as_ref().map_or(0, HeaderValue::len));
+    texts
+        .chain(headers)
+        .chain(body.iter().map(|body| body.len()))
+        .sum()
 }

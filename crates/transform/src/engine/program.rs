@@ -13,13 +13,14 @@ pub(super) const FILE: &str = "<script>";
 const MOST_TRIES: usize = 20;
 /// The inner function lets a script declare a `module` of its own.
 const OPENING: &str = "(module, exports) => (function () {";
-const DECLARED: &str =
-    "typeof transform === 'function' ? transform : typeof handler === 'function' ? handler : undefined";
+const DECLARED: &str = "typeof transform === 'function' ? transform : typeof handler === 'function' ? handler : undefined";
 
 /// Returns JavaScript for a function of `module` and `exports` that runs the script's top level.
 pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut code = text.strip_prefix("#!").map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
+    let mut code = text
+        .strip_prefix("#!")
+        .map_or_else(|| text.to_owned(), |rest| format!("//{rest}"));
     let mut declared = DECLARED.to_owned();
     let mut failure = loop {
         let failure = match checked(&code, &declared, limits) {
@@ -32,7 +33,10 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
             _ => return Err(failure),
         }
     };
-    let alone = function_starts(&code).rev().take(MOST_TRIES).chain(function_starts(&code).take(MOST_TRIES));
+    let alone = function_starts(&code)
+        .rev()
+        .take(MOST_TRIES)
+        .chain(function_starts(&code).take(MOST_TRIES));
     let alone = alone.map(|at| format!("{};exports.default = {}", &code[..at], &code[at..]));
     // The last finds a single function with a name of its own.
     for code in alone.chain([format!("exports.default = ({code}\n)")]) {
@@ -40,7 +44,9 @@ pub(super) fn compile(text: &str, limits: Limits) -> Result<String, Failure> {
             Ok(program) => return Ok(program),
             // A function without a name is no statement, so the script's own mistake is the one that stands furthest
             // down.
-            Err(other @ Failure::Syntax { .. }) if is_nameless(&failure) && other.line() >= failure.line() => {
+            Err(other @ Failure::Syntax { .. })
+                if is_nameless(&failure) && other.line() >= failure.line() =>
+            {
                 failure = other
             }
             Err(_) => {}
@@ -55,31 +61,53 @@ fn is_nameless(failure: &Failure) -> bool {
 
 fn checked(code: &str, declared: &str, limits: Limits) -> Result<String, Failure> {
     let program = format!("{OPENING}{code}\n;return {declared} }})()");
-    Realm::new(&program, limits, false)?.find_function().map(|()| program)
+    Realm::new(&program, limits, false)?
+        .find_function()
+        .map(|()| program)
 }
 
 /// Rewrites the `export` at which the parser stopped. False if there is none.
 fn remove_export(code: &mut String, (line, column): (usize, usize), declared: &mut String) -> bool {
-    let start: usize = code.split_inclusive('\n').take(line.saturating_sub(1)).map(str::len).sum();
+    let start: usize = code
+        .split_inclusive('\n')
+        .take(line.saturating_sub(1))
+        .map(str::len)
+        .sum();
     // The first line is longer in the program, and columns count bytes.
-    let column = if line == 1 { column.saturating_sub(OPENING.len()) } else { column };
+    let column = if line == 1 {
+        column.saturating_sub(OPENING.len())
+    } else {
+        column
+    };
     let at = start + column.saturating_sub(1);
-    let Some(rest) = code.get(at..).and_then(|rest| rest.strip_prefix("export")).filter(|rest| word(rest).is_empty())
+    let Some(rest) = code
+        .get(at..)
+        .and_then(|rest| rest.strip_prefix("export"))
+        .filter(|rest| word(rest).is_empty())
     else {
         return false;
     };
     let (kept, replacement) = if let Some(value) = after("default", rest) {
         let function = after("function", after("async", value).unwrap_or(value));
-        match function.map(|rest| word(rest.trim_start())).filter(|name| !name.is_empty()) {
+        match function
+            .map(|rest| word(rest.trim_start()))
+            .filter(|name| !name.is_empty())
+        {
             Some(name) => {
                 name.clone_into(declared);
                 (value, "")
             }
             None => (value, ";exports.default ="),
         }
-    } else if let Some((list, rest)) = rest.trim_start().strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+    } else if let Some((list, rest)) = rest
+        .trim_start()
+        .strip_prefix('{')
+        .and_then(|rest| rest.split_once('}'))
+    {
         for item in list.split(',') {
-            if let [name, "as", "default" | "transform"] = item.split_whitespace().collect::<Vec<_>>()[..] {
+            if let [name, "as", "default" | "transform"] =
+                item.split_whitespace().collect::<Vec<_>>()[..]
+            {
                 name.clone_into(declared);
             }
         }
@@ -88,25 +116,34 @@ fn remove_export(code: &mut String, (line, column): (usize, usize), declared: &m
         (rest, "")
     };
     let removed = at..code.len() - kept.len();
-    let replacement = replacement.to_owned() + &"\n".repeat(code[removed.clone()].matches('\n').count());
+    let replacement =
+        replacement.to_owned() + &"\n".repeat(code[removed.clone()].matches('\n').count());
     code.replace_range(removed, &replacement);
     true
 }
 
 /// The places where a statement may begin that is an arrow function, or a function without a name.
 fn function_starts(code: &str) -> impl DoubleEndedIterator<Item = usize> {
-    let starts = [0].into_iter().chain(code.match_indices(['\n', ';', '}', '/']).map(|(at, _)| at + 1));
+    let starts = [0].into_iter().chain(
+        code.match_indices(['\n', ';', '}', '/'])
+            .map(|(at, _)| at + 1),
+    );
     starts.filter(|at| {
         let rest = code[*at..].trim_start_matches([' ', '\t']);
         let rest = after("async", rest).unwrap_or(rest);
-        let rest = after("function", rest).unwrap_or(rest).trim_start_matches([' ', '\t']);
-        rest.starts_with('(') || (!word(rest).is_empty() && rest[word(rest).len()..].trim_start().starts_with("=>"))
+        let rest = after("function", rest)
+            .unwrap_or(rest)
+            .trim_start_matches([' ', '\t']);
+        rest.starts_with('(')
+            || (!word(rest).is_empty() && rest[word(rest).len()..].trim_start().starts_with("=>"))
     })
 }
 
 /// The name or keyword that `text` begins with.
 fn word(text: &str) -> &str {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '$').next().unwrap_or_default()
+    text.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '$')
+        .next()
+        .unwrap_or_default()
 }
 
 /// What follows `keyword`, if `text` begins with it.

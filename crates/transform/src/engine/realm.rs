@@ -36,35 +36,62 @@ impl Realm {
         let main = context.with(|ctx| {
             let mut options = EvalOptions::default();
             options.filename = Some(program::FILE.to_owned());
-            let top_level =
-                ctx.eval_with_options(program, options).map_err(|error| Failure::of_parser(&ctx, &error))?;
-            let main = install(&ctx, &host, top_level, is_shared).map_err(|error| Failure::caught(&ctx, &error))?;
+            let top_level = ctx
+                .eval_with_options(program, options)
+                .map_err(|error| Failure::of_parser(&ctx, &error))?;
+            let main = install(&ctx, &host, top_level, is_shared)
+                .map_err(|error| Failure::caught(&ctx, &error))?;
             Ok::<_, Failure>(Persistent::save(&ctx, main))
         })?;
         let clock = Rc::new(Clock::new(limits.time));
         let ticking = clock.clone();
         runtime.set_interrupt_handler(Some(Box::new(move || ticking.tick())));
         runtime.set_memory_limit(limits.memory);
-        Ok(Self { main, context, host, clock, limits })
+        Ok(Self {
+            main,
+            context,
+            host,
+            clock,
+            limits,
+        })
     }
 
     /// Runs the script's top level, and checks that it has a function.
     pub(super) fn find_function(&self) -> Result<(), Failure> {
-        self.timed(|main| if call(main, "hasFunction", ())? { Ok(()) } else { Err(Failure::NoFunction) })
+        self.timed(|main| {
+            if call(main, "hasFunction", ())? {
+                Ok(())
+            } else {
+                Err(Failure::NoFunction)
+            }
+        })
     }
 
     /// Transforms one event. If `lines` is there, it is replaced by what the script logs.
-    pub(super) fn run(&self, input: &Rc<Input>, lines: &mut Option<Vec<String>>) -> Result<Option<Output>, Failure> {
+    pub(super) fn run(
+        &self,
+        input: &Rc<Input>,
+        lines: &mut Option<Vec<String>>,
+    ) -> Result<Option<Output>, Failure> {
         let facts = host::facts(input);
-        let begin = |lines| self.host.0.replace(Current { input: Some(input.clone()), drawn: 0, lines });
+        let begin = |lines| {
+            self.host.0.replace(Current {
+                input: Some(input.clone()),
+                drawn: 0,
+                lines,
+            })
+        };
         let output = self.timed(|main| {
             call::<()>(main, "reset", ())?;
             let result = loop {
                 begin(lines.as_ref().map(|_| Vec::new()));
                 let result = settled(main, &facts);
                 *lines = begin(None).lines;
-                match result.and_then(|value| call::<()>(main, "repeatRefusal", ()).map(|()| value)) {
-                    Err(failure) if failure.is_about_bigint() && call::<bool>(main, "prepareRounding", ())? => {}
+                match result.and_then(|value| call::<()>(main, "repeatRefusal", ()).map(|()| value))
+                {
+                    Err(failure)
+                        if failure.is_about_bigint()
+                            && call::<bool>(main, "prepareRounding", ())? => {}
                     result => break result?,
                 }
             };
@@ -73,9 +100,12 @@ impl Realm {
             }
             // Markers can make a script fail or loop that works with numbers. Then there is no twin: see js/numbers.js.
             let needs_twin: bool = call(main, "needsTwin", ())?;
-            let twin = match needs_twin.then(|| self.clock.in_proportion(|| settled(main, &facts))) {
+            let twin = match needs_twin.then(|| self.clock.in_proportion(|| settled(main, &facts)))
+            {
                 // How soon these happen can differ between attempts, so they must not decide the bytes.
-                Some(Err(failure)) if self.clock.is_over() || matches!(failure, Failure::Memory { .. }) => {
+                Some(Err(failure))
+                    if self.clock.is_over() || matches!(failure, Failure::Memory { .. }) =>
+                {
                     return Err(failure);
                 }
                 twin => twin.and_then(Result::ok),
@@ -96,7 +126,8 @@ impl Realm {
 
     /// Runs `again`, and returns the line of the last `throw`. That changes the realm for good.
     pub(super) fn line_of_throw(self, again: impl FnOnce(&Self)) -> Option<usize> {
-        self.timed(|main| call::<()>(main, "watchThrows", ())).ok()?;
+        self.timed(|main| call::<()>(main, "watchThrows", ()))
+            .ok()?;
         again(&self);
         let stack: String = self.timed(|main| call(main, "lastThrow", ())).ok()?;
         failure::place(&stack).map(|(line, _)| line)
@@ -109,24 +140,46 @@ impl Realm {
 
     fn timed<T>(&self, work: impl FnOnce(&Object<'_>) -> Result<T, Failure>) -> Result<T, Failure> {
         self.clock.start();
-        let result = self
-            .context
-            .with(|ctx| work(&self.main.clone().restore(&ctx).map_err(|error| Failure::caught(&ctx, &error))?));
+        let result = self.context.with(|ctx| {
+            work(
+                &self
+                    .main
+                    .clone()
+                    .restore(&ctx)
+                    .map_err(|error| Failure::caught(&ctx, &error))?,
+            )
+        });
         match result {
             Err(Failure::Time { .. }) => result,
             // A promise has swallowed the interruption.
-            _ if self.clock.is_over() => Err(Failure::Time { line: None, is_exact: false }),
+            _ if self.clock.is_over() => Err(Failure::Time {
+                line: None,
+                is_exact: false,
+            }),
             _ => result,
         }
     }
 }
 
-fn install<'js>(ctx: &Ctx<'js>, host: &Host, top_level: Value<'js>, is_shared: bool) -> rquickjs::Result<Object<'js>> {
-    modules::main(ctx)?.get::<_, Function<'js>>("default")?.call((host.functions(ctx)?, top_level, is_shared))
+fn install<'js>(
+    ctx: &Ctx<'js>,
+    host: &Host,
+    top_level: Value<'js>,
+    is_shared: bool,
+) -> rquickjs::Result<Object<'js>> {
+    modules::main(ctx)?
+        .get::<_, Function<'js>>("default")?
+        .call((host.functions(ctx)?, top_level, is_shared))
 }
 
-fn call<'js, T: FromJs<'js>>(main: &Object<'js>, name: &str, arguments: impl IntoArgs<'js>) -> Result<T, Failure> {
-    let result = main.get::<_, Function<'js>>(name).and_then(|function| function.call(arguments));
+fn call<'js, T: FromJs<'js>>(
+    main: &Object<'js>,
+    name: &str,
+    arguments: impl IntoArgs<'js>,
+) -> Result<T, Failure> {
+    let result = main
+        .get::<_, Function<'js>>(name)
+        .and_then(|function| function.call(arguments));
     result.map_err(|error| Failure::caught(main.ctx(), &error))
 }
 
@@ -134,6 +187,12 @@ fn call<'js, T: FromJs<'js>>(main: &Object<'js>, name: &str, arguments: impl Int
 fn settled<'js>(main: &Object<'js>, facts: &str) -> Result<Value<'js>, Failure> {
     let ctx = main.ctx();
     let result: MaybePromise<'js> = call(main, "call", (facts,))?;
-    let drained = ctx.drain_jobs().map_err(|error| error.into_value(ctx).map_or_else(|it| it, |it| ctx.throw(it)));
-    drained.and_then(|()| result.finish()).map_err(|error| Failure::caught(ctx, &error))
+    let drained = ctx.drain_jobs().map_err(|error| {
+        error
+            .into_value(ctx)
+            .map_or_else(|it| it, |it| ctx.throw(it))
+    });
+    drained
+        .and_then(|()| result.finish())
+        .map_err(|error| Failure::caught(ctx, &error))
 }

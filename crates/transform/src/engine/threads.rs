@@ -50,26 +50,45 @@ impl Threads {
         // The caller's stack may be smaller than the engine's limit.
         let compiled = thread::scope(|scope| {
             let compiling = builder().spawn_scoped(scope, || Compiled::new(source, limits));
-            compiling.map_err(|error| no_thread(source, &error))?.join().map_err(|_| crashed(source))?
+            compiling
+                .map_err(|error| no_thread(source, &error))?
+                .join()
+                .map_err(|_| crashed(source))?
         })?;
-        let most_threads = thread::available_parallelism().map_or(2, |cores| (cores.get() / 2).clamp(2, 4));
-        Ok(Self(Arc::new(Shared { compiled, most_threads, state: Mutex::default(), wake: Condvar::new() })))
+        let most_threads =
+            thread::available_parallelism().map_or(2, |cores| (cores.get() / 2).clamp(2, 4));
+        Ok(Self(Arc::new(Shared {
+            compiled,
+            most_threads,
+            state: Mutex::default(),
+            wake: Condvar::new(),
+        })))
     }
 
     /// If the future is dropped while the event waits, the script does not run.
     pub(crate) async fn run(&self, input: Input, is_logged: bool) -> ScriptRun {
         let source = &self.0.compiled.source;
         let (answer, answered) = oneshot::channel();
-        match self.enqueue(Job { input, is_logged, queued: Instant::now(), answer }) {
-            Ok(()) => answered.await.unwrap_or_else(|_| (Err(crashed(source)), Vec::new())),
+        match self.enqueue(Job {
+            input,
+            is_logged,
+            queued: Instant::now(),
+            answer,
+        }) {
+            Ok(()) => answered
+                .await
+                .unwrap_or_else(|_| (Err(crashed(source)), Vec::new())),
             Err(error) => (Err(no_thread(source, &error)), Vec::new()),
         }
     }
 
     fn enqueue(&self, job: Job) -> std::io::Result<()> {
         let mut state = locked(&self.0.state);
-        let is_behind =
-            state.idle == 0 && state.queue.front().is_some_and(|first| job.queued - first.queued > PATIENCE);
+        let is_behind = state.idle == 0
+            && state
+                .queue
+                .front()
+                .is_some_and(|first| job.queued - first.queued > PATIENCE);
         if state.threads == 0 || (is_behind && state.threads < self.0.most_threads) {
             let shared = self.0.clone();
             match builder().spawn(move || shared.work()) {
@@ -134,25 +153,41 @@ impl Shared {
                 }
             }
         };
-        thread::scope(|scope| builder().spawn_scoped(scope, work).ok()?.join().ok()).unwrap_or(Turn::InTime)
+        thread::scope(|scope| builder().spawn_scoped(scope, work).ok()?.join().ok())
+            .unwrap_or(Turn::InTime)
     }
 
     fn turn(&self, realm: &mut Option<Realm>) -> Turn {
-        let Some(Job { input, is_logged, answer, .. }) = self.next() else { return Turn::Last };
-        // After a panic, the dropped `answer` tells the caller.
-        let Ok((outcome, is_overdue)) = catch_unwind(AssertUnwindSafe(|| self.compiled.run(realm, input, is_logged)))
+        let Some(Job {
+            input,
+            is_logged,
+            answer,
+            ..
+        }) = self.next()
         else {
+            return Turn::Last;
+        };
+        // After a panic, the dropped `answer` tells the caller.
+        let Ok((outcome, is_overdue)) = catch_unwind(AssertUnwindSafe(|| {
+            self.compiled.run(realm, input, is_logged)
+        })) else {
             return Turn::InTime;
         };
         let _ = answer.send(outcome);
-        if is_overdue { Turn::Overdue } else { Turn::InTime }
+        if is_overdue {
+            Turn::Overdue
+        } else {
+            Turn::InTime
+        }
     }
 
     fn next(&self) -> Option<Job> {
         let mut state = locked(&self.state);
         loop {
             state.idle += 1;
-            let waited = self.wake.wait_timeout_while(state, IDLE, |it| it.queue.is_empty() && !it.is_dropped);
+            let waited = self
+                .wake
+                .wait_timeout_while(state, IDLE, |it| it.queue.is_empty() && !it.is_dropped);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             state.idle -= 1;
             match state.queue.pop_front() {
@@ -168,16 +203,30 @@ impl Shared {
 }
 
 fn builder() -> thread::Builder {
-    thread::Builder::new().name("transform".to_owned()).stack_size(2 * realm::STACK)
+    thread::Builder::new()
+        .name("transform".to_owned())
+        .stack_size(2 * realm::STACK)
 }
 
 fn no_thread(source: &ScriptSource, error: &std::io::Error) -> ScriptError {
-    ScriptError { text: format!("{}: no thread could be started for it: {error}", source.name), is_transient: true }
+    ScriptError {
+        text: format!(
+            "{}: no thread could be started for it: {error}",
+            source.name
+        ),
+        is_transient: true,
+    }
 }
 
 fn crashed(source: &ScriptSource) -> ScriptError {
-    let text = format!("{}: the engine failed, which is a bug in hookgate: please report it", source.name);
-    ScriptError { text, is_transient: true }
+    let text = format!(
+        "{}: the engine failed, which is a bug in hookgate: please report it",
+        source.name
+    );
+    ScriptError {
+        text,
+        is_transient: true,
+    }
 }
 
 #[cfg(test)]
@@ -186,13 +235,29 @@ mod tests {
 
     #[test]
     fn a_thread_starts_with_the_first_event_and_ends_with_the_script() {
-        let source = ScriptSource { name: "a.js".to_owned(), text: "event => null".to_owned() };
-        let threads = Threads::compile(&source, Limits { time: IDLE, memory: 8 << 20, output: 1 }).unwrap();
+        let source = ScriptSource {
+            name: "a.js".to_owned(),
+            text: "event => null".to_owned(),
+        };
+        let threads = Threads::compile(
+            &source,
+            Limits {
+                time: IDLE,
+                memory: 8 << 20,
+                output: 1,
+            },
+        )
+        .unwrap();
         let shared = threads.0.clone();
         let count = || locked(&shared.state).threads;
         assert_eq!(count(), 0);
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        assert_eq!(runtime.block_on(threads.run(Input::default(), false)).0, Ok(None));
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        assert_eq!(
+            runtime.block_on(threads.run(Input::default(), false)).0,
+            Ok(None)
+        );
         assert_eq!(count(), 1);
 
         drop(threads);

@@ -9,11 +9,16 @@ use url::{Url, quirks};
 pub(super) fn offer<'js>(host: &Object<'js>) -> rquickjs::Result<()> {
     let ctx = || host.ctx().clone();
     let encode = |ctx: Ctx<'js>, text: String| TypedArray::<u8>::new_copy(ctx, text);
-    let name = |label: String| Encoding::for_label_no_replacement(label.as_bytes()).map(Encoding::name);
+    let name =
+        |label: String| Encoding::for_label_no_replacement(label.as_bytes()).map(Encoding::name);
     let parse_query = |query: String| -> Vec<Vec<String>> {
-        form_urlencoded::parse(query.as_bytes()).into_owned().map(|(name, value)| vec![name, value]).collect()
+        form_urlencoded::parse(query.as_bytes())
+            .into_owned()
+            .map(|(name, value)| vec![name, value])
+            .collect()
     };
-    let escape = |text: String| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+    let escape =
+        |text: String| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     host.set("encode", Function::new(ctx(), encode)?)?;
     host.set("decode", Function::new(ctx(), decode)?)?;
     host.set("encodingName", Function::new(ctx(), name)?)?;
@@ -23,10 +28,22 @@ pub(super) fn offer<'js>(host: &Object<'js>) -> rquickjs::Result<()> {
     host.set("changeUrl", Function::new(ctx(), change_url)?)
 }
 
-fn decode(base64: String, label: String, is_fatal: bool, keeps_mark: bool, is_last: bool) -> Option<String> {
-    let (bytes, encoding) = (STANDARD.decode(base64).ok()?, Encoding::for_label(label.as_bytes())?);
-    let mut decoder =
-        if keeps_mark { encoding.new_decoder_without_bom_handling() } else { encoding.new_decoder_with_bom_removal() };
+fn decode(
+    base64: String,
+    label: String,
+    is_fatal: bool,
+    keeps_mark: bool,
+    is_last: bool,
+) -> Option<String> {
+    let (bytes, encoding) = (
+        STANDARD.decode(base64).ok()?,
+        Encoding::for_label(label.as_bytes())?,
+    );
+    let mut decoder = if keeps_mark {
+        encoding.new_decoder_without_bom_handling()
+    } else {
+        encoding.new_decoder_with_bom_removal()
+    };
     let mut text = String::with_capacity(decoder.max_utf8_buffer_length(bytes.len())?);
     let (_, _, is_damaged) = decoder.decode_to_string(&bytes, &mut text, is_last);
     (!(is_fatal && is_damaged)).then_some(text)
@@ -34,7 +51,9 @@ fn decode(base64: String, label: String, is_fatal: bool, keeps_mark: bool, is_la
 
 fn parse_url(text: String, base: Option<String>) -> Option<String> {
     let base = base.as_deref().map(Url::parse).transpose().ok()?;
-    Some(parts(&Url::options().base_url(base.as_ref()).parse(&text).ok()?))
+    Some(parts(
+        &Url::options().base_url(base.as_ref()).parse(&text).ok()?,
+    ))
 }
 
 /// A value that does not fit its part is ignored: <https://url.spec.whatwg.org/#url-class>

@@ -20,17 +20,52 @@ fn the_function_is_found_however_it_is_written() {
 #[test]
 fn a_script_that_can_not_work_does_not_compile_and_is_told_what_to_write() {
     for (text, start, advice) in [
-        ("function (event) {\n  return { body: 1 + }\n}", "a.js, line 2: SyntaxError", "'}'"),
-        ("export default\nevent => {\n  return {}\n", "a.js, line 3: SyntaxError", "close each bracket"),
-        ("const a = 1;\n42\n", "a.js, line 2: this is no function", "export default"),
+        (
+            "function (event) {\n  return { body: 1 + }\n}",
+            "a.js, line 2: SyntaxError",
+            "'}'",
+        ),
+        (
+            "export default\nevent => {\n  return {}\n",
+            "a.js, line 3: SyntaxError",
+            "close each bracket",
+        ),
+        (
+            "const a = 1;\n42\n",
+            "a.js, line 2: this is no function",
+            "export default",
+        ),
         ("", "a.js, line 1: this is no function", "event =>"),
-        ("import a from 'a';\nexport default a", "a.js, line 1: ", "bundle it"),
-        ("\nmodule.exports = require('a')", "a.js, line 2: ", "bundle it"),
-        ("export default (event: Event) => event", "a.js, line 1: ", "TypeScript"),
-        ("return { body: event.body }", "a.js, line 1: ", "(event, env) =>"),
-        ("addHandler('transform', request => request)", "a.js, line 1: ", "Hookdeck"),
+        (
+            "import a from 'a';\nexport default a",
+            "a.js, line 1: ",
+            "bundle it",
+        ),
+        (
+            "\nmodule.exports = require('a')",
+            "a.js, line 2: ",
+            "bundle it",
+        ),
+        (
+            "export default (event: Event) => event",
+            "a.js, line 1: ",
+            "TypeScript",
+        ),
+        (
+            "return { body: event.body }",
+            "a.js, line 1: ",
+            "(event, env) =>",
+        ),
+        (
+            "addHandler('transform', request => request)",
+            "a.js, line 1: ",
+            "Hookdeck",
+        ),
     ] {
         let error = compile(text, LIMITS).err().expect(text).text;
-        assert!(error.starts_with(start) && error.contains(advice), "{text}: {error}");
+        assert!(
+            error.starts_with(start) && error.contains(advice),
+            "{text}: {error}"
+        );
     }
 }

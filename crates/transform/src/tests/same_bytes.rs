@@ -17,8 +17,20 @@ fn random_numbers_follow_from_the_seed() {
     let script = script("const first = Math.random(); event => ({ body: [first, Math.random()] })");
     // A new version must send the bytes that the old one sent.
     let pinned = "[0.1726807425604715,0.034668111940791335]";
-    assert_eq!([sent(&script, json("{}")), sent(&script, json("{}"))], [pinned; 2]);
-    assert_ne!(sent(&script, Input { seed: [1; 32], ..json("{}") }), pinned);
+    assert_eq!(
+        [sent(&script, json("{}")), sent(&script, json("{}"))],
+        [pinned; 2]
+    );
+    assert_ne!(
+        sent(
+            &script,
+            Input {
+                seed: [1; 32],
+                ..json("{}")
+            }
+        ),
+        pinned
+    );
 }
 
 #[test]
@@ -43,7 +55,11 @@ fn nothing_that_a_run_leaves_behind_reaches_the_next() {
             "const outer = {{}};
             function transform(event, env) {{ const it = {holder}; it.runs = (it.runs ?? 0) + 1; return {{ body: it.runs }} }}"
         ));
-        assert_eq!([sent(&script, json("{}")), sent(&script, json("{}"))], ["1"; 2], "{holder}");
+        assert_eq!(
+            [sent(&script, json("{}")), sent(&script, json("{}"))],
+            ["1"; 2],
+            "{holder}"
+        );
     }
     let late = script(
         "event => { Promise.resolve().then(() => Math.random()); if (event.body) throw 1;
@@ -66,5 +82,14 @@ fn freezing_does_not_keep_a_script_from_using_the_names_of_built_in_properties()
 fn only_a_test_event_has_the_member_test() {
     let script = script("e => ({ body: ['test' in e, e.test === true] })");
     assert_eq!(sent(&script, json("{}")), "[false,false]");
-    assert_eq!(sent(&script, Input { test: true, ..json("{}") }), "[true,true]");
+    assert_eq!(
+        sent(
+            &script,
+            Input {
+                test: true,
+                ..json("{}")
+            }
+        ),
+        "[true,true]"
+    );
 }

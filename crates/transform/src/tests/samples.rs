@@ -44,40 +44,89 @@ fn encoded(text: &str, label: &str) -> Vec<u8> {
 }
 
 /// The sample with the field `kept`, and with `edited` unless that is deleted.
-fn request(sample: &str, shape: Shape, field: &str, charset: usize, edited: Option<&str>) -> (String, Vec<u8>) {
+fn request(
+    sample: &str,
+    shape: Shape,
+    field: &str,
+    charset: usize,
+    edited: Option<&str>,
+) -> (String, Vec<u8>) {
     let (label, is_declared, mark, kept) = CHARSETS[charset];
-    let own = || [("kept", kept), ("7", "")].into_iter().chain(edited.map(|text| ("edited", text)));
+    let own = || {
+        [("kept", kept), ("7", "")]
+            .into_iter()
+            .chain(edited.map(|text| ("edited", text)))
+    };
     let json = || {
-        let own: String = own().map(|(name, text)| format!("\"{name}\":{},", serde_json::Value::from(text))).collect();
-        let text = compact(sample).concat().replacen('{', &format!("{{{}", own.replace('\u{fffd}', "\\ufffd")), 1);
+        let own: String = own()
+            .map(|(name, text)| format!("\"{name}\":{},", serde_json::Value::from(text)))
+            .collect();
+        let text = compact(sample).concat().replacen(
+            '{',
+            &format!("{{{}", own.replace('\u{fffd}', "\\ufffd")),
+            1,
+        );
         encoded(&format!("{mark}{}", text.replace(",}", "}")), label)
     };
     let fields = || match shape {
-        Shape::InForm | Shape::InPart => vec![("other".to_owned(), b"1".to_vec()), (field.to_owned(), json())],
-        _ => (own().map(|(name, text)| (name.into(), text.into())).chain(form_urlencoded::parse(sample.as_bytes())))
-            .map(|(name, text)| (name.into_owned(), encoded(&text, label)))
-            .collect(),
+        Shape::InForm | Shape::InPart => vec![
+            ("other".to_owned(), b"1".to_vec()),
+            (field.to_owned(), json()),
+        ],
+        _ => (own()
+            .map(|(name, text)| (name.into(), text.into()))
+            .chain(form_urlencoded::parse(sample.as_bytes())))
+        .map(|(name, text)| (name.into_owned(), encoded(&text, label)))
+        .collect(),
     };
     let (media_type, body) = match shape {
         Shape::Json => (JSON, json()),
         Shape::Text => {
-            let own: String = own().map(|(name, text)| format!("<{name}>{text}</{name}>")).collect();
+            let own: String = own()
+                .map(|(name, text)| format!("<{name}>{text}</{name}>"))
+                .collect();
             ("text/xml", encoded(&format!("{mark}{own}{sample}"), label))
         }
         Shape::Form | Shape::InForm => {
             let pair = |(name, value): (String, Vec<u8>)| {
-                format!("{name}={}", percent_encode(&value, hookgate_base::percent::RESERVED))
+                format!(
+                    "{name}={}",
+                    percent_encode(&value, hookgate_base::percent::RESERVED)
+                )
             };
-            (FORM, fields().into_iter().map(pair).collect::<Vec<_>>().join("&").into_bytes())
+            (
+                FORM,
+                fields()
+                    .into_iter()
+                    .map(pair)
+                    .collect::<Vec<_>>()
+                    .join("&")
+                    .into_bytes(),
+            )
         }
         Shape::Parts | Shape::InPart => {
-            let all = fields().into_iter().chain([("file\"; filename=\"a".to_owned(), (0..=255).collect())]);
-            let head = |name| format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n").into_bytes();
+            let all = fields()
+                .into_iter()
+                .chain([("file\"; filename=\"a".to_owned(), (0..=255).collect())]);
+            let head = |name| {
+                format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n")
+                    .into_bytes()
+            };
             let parts = all.flat_map(|(name, value)| [head(name), value, b"\r\n".into()].concat());
-            ("multipart/form-data; boundary=b", parts.chain(*b"--b--").collect())
+            (
+                "multipart/form-data; boundary=b",
+                parts.chain(*b"--b--").collect(),
+            )
         }
     };
-    (if is_declared { format!("{media_type}; v=2; charset={label}") } else { media_type.to_owned() }, body)
+    (
+        if is_declared {
+            format!("{media_type}; v=2; charset={label}")
+        } else {
+            media_type.to_owned()
+        },
+        body,
+    )
 }
 
 #[test]
@@ -92,7 +141,9 @@ fn a_script_that_edits_one_field_leaves_all_else() {
         }",
     );
     let mut runner = TestRunner::deterministic();
-    let all = hookgate_providers::ALL.iter().flat_map(|provider| provider.samples.iter().map(move |it| (provider, it)));
+    let all = hookgate_providers::ALL
+        .iter()
+        .flat_map(|provider| provider.samples.iter().map(move |it| (provider, it)));
     for (provider, sample) in all {
         let (headers, body) = sample.render("id-1", 1_700_000_000);
         let text = String::from_utf8(body).unwrap();
@@ -104,15 +155,29 @@ fn a_script_that_edits_one_field_leaves_all_else() {
             _ => &[Shape::Text],
         };
         let headers = headers.iter().filter(|(name, _)| {
-            *name != "content-type" && !hookgate_config::is_ours(name) && !provider.vouches_in_header(name)
+            *name != "content-type"
+                && !hookgate_config::is_ours(name)
+                && !provider.vouches_in_header(name)
         });
-        let headers: HeaderMap =
-            headers.map(|(name, value)| (name.parse().unwrap(), value.try_into().unwrap())).collect();
-        assert!(headers.keys().all(|name| is_visible(name, provider)), "{}: {headers:?}", provider.name);
+        let headers: HeaderMap = headers
+            .map(|(name, value)| (name.parse().unwrap(), value.try_into().unwrap()))
+            .collect();
+        assert!(
+            headers.keys().all(|name| is_visible(name, provider)),
+            "{}: {headers:?}",
+            provider.name
+        );
         for (charset, (label, is_declared, mark, kept)) in CHARSETS.into_iter().enumerate() {
-            let whole = if is_declared || !mark.is_empty() { kept } else { "plain" };
+            let whole = if is_declared || !mark.is_empty() {
+                kept
+            } else {
+                "plain"
+            };
             let units: Vec<u16> = whole.encode_utf16().collect();
-            let (shape, end) = (prop::sample::select(shapes), 0..units.len()).new_tree(&mut runner).unwrap().current();
+            let (shape, end) = (prop::sample::select(shapes), 0..units.len())
+                .new_tree(&mut runner)
+                .unwrap()
+                .current();
             // No form is sent in UTF-16.
             let shape = if !label.starts_with("utf-16") {
                 shape
@@ -133,19 +198,34 @@ fn a_script_that_edits_one_field_leaves_all_else() {
                 ..typed(&content_type, &body)
             };
 
-            let case = format!("{} {}, {shape:?} in {label}, cut at {end}", provider.name, sample.event);
+            let case = format!(
+                "{} {}, {shape:?} in {label}, cut at {end}",
+                provider.name, sample.event
+            );
             let mut found = wait(editing.run(input)).expect(&case).unwrap();
-            let plain =
-                |body: &[u8]| if shape == Shape::InForm { percent_decode(body).collect() } else { body.to_vec() };
+            let plain = |body: &[u8]| {
+                if shape == Shape::InForm {
+                    percent_decode(body).collect()
+                } else {
+                    body.to_vec()
+                }
+            };
             assert_eq!(
                 bytes::Bytes::from(plain(&found.body.take().expect(&case))),
                 bytes::Bytes::from(plain(&expected)),
                 "{case}"
             );
-            let headers = headers.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
+            let headers = headers
+                .iter()
+                .map(|(name, value)| (name.clone(), Some(value.clone())))
+                .collect();
             assert_eq!(
                 found,
-                Output { headers, content_type: content_type.parse().ok(), ..Output::default() },
+                Output {
+                    headers,
+                    content_type: content_type.parse().ok(),
+                    ..Output::default()
+                },
                 "{case}"
             );
         }

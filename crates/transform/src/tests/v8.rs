@@ -10,21 +10,38 @@ fn expressions_have_the_results_that_node_recorded() {
     let differs = |row: &str| {
         let (code, expected) = row.split_once('\t').unwrap();
         let result = wait(running.run(typed("text/plain", code.as_bytes())));
-        let found =
-            result.map_or_else(|error| error.text, |it| String::from_utf8_lossy(&it.unwrap().body.unwrap()).into());
+        let found = result.map_or_else(
+            |error| error.text,
+            |it| String::from_utf8_lossy(&it.unwrap().body.unwrap()).into(),
+        );
         (found != expected).then(|| format!("{code}\n  node: {expected}\n  here: {found}\n"))
     };
-    let differences: String = include_str!("v8/results.tsv").lines().filter_map(differs).collect();
+    let differences: String = include_str!("v8/results.tsv")
+        .lines()
+        .filter_map(differs)
+        .collect();
     assert!(differences.is_empty(), "{differences}");
 }
 
 #[test]
 fn what_the_engine_lacks_fails_even_inside_try() {
     for (code, advice) in [
-        ("new Date().toLocaleDateString('en-GB')", "Intl for the locale en-GB"),
-        ("new Date().toLocaleString('en-US', { timeZone: 'Europe/Berlin' })", "`timeZone`"),
-        ("new Date().toLocaleTimeString([], { hour12: false })", "`hour12`"),
-        ("1.5.toLocaleString('en-US', { style: 'currency', currency: 'USD' })", "use toFixed"),
+        (
+            "new Date().toLocaleDateString('en-GB')",
+            "Intl for the locale en-GB",
+        ),
+        (
+            "new Date().toLocaleString('en-US', { timeZone: 'Europe/Berlin' })",
+            "`timeZone`",
+        ),
+        (
+            "new Date().toLocaleTimeString([], { hour12: false })",
+            "`hour12`",
+        ),
+        (
+            "1.5.toLocaleString('en-US', { style: 'currency', currency: 'USD' })",
+            "use toFixed",
+        ),
         ("[1n].toLocaleString('de')", "no Intl"),
         ("'a'.localeCompare('ä', 'sv')", "no Intl"),
         ("'i'.toLocaleUpperCase('tr')", "use toUpperCase"),
@@ -34,17 +51,43 @@ fn what_the_engine_lacks_fails_even_inside_try() {
         ("[3, NaN, 2, 1].sort((a, b) => a - b)", "gave NaN"),
         ("new Date().getYear()", "getFullYear"),
     ] {
-        fails(&format!("event => ({{ body: {code} }})"), LIMITS, &["line 1: ", advice]);
-        fails(&format!("event => {{ try {{ {code} }} catch {{}} return null }}"), LIMITS, &[advice]);
+        fails(
+            &format!("event => ({{ body: {code} }})"),
+            LIMITS,
+            &["line 1: ", advice],
+        );
+        fails(
+            &format!("event => {{ try {{ {code} }} catch {{}} return null }}"),
+            LIMITS,
+            &[advice],
+        );
     }
 }
 
 #[test]
 fn the_web_globals_can_be_returned_and_replaced() {
     let text = "_ => ({ body: new URLSearchParams('2=a&1=é'), query: new URL('http://a/?b=c d').searchParams })";
-    let Output { body, content_type, query, .. } = output(&script(text), json("{}"));
-    assert_eq!((body.unwrap(), query.unwrap()), ("2=a&1=%C3%A9".into(), "b=c+d".into()));
+    let Output {
+        body,
+        content_type,
+        query,
+        ..
+    } = output(&script(text), json("{}"));
+    assert_eq!(
+        (body.unwrap(), query.unwrap()),
+        ("2=a&1=%C3%A9".into(), "b=c+d".into())
+    );
     assert_eq!(content_type.unwrap(), FORM);
-    assert_eq!(sent(&script("globalThis.URL = 'own'; export default _ => ({ body: URL })"), json("{}")), "own");
-    fails("_ => ({ body: [new URLSearchParams()] })", LIMITS, &["JSON can't hold"]);
+    assert_eq!(
+        sent(
+            &script("globalThis.URL = 'own'; export default _ => ({ body: URL })"),
+            json("{}")
+        ),
+        "own"
+    );
+    fails(
+        "_ => ({ body: [new URLSearchParams()] })",
+        LIMITS,
+        &["JSON can't hold"],
+    );
 }

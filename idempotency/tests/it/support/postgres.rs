@@ -43,26 +43,51 @@ pub(crate) async fn database(connections: u32) -> PgPool {
 pub(crate) async fn new_database() -> PgConnectOptions {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     // Use a separate thread and runtime, because the cluster must outlive the runtime of the first test.
-    let cluster = CLUSTER.get_or_init(|| std::thread::spawn(start).join().expect("start the test cluster"));
+    let cluster = CLUSTER.get_or_init(|| {
+        std::thread::spawn(start)
+            .join()
+            .expect("start the test cluster")
+    });
     let name = format!("test_{}", uuid::Uuid::now_v7().simple());
-    let mut connection = cluster.options.connect().await.expect("connect to the test cluster");
-    connection.execute(AssertSqlSafe(format!("create database {name}"))).await.expect("create the database");
+    let mut connection = cluster
+        .options
+        .connect()
+        .await
+        .expect("connect to the test cluster");
+    connection
+        .execute(AssertSqlSafe(format!("create database {name}")))
+        .await
+        .expect("create the database");
     cluster.options.clone().database(&name)
 }
 
 /// Opens another pool on the same database, to simulate a second process of the service.
 pub(crate) async fn pool_on(options: &PgConnectOptions, connections: u32) -> PgPool {
-    PgPoolOptions::new().max_connections(connections).connect_with(options.clone()).await.expect("connect")
+    PgPoolOptions::new()
+        .max_connections(connections)
+        .connect_with(options.clone())
+        .await
+        .expect("connect")
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn start() -> Cluster {
-    let folder = tempfile::Builder::new().prefix("hookgate-idempotency-").tempdir().expect("a folder").keep();
+    let folder = tempfile::Builder::new()
+        .prefix("hookgate-idempotency-")
+        .tempdir()
+        .expect("a folder")
+        .keep();
     // If the tests run as root, the server runs as another user, who needs access to the folder.
     std::fs::set_permissions(&folder, Permissions::from_mode(0o755)).expect("open the folder");
     let watchdog = watch(&folder);
-    let server = Embedded::start(&Options::new(&folder).without_durability()).await.expect("start Postgres");
-    Cluster { options: server.connect_options(), _server: server, _watchdog: watchdog }
+    let server = Embedded::start(&Options::new(&folder).without_durability())
+        .await
+        .expect("start Postgres");
+    Cluster {
+        options: server.connect_options(),
+        _server: server,
+        _watchdog: watchdog,
+    }
 }
 
 /// Starts the watchdog that cleans up Postgres after the tests. Call this before starting Postgres, so that a crash
@@ -70,7 +95,14 @@ async fn start() -> Cluster {
 fn watch(folder: &Path) -> (Child, PipeWriter) {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     let mut shell = Command::new("sh");
-    shell.args(["-c", WATCHDOG]).arg(folder).current_dir("/").process_group(0);
-    shell.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
+    shell
+        .args(["-c", WATCHDOG])
+        .arg(folder)
+        .current_dir("/")
+        .process_group(0);
+    shell
+        .stdin(reader)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
     (shell.spawn().expect("start the watchdog"), writer)
 }

@@ -43,7 +43,10 @@ pub(super) fn describe_handshake(provider: &Provider, handshake: &Handshake) -> 
         ),
         _ => "The request must pass a provider-specific check".to_owned(),
     };
-    format!("{request}{conditions}\n  - {proof}.\n  - hookgate responds with {}.", reply(provider, &handshake.answer))
+    format!(
+        "{request}{conditions}\n  - {proof}.\n  - hookgate responds with {}.",
+        reply(provider, &handshake.answer)
+    )
 }
 
 fn reply(provider: &Provider, answer: &Answer) -> String {
@@ -83,9 +86,15 @@ fn reply(provider: &Provider, answer: &Answer) -> String {
 /// Describes one field of a JSON response. The text starts with the full stop that ends the previous sentence.
 fn member(provider: &Provider, (key, member): &(&str, Member)) -> String {
     let value = match member {
-        Member::Echo(locate) => format!("the value that the request has in {}", place(provider, locate)),
+        Member::Echo(locate) => format!(
+            "the value that the request has in {}",
+            place(provider, locate)
+        ),
         Member::Mac(_, _, locate) => {
-            format!("the HMAC of the value that the request has in {}", place(provider, locate))
+            format!(
+                "the HMAC of the value that the request has in {}",
+                place(provider, locate)
+            )
         }
         _ => "the value that the provider expects".to_owned(),
     };

@@ -52,12 +52,28 @@ or on a machine that forwarded the request.
 pub(crate) fn page(providers: &[&Provider]) -> String {
     let mut page = HEAD.to_owned();
     for warning in Warning::ALL {
-        line(&mut page, &format!("| `{}` | {} | {warning} |", warning.as_str(), meaning(warning)));
+        line(
+            &mut page,
+            &format!(
+                "| `{}` | {} | {warning} |",
+                warning.as_str(),
+                meaning(warning)
+            ),
+        );
     }
-    line(&mut page, &format!("\n## The {} providers\n", providers.len()));
+    line(
+        &mut page,
+        &format!("\n## The {} providers\n", providers.len()),
+    );
     for group in providers.chunk_by(|one, other| initial(one) == initial(other)) {
-        let links: Vec<_> = group.iter().map(|provider| format!("[{0}](#{0})", provider.name)).collect();
-        line(&mut page, &format!("- **{}**: {}", initial(group[0]), links.join(", ")));
+        let links: Vec<_> = group
+            .iter()
+            .map(|provider| format!("[{0}](#{0})", provider.name))
+            .collect();
+        line(
+            &mut page,
+            &format!("- **{}**: {}", initial(group[0]), links.join(", ")),
+        );
     }
     line(&mut page, "\n## Provider details");
     for provider in providers {
@@ -68,26 +84,49 @@ pub(crate) fn page(providers: &[&Provider]) -> String {
 }
 
 fn initial(provider: &Provider) -> String {
-    provider.name.chars().take(1).flat_map(char::to_uppercase).collect()
+    provider
+        .name
+        .chars()
+        .take(1)
+        .flat_map(char::to_uppercase)
+        .collect()
 }
 
 /// Says which parts of a request the signature covers.
 fn covers(provider: &Provider) -> String {
     let covers = provider.covers;
-    let body = if covers.body { Some("the body".to_owned()) } else { signed_part(provider) };
-    let others =
-        [(covers.id, "the delivery id"), (covers.event_type, "the event type"), (covers.time, "the time of sending")];
-    let others = others.into_iter().filter(|(is, _)| *is).map(|(_, what)| what.to_owned());
+    let body = if covers.body {
+        Some("the body".to_owned())
+    } else {
+        signed_part(provider)
+    };
+    let others = [
+        (covers.id, "the delivery id"),
+        (covers.event_type, "the event type"),
+        (covers.time, "the time of sending"),
+    ];
+    let others = others
+        .into_iter()
+        .filter(|(is, _)| *is)
+        .map(|(_, what)| what.to_owned());
     let covered: Vec<_> = body.into_iter().chain(others).collect();
     let is_token = |scheme: &&Scheme| matches!(scheme, Scheme::Token(_) | Scheme::Basic);
-    let (tokens, signatures): (Vec<&Scheme>, Vec<&Scheme>) = schemes(provider).iter().partition(is_token);
+    let (tokens, signatures): (Vec<&Scheme>, Vec<&Scheme>) =
+        schemes(provider).iter().partition(is_token);
     if signatures.is_empty() {
         return "none. hookgate checks no signature for this provider.".to_owned();
     }
-    let subject = if signatures.len() == 1 { "the signature" } else { "at least one of the signatures above" };
-    let with_token = "the request is authenticated by the shared token, no part of it counts as signed.";
+    let subject = if signatures.len() == 1 {
+        "the signature"
+    } else {
+        "at least one of the signatures above"
+    };
+    let with_token =
+        "the request is authenticated by the shared token, no part of it counts as signed.";
     match (covered.is_empty(), tokens.is_empty()) {
-        (true, true) => "none. The signature identifies the sender but does not cover the body.".to_owned(),
+        (true, true) => {
+            "none. The signature identifies the sender but does not cover the body.".to_owned()
+        }
         (true, false) => format!("if {with_token}"),
         (false, true) => format!("{subject} covers {}.", and(&covered)),
         (false, false) => format!("{subject} covers {}. If {with_token}", and(&covered)),
@@ -100,10 +139,16 @@ fn signed_part(provider: &Provider) -> Option<String> {
         Scheme::AdyenItems => Some("eight fields of each event".to_owned()),
         Scheme::PayPal => Some("a checksum of the body".to_owned()),
         Scheme::Signed(signed) => match signed.signs {
-            [Part::RawJson(pointer)] => Some(format!("all event data (the JSON field `{pointer}`)")),
-            [Part::At(Locate::Form(field))] => Some(format!("all event data (the form field `{field}`)")),
+            [Part::RawJson(pointer)] => {
+                Some(format!("all event data (the JSON field `{pointer}`)"))
+            }
+            [Part::At(Locate::Form(field))] => {
+                Some(format!("all event data (the form field `{field}`)"))
+            }
             [Part::FirstElement] => Some("only the first event of a request".to_owned()),
-            [Part::UrlWithoutQuery, ..] => Some("only the URL and a random value (a nonce)".to_owned()),
+            [Part::UrlWithoutQuery, ..] => {
+                Some("only the URL and a random value (a nonce)".to_owned())
+            }
             _ => None,
         },
         _ => None,
@@ -111,7 +156,13 @@ fn signed_part(provider: &Provider) -> Option<String> {
 }
 
 fn section(page: &mut String, provider: &Provider) {
-    line(page, &format!("### {}\n\n{}. <{}>\n\n{}\n", provider.name, provider.title, provider.docs, provider.quirks));
+    line(
+        page,
+        &format!(
+            "### {}\n\n{}. <{}>\n\n{}\n",
+            provider.name, provider.title, provider.docs, provider.quirks
+        ),
+    );
     let mut fact = |label: &str, text: String| line(page, &format!("- {label}: {text}"));
     fact("Authentication", authentication(provider));
     fact("Signed parts", covers(provider));
@@ -119,7 +170,10 @@ fn section(page: &mut String, provider: &Provider) {
         fact("Batches", text);
     }
     if !provider.delivery_id.is_empty() {
-        fact("Delivery id (used to detect duplicates)", first_present(provider, provider.delivery_id));
+        fact(
+            "Delivery id (used to detect duplicates)",
+            first_present(provider, provider.delivery_id),
+        );
         fact("Same delivery id, different body", reused_id(provider));
     }
     if !provider.dedup_scope.is_empty() {
@@ -128,17 +182,30 @@ fn section(page: &mut String, provider: &Provider) {
         fact("Duplicates", format!("{rule} {scope}."));
     }
     if !provider.volatile.is_empty() {
-        let fields: Vec<_> = provider.volatile.iter().map(|pointer| Locate::Json(pointer)).collect();
+        let fields: Vec<_> = provider
+            .volatile
+            .iter()
+            .map(|pointer| Locate::Json(pointer))
+            .collect();
         let fields = all_of(provider, &fields);
         let why = "which may change when an event is resent";
-        fact("Comparing bodies", format!("when hookgate checks for a duplicate, it ignores {fields}, {why}."));
+        fact(
+            "Comparing bodies",
+            format!("when hookgate checks for a duplicate, it ignores {fields}, {why}."),
+        );
     }
     if !provider.event_type.is_empty() {
         fact("Event type", event_type(provider));
     }
     for (label, locations) in [
-        ("Ordering key (events with the same key run in sequence)", provider.ordering_key),
-        ("Version (increases with each change to the event's object)", provider.version),
+        (
+            "Ordering key (events with the same key run in sequence)",
+            provider.ordering_key,
+        ),
+        (
+            "Version (increases with each change to the event's object)",
+            provider.version,
+        ),
     ] {
         if !locations.is_empty() {
             fact(label, first_present(provider, locations));
@@ -150,33 +217,72 @@ fn section(page: &mut String, provider: &Provider) {
     handshakes.sort_by_key(|handshake| handshake.proof == Proof::Signature);
     for (index, handshake) in handshakes.iter().enumerate() {
         let (label, which) = match index {
-            0 => ("Handshake (a request that checks the endpoint and creates no event)", "any"),
+            0 => (
+                "Handshake (a request that checks the endpoint and creates no event)",
+                "any",
+            ),
             _ => ("Another handshake", "any other"),
         };
-        fact(label, format!("{which} {}", describe_handshake(provider, handshake)));
+        fact(
+            label,
+            format!("{which} {}", describe_handshake(provider, handshake)),
+        );
     }
     fact("Response to an accepted event", answer(provider));
     if provider.refusal.status != 401 {
-        fact("Response to a rejected request", format!("status {}", provider.refusal.status));
+        fact(
+            "Response to a rejected request",
+            format!("status {}", provider.refusal.status),
+        );
     }
     let (sender, timeout) = (sender(provider), span(provider.ack_deadline));
-    fact("Timeout", format!("hookgate assumes that {sender} waits up to {timeout} for a response."));
+    fact(
+        "Timeout",
+        format!("hookgate assumes that {sender} waits up to {timeout} for a response."),
+    );
     fact("Retries", retries(provider));
     if let Some(bytes) = provider.max_body {
-        fact("Maximum body size", format!("{sender} documents a limit of {}.", size(bytes)));
+        fact(
+            "Maximum body size",
+            format!("{sender} documents a limit of {}.", size(bytes)),
+        );
     }
-    let samples = provider.samples.iter().filter(|sample| !sample.event.is_empty());
-    let samples: Vec<_> = samples.map(|sample| format!("`{}`", sample.event)).collect();
+    let samples = provider
+        .samples
+        .iter()
+        .filter(|sample| !sample.event.is_empty());
+    let samples: Vec<_> = samples
+        .map(|sample| format!("`{}`", sample.event))
+        .collect();
     if !samples.is_empty() {
-        fact("Sample events that `hookgate send` can post", samples.join(", "));
+        fact(
+            "Sample events that `hookgate send` can post",
+            samples.join(", "),
+        );
     }
     let warnings = provider.warnings().into_iter();
-    let warnings: Vec<_> = warnings.map(|warning| format!("`{}`: {}", warning.as_str(), meaning(warning))).collect();
-    line(page, &format!("- Warnings:{}", if warnings.is_empty() { " none".to_owned() } else { sub_list(&warnings) }));
+    let warnings: Vec<_> = warnings
+        .map(|warning| format!("`{}`: {}", warning.as_str(), meaning(warning)))
+        .collect();
+    line(
+        page,
+        &format!(
+            "- Warnings:{}",
+            if warnings.is_empty() {
+                " none".to_owned()
+            } else {
+                sub_list(&warnings)
+            }
+        ),
+    );
 }
 
 fn objects(provider: &Provider) -> String {
-    let rules: Vec<String> = provider.object_rules().iter().map(|rule| format!("`{rule}`")).collect();
+    let rules: Vec<String> = provider
+        .object_rules()
+        .iter()
+        .map(|rule| format!("`{rule}`"))
+        .collect();
     if rules.is_empty() {
         return "unknown, so no event supersedes another.".to_owned();
     }
@@ -191,7 +297,9 @@ fn meaning(warning: Warning) -> &'static str {
         Warning::IdNotSigned => "The delivery id is unsigned.",
         Warning::NoDeliveryId => "hookgate finds no delivery id, so it cannot detect duplicates.",
         Warning::EventTypeNotSigned => "The event type is unsigned.",
-        Warning::TimeNotSigned => "The time of sending may be unsigned, so old requests may be accepted.",
+        Warning::TimeNotSigned => {
+            "The time of sending may be unsigned, so old requests may be accepted."
+        }
         _ => "See the table of warnings.",
     }
 }
@@ -205,10 +313,18 @@ fn schemes(provider: &Provider) -> &[Scheme] {
 }
 
 fn authentication(provider: &Provider) -> String {
-    let describe = |scheme| format!("{}{}", method(provider, scheme), required_header(provider, scheme));
+    let describe = |scheme| {
+        format!(
+            "{}{}",
+            method(provider, scheme),
+            required_header(provider, scheme)
+        )
+    };
     let methods = sub_list(&schemes(provider).iter().map(describe).collect::<Vec<_>>());
     match &provider.scheme {
-        Scheme::FirstCarried(_) => format!("hookgate checks only the first of these that the request has:{methods}"),
+        Scheme::FirstCarried(_) => {
+            format!("hookgate checks only the first of these that the request has:{methods}")
+        }
         Scheme::OnlyCarried(_) => format!("the request must have exactly one of these:{methods}"),
         scheme => method(provider, scheme),
     }
@@ -219,7 +335,9 @@ fn method(provider: &Provider, scheme: &Scheme) -> String {
     match scheme {
         Scheme::Signed(signed) => {
             let at = match (signed.listing, signed.signature) {
-                (Listing::Numbered, Locate::Header(name)) => format!("the headers `{name}1`, `{name}2` and so on"),
+                (Listing::Numbered, Locate::Header(name)) => {
+                    format!("the headers `{name}1`, `{name}2` and so on")
+                }
                 (Listing::AlsoIn(other), at) => format!("{} or `{other}`", place(provider, &at)),
                 (_, at) => place(provider, &at),
             };
@@ -231,7 +349,11 @@ fn method(provider: &Provider, scheme: &Scheme) -> String {
             }
         }
         Scheme::Token(token) => {
-            let each = if token.in_each.is_some() { " of each event" } else { "" };
+            let each = if token.in_each.is_some() {
+                " of each event"
+            } else {
+                ""
+            };
             format!("shared token in {}{each}", place(provider, &token.at))
         }
         Scheme::Basic => "HTTP Basic credentials".to_owned(),
@@ -241,8 +363,15 @@ fn method(provider: &Provider, scheme: &Scheme) -> String {
         // `ALGORITHM in LOCATION`.
         _ => {
             let text = scheme.to_string();
-            let noun = if matches!(scheme, Scheme::Jwt(_)) { "" } else { " signature" };
-            match text.split_once(" in ").map(|(what, at)| (what, Locate::parse(at))) {
+            let noun = if matches!(scheme, Scheme::Jwt(_)) {
+                ""
+            } else {
+                " signature"
+            };
+            match text
+                .split_once(" in ")
+                .map(|(what, at)| (what, Locate::parse(at)))
+            {
                 Some((what, Ok(at))) => format!("{what}{noun} in {}", place(provider, &at)),
                 _ => text,
             }
@@ -253,8 +382,18 @@ fn method(provider: &Provider, scheme: &Scheme) -> String {
 /// Names the extra header that selects this method when a provider has several. Empty if there is no such header.
 fn required_header(provider: &Provider, scheme: &Scheme) -> String {
     match scheme {
-        Scheme::Signed(Signed { only_with: [(name, value)], .. }) => format!(", if the header `{name}` is `{value}`"),
-        Scheme::Signed(Signed { timestamp: Some(Timestamp { at: at @ Locate::Header(_), .. }), .. }) => {
+        Scheme::Signed(Signed {
+            only_with: [(name, value)],
+            ..
+        }) => format!(", if the header `{name}` is `{value}`"),
+        Scheme::Signed(Signed {
+            timestamp:
+                Some(Timestamp {
+                    at: at @ Locate::Header(_),
+                    ..
+                }),
+            ..
+        }) => {
             format!(", with a timestamp in {}", place(provider, at))
         }
         _ => String::new(),
@@ -265,11 +404,23 @@ fn batch(provider: &Provider) -> Option<String> {
     let (pointer, condition) = match provider.events {
         Events::Whole => return None,
         Events::Each(pointer) => (pointer, String::new()),
-        Events::EachIn(content_type, pointer) => (pointer, format!("if the content type is `{content_type}`, ")),
+        Events::EachIn(content_type, pointer) => (
+            pointer,
+            format!("if the content type is `{content_type}`, "),
+        ),
     };
-    let array =
-        if pointer.is_empty() { "the top-level JSON array".to_owned() } else { format!("the JSON array `{pointer}`") };
-    let values = [provider.delivery_id, provider.event_type, provider.ordering_key, provider.version].concat();
+    let array = if pointer.is_empty() {
+        "the top-level JSON array".to_owned()
+    } else {
+        format!("the JSON array `{pointer}`")
+    };
+    let values = [
+        provider.delivery_id,
+        provider.event_type,
+        provider.ordering_key,
+        provider.version,
+    ]
+    .concat();
     let exception = if values.iter().any(reads_whole_body) {
         " A field marked as \"the request body's\" is read from the whole body instead."
     } else {
@@ -325,7 +476,11 @@ fn answer(provider: &Provider) -> String {
 }
 
 fn sender(provider: &Provider) -> &'static str {
-    if provider.takes_commands() { "the caller" } else { "the provider" }
+    if provider.takes_commands() {
+        "the caller"
+    } else {
+        "the provider"
+    }
 }
 
 fn retries(provider: &Provider) -> String {

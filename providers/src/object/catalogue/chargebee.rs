@@ -11,8 +11,17 @@ macro_rules! resource {
         object($name, concat!("/content/", $name, "/id"))
             .on(&[concat!($name, "_*")])
             .state(concat!("/content/", $name))
-            .version(&[Json(concat!("/content/", $name, "/resource_version")), Json("/occurred_at")])
-            .life(&[concat!($name, "_created*"), concat!("pending_", $name, "_created")], &[concat!($name, "_deleted")])
+            .version(&[
+                Json(concat!("/content/", $name, "/resource_version")),
+                Json("/occurred_at"),
+            ])
+            .life(
+                &[
+                    concat!($name, "_created*"),
+                    concat!("pending_", $name, "_created"),
+                ],
+                &[concat!($name, "_deleted")],
+            )
     };
 }
 
@@ -22,9 +31,14 @@ pub(super) const RULES: &[Rule] = &[
         .on(&["subscription_*", "mrr_updated", "add_usages_reminder"])
         .except(&["subscription_entitlements_*"]),
     resource!("invoice").on(&["invoice_*", "pending_invoice_*", "dunning_updated"]),
-    resource!("customer").on(&["customer_*", "hierarchy_*"]).except(&["customer_entitlements_*"]),
+    resource!("customer")
+        .on(&["customer_*", "hierarchy_*"])
+        .except(&["customer_entitlements_*"]),
     // A customer has one card, which has no id.
-    object("card", "/content/customer/id").on(&["card_*"]).state("/content/card").child(),
+    object("card", "/content/customer/id")
+        .on(&["card_*"])
+        .state("/content/card")
+        .child(),
     resource!("transaction").child().on(&[
         "transaction_*",
         "authorization_*",

@@ -7,7 +7,13 @@ use crate::object::rule::Rule;
 
 pub(super) const RULES: &[Rule] = &[Rule::new(
     Lit("message"),
-    Join(":", &[Json("/changes/0/value/statuses/0/id"), Json("/changes/0/value/statuses/0/recipient_id")]),
+    Join(
+        ":",
+        &[
+            Json("/changes/0/value/statuses/0/id"),
+            Json("/changes/0/value/statuses/0/recipient_id"),
+        ],
+    ),
 )
 // One entry can hold several changes, and a message to a group has a status for each participant.
 .unless(&[
@@ -22,4 +28,7 @@ pub(super) const RULES: &[Rule] = &[Rule::new(
 .child()
 .state("/changes/0/value/statuses/0")
 .version(&[Json("/changes/0/value/statuses/0/timestamp")])
-.statuses(Json("/changes/0/value/statuses/0/status"), &[&["sent"], &["delivered", "failed"], &["read"], &["played"]])];
+.statuses(
+    Json("/changes/0/value/statuses/0/status"),
+    &[&["sent"], &["delivered", "failed"], &["read"], &["played"]],
+)];

@@ -12,8 +12,17 @@ mod stripe;
 use super::rule::Rule;
 
 /// Providers whose ordering key names one record, of which only some events or parts have an object.
-pub(super) const OVERLAPPING: &[&str] =
-    &["adyen", "asana", "bigcommerce", "hubspot", "polar", "resend", "revenuecat", "square", "twilio"];
+pub(super) const OVERLAPPING: &[&str] = &[
+    "adyen",
+    "asana",
+    "bigcommerce",
+    "hubspot",
+    "polar",
+    "resend",
+    "revenuecat",
+    "square",
+    "twilio",
+];
 
 /// The rules of a provider, of which the first that applies is used.
 pub(super) fn rules(provider: &str) -> &'static [Rule] {
@@ -25,6 +34,9 @@ pub(super) fn rules(provider: &str) -> &'static [Rule] {
         "shopify" => shopify::RULES,
         "slack" => slack::RULES,
         "stripe" => stripe::RULES,
-        _ => others::RULES.iter().find(|(name, _)| *name == provider).map_or(&[], |(_, rules)| rules),
+        _ => others::RULES
+            .iter()
+            .find(|(name, _)| *name == provider)
+            .map_or(&[], |(_, rules)| rules),
     }
 }

@@ -25,7 +25,10 @@ const MESSAGE_STATUSES: Statuses = &[
     &["read"],
 ];
 
-const HUBSPOT_TYPE: Locate = First(&[Json("/objectTypeId"), Before(".", &Json("/subscriptionType"))]);
+const HUBSPOT_TYPE: Locate = First(&[
+    Json("/objectTypeId"),
+    Before(".", &Json("/subscriptionType")),
+]);
 
 /// An object whose type is read from the event.
 const fn typed(kind: Locate, id: &'static str) -> Rule {
@@ -34,23 +37,29 @@ const fn typed(kind: Locate, id: &'static str) -> Rule {
 
 pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://github.com/Adyen/adyen-node-api-library/blob/HEAD/src/typings/transferWebhooks/transferData.ts>
-    ("adyen", &[Rule::new(Lit("transfer"), Root("/data/id")).on(&["balancePlatform.transfer.*"])]),
+    (
+        "adyen",
+        &[Rule::new(Lit("transfer"), Root("/data/id")).on(&["balancePlatform.transfer.*"])],
+    ),
     // <https://airtable.com/developers/web/api/webhooks-overview>
     ("airtable", &[object("webhook", "/webhook/id")]),
     // <https://github.com/apple/app-store-server-library-python/blob/HEAD/appstoreserverlibrary/models/JWSTransactionDecodedPayload.py>
     (
         "app-store",
-        &[object("subscription", "/data/transactionInfo/originalTransactionId")
-            .account(&[Json("/data/environment")])
-            .on(&[
-                "SUBSCRIBED",
-                "DID_*",
-                "*EXPIRED",
-                "OFFER_REDEEMED",
-                "PRICE_INCREASE",
-                "RENEWAL_EXTENDED",
-                "REVOKE",
-            ])],
+        &[object(
+            "subscription",
+            "/data/transactionInfo/originalTransactionId",
+        )
+        .account(&[Json("/data/environment")])
+        .on(&[
+            "SUBSCRIBED",
+            "DID_*",
+            "*EXPIRED",
+            "OFFER_REDEEMED",
+            "PRICE_INCREASE",
+            "RENEWAL_EXTENDED",
+            "REVOKE",
+        ])],
     ),
     // <https://github.com/Asana/openapi/blob/HEAD/defs/asana_oas.yaml>
     (
@@ -68,13 +77,15 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://developer.bigcommerce.com/api-reference/store-management/webhooks>
     (
         "bigcommerce",
-        &[typed(Json("/data/type"), "/data/id").account(&[Json("/producer")]).on(&[
-            "store/order/created",
-            "store/order/updated",
-            "store/product/created",
-            "store/product/updated",
-            "store/product/deleted",
-        ])],
+        &[typed(Json("/data/type"), "/data/id")
+            .account(&[Json("/producer")])
+            .on(&[
+                "store/order/created",
+                "store/order/updated",
+                "store/product/created",
+                "store/product/updated",
+                "store/product/deleted",
+            ])],
     ),
     // <https://buildkite.com/docs/webhooks/build-events>
     // <https://buildkite.com/docs/webhooks/job-events>
@@ -95,12 +106,18 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     (
         "dropbox-sign",
         &[
-            object("signature_request", "/signature_request/signature_request_id"),
+            object(
+                "signature_request",
+                "/signature_request/signature_request_id",
+            ),
             object("template", "/template/template_id"),
         ],
     ),
     // <https://github.com/figma/rest-api-spec/blob/HEAD/dist/api_types.ts>
-    ("figma", &[object("file", "/file_key").on(&["FILE_UPDATE", "FILE_DELETE"])]),
+    (
+        "figma",
+        &[object("file", "/file_key").on(&["FILE_UPDATE", "FILE_DELETE"])],
+    ),
     // <https://github.com/TryGhost/Ghost/blob/048089b4788c/ghost/core/core/server/services/webhooks/serialize.js>
     (
         "ghost",
@@ -114,10 +131,16 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     (
         "gitea",
         &[
-            object("comment", "/comment/id").child().version(&[Json("/comment/updated_at")]),
-            object("pull_request", "/pull_request/id").on(&["pull_request", "issues"]).state("/pull_request"),
+            object("comment", "/comment/id")
+                .child()
+                .version(&[Json("/comment/updated_at")]),
+            object("pull_request", "/pull_request/id")
+                .on(&["pull_request", "issues"])
+                .state("/pull_request"),
             object("issue", "/issue/id").on(&["issues"]).state("/issue"),
-            object("ref", "/ref").on(&["push"]).account(&[Json("/repository/id")]),
+            object("ref", "/ref")
+                .on(&["push"])
+                .account(&[Json("/repository/id")]),
         ],
     ),
     // <https://github.com/gocardless/gocardless-nodejs/blob/HEAD/src/types/Types.ts>
@@ -126,7 +149,9 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         &[
             object("payment", "/links/payment").on(&["payments.*"]),
             object("mandate", "/links/mandate").on(&["mandates.*"]),
-            object("subscription", "/links/subscription").on(&["subscriptions.*"]).except(&["*.payment_created"]),
+            object("subscription", "/links/subscription")
+                .on(&["subscriptions.*"])
+                .except(&["*.payment_created"]),
             object("payout", "/links/payout").on(&["payouts.*"]),
             object("refund", "/links/refund").on(&["refunds.*"]).child(),
         ],
@@ -135,10 +160,13 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     (
         "hubspot",
         &[
-            Rule::new(HUBSPOT_TYPE, Join(":", &[Json("/objectId"), Json("/propertyName")]))
-                .on(&["*.propertyChange"])
-                .account(&[Json("/portalId")])
-                .child(),
+            Rule::new(
+                HUBSPOT_TYPE,
+                Join(":", &[Json("/objectId"), Json("/propertyName")]),
+            )
+            .on(&["*.propertyChange"])
+            .account(&[Json("/portalId")])
+            .child(),
             typed(HUBSPOT_TYPE, "/objectId")
                 .on(&["*.creation", "*.deletion", "*.restore"])
                 .account(&[Json("/portalId")])
@@ -146,56 +174,86 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         ],
     ),
     // <https://github.com/Increase/increase-typescript/blob/HEAD/src/resources/events.ts>
-    ("increase", &[typed(Before(".", &Json("/category")), "/associated_object_id")]),
+    (
+        "increase",
+        &[typed(
+            Before(".", &Json("/category")),
+            "/associated_object_id",
+        )],
+    ),
     // <https://docs.lemonsqueezy.com/help/webhooks/webhook-requests>
-    ("lemonsqueezy", &[typed(Json("/data/type"), "/data/id").state("/data")]),
+    (
+        "lemonsqueezy",
+        &[typed(Json("/data/type"), "/data/id").state("/data")],
+    ),
     // <https://github.com/linear/linear/blob/HEAD/packages/sdk/src/schema.graphql>
-    ("linear", &[typed(Json("/type"), "/data/id").life(&["*.create"], &[])]),
+    (
+        "linear",
+        &[typed(Json("/type"), "/data/id").life(&["*.create"], &[])],
+    ),
     // <https://github.com/livekit/protocol/blob/HEAD/protobufs/livekit_webhook.proto>
     (
         "livekit",
         &[
-            object("room", "/room/sid").on(&["room_*"]).life(&["room_started"], &["room_finished"]),
+            object("room", "/room/sid")
+                .on(&["room_*"])
+                .life(&["room_started"], &["room_finished"]),
             object("egress", "/egressInfo/egressId"),
             object("ingress", "/ingressInfo/ingressId"),
         ],
     ),
     // <https://docs.moderntreasury.com/reference/events>
-    ("modern-treasury", &[typed(First(&[Json("/data/object"), Lit("object")]), "/data/id").state("/data")]),
+    (
+        "modern-treasury",
+        &[typed(First(&[Json("/data/object"), Lit("object")]), "/data/id").state("/data")],
+    ),
     // <https://github.com/mollie/mollie-api-php/blob/HEAD/src/Resources/WebhookEvent.php>
     ("mollie", &[typed(TYPE, "/entityId")]),
     // <https://github.com/muxinc/mux-node-sdk/blob/HEAD/src/resources/webhooks/webhooks.ts>
     (
         "mux",
-        &[typed(First(&[Json("/object/type"), Lit("object")]), "/object/id").except(&[
-            "video.asset.track.*",
-            "video.asset.static_rendition.*",
-            "video.live_stream.simulcast_target.*",
-        ])],
+        &[
+            typed(First(&[Json("/object/type"), Lit("object")]), "/object/id").except(&[
+                "video.asset.track.*",
+                "video.asset.static_rendition.*",
+                "video.live_stream.simulcast_target.*",
+            ]),
+        ],
     ),
     // <https://github.com/makenotion/notion-sdk-js/blob/HEAD/src/api-endpoints/webhooks.ts>
     ("notion", &[typed(TYPE, "/entity/id")]),
     // <https://github.com/openai/openai-node/blob/HEAD/src/resources/webhooks/webhooks.ts>
-    ("openai", &[DATA.on(&["batch.*", "fine_tuning.job.*", "response.*"])]),
+    (
+        "openai",
+        &[DATA.on(&["batch.*", "fine_tuning.job.*", "response.*"])],
+    ),
     // <https://www.npmjs.com/package/@paddle/paddle-node-sdk>
     (
         "paddle",
-        &[typed(EVENT_TYPE, "/data/id")
-            .state("/data")
-            .life(&["*.created", "*.imported"], &["subscription.canceled", "transaction.completed"])],
+        &[typed(EVENT_TYPE, "/data/id").state("/data").life(
+            &["*.created", "*.imported"],
+            &["subscription.canceled", "transaction.completed"],
+        )],
     ),
     // <https://developer.paddle.com/webhook-reference/subscription-alerts/subscription-updated>
     (
         "paddle-classic",
         &[Rule::new(Lit("subscription"), Form("subscription_id"))
-            .on(&["subscription_created", "subscription_updated", "subscription_cancelled"])
+            .on(&[
+                "subscription_created",
+                "subscription_updated",
+                "subscription_cancelled",
+            ])
             .life(&["*_created"], &["*_cancelled"])],
     ),
     // <https://github.com/PagerDuty/developer-docs/blob/HEAD/docs/webhooks/01-Overview.md>
     (
         "pagerduty",
         &[Rule::new(
-            If(&OneOf(Json("/event/data/type"), &["incident", "service"]), &Json("/event/data/type")),
+            If(
+                &OneOf(Json("/event/data/type"), &["incident", "service"]),
+                &Json("/event/data/type"),
+            ),
             Json("/event/data/id"),
         )],
     ),
@@ -204,12 +262,21 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     (
         "paypal",
         &[
-            object("dispute", "/resource/dispute_id").unless(&[Json("/resource/id")]).state("/resource"),
-            typed(First(&[Json("/resource_type"), Lit("resource")]), "/resource/id").state("/resource"),
+            object("dispute", "/resource/dispute_id")
+                .unless(&[Json("/resource/id")])
+                .state("/resource"),
+            typed(
+                First(&[Json("/resource_type"), Lit("resource")]),
+                "/resource/id",
+            )
+            .state("/resource"),
         ],
     ),
     // <https://github.com/plaid/plaid-openapi/blob/HEAD/2020-09-14.yml>
-    ("plaid", &[object("transactions", "/item_id").on(&["TRANSACTIONS.SYNC_UPDATES_AVAILABLE"])]),
+    (
+        "plaid",
+        &[object("transactions", "/item_id").on(&["TRANSACTIONS.SYNC_UPDATES_AVAILABLE"])],
+    ),
     // <https://github.com/polarsource/polar-js/tree/HEAD/src/models/components>
     ("polar", &[DATA.except(&["customer.state_changed"])]),
     // <https://blogs.a.intuit.com/2025/11/12/upcoming-change-to-webhooks-payload-structure>
@@ -232,7 +299,10 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
             .account(&[Json("/eventNotifications/0/realmId")])
             .unless(&[
                 IfPresent("/eventNotifications/1", "another company"),
-                IfPresent("/eventNotifications/0/dataChangeEvent/entities/1", "another entity"),
+                IfPresent(
+                    "/eventNotifications/0/dataChangeEvent/entities/1",
+                    "another entity",
+                ),
                 Json("/eventNotifications/0/dataChangeEvent/entities/0/deletedId"),
             ]),
         ],
@@ -242,7 +312,9 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     (
         "razorpay",
         &[
-            object("payment", "/payload/payment/entity/id").on(&["payment.*"]).except(&["payment.dispute.*"]),
+            object("payment", "/payload/payment/entity/id")
+                .on(&["payment.*"])
+                .except(&["payment.dispute.*"]),
             object("subscription", "/payload/subscription/entity/id")
                 .on(&["subscription.*"])
                 .unless(&[Json("/payload/payment/entity/id")]),
@@ -253,31 +325,67 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
     // <https://replicate.com/docs/topics/webhooks/receive-webhook>
     (
         "replicate",
-        &[object("prediction", "/id").latest_of(&[Json("/completed_at"), Json("/started_at"), Json("/created_at")])],
+        &[object("prediction", "/id").latest_of(&[
+            Json("/completed_at"),
+            Json("/started_at"),
+            Json("/created_at"),
+        ])],
     ),
     // <https://github.com/resend/resend-node/blob/HEAD/src/webhooks/interfaces/webhook-event.interface.ts>
-    ("resend", &[DATA.on(&["contact.*", "domain.*"]).except(&["contact.topics.*"])]),
+    (
+        "resend",
+        &[DATA
+            .on(&["contact.*", "domain.*"])
+            .except(&["contact.topics.*"])],
+    ),
     // <https://www.revenuecat.com/docs/integrations/webhooks/event-types-and-fields>
     (
         "revenuecat",
         &[Rule::new(
             Lit("subscription"),
-            Join(":", &[Json("/event/original_transaction_id"), Json("/event/product_id")]),
+            Join(
+                ":",
+                &[
+                    Json("/event/original_transaction_id"),
+                    Json("/event/product_id"),
+                ],
+            ),
         )
-        .on(&["INITIAL_PURCHASE", "RENEWAL", "CANCELLATION", "UNCANCELLATION", "EXPIRATION", "SUBSCRIPTION_*"])
-        .account(&[Join(":", &[Json("/event/app_id"), Json("/event/environment")])])
+        .on(&[
+            "INITIAL_PURCHASE",
+            "RENEWAL",
+            "CANCELLATION",
+            "UNCANCELLATION",
+            "EXPIRATION",
+            "SUBSCRIPTION_*",
+        ])
+        .account(&[Join(
+            ":",
+            &[Json("/event/app_id"), Json("/event/environment")],
+        )])
         .child()],
     ),
     // <https://docs.sentry.io/integrations/integration-platform/webhooks/issues/>
-    ("sentry", &[object("issue", "/data/issue/id").on(&["issue.*"])]),
+    (
+        "sentry",
+        &[object("issue", "/data/issue/id").on(&["issue.*"])],
+    ),
     // <https://github.com/square/square-nodejs-sdk/tree/HEAD/src/api/types>
     // <https://developer.squareup.com/reference/square/webhooks/order.updated>
     (
         "square",
         &[
-            object("order", "/data/id").on(&["order.created", "order.updated"]).account(&[Json("/merchant_id")]),
+            object("order", "/data/id")
+                .on(&["order.created", "order.updated"])
+                .account(&[Json("/merchant_id")]),
             typed(Json("/data/type"), "/data/id")
-                .on(&["customer.*", "invoice.*", "payment.*", "refund.*", "subscription.*"])
+                .on(&[
+                    "customer.*",
+                    "invoice.*",
+                    "payment.*",
+                    "refund.*",
+                    "subscription.*",
+                ])
                 .except(&["customer.custom_attribute*"])
                 .account(&[Json("/merchant_id")]),
         ],
@@ -287,23 +395,37 @@ pub(super) const RULES: &[(&str, &[Rule])] = &[
         "twilio",
         &[Rule::new(Lit("message"), Form("MessageSid"))
             .unless(&[Form("ConversationSid")])
-            .statuses(First(&[Form("MessageStatus"), Form("SmsStatus")]), MESSAGE_STATUSES)
+            .statuses(
+                First(&[Form("MessageStatus"), Form("SmsStatus")]),
+                MESSAGE_STATUSES,
+            )
             .versioned_by_rank()],
     ),
     // <https://github.com/woocommerce/woocommerce-rest-api-docs/blob/HEAD/source/includes/wp-api-v3/_webhooks.md>
     (
         "woocommerce",
-        &[typed(First(&[Header("x-wc-webhook-resource"), Before(".", &Header("x-wc-webhook-topic"))]), "/id")
-            .account(&[Header("x-wc-webhook-source")])
-            .life(&["*.created"], &[])],
+        &[typed(
+            First(&[
+                Header("x-wc-webhook-resource"),
+                Before(".", &Header("x-wc-webhook-topic")),
+            ]),
+            "/id",
+        )
+        .account(&[Header("x-wc-webhook-source")])
+        .life(&["*.created"], &[])],
     ),
     // <https://github.com/workos/workos-node/blob/HEAD/src/common/interfaces/event.interface.ts>
     (
         "workos",
-        &[typed(First(&[Json("/data/object"), EVENT]), "/data/id").state("/data").life(&["*.created"], &["*.deleted"])],
+        &[typed(First(&[Json("/data/object"), EVENT]), "/data/id")
+            .state("/data")
+            .life(&["*.created"], &["*.deleted"])],
     ),
     // <https://developer.xero.com/documentation/webhooks/overview>
-    ("xero", &[typed(Json("/eventCategory"), "/resourceId").account(&[Json("/tenantId")])]),
+    (
+        "xero",
+        &[typed(Json("/eventCategory"), "/resourceId").account(&[Json("/tenantId")])],
+    ),
 ];
 
 #[cfg(test)]

@@ -16,7 +16,11 @@ const fn resource(id: Locate) -> Rule {
 
 pub(super) const RULES: &[Rule] = &[
     resource(First(&[Json("/id"), Json("/token")])).on(&["checkouts/*"]),
-    resource(Join(":", &[Json("/inventory_item_id"), Json("/location_id")])).on(&["inventory_levels/*"]),
+    resource(Join(
+        ":",
+        &[Json("/inventory_item_id"), Json("/location_id")],
+    ))
+    .on(&["inventory_levels/*"]),
     resource(Json("/app_subscription/admin_graphql_api_id")).on(&["app_subscriptions/update"]),
     resource(Json("/app_purchase_one_time/admin_graphql_api_id")).on(&["app_purchases_one_time/*"]),
     resource(Json("/collection_listing/collection_id")).on(&["collection_listings/*"]),
@@ -24,10 +28,15 @@ pub(super) const RULES: &[Rule] = &[
     resource(Json("/scheduled_product_listing/product_id")).on(&["scheduled_product_listings/*"]),
     resource(Json("/customer_id")).on(&["customers_email_marketing_consent/*"]),
     resource(Json("/locale")).on(&["locales/*"]),
-    resource(Json("/fulfillment_order/id")).on(&["fulfillment_orders/*"]).except(&["*/split", "*_submitted"]),
-    resource(Join(":", &[Json("/subscription_contract_id"), Json("/cycle_index")]))
-        .on(&["subscription_billing_cycle*"])
-        .life(&[], &[]),
+    resource(Json("/fulfillment_order/id"))
+        .on(&["fulfillment_orders/*"])
+        .except(&["*/split", "*_submitted"]),
+    resource(Join(
+        ":",
+        &[Json("/subscription_contract_id"), Json("/cycle_index")],
+    ))
+    .on(&["subscription_billing_cycle*"])
+    .life(&[], &[]),
     resource(First(&[Json("/id"), Json("/admin_graphql_api_id")])).except(&[
         "*/redact",
         "*/data_request",

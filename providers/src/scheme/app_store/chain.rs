@@ -10,8 +10,10 @@ use crate::Reject;
 use crate::scheme::Hash;
 
 // Apple also issues certificates to developers under the same root. Only these extensions tell them apart.
-const APP_STORE_SIGNER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113635.100.6.11.1");
-const APPLE_INTERMEDIATE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113635.100.6.2.1");
+const APP_STORE_SIGNER: ObjectIdentifier =
+    ObjectIdentifier::new_unwrap("1.2.840.113635.100.6.11.1");
+const APPLE_INTERMEDIATE: ObjectIdentifier =
+    ObjectIdentifier::new_unwrap("1.2.840.113635.100.6.2.1");
 
 const ECDSA_WITH_SHA256: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
 const ECDSA_WITH_SHA384: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.3");
@@ -23,12 +25,22 @@ pub(super) fn check(
     root: &Certificate,
     time: i64,
 ) -> Result<(), Reject> {
-    let constraints = intermediate.tbs_certificate().get_extension::<BasicConstraints>().ok().flatten();
+    let constraints = intermediate
+        .tbs_certificate()
+        .get_extension::<BasicConstraints>()
+        .ok()
+        .flatten();
     let is_authority = constraints.is_some_and(|(_, constraints)| constraints.ca);
-    if !is_authority || !has_extension(intermediate, APPLE_INTERMEDIATE) || !has_extension(leaf, APP_STORE_SIGNER) {
+    if !is_authority
+        || !has_extension(intermediate, APPLE_INTERMEDIATE)
+        || !has_extension(leaf, APP_STORE_SIGNER)
+    {
         return Err(Reject::SignatureMismatch);
     }
-    if ![leaf, intermediate, root].into_iter().all(|certificate| is_valid_at(certificate, time)) {
+    if ![leaf, intermediate, root]
+        .into_iter()
+        .all(|certificate| is_valid_at(certificate, time))
+    {
         return Err(Reject::KeyExpired);
     }
 
@@ -37,12 +49,16 @@ pub(super) fn check(
 }
 
 fn has_extension(certificate: &Certificate, id: ObjectIdentifier) -> bool {
-    certificate.tbs_certificate().extensions().is_some_and(|all| all.iter().any(|extension| extension.extn_id == id))
+    certificate
+        .tbs_certificate()
+        .extensions()
+        .is_some_and(|all| all.iter().any(|extension| extension.extn_id == id))
 }
 
 fn is_valid_at(certificate: &Certificate, time: i64) -> bool {
     let validity = certificate.tbs_certificate().validity();
-    let valid = validity.not_before.to_unix_duration().as_secs()..=validity.not_after.to_unix_duration().as_secs();
+    let valid = validity.not_before.to_unix_duration().as_secs()
+        ..=validity.not_after.to_unix_duration().as_secs();
     u64::try_from(time).is_ok_and(|time| valid.contains(&time))
 }
 
@@ -60,14 +76,20 @@ fn verify_issuer(certificate: &Certificate, issuer: &Certificate) -> Option<()> 
     };
     let digest = hash.digest(&[signed.to_der().ok()?.as_slice().into()]);
     let signature = certificate.signature().as_bytes()?;
-    let point = issuer.subject_public_key_info().subject_public_key.as_bytes()?;
+    let point = issuer
+        .subject_public_key_info()
+        .subject_public_key
+        .as_bytes()?;
 
     // Apple's authorities use P-384, and the test authorities of its libraries use P-256.
     if let Ok(key) = p384::ecdsa::VerifyingKey::from_sec1_bytes(point) {
-        return key.verify_prehash(&digest, &p384::ecdsa::Signature::from_der(signature).ok()?).ok();
+        return key
+            .verify_prehash(&digest, &p384::ecdsa::Signature::from_der(signature).ok()?)
+            .ok();
     }
     let key = p256::ecdsa::VerifyingKey::from_sec1_bytes(point).ok()?;
-    key.verify_prehash(&digest, &p256::ecdsa::Signature::from_der(signature).ok()?).ok()
+    key.verify_prehash(&digest, &p256::ecdsa::Signature::from_der(signature).ok()?)
+        .ok()
 }
 
 #[cfg(test)]
@@ -79,11 +101,19 @@ mod tests {
 
     #[test]
     fn apples_real_certificates_lead_to_the_built_in_root_while_they_are_valid() {
-        let text = [include_str!("../../../tests/keys/app_store_chain.pem"), super::super::APPLE_ROOT].concat();
+        let text = [
+            include_str!("../../../tests/keys/app_store_chain.pem"),
+            super::super::APPLE_ROOT,
+        ]
+        .concat();
         let blocks = pem::blocks(&text).expect("PEM");
-        let [leaf, intermediate, root] = [0, 1, 2].map(|n| Certificate::from_der(&blocks[n].bytes).expect("DER"));
+        let [leaf, intermediate, root] =
+            [0, 1, 2].map(|n| Certificate::from_der(&blocks[n].bytes).expect("DER"));
 
         assert_eq!(check(&leaf, &intermediate, &root, 1_764_500_000), Ok(()));
-        assert_eq!(check(&leaf, &intermediate, &root, 2_000_000_000), Err(Reject::KeyExpired));
+        assert_eq!(
+            check(&leaf, &intermediate, &root, 2_000_000_000),
+            Err(Reject::KeyExpired)
+        );
     }
 }

@@ -40,16 +40,32 @@ struct App<'s> {
 impl<'s> App<'s> {
     fn of(secret: &'s Secret) -> Option<Self> {
         let text = std::str::from_utf8(secret.expose()).ok()?;
-        let (app, root) = text.find(pem::BEGIN).map_or((text, APPLE_ROOT), |start| text.split_at(start));
-        let (bundle_id, apple_id) = app.trim().split_once(':').filter(|(bundle_id, _)| !bundle_id.is_empty())?;
-        let apple_id = if apple_id.eq_ignore_ascii_case("sandbox") { None } else { Some(apple_id.parse().ok()?) };
+        let (app, root) = text
+            .find(pem::BEGIN)
+            .map_or((text, APPLE_ROOT), |start| text.split_at(start));
+        let (bundle_id, apple_id) = app
+            .trim()
+            .split_once(':')
+            .filter(|(bundle_id, _)| !bundle_id.is_empty())?;
+        let apple_id = if apple_id.eq_ignore_ascii_case("sandbox") {
+            None
+        } else {
+            Some(apple_id.parse().ok()?)
+        };
         let root = Certificate::from_der(&pem::blocks(root)?.first()?.bytes).ok()?;
-        Some(Self { bundle_id, apple_id, root })
+        Some(Self {
+            bundle_id,
+            apple_id,
+            root,
+        })
     }
 
     fn is_named_in(&self, claims: &Map<String, Value>) -> bool {
         let mut parts = ["data", "summary", "externalPurchaseToken", "appData"].into_iter();
-        let Some(part) = parts.find_map(|name| claims.get(name).filter(|part| part.is_object())) else { return false };
+        let Some(part) = parts.find_map(|name| claims.get(name).filter(|part| part.is_object()))
+        else {
+            return false;
+        };
 
         let environment = match part["externalPurchaseId"].as_str() {
             Some(id) if id.starts_with("SANDBOX") => Some("Sandbox"),
@@ -69,7 +85,11 @@ pub(super) fn check_secret(secret: &Secret) -> Result<(), SecretError> {
 }
 
 /// Verifies a notification, and returns the index of the secret that names its app.
-pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock) -> Result<usize, Reject> {
+pub(super) fn check(
+    request: &Request<'_>,
+    secrets: &[Secret],
+    clock: Clock,
+) -> Result<usize, Reject> {
     let payload = signed_payload(request.body).ok_or(Reject::SignatureMissing)?;
     let token = Token::parse(&payload).ok_or(Reject::SignatureMalformed)?;
     if token.in_header("alg") != Some("ES256") || token.header.contains_key("crit") {
@@ -78,13 +98,22 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock) -> 
     let (leaf, intermediate) = certificates(&token).ok_or(Reject::SignatureMalformed)?;
 
     // Retries go on for days, so the certificates must have been valid at the time of signing.
-    let signed_at = token.claims.get("signedDate").and_then(Value::as_i64).map_or(clock.now, |millis| millis / 1_000);
+    let signed_at = token
+        .claims
+        .get("signedDate")
+        .and_then(Value::as_i64)
+        .map_or(clock.now, |millis| millis / 1_000);
 
     let apps: Vec<Option<App<'_>>> = secrets.iter().map(App::of).collect();
-    let mut rejection =
-        if apps.iter().all(Option::is_none) { Reject::SecretUnusable } else { Reject::NotForThisSource };
+    let mut rejection = if apps.iter().all(Option::is_none) {
+        Reject::SecretUnusable
+    } else {
+        Reject::NotForThisSource
+    };
     for (index, app) in apps.iter().enumerate() {
-        let Some(app) = app.as_ref().filter(|app| app.is_named_in(&token.claims)) else { continue };
+        let Some(app) = app.as_ref().filter(|app| app.is_named_in(&token.claims)) else {
+            continue;
+        };
         match chain::check(&leaf, &intermediate, &app.root, signed_at) {
             Ok(()) if is_signed_by(&token, &leaf) => return Ok(index),
             Ok(()) => rejection = Reject::SignatureMismatch,
@@ -98,8 +127,15 @@ pub(super) fn check(request: &Request<'_>, secrets: &[Secret], clock: Clock) -> 
 pub(super) fn document(body: &[u8]) -> Option<Vec<u8>> {
     let mut claims = Token::parse(&signed_payload(body)?)?.claims;
     if let Some(Value::Object(data)) = claims.get_mut("data") {
-        for (signed, decoded) in [("signedTransactionInfo", "transactionInfo"), ("signedRenewalInfo", "renewalInfo")] {
-            let inner = data.get(signed).and_then(Value::as_str).and_then(Token::parse).map(|token| token.claims);
+        for (signed, decoded) in [
+            ("signedTransactionInfo", "transactionInfo"),
+            ("signedRenewalInfo", "renewalInfo"),
+        ] {
+            let inner = data
+                .get(signed)
+                .and_then(Value::as_str)
+                .and_then(Token::parse)
+                .map(|token| token.claims);
             if let Some(inner) = inner {
                 data.insert(decoded.to_owned(), inner.into());
             }
@@ -112,18 +148,27 @@ fn signed_payload(body: &[u8]) -> Option<String> {
     if body.len() > MAX_BODY {
         return None;
     }
-    serde_json::from_slice::<Body>(body).ok().map(|body| body.signed_payload)
+    serde_json::from_slice::<Body>(body)
+        .ok()
+        .map(|body| body.signed_payload)
 }
 
 /// The leaf and the intermediate certificate. The root that the sender includes is never trusted.
 fn certificates(token: &Token<'_>) -> Option<(Certificate, Certificate)> {
-    let [leaf, intermediate, _root] = token.header.get("x5c")?.as_array()?.as_slice() else { return None };
-    let read = |value: &Value| Certificate::from_der(&BASE64_STANDARD.decode(value.as_str()?).ok()?).ok();
+    let [leaf, intermediate, _root] = token.header.get("x5c")?.as_array()?.as_slice() else {
+        return None;
+    };
+    let read =
+        |value: &Value| Certificate::from_der(&BASE64_STANDARD.decode(value.as_str()?).ok()?).ok();
     Some((read(leaf)?, read(intermediate)?))
 }
 
 fn is_signed_by(token: &Token<'_>, leaf: &Certificate) -> bool {
     let algorithm = PublicKey::EcdsaP256Jose;
-    let Ok(der) = leaf.tbs_certificate().subject_public_key_info().to_der() else { return false };
-    algorithm.key(&der).is_ok_and(|key| algorithm.holds(&key, token.signed.as_bytes(), &token.signature))
+    let Ok(der) = leaf.tbs_certificate().subject_public_key_info().to_der() else {
+        return false;
+    };
+    algorithm
+        .key(&der)
+        .is_ok_and(|key| algorithm.holds(&key, token.signed.as_bytes(), &token.signature))
 }

@@ -49,11 +49,18 @@ impl Jwt {
         Ok(())
     }
 
-    pub(super) fn check_times(&self, claims: &Map<String, Value>, clock: Clock) -> Result<(), Reject> {
+    pub(super) fn check_times(
+        &self,
+        claims: &Map<String, Value>,
+        clock: Clock,
+    ) -> Result<(), Reject> {
         let now = clock.now;
         let time = |name: &str| match claims.get(name) {
             None => Ok(None),
-            Some(value) => value.as_f64().map(|seconds| Some(seconds as i64)).ok_or(Reject::TimestampMalformed),
+            Some(value) => value
+                .as_f64()
+                .map(|seconds| Some(seconds as i64))
+                .ok_or(Reject::TimestampMalformed),
         };
         let own_leeway = clock.tolerance_s.filter(|_| self.must_expire);
         let leeway = i64::from(own_leeway.unwrap_or(self.leeway_s));
@@ -71,7 +78,9 @@ impl Jwt {
                 return Err(Reject::TimestampInFuture);
             }
         }
-        let Some(within) = self.issued_within_s else { return Ok(()) };
+        let Some(within) = self.issued_within_s else {
+            return Ok(());
+        };
         let within = i64::from(clock.tolerance_s.unwrap_or(within));
         let issued = time("iat")?.ok_or(Reject::TimestampMissing)?;
         match now.saturating_sub(issued) {
@@ -88,9 +97,16 @@ impl UrlClaim {
             Self::Sha256 => hex::encode(Hash::Sha256.digest(&[url.as_bytes().into()])),
             Self::WithoutQuery => {
                 let url = url.split(['?', '#']).next().unwrap_or_default();
-                let host_ends = url.match_indices('/').nth(2).map_or(url.len(), |(index, _)| index);
+                let host_ends = url
+                    .match_indices('/')
+                    .nth(2)
+                    .map_or(url.len(), |(index, _)| index);
                 let (origin, path) = url.split_at(host_ends);
-                format!("{}{}", origin.to_ascii_lowercase(), path.trim_end_matches('/'))
+                format!(
+                    "{}{}",
+                    origin.to_ascii_lowercase(),
+                    path.trim_end_matches('/')
+                )
             }
         }
     }
@@ -110,7 +126,9 @@ fn body_is(claim: Option<&str>, encoding: Encoding, body: &[u8]) -> bool {
         None => body.is_empty(),
         Some(claim) => {
             let expected = Hash::Sha256.digest(&[body.into()]);
-            encoding.decode(claim).is_some_and(|hash| hash.ct_eq(&expected).into())
+            encoding
+                .decode(claim)
+                .is_some_and(|hash| hash.ct_eq(&expected).into())
         }
     }
 }

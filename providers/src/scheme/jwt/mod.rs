@@ -116,19 +116,31 @@ impl Jwt {
 
     /// An RS256 token.
     pub const fn rs256(at: TokenPlace) -> Self {
-        Self { algorithms: &[JwtAlgorithm::Rs256], ..Self::hs256(at) }
+        Self {
+            algorithms: &[JwtAlgorithm::Rs256],
+            ..Self::hs256(at)
+        }
     }
 
-    pub(super) fn check(&self, request: &Request<'_>, secrets: &[Secret], clock: Clock) -> Result<usize, Reject> {
+    pub(super) fn check(
+        &self,
+        request: &Request<'_>,
+        secrets: &[Secret],
+        clock: Clock,
+    ) -> Result<usize, Reject> {
         let (token, algorithm) = self.parse(self.token(request)?)?;
         let mut refused = Reject::SecretUnusable;
         for (index, secret) in secrets.iter().enumerate() {
-            let Ok((matches, name)) = self.verifies(secret, &token, algorithm) else { continue };
+            let Ok((matches, name)) = self.verifies(secret, &token, algorithm) else {
+                continue;
+            };
             if !matches {
                 refused = Reject::SignatureMismatch;
                 continue;
             }
-            return self.check_claims(&token.claims, name.as_deref(), request, clock).map(|()| index);
+            return self
+                .check_claims(&token.claims, name.as_deref(), request, clock)
+                .map(|()| index);
         }
         Err(refused)
     }
@@ -149,7 +161,12 @@ impl Jwt {
         self.check_subject(&token.claims, None, request)?;
         let kid = token.in_header("kid");
         let kind = algorithm.public_key();
-        let usage = Use { kind, algorithm: Some(algorithm), domains: &[], now: clock.now };
+        let usage = Use {
+            kind,
+            algorithm: Some(algorithm),
+            domains: &[],
+            now: clock.now,
+        };
         matching(
             secrets,
             |meant| self.signer.means(meant, &token.claims, request),
@@ -163,7 +180,9 @@ impl Jwt {
         let (name, prefix, optional) = match self.at {
             TokenPlace::Header(name, prefix) => (name, prefix, false),
             TokenPlace::HeaderOptional(name, prefix) => (name, prefix, true),
-            TokenPlace::Body => return std::str::from_utf8(request.body).map_err(|_| Reject::SignatureMalformed),
+            TokenPlace::Body => {
+                return std::str::from_utf8(request.body).map_err(|_| Reject::SignatureMalformed);
+            }
         };
         let value = text(request.headers.single(name)?)?.ok_or(Reject::SignatureMissing)?;
         match (value.get(..prefix.len()), optional) {
@@ -177,8 +196,13 @@ impl Jwt {
         let token = Token::parse(text).ok_or(Reject::SignatureMalformed)?;
         // The `crit` header lists extensions that a verifier must understand, because they may change the meaning of
         // the signature. hookgate supports none, so it refuses tokens with `crit`.
-        let named = token.in_header("alg").filter(|_| !token.header.contains_key("crit"));
-        let algorithm = self.algorithms.iter().find(|algorithm| Some(algorithm.name()) == named);
+        let named = token
+            .in_header("alg")
+            .filter(|_| !token.header.contains_key("crit"));
+        let algorithm = self
+            .algorithms
+            .iter()
+            .find(|algorithm| Some(algorithm.name()) == named);
         Ok((token, *algorithm.ok_or(Reject::SignatureMalformed)?))
     }
 
@@ -198,22 +222,48 @@ impl Jwt {
             }
             None => {
                 let signature = std::iter::once(&token.signature[..]);
-                Ok((algorithm.public_key().verifies(secret, message, signature)?, None))
+                Ok((
+                    algorithm
+                        .public_key()
+                        .verifies(secret, message, signature)?,
+                    None,
+                ))
             }
         }
     }
 
-    pub(super) fn sign(&self, unsigned: &Unsigned<'_>, secret: &Secret) -> Result<Headers, SignError> {
+    pub(super) fn sign(
+        &self,
+        unsigned: &Unsigned<'_>,
+        secret: &Secret,
+    ) -> Result<Headers, SignError> {
         let (header, prefix) = match self.at {
-            TokenPlace::Header(name, prefix) | TokenPlace::HeaderOptional(name, prefix) => (name, prefix),
+            TokenPlace::Header(name, prefix) | TokenPlace::HeaderOptional(name, prefix) => {
+                (name, prefix)
+            }
             TokenPlace::Body => {
-                let holds = self.check(&unsigned.request(), std::slice::from_ref(secret), Clock::at(unsigned.now));
-                return if holds.is_ok() { Ok(Headers::new()) } else { Err(SignError::NotSignable) };
+                let holds = self.check(
+                    &unsigned.request(),
+                    std::slice::from_ref(secret),
+                    Clock::at(unsigned.now),
+                );
+                return if holds.is_ok() {
+                    Ok(Headers::new())
+                } else {
+                    Err(SignError::NotSignable)
+                };
             }
         };
         let algorithm = *self.algorithms.first().ok_or(SignError::NotSignable)?;
-        let held = if self.signer == Signer::Secrets { None } else { Some(Held::of(secret)?) };
-        if held.as_ref().is_some_and(|held| self.signer == Signer::Google && held.meant.is_empty()) {
+        let held = if self.signer == Signer::Secrets {
+            None
+        } else {
+            Some(Held::of(secret)?)
+        };
+        if held
+            .as_ref()
+            .is_some_and(|held| self.signer == Signer::Google && held.meant.is_empty())
+        {
             return Err(SignError::NotSignable);
         }
         let key = self.key.of(secret)?;
@@ -223,11 +273,16 @@ impl Jwt {
             Issuer::Is(issuer) => claims["iss"] = issuer.into(),
             Issuer::KeyName => claims["iss"] = key.name.into(),
         }
-        for (name, value) in held.iter().flat_map(|held| self.signer.claims(held.meant, unsigned.url)) {
+        for (name, value) in held
+            .iter()
+            .flat_map(|held| self.signer.claims(held.meant, unsigned.url))
+        {
             claims[name] = value;
         }
         if let Some((name, encoding)) = self.body_hash {
-            claims[name] = encoding.encode(&Hash::Sha256.digest(&[unsigned.body.into()])).into();
+            claims[name] = encoding
+                .encode(&Hash::Sha256.digest(&[unsigned.body.into()]))
+                .into();
         }
         // Add the claim `jti` (the token's id), because MessageBird's own library refuses tokens without it.
         if !unsigned.id.is_empty() {
@@ -241,9 +296,10 @@ impl Jwt {
             head["kid"] = "hookgate".into();
         }
         let token = Token::write(&head, &claims, |signed| match algorithm.hash() {
-            None if let Some(held) = held => {
-                held.keys.ok_or(SignError::NotSignable)?.sign(algorithm.public_key(), signed)
-            }
+            None if let Some(held) = held => held
+                .keys
+                .ok_or(SignError::NotSignable)?
+                .sign(algorithm.public_key(), signed),
             Some(hash) => Ok(hash.hmac(&key.bytes, &[signed.into()]).into_vec()),
             None => algorithm.public_key().sign(secret, signed),
         })?;

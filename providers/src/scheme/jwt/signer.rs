@@ -28,7 +28,12 @@ const GOOGLE: [&str; 2] = ["https://accounts.google.com", "accounts.google.com"]
 
 impl Signer {
     /// Whether the token's claims match `meant`, the account that is configured in a secret.
-    pub(super) fn means(self, meant: &str, claims: &Map<String, Value>, request: &Request<'_>) -> bool {
+    pub(super) fn means(
+        self,
+        meant: &str,
+        claims: &Map<String, Value>,
+        request: &Request<'_>,
+    ) -> bool {
         match self {
             Self::Secrets => false,
             Self::Plaid => true,
@@ -45,7 +50,11 @@ impl Signer {
 
     /// Whether the token's `iss` claim is valid for this signer. Only Google's tokens are checked.
     pub(super) fn issued(self, claims: &Map<String, Value>) -> bool {
-        self != Self::Google || claims.get("iss").and_then(Value::as_str).is_some_and(|issuer| GOOGLE.contains(&issuer))
+        self != Self::Google
+            || claims
+                .get("iss")
+                .and_then(Value::as_str)
+                .is_some_and(|issuer| GOOGLE.contains(&issuer))
     }
 
     /// Returns the signer's public keys if they have been fetched, and `Stop::NeedKey` otherwise. For Plaid, `meant`
@@ -59,7 +68,10 @@ impl Signer {
     ) -> Result<KeySet, Stop> {
         match self {
             Self::Secrets => Err(Reject::SecretUnusable.into()),
-            Self::Google => keys_at(KeyRequest::get(GOOGLE_KEYS).keep(Duration::from_secs(6 * 3_600)), keys),
+            Self::Google => keys_at(
+                KeyRequest::get(GOOGLE_KEYS).keep(Duration::from_secs(6 * 3_600)),
+                keys,
+            ),
             Self::Plaid => keys_at(plaid(meant, kid.ok_or(Reject::KeyUnknown)?, request)?, keys),
         }
     }
@@ -110,7 +122,9 @@ pub(crate) fn credentials(meant: &str) -> Option<(&str, &str)> {
 /// Whether a key id can safely be part of a URL or request.
 pub(crate) fn is_plain_kid(kid: &str) -> bool {
     (1..=128).contains(&kid.len())
-        && kid.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+        && kid
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
 }
 
 /// Builds the request that fetches a key from Plaid: <https://plaid.com/docs/api/webhooks/webhook-verification/>
@@ -124,7 +138,15 @@ fn plaid(meant: &str, kid: &str, request: &Request<'_>) -> Result<KeyRequest, Re
         return Err(Reject::SignatureMalformed);
     }
     let environment = document::at(request.body, "/environment");
-    let host = if environment == Some("\"sandbox\"") { "sandbox.plaid.com" } else { "production.plaid.com" };
+    let host = if environment == Some("\"sandbox\"") {
+        "sandbox.plaid.com"
+    } else {
+        "production.plaid.com"
+    };
     let body = json!({"client_id": client_id, "secret": secret, "key_id": kid}).to_string();
-    Ok(KeyRequest::post(format!("https://{host}/webhook_verification_key/get"), "application/json", body))
+    Ok(KeyRequest::post(
+        format!("https://{host}/webhook_verification_key/get"),
+        "application/json",
+        body,
+    ))
 }

@@ -36,7 +36,12 @@ impl<'t> Token<'t> {
         let (signed, signature) = text.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let object = |part| serde_json::from_slice(&decode(part)?).ok();
-        Some(Self { signed, header: object(header)?, claims: object(claims)?, signature: decode(signature)? })
+        Some(Self {
+            signed,
+            header: object(header)?,
+            claims: object(claims)?,
+            signature: decode(signature)?,
+        })
     }
 
     /// Writes a token with the signature that `sign` makes.
@@ -45,7 +50,9 @@ impl<'t> Token<'t> {
         claims: &Value,
         sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
     ) -> Result<String, E> {
-        let signed = [header, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let signed = [header, claims]
+            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
         let signature = BASE64_URL_SAFE_NO_PAD.encode(sign(signed.as_bytes())?);
         Ok(format!("{signed}.{signature}"))
     }
@@ -57,5 +64,7 @@ impl<'t> Token<'t> {
 
 /// Decodes a part of a token or of a JWK, with or without padding.
 pub(crate) fn padded(text: &str) -> Option<Vec<u8>> {
-    BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+    BASE64_URL_SAFE_NO_PAD
+        .decode(text.trim_end_matches('='))
+        .ok()
 }

@@ -34,23 +34,45 @@ impl<'a> Draft<'a> {
         name: &'a str,
         flags: &Flags,
     ) -> Result<Self, Failure> {
-        let known = hookgate_providers::find(provider).zip(TOKENS.into_iter().find(|(of, _)| *of == provider));
+        let known = hookgate_providers::find(provider)
+            .zip(TOKENS.into_iter().find(|(of, _)| *of == provider));
         let Some((known, (_, usual))) = known else {
-            return Err(Failure::usage(format!("--register works for github and stripe, and not for {provider}"))
-                .advise("leave it out, and follow the steps that are printed"));
+            return Err(Failure::usage(format!(
+                "--register works for github and stripe, and not for {provider}"
+            ))
+            .advise("leave it out, and follow the steps that are printed"));
         };
         let before = files::read_text(file)?;
         let existing = Existing::parse(file, &before, &invocation.options.env)?;
         let file = file.to_owned();
         let text = before.clone();
         let port = existing.ingest().port();
-        let mut draft = Self { invocation, file, name, before, text, additions: Vec::new(), port };
+        let mut draft = Self {
+            invocation,
+            file,
+            name,
+            before,
+            text,
+            additions: Vec::new(),
+            port,
+        };
         let is_new = !existing.has_source(name);
         if is_new {
-            draft.append(&block::source(name, provider, known.docs, &notes::notes(known), &block::variable_for(name)));
-        } else if existing.option(name, "provider").is_some_and(|other| other != provider) {
-            return Err(Failure::no(format!("[source.{name}] does not use the provider {provider}"))
-                .advise("choose another name with --name NAME"));
+            draft.append(&block::source(
+                name,
+                provider,
+                known.docs,
+                &notes::notes(known),
+                &block::variable_for(name),
+            ));
+        } else if existing
+            .option(name, "provider")
+            .is_some_and(|other| other != provider)
+        {
+            return Err(Failure::no(format!(
+                "[source.{name}] does not use the provider {provider}"
+            ))
+            .advise("choose another name with --name NAME"));
         }
         if !existing.has_option(name, "repair") {
             draft.add("repair", &flags.repair(invocation, provider, usual)?)?;
@@ -66,36 +88,55 @@ impl<'a> Draft<'a> {
 
     /// The value of `--public-url`, unless the configuration has it.
     fn missing_url(&self, existing: &Existing, flags: &Flags) -> Result<Option<Url>, Failure> {
-        let is_same =
-            |one: &Url, other: &Url| one.as_str().trim_end_matches('/') == other.as_str().trim_end_matches('/');
-        match (flags.public_url(self.name)?, existing.public_url_of(self.name)) {
+        let is_same = |one: &Url, other: &Url| {
+            one.as_str().trim_end_matches('/') == other.as_str().trim_end_matches('/')
+        };
+        match (
+            flags.public_url(self.name)?,
+            existing.public_url_of(self.name),
+        ) {
             (Some(given), Some(set)) if is_same(&given, &set) => Ok(None),
-            (Some(_), _) if existing.has_option(self.name, "public_url") => {
-                Err(contradicts("--public-url", &format!("source.{}.public_url", self.name)))
-            }
+            (Some(_), _) if existing.has_option(self.name, "public_url") => Err(contradicts(
+                "--public-url",
+                &format!("source.{}.public_url", self.name),
+            )),
             (given, _) => Ok(given),
         }
     }
 
     /// How a gateway on this machine gets a public URL.
     pub(super) fn tunnel_advice(&self) -> String {
-        let commands = tunnels(self.port).map(|(tool, command)| format!("\n      {tool:<12} {command}"));
-        format!("From this machine, one of these gives it a public host:{}", commands.concat())
+        let commands =
+            tunnels(self.port).map(|(tool, command)| format!("\n      {tool:<12} {command}"));
+        format!(
+            "From this machine, one of these gives it a public host:{}",
+            commands.concat()
+        )
     }
 
     fn append(&mut self, block: &str) {
         let addition = format!("{}{block}", files::gap(self.text.as_bytes(), true));
-        self.text += &if self.text.contains("\r\n") { addition.replace('\n', "\r\n") } else { addition };
+        self.text += &if self.text.contains("\r\n") {
+            addition.replace('\n', "\r\n")
+        } else {
+            addition
+        };
     }
 
     fn add(&mut self, option: &str, value: &str) -> Result<(), Failure> {
         let edited = edit::with_option(&self.text, self.name, option, value);
-        self.accept(edited, format!("`{option}` of [source.{}]", self.name), &format!("`{option}`"))
+        self.accept(
+            edited,
+            format!("`{option}` of [source.{}]", self.name),
+            &format!("`{option}`"),
+        )
     }
 
     /// Whether the variable's name is in use, perhaps for a secret that only another machine has.
     pub(super) fn mentions(&self, variable: &str) -> bool {
-        self.text.split(['"', '\'']).any(|quoted| quoted == variable)
+        self.text
+            .split(['"', '\''])
+            .any(|quoted| quoted == variable)
     }
 
     /// Puts a variable first in the source's `secrets`.
@@ -109,17 +150,31 @@ impl<'a> Draft<'a> {
         )
     }
 
-    fn accept(&mut self, edited: Option<String>, addition: String, by_hand: &str) -> Result<(), Failure> {
+    fn accept(
+        &mut self,
+        edited: Option<String>,
+        addition: String,
+        by_hand: &str,
+    ) -> Result<(), Failure> {
         self.text = edited.ok_or_else(|| {
-            Failure::no(format!("hookgate can't add to [source.{}] as {} writes it", self.name, self.file.display()))
-                .advise(format!("add {by_hand} yourself, and run this again"))
+            Failure::no(format!(
+                "hookgate can't add to [source.{}] as {} writes it",
+                self.name,
+                self.file.display()
+            ))
+            .advise(format!("add {by_hand} yourself, and run this again"))
         })?;
         self.additions.push(addition);
         Ok(())
     }
 
     pub(super) fn load(&self) -> Result<OneSource, Failure> {
-        Ok(OneSource::load(&self.file, &self.text, &self.invocation.options.env, self.name)?)
+        Ok(OneSource::load(
+            &self.file,
+            &self.text,
+            &self.invocation.options.env,
+            self.name,
+        )?)
     }
 
     pub(super) fn write(&self, rewrites: &mut Rewrites) -> Result<(), Failure> {
@@ -127,7 +182,10 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         if rewrite::read(&self.file)?.unwrap_or_default() != self.before.as_bytes() {
-            return Err(Failure::no(format!("{} was changed meanwhile", self.file.display())).advise("run this again"));
+            return Err(
+                Failure::no(format!("{} was changed meanwhile", self.file.display()))
+                    .advise("run this again"),
+            );
         }
         rewrites.write(&self.file, self.text.clone().into_bytes(), SHARED)
     }

@@ -12,15 +12,26 @@ pub(super) fn with_option(text: &str, source: &str, option: &str, value: &str) -
     source_in(&mut meant, source)?.insert(option.to_owned(), value.parse().ok()?);
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let written = written(text, source)?;
-    let neighbours = ["secrets", "provider"].into_iter().filter_map(|name| written.get_key_value(name));
+    let neighbours = ["secrets", "provider"]
+        .into_iter()
+        .filter_map(|name| written.get_key_value(name));
     let mut candidates = neighbours.flat_map(|(key, neighbour)| {
         let start = key.span().start;
         let end = neighbour.span().end;
         // The indentation, and the `source.NAME.` of a dotted key.
-        let prefix = text[..start].rsplit(['\n', '\u{feff}']).next().unwrap_or_default();
-        let line_end = text[end..].find(['\r', '\n']).map_or(text.len(), |length| end + length);
+        let prefix = text[..start]
+            .rsplit(['\n', '\u{feff}'])
+            .next()
+            .unwrap_or_default();
+        let line_end = text[end..]
+            .find(['\r', '\n'])
+            .map_or(text.len(), |length| end + length);
         [
-            inserted(text, line_end, &format!("{newline}{prefix}{option} = {value}")),
+            inserted(
+                text,
+                line_end,
+                &format!("{newline}{prefix}{option} = {value}"),
+            ),
             inserted(text, end, &format!(", {option} = {value}")),
         ]
     });
@@ -30,11 +41,19 @@ pub(super) fn with_option(text: &str, source: &str, option: &str, value: &str) -
 /// Puts `secret` first in the source's `secrets`.
 pub(super) fn with_secret(text: &str, source: &str, secret: &str) -> Option<String> {
     let mut meant: Table = text.parse().ok()?;
-    let secrets = source_in(&mut meant, source)?.get_mut("secrets")?.as_array_mut()?;
-    let addition = if secrets.is_empty() { secret.to_owned() } else { format!("{secret}, ") };
+    let secrets = source_in(&mut meant, source)?
+        .get_mut("secrets")?
+        .as_array_mut()?;
+    let addition = if secrets.is_empty() {
+        secret.to_owned()
+    } else {
+        format!("{secret}, ")
+    };
     secrets.insert(0, secret.parse().ok()?);
     let bracket = written(text, source)?.get("secrets")?.span().start;
-    let candidate = text[bracket..].starts_with('[').then(|| inserted(text, bracket + 1, &addition))?;
+    let candidate = text[bracket..]
+        .starts_with('[')
+        .then(|| inserted(text, bracket + 1, &addition))?;
     means(&candidate, &meant).then_some(candidate)
 }
 
@@ -50,7 +69,13 @@ fn source_in<'t>(file: &'t mut Table, source: &str) -> Option<&'t mut Table> {
 /// The source's options, each with its place in the text.
 fn written<'t>(text: &'t str, source: &str) -> Option<DeTable<'t>> {
     let file = DeTable::parse(text).ok()?.into_inner();
-    file.get("source")?.get_ref().as_table()?.get(source)?.get_ref().as_table().cloned()
+    file.get("source")?
+        .get_ref()
+        .as_table()?
+        .get(source)?
+        .get_ref()
+        .as_table()
+        .cloned()
 }
 
 fn inserted(text: &str, at: usize, addition: &str) -> String {
@@ -68,10 +93,22 @@ mod tests {
     #[test]
     fn an_option_is_added_however_the_source_is_written() {
         for (before, after) in [
-            ("[source.s]\nsecrets = [\n] # a\n[log]", "[source.s]\nsecrets = [\n] # a\nx = 1\n[log]"),
-            ("\u{feff}[source.s]\r\n  secrets = []\r\n", "\u{feff}[source.s]\r\n  secrets = []\r\n  x = 1\r\n"),
-            ("\u{feff}source.s.secrets = []", "\u{feff}source.s.secrets = []\nsource.s.x = 1"),
-            ("[source]\ns = { secrets = [] }\n", "[source]\ns = { secrets = [], x = 1 }\n"),
+            (
+                "[source.s]\nsecrets = [\n] # a\n[log]",
+                "[source.s]\nsecrets = [\n] # a\nx = 1\n[log]",
+            ),
+            (
+                "\u{feff}[source.s]\r\n  secrets = []\r\n",
+                "\u{feff}[source.s]\r\n  secrets = []\r\n  x = 1\r\n",
+            ),
+            (
+                "\u{feff}source.s.secrets = []",
+                "\u{feff}source.s.secrets = []\nsource.s.x = 1",
+            ),
+            (
+                "[source]\ns = { secrets = [] }\n",
+                "[source]\ns = { secrets = [], x = 1 }\n",
+            ),
             (
                 "[source.s]\nprovider = 'p'\n[[source.s.secrets]]\nenv = 'E'",
                 "[source.s]\nprovider = 'p'\nx = 1\n[[source.s.secrets]]\nenv = 'E'",
@@ -84,8 +121,14 @@ mod tests {
     #[test]
     fn a_secret_goes_first_or_nowhere() {
         let added = |text: &str| with_secret(text, "s", "{ env = 'B' }");
-        assert_eq!(added("[source.s]\nsecrets = []").unwrap(), "[source.s]\nsecrets = [{ env = 'B' }]");
-        assert_eq!(added("[source.s]\nsecrets = ['a']").unwrap(), "[source.s]\nsecrets = [{ env = 'B' }, 'a']");
+        assert_eq!(
+            added("[source.s]\nsecrets = []").unwrap(),
+            "[source.s]\nsecrets = [{ env = 'B' }]"
+        );
+        assert_eq!(
+            added("[source.s]\nsecrets = ['a']").unwrap(),
+            "[source.s]\nsecrets = [{ env = 'B' }, 'a']"
+        );
         assert_eq!(added("[[source.s.secrets]]\nenv = 'A'"), None);
     }
 }

@@ -16,14 +16,25 @@ pub(super) fn wanted(
     let title = source.provider.title;
     let mut patterns = Vec::new();
     for pattern in given {
-        if let Some(advice) = doubt(source, pattern.as_str()).as_ref().and_then(correction) {
-            return Err(
-                Failure::usage(format!("--events has \"{pattern}\", which {title} does not send")).advise(advice)
-            );
+        if let Some(advice) = doubt(source, pattern.as_str())
+            .as_ref()
+            .and_then(correction)
+        {
+            return Err(Failure::usage(format!(
+                "--events has \"{pattern}\", which {title} does not send"
+            ))
+            .advise(advice));
         }
         patterns.push(pattern.to_string());
     }
-    for Interest { handler, from, events } in handlers.iter().filter(|it| it.from.matches(source.name.as_str())) {
+    for Interest {
+        handler,
+        from,
+        events,
+    } in handlers
+        .iter()
+        .filter(|it| it.from.matches(source.name.as_str()))
+    {
         if source.event_type.is_some() {
             // The handler's patterns are not over the provider's types.
             patterns.extend(given.is_empty().then(|| "*".to_owned()));
@@ -50,7 +61,9 @@ pub(super) fn wanted(
 /// What to write instead of a pattern that is certainly wrong. An unknown type may be new, so the provider judges it.
 fn correction(doubt: &Doubt) -> Option<String> {
     match doubt {
-        Doubt::Misspelt(meant) | Doubt::TooShort(meant) => Some(format!("did you mean \"{meant}\"?")),
+        Doubt::Misspelt(meant) | Doubt::TooShort(meant) => {
+            Some(format!("did you mean \"{meant}\"?"))
+        }
         Doubt::Impossible(advice) => Some((*advice).to_owned()),
         Doubt::Unknown => None,
     }

@@ -8,8 +8,10 @@ use reqwest::Url;
 use super::edit::quoted;
 
 /// The providers at which hookgate creates endpoints, with the variables that usually hold their tokens.
-pub(super) const TOKENS: [(&str, [&str; 2]); 2] =
-    [("github", ["GITHUB_TOKEN", "GH_TOKEN"]), ("stripe", ["STRIPE_API_KEY", "STRIPE_SECRET_KEY"])];
+pub(super) const TOKENS: [(&str, [&str; 2]); 2] = [
+    ("github", ["GITHUB_TOKEN", "GH_TOKEN"]),
+    ("stripe", ["STRIPE_API_KEY", "STRIPE_SECRET_KEY"]),
+];
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Registering")]
@@ -21,7 +23,12 @@ pub(in crate::cli::init) struct Flags {
     #[arg(long, requires = "register", value_name = "URL")]
     public_url: Option<String>,
     /// Subscribe to these event types in addition to those that your handlers use
-    #[arg(long, requires = "register", value_delimiter = ',', value_name = "TYPES")]
+    #[arg(
+        long,
+        requires = "register",
+        value_delimiter = ',',
+        value_name = "TYPES"
+    )]
     pub(super) events: Vec<Pattern>,
     /// For GitHub: the repository to create the webhook in
     #[arg(long, alias = "repo", requires = "register", value_name = "OWNER/NAME")]
@@ -44,39 +51,73 @@ pub(in crate::cli::init) struct Flags {
 impl Flags {
     /// The value of `public_url`. The source's own path is dropped, since people paste the whole URL.
     pub(super) fn public_url(&self, source: &str) -> Result<Option<Url>, Failure> {
-        let Some(text) = &self.public_url else { return Ok(None) };
+        let Some(text) = &self.public_url else {
+            return Ok(None);
+        };
         let text = text.trim_end_matches('/');
         let is_base = |url: &Url| {
-            let is_plain = url.query().is_none() && url.fragment().is_none() && !has_credentials(url);
+            let is_plain =
+                url.query().is_none() && url.fragment().is_none() && !has_credentials(url);
             matches!(url.scheme(), "http" | "https") && is_plain
         };
-        let url = Url::parse(text.strip_suffix(&format!("/in/{source}")).unwrap_or(text)).ok().filter(is_base);
+        let url = Url::parse(text.strip_suffix(&format!("/in/{source}")).unwrap_or(text))
+            .ok()
+            .filter(is_base);
         url.map(Some).ok_or_else(|| {
-            Failure::usage("--public-url is not an http or https URL without credentials, query and fragment")
-                .advise("write it like https://hooks.example.com")
+            Failure::usage(
+                "--public-url is not an http or https URL without credentials, query and fragment",
+            )
+            .advise("write it like https://hooks.example.com")
         })
     }
 
     /// The value of `repair` for a source that has none.
-    pub(super) fn repair(&self, invocation: &Invocation, provider: &str, usual: [&str; 2]) -> Result<String, Failure> {
+    pub(super) fn repair(
+        &self,
+        invocation: &Invocation,
+        provider: &str,
+        usual: [&str; 2],
+    ) -> Result<String, Failure> {
         let has_owner = self.repository.is_some() || self.organization.is_some();
         if has_owner != (provider == "github") {
             return Err(match has_owner {
-                true => Failure::usage("--repository and --organization are only for GitHub").advise("leave them out"),
+                true => Failure::usage("--repository and --organization are only for GitHub")
+                    .advise("leave them out"),
                 false => Failure::usage("GitHub's hooks belong to a repository or an organization")
                     .advise("add --repository OWNER/NAME or --organization NAME"),
             });
         }
-        let mut options = vec![format!("token = {{ env = {} }}", quoted(self.token_variable(invocation, usual)?))];
-        let given =
-            [("repository", &self.repository), ("organization", &self.organization), ("api_url", &self.api_url)];
-        options.extend(given.iter().filter_map(|(name, value)| Some(format!("{name} = {}", quoted(value.as_ref()?)))));
+        let mut options = vec![format!(
+            "token = {{ env = {} }}",
+            quoted(self.token_variable(invocation, usual)?)
+        )];
+        let given = [
+            ("repository", &self.repository),
+            ("organization", &self.organization),
+            ("api_url", &self.api_url),
+        ];
+        options.extend(
+            given
+                .iter()
+                .filter_map(|(name, value)| Some(format!("{name} = {}", quoted(value.as_ref()?)))),
+        );
         Ok(format!("{{ {} }}", options.join(", ")))
     }
 
-    fn token_variable<'a>(&'a self, invocation: &Invocation, usual: [&'a str; 2]) -> Result<&'a str, Failure> {
-        for name in self.token_env.as_deref().map_or(usual.to_vec(), |name| vec![name]) {
-            if invocation.needed_variable(name)?.is_some_and(|token| !token.trim().is_empty()) {
+    fn token_variable<'a>(
+        &'a self,
+        invocation: &Invocation,
+        usual: [&'a str; 2],
+    ) -> Result<&'a str, Failure> {
+        for name in self
+            .token_env
+            .as_deref()
+            .map_or(usual.to_vec(), |name| vec![name])
+        {
+            if invocation
+                .needed_variable(name)?
+                .is_some_and(|token| !token.trim().is_empty())
+            {
                 return Ok(name);
             }
         }
@@ -90,33 +131,58 @@ impl Flags {
     }
 
     /// A flag never overrides `repair`, because the gateway would then watch another endpoint than the registered one.
-    pub(super) fn refuse_differences(&self, source: &str, repair: &RepairSettings) -> Result<(), Failure> {
+    pub(super) fn refuse_differences(
+        &self,
+        source: &str,
+        repair: &RepairSettings,
+    ) -> Result<(), Failure> {
         let differs = |flag: &Option<String>, set: Option<&str>| {
-            flag.as_ref().is_some_and(|flag| set.is_none_or(|set| !set.eq_ignore_ascii_case(flag)))
+            flag.as_ref()
+                .is_some_and(|flag| set.is_none_or(|set| !set.eq_ignore_ascii_case(flag)))
         };
-        let api_url = repair.api_url.as_ref().map(|url| url.as_str().trim_end_matches('/'));
-        let given_url = self
+        let api_url = repair
             .api_url
             .as_ref()
-            .map(|text| Url::parse(text).map_or(String::new(), |url| url.as_str().trim_end_matches('/').to_owned()));
-        let token = repair.token.as_ref().and_then(|token| match token.reference() {
-            Reference::Env(variable) => Some(variable.as_str()),
-            Reference::File(_) | Reference::Literal => None,
+            .map(|url| url.as_str().trim_end_matches('/'));
+        let given_url = self.api_url.as_ref().map(|text| {
+            Url::parse(text).map_or(String::new(), |url| {
+                url.as_str().trim_end_matches('/').to_owned()
+            })
         });
+        let token = repair
+            .token
+            .as_ref()
+            .and_then(|token| match token.reference() {
+                Reference::Env(variable) => Some(variable.as_str()),
+                Reference::File(_) | Reference::Literal => None,
+            });
         let flags = [
-            ("--repository", "repository", differs(&self.repository, repair.repository.as_deref())),
-            ("--organization", "organization", differs(&self.organization, repair.organization.as_deref())),
+            (
+                "--repository",
+                "repository",
+                differs(&self.repository, repair.repository.as_deref()),
+            ),
+            (
+                "--organization",
+                "organization",
+                differs(&self.organization, repair.organization.as_deref()),
+            ),
             ("--api-url", "api_url", differs(&given_url, api_url)),
             ("--token-env", "token", differs(&self.token_env, token)),
         ];
         match flags.into_iter().find(|(.., differs)| *differs) {
-            Some((flag, option, _)) => Err(contradicts(flag, &format!("source.{source}.repair.{option}"))),
+            Some((flag, option, _)) => Err(contradicts(
+                flag,
+                &format!("source.{source}.repair.{option}"),
+            )),
             None => Ok(()),
         }
     }
 }
 
 pub(super) fn contradicts(flag: &str, option: &str) -> Failure {
-    Failure::no(format!("{flag} differs from `{option}` in the configuration"))
-        .advise("leave the flag out, change the option, or add another source with --name NAME")
+    Failure::no(format!(
+        "{flag} differs from `{option}` in the configuration"
+    ))
+    .advise("leave the flag out, change the option, or add another source with --name NAME")
 }

@@ -51,8 +51,11 @@ pub(super) fn usual_source(invocation: &Invocation, provider: &str) -> Result<St
     match existing.sources_of(provider).as_slice() {
         [only] => Ok((*only).to_owned()),
         names if names.is_empty() || names.contains(&provider) => Ok(provider.to_owned()),
-        names => Err(Failure::usage(format!("several sources are for {provider}: {}", text(&names.join(", "))))
-            .advise("choose one, or a new one, with --name NAME")),
+        names => Err(Failure::usage(format!(
+            "several sources are for {provider}: {}",
+            text(&names.join(", "))
+        ))
+        .advise("choose one, or a new one, with --name NAME")),
     }
 }
 
@@ -69,12 +72,27 @@ impl Task<'_> {
     pub(super) async fn run(&self, builder: &Builder) -> Result<Exit, Failure> {
         let file = config_file(self.invocation)?;
         let _lock = rewrite::lock_folder_of(&file)?;
-        let mut draft = Draft::new(self.invocation, &file, self.guide.name, self.name, self.flags)?;
+        let mut draft = Draft::new(
+            self.invocation,
+            &file,
+            self.guide.name,
+            self.name,
+            self.flags,
+        )?;
         let mut loaded = draft.load()?;
-        loaded.source.repair.iter().try_for_each(|repair| self.flags.refuse_differences(self.name, repair))?;
+        loaded
+            .source
+            .repair
+            .iter()
+            .try_for_each(|repair| self.flags.refuse_differences(self.name, repair))?;
         loaded.handlers.extend(own_handlers(builder));
         let mut notes = Vec::new();
-        let events = events::wanted(&loaded.source, &self.flags.events, &loaded.handlers, &mut notes)?;
+        let events = events::wanted(
+            &loaded.source,
+            &self.flags.events,
+            &loaded.handlers,
+            &mut notes,
+        )?;
         let remote = Remote::open(&loaded, &draft.tunnel_advice(), &mut notes)?;
 
         let own = remote.own_endpoints(&mut notes).await?;
@@ -83,8 +101,15 @@ impl Task<'_> {
         let slot = self.slot(&mut draft, &loaded, existing)?;
         let is_ours = matches!(self.guide.secret, SecretOrigin::Ours(_));
         if let SecretOrigin::Ours(form) = self.guide.secret {
-            let kept = loaded.secrets.first().filter(|_| slot.is_none()).map(|secret| secret.expose().to_owned());
-            wanted.secret = Some(kept.unwrap_or_else(|| block::secret(form, rand::random())).into());
+            let kept = loaded
+                .secrets
+                .first()
+                .filter(|_| slot.is_none())
+                .map(|secret| secret.expose().to_owned());
+            wanted.secret = Some(
+                kept.unwrap_or_else(|| block::secret(form, rand::random()))
+                    .into(),
+            );
         }
 
         // From here on, Ctrl-C could lose the secret. The provider's client has time limits.
@@ -108,7 +133,11 @@ impl Task<'_> {
         if let Some(slot) = slot.as_ref().filter(|_| !is_ours) {
             self.store(slot, &registered, &remote)?;
         }
-        let Registered { endpoint, mut changes, .. } = registered;
+        let Registered {
+            endpoint,
+            mut changes,
+            ..
+        } = registered;
         if let Some(replaced) = existing.filter(|existing| existing.id != endpoint.id) {
             remote.remove(replaced, &endpoint).await?;
             changes.push(format!("deleted the endpoint {}", replaced.id));
@@ -119,8 +148,19 @@ impl Task<'_> {
         let url = remote.shown_url();
         let is_new = existing.is_none();
         let events = if is_new { wanted.events } else { events };
-        Report { task: self, draft: &draft, loaded: &loaded, slot, url, endpoint, is_new, events, changes, notes }
-            .print();
+        Report {
+            task: self,
+            draft: &draft,
+            loaded: &loaded,
+            slot,
+            url,
+            endpoint,
+            is_new,
+            events,
+            changes,
+            notes,
+        }
+        .print();
         Ok(Exit::Done)
     }
 
@@ -143,8 +183,10 @@ impl Task<'_> {
         match kept {
             // Another copy of the gateway may have the secret, and be using it.
             Some(Endpoint { id, .. }) => {
-                let sentence = format!("the endpoint {id} exists already, but its secret is not in {slot}");
-                Err(Failure::no(format!("{sentence}, so nothing was changed")).advise(self.ways_to_a_secret()))
+                let sentence =
+                    format!("the endpoint {id} exists already, but its secret is not in {slot}");
+                Err(Failure::no(format!("{sentence}, so nothing was changed"))
+                    .advise(self.ways_to_a_secret()))
             }
             None => Ok(Some(slot)),
         }
@@ -152,8 +194,13 @@ impl Task<'_> {
 
     /// The env file may hold the provider's token, also if the secret goes elsewhere.
     fn keep_from_git(&self, slot: Option<&Slot>) -> Vec<String> {
-        let own = slot.map(|slot| slot.file.as_path()).filter(|file| *file != self.env_file);
-        own.into_iter().chain([self.env_file]).filter_map(git_ignore::secrets).collect()
+        let own = slot
+            .map(|slot| slot.file.as_path())
+            .filter(|file| *file != self.env_file);
+        own.into_iter()
+            .chain([self.env_file])
+            .filter_map(git_ignore::secrets)
+            .collect()
     }
 
     fn ways_to_a_secret(&self) -> String {
@@ -161,25 +208,44 @@ impl Task<'_> {
             SecretOrigin::Theirs(place) => format!("copy it there from {place}"),
             SecretOrigin::Ours(_) => "put it there".to_owned(),
         };
-        format!("{copy}, and run this again; or add --replace-secret, after which the old secret no longer works")
+        format!(
+            "{copy}, and run this again; or add --replace-secret, after which the old secret no longer works"
+        )
     }
 
     /// Stores the secret that the provider has just shown.
-    fn store(&self, slot: &Slot, registered: &Registered, remote: &Remote<'_>) -> Result<(), Failure> {
-        let stored = match registered.secret.as_ref().map(|secret| secret.expose_secret().trim()) {
+    fn store(
+        &self,
+        slot: &Slot,
+        registered: &Registered,
+        remote: &Remote<'_>,
+    ) -> Result<(), Failure> {
+        let stored = match registered
+            .secret
+            .as_ref()
+            .map(|secret| secret.expose_secret().trim())
+        {
             None | Some("") => Err("the provider did not send one".to_owned()),
-            Some(secret) => slot.store(secret, &mut Rewrites::default()).map_err(|it| it.sentence().to_owned()),
+            Some(secret) => slot
+                .store(secret, &mut Rewrites::default())
+                .map_err(|it| it.sentence().to_owned()),
         };
         stored.map_err(|why| {
             let id = remote.masked(&registered.endpoint.id);
-            Failure::no(format!("the endpoint {id} was created, but its secret is not in {slot}: {why}"))
-                .advise(self.ways_to_a_secret())
+            Failure::no(format!(
+                "the endpoint {id} was created, but its secret is not in {slot}: {why}"
+            ))
+            .advise(self.ways_to_a_secret())
         })
     }
 }
 
 /// Writes the files, or none of them.
-fn prepare(draft: &Draft<'_>, slot: Option<&Slot>, chosen: Option<&SecretString>) -> Result<Rewrites, Failure> {
+fn prepare(
+    draft: &Draft<'_>,
+    slot: Option<&Slot>,
+    chosen: Option<&SecretString>,
+) -> Result<Rewrites, Failure> {
     let mut rewrites = Rewrites::default();
     let written = slot.map_or(Ok(()), |slot| match chosen {
         Some(secret) => slot.store(secret.expose_secret(), &mut rewrites),
@@ -197,7 +263,15 @@ fn prepare(draft: &Draft<'_>, slot: Option<&Slot>, chosen: Option<&SecretString>
 /// The handlers of the program that runs this command. `check` reports a pattern that can't be read.
 fn own_handlers(builder: &Builder) -> impl Iterator<Item = Interest> {
     builder.handlers().iter().filter_map(|handler| {
-        let events = handler.patterns().iter().filter_map(|text| text.parse::<Pattern>().ok()).collect();
-        Some(Interest { handler: handler.name().to_owned(), from: sources_of(handler.sources()).ok()?, events })
+        let events = handler
+            .patterns()
+            .iter()
+            .filter_map(|text| text.parse::<Pattern>().ok())
+            .collect();
+        Some(Interest {
+            handler: handler.name().to_owned(),
+            from: sources_of(handler.sources()).ok()?,
+            events,
+        })
     })
 }

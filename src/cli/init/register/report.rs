@@ -29,7 +29,13 @@ pub(super) struct Report<'a> {
 
 impl Report<'_> {
     pub(super) fn print(mut self) {
-        let Task { invocation, guide, name, env_file, .. } = *self.task;
+        let Task {
+            invocation,
+            guide,
+            name,
+            env_file,
+            ..
+        } = *self.task;
         let screen = invocation.screen;
         let has_written = self.slot.is_some() || !self.draft.additions.is_empty();
         let has_changed = has_written || self.is_new || !self.changes.is_empty();
@@ -38,7 +44,10 @@ impl Report<'_> {
             self.notes.extend(notes);
         }
         for addition in &self.draft.additions {
-            screen.line(format!("wrote    {addition} to {}", self.draft.file.display()));
+            screen.line(format!(
+                "wrote    {addition} to {}",
+                self.draft.file.display()
+            ));
         }
         if let Some(slot) = &self.slot {
             screen.line(format!("stored   the endpoint's secret: {slot}"));
@@ -48,9 +57,15 @@ impl Report<'_> {
             screen.line(format!("{title:<8} {change}"));
         }
         if !has_changed {
-            screen.line(format!("Nothing was changed: {title} has the endpoint already, and `repair` is on."));
+            screen.line(format!(
+                "Nothing was changed: {title} has the endpoint already, and `repair` is on."
+            ));
         }
-        screen.line(format!("\nAt {title}\n  endpoint {}\n  url      {}", text(&self.endpoint.id), self.url));
+        screen.line(format!(
+            "\nAt {title}\n  endpoint {}\n  url      {}",
+            text(&self.endpoint.id),
+            self.url
+        ));
         if !self.events.is_empty() {
             screen.line(format!("  needed   {}", self.events.join(", ")));
         }
@@ -58,8 +73,13 @@ impl Report<'_> {
             screen.line(format!("  note     {note}"));
         }
         if has_written {
-            screen.line(format!("\nThen\n  hookgate dev{}", run_options(invocation, env_file)));
-            screen.line(format!("\n{title} sends to that URL from now on, so start or restart the gateway soon."));
+            screen.line(format!(
+                "\nThen\n  hookgate dev{}",
+                run_options(invocation, env_file)
+            ));
+            screen.line(format!(
+                "\n{title} sends to that URL from now on, so start or restart the gateway soon."
+            ));
         }
         screen.value(&json!({
             "source": name,
@@ -84,7 +104,10 @@ impl Report<'_> {
 
     /// The variable with the endpoint's secret, as far as that is known.
     fn variable(&self) -> Option<&str> {
-        match (&self.slot, self.loaded.secrets.first().map(|secret| secret.reference())) {
+        match (
+            &self.slot,
+            self.loaded.secrets.first().map(|secret| secret.reference()),
+        ) {
             (Some(slot), _) => slot.variable.as_deref(),
             (None, Some(Reference::Env(variable))) => Some(variable),
             (None, _) => None,
@@ -95,15 +118,27 @@ impl Report<'_> {
         let mut notes = Vec::new();
         if self.slot.is_none() && !self.is_new && !self.task.flags.replace_secret {
             let advice = "if its webhooks are refused, run this with --replace-secret";
-            notes.push(format!("the endpoint's secret can't be read back: {advice}"));
+            notes.push(format!(
+                "the endpoint's secret can't be read back: {advice}"
+            ));
         }
         let file = self.task.env_file;
-        let token = self.loaded.source.repair.as_ref().and_then(|repair| repair.token.as_ref());
+        let token = self
+            .loaded
+            .source
+            .repair
+            .as_ref()
+            .and_then(|repair| repair.token.as_ref());
         if let Some(Reference::Env(variable)) = token.map(|token| token.reference())
             && (!file.exists()
-                || file.is_file() && !env_file::names(&std::fs::read(file).unwrap_or_default()).contains(variable))
+                || file.is_file()
+                    && !env_file::names(&std::fs::read(file).unwrap_or_default())
+                        .contains(variable))
         {
-            notes.push(format!("the gateway needs {variable} too, which is not in {}", file.display()));
+            notes.push(format!(
+                "the gateway needs {variable} too, which is not in {}",
+                file.display()
+            ));
         }
         notes
     }

@@ -13,7 +13,8 @@ use crate::support::rows::count;
 use crate::support::work::{attempts, database_with_effects, deaths, number, unfinished};
 
 /// JSON that changes if it is parsed and written again: a long number, a repeated key, spaces.
-const EXACT: &str = r#""big":123456789012345678901234567890 , "price": 0.10,"twice":1,"twice":{"a" : [ ]}"#;
+const EXACT: &str =
+    r#""big":123456789012345678901234567890 , "price": 0.10,"twice":1,"twice":{"a" : [ ]}"#;
 
 /// The private key with which the test signs. It is a test key from the `providers` crate.
 const P256: &str = include_str!("../../../../providers/tests/keys/p256_1.pem");
@@ -32,7 +33,14 @@ fn adyen(n: u32) -> String {
     let message = format!("psp{n}:orig7:Demo:order-7:1999:EUR:CAPTURE:true");
     let secret = Secret::new(ADYEN_KEY).unwrap();
     let headers = Headers::new();
-    let unsigned = Unsigned { method: "POST", url: "", headers: &headers, body: message.as_bytes(), id: "", now: 0 };
+    let unsigned = Unsigned {
+        method: "POST",
+        url: "",
+        headers: &headers,
+        body: message.as_bytes(),
+        id: "",
+        now: 0,
+    };
     // `sign` can't sign an Adyen batch item directly. But Adyen uses the same MAC algorithm for items as for the bodies
     // of its platform webhooks. So sign the item's fields as a body, and take the signature from the resulting header.
     let signed = sign(find("adyen").unwrap(), &unsigned, &secret).unwrap();
@@ -46,7 +54,12 @@ fn adyen(n: u32) -> String {
 /// Providers whose events have ids, so that a second batch may repeat events of the first.
 fn with_ids() -> Vec<Case> {
     let case = |provider, secret, around, query, element, first, version| Case {
-        batching: Batching { provider, secret, around, query },
+        batching: Batching {
+            provider,
+            secret,
+            around,
+            query,
+        },
         element,
         first,
         version,
@@ -58,7 +71,9 @@ fn with_ids() -> Vec<Case> {
             ("[", "]\r\n"),
             "",
             |n| {
-                format!(r#"{{"sg_event_id":"sg{n}","event":"delivered","sg_message_id":"m7","timestamp":170,{EXACT}}}"#)
+                format!(
+                    r#"{{"sg_event_id":"sg{n}","event":"delivered","sg_message_id":"m7","timestamp":170,{EXACT}}}"#
+                )
             },
             ("sg1", "delivered", "m7"),
             170,
@@ -94,7 +109,11 @@ fn with_ids() -> Vec<Case> {
             "app-secret",
             (r#"{"object":"page","entry":["#, "]}"),
             "",
-            |n| format!(r#"{{"id":"page7","time":170,"messaging":[{{"message":{{"mid":"mid{n}"}}}}],{EXACT}}}"#),
+            |n| {
+                format!(
+                    r#"{{"id":"page7","time":170,"messaging":[{{"message":{{"mid":"mid{n}"}}}}],{EXACT}}}"#
+                )
+            },
             ("mid1", "messaging", "page7"),
             170,
         ),
@@ -136,7 +155,10 @@ fn with_ids() -> Vec<Case> {
         case(
             "okta",
             "Basic-like value of the whole header",
-            (r#"{"eventType":"com.okta.event_hook","data":{"events":["#, "]}}"),
+            (
+                r#"{"eventType":"com.okta.event_hook","data":{"events":["#,
+                "]}}",
+            ),
             "",
             |n| {
                 format!(
@@ -150,8 +172,15 @@ fn with_ids() -> Vec<Case> {
 }
 
 #[tokio::test]
-async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_batch_adds_only_what_is_new() {
-    for Case { batching, element, first, version } in with_ids() {
+async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_batch_adds_only_what_is_new()
+ {
+    for Case {
+        batching,
+        element,
+        first,
+        version,
+    } in with_ids()
+    {
         let provider = batching.provider;
         let database = database().await;
         let pool = database.pool().await;
@@ -160,7 +189,12 @@ async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_
 
         let (one, two, three) = (element(1), element(2), element(3));
         let answer = batching.send(&gateway, &[one.clone(), two.clone()]).await;
-        assert!((200..300).contains(&answer.status), "{provider}: {} {}", answer.status, answer.text);
+        assert!(
+            (200..300).contains(&answer.status),
+            "{provider}: {} {}",
+            answer.status,
+            answer.text
+        );
         let seen = observed.next(2).await;
         let expected = Seen {
             event: 0,
@@ -175,24 +209,44 @@ async fn each_element_runs_once_with_its_own_bytes_and_facts_and_an_overlapping_
         assert_ne!(seen[0].id, seen[1].id, "{provider}");
 
         let answer = batching.send(&gateway, &[two.clone(), three.clone()]).await;
-        assert!((200..300).contains(&answer.status), "{provider}: {} {}", answer.status, answer.text);
+        assert!(
+            (200..300).contains(&answer.status),
+            "{provider}: {} {}",
+            answer.status,
+            answer.text
+        );
         let seen = observed.next(1).await;
         assert_eq!((seen[0].event, &seen[0].element), (1, &three), "{provider}");
         eventually("all is done", 0, async || unfinished(&pool).await).await;
-        assert!(!observed.has_more(), "{provider}: the element of the first batch ran again");
-        assert_eq!((attempts(&pool).await.len(), count(&pool, "copies").await), (3, 1), "{provider}");
+        assert!(
+            !observed.has_more(),
+            "{provider}: the element of the first batch ran again"
+        );
+        assert_eq!(
+            (attempts(&pool).await.len(), count(&pool, "copies").await),
+            (3, 1),
+            "{provider}"
+        );
         gateway.shutdown().await;
     }
 }
 
 #[tokio::test]
 async fn a_batch_of_one_gives_its_element_too() {
-    for Case { batching, element, .. } in with_ids() {
+    for Case {
+        batching, element, ..
+    } in with_ids()
+    {
         let database = database().await;
         let (handler, mut observed) = observer(on("batch", &["*"]).name("observe"));
         let gateway = start(&database, &batching.source(""), vec![handler]).await;
         batching.send(&gateway, &[element(1)]).await;
-        assert_eq!(observed.next(1).await[0].element, element(1), "{}", batching.provider);
+        assert_eq!(
+            observed.next(1).await[0].element,
+            element(1),
+            "{}",
+            batching.provider
+        );
         gateway.shutdown().await;
     }
 }
@@ -200,14 +254,27 @@ async fn a_batch_of_one_gives_its_element_too() {
 #[tokio::test]
 async fn an_empty_one_is_acknowledged_and_stored_whoever_sends_it() {
     // Skip Adyen. It signs each item instead of the whole request, so an empty batch has no signature to verify.
-    for Case { batching, .. } in with_ids().into_iter().filter(|case| case.batching.provider != "adyen") {
+    for Case { batching, .. } in with_ids()
+        .into_iter()
+        .filter(|case| case.batching.provider != "adyen")
+    {
         let database = database().await;
         let pool = database.pool().await;
         let (handler, observed) = observer(on("batch", &["*"]).name("observe"));
         let gateway = start(&database, &batching.source(""), vec![handler]).await;
         let answer = batching.send(&gateway, &[]).await;
-        assert!((200..300).contains(&answer.status), "{}: {}", batching.provider, answer.text);
-        assert_eq!((count(&pool, "deliveries").await, count(&pool, "jobs").await), (1, 0), "{}", batching.provider);
+        assert!(
+            (200..300).contains(&answer.status),
+            "{}: {}",
+            batching.provider,
+            answer.text
+        );
+        assert_eq!(
+            (count(&pool, "deliveries").await, count(&pool, "jobs").await),
+            (1, 0),
+            "{}",
+            batching.provider
+        );
         assert!(!observed.has_more());
         gateway.shutdown().await;
     }
@@ -220,19 +287,37 @@ async fn an_honest_retry_that_differs_in_a_counter_is_a_duplicate() {
         ("line", r#""isRedelivery":false"#, r#""isRedelivery":true"#),
     ];
     for (provider, before, after) in counters {
-        let Case { batching, element, .. } =
-            with_ids().into_iter().find(|case| case.batching.provider == provider).unwrap();
+        let Case {
+            batching, element, ..
+        } = with_ids()
+            .into_iter()
+            .find(|case| case.batching.provider == provider)
+            .unwrap();
         let database = database().await;
         let pool = database.pool().await;
         let (handler, mut observed) = observer(on("batch", &["*"]).name("observe"));
         let gateway = start(&database, &batching.source(""), vec![handler]).await;
         let first = batching.send(&gateway, &[element(1), element(2)]).await;
         observed.next(2).await;
-        let retry = [element(1).replace(before, after), element(2).replace(before, after)];
+        let retry = [
+            element(1).replace(before, after),
+            element(2).replace(before, after),
+        ];
         assert_ne!(retry[0], element(1));
         let again = batching.send(&gateway, &retry).await;
-        assert_eq!((again.outcome(), again.id()), ("duplicate", first.id()), "{provider}");
-        assert_eq!((count(&pool, "copies").await, count(&pool, "conflicts").await), (2, 0), "{provider}");
+        assert_eq!(
+            (again.outcome(), again.id()),
+            ("duplicate", first.id()),
+            "{provider}"
+        );
+        assert_eq!(
+            (
+                count(&pool, "copies").await,
+                count(&pool, "conflicts").await
+            ),
+            (2, 0),
+            "{provider}"
+        );
         assert!(!observed.has_more());
         gateway.shutdown().await;
     }
@@ -240,7 +325,12 @@ async fn an_honest_retry_that_differs_in_a_counter_is_a_duplicate() {
 
 #[tokio::test]
 async fn events_without_an_id_are_all_new_and_each_still_runs_once() {
-    let asana = Batching { provider: "asana", secret: "hook-secret", around: (r#"{"events":["#, "]}"), query: "" };
+    let asana = Batching {
+        provider: "asana",
+        secret: "hook-secret",
+        around: (r#"{"events":["#, "]}"),
+        query: "",
+    };
     let element = |n: u32| {
         format!(
             r#"{{"resource":{{"gid":"12{n}","resource_type":"task"}},"action":"changed","created_at":"2025-11-30T10:00:00Z",{EXACT}}}"#
@@ -250,10 +340,19 @@ async fn events_without_an_id_are_all_new_and_each_still_runs_once() {
     let pool = database.pool().await;
     let (handler, mut observed) = observer(on("batch", &["task.*"]).name("observe"));
     let gateway = start(&database, &asana.source(""), vec![handler]).await;
-    assert_eq!(asana.send(&gateway, &[element(1), element(2)]).await.status, 200);
+    assert_eq!(
+        asana.send(&gateway, &[element(1), element(2)]).await.status,
+        200
+    );
     let seen = observed.next(2).await;
-    assert_eq!((seen[0].event_type.as_deref(), seen[0].key.as_deref()), (Some("task.changed"), Some("121")));
-    assert_eq!((&seen[0].element, &seen[1].element), (&element(1), &element(2)));
+    assert_eq!(
+        (seen[0].event_type.as_deref(), seen[0].key.as_deref()),
+        (Some("task.changed"), Some("121"))
+    );
+    assert_eq!(
+        (&seen[0].element, &seen[1].element),
+        (&element(1), &element(2))
+    );
     assert_eq!(asana.send(&gateway, &[]).await.status, 200, "the heartbeat");
     assert_eq!(count(&pool, "deliveries").await, 2);
     gateway.shutdown().await;
@@ -270,27 +369,59 @@ struct Links {
 }
 
 async fn book(payment: Payment, cx: &mut Context) -> Result<(), HandlerError> {
-    sqlx::query("insert into effect values ($1, 1)").bind(payment.links.payment).execute(cx.tx().await?).await?;
+    sqlx::query("insert into effect values ($1, 1)")
+        .bind(payment.links.payment)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn one_bad_element_spoils_only_its_own_job() {
     let (database, pool) = database_with_effects().await;
-    let batching = with_ids().into_iter().find(|case| case.batching.provider == "gocardless").unwrap().batching;
-    let gateway = start(&database, &batching.source(""), vec![on("batch", &["*"]).name("book").run(book)]).await;
+    let batching = with_ids()
+        .into_iter()
+        .find(|case| case.batching.provider == "gocardless")
+        .unwrap()
+        .batching;
+    let gateway = start(
+        &database,
+        &batching.source(""),
+        vec![on("batch", &["*"]).name("book").run(book)],
+    )
+    .await;
     let payment = |id: &str, links: &str| {
-        format!(r#"{{"id":"{id}","resource_type":"payments","action":"confirmed","links":{links}}}"#)
+        format!(
+            r#"{{"id":"{id}","resource_type":"payments","action":"confirmed","links":{links}}}"#
+        )
     };
-    let elements =
-        [payment("EV1", r#"{"payment":"PM1"}"#), payment("EV2", r#""none""#), payment("EV3", r#"{"payment":"PM3"}"#)];
-    assert_eq!(batching.send(&gateway, &elements).await.outcome(), "accepted");
+    let elements = [
+        payment("EV1", r#"{"payment":"PM1"}"#),
+        payment("EV2", r#""none""#),
+        payment("EV3", r#"{"payment":"PM3"}"#),
+    ];
+    assert_eq!(
+        batching.send(&gateway, &elements).await.outcome(),
+        "accepted"
+    );
     eventually("all ended", 0, async || unfinished(&pool).await).await;
     assert_eq!(deaths(&pool).await, ["undecodable"]);
-    assert_eq!(number(&pool, "select count(*) from effect where object in ('PM1', 'PM3')").await, 2);
-    let (event, error): (i32, String) =
-        sqlx::query_as("select event, error from hookgate.dead").fetch_one(&pool).await.unwrap();
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from effect where object in ('PM1', 'PM3')"
+        )
+        .await,
+        2
+    );
+    let (event, error): (i32, String) = sqlx::query_as("select event, error from hookgate.dead")
+        .fetch_one(&pool)
+        .await
+        .unwrap();
     assert_eq!(event, 1);
-    assert!(error.contains("/events/1/links"), "the place in the request is named: {error}");
+    assert!(
+        error.contains("/events/1/links"),
+        "the place in the request is named: {error}"
+    );
     gateway.shutdown().await;
 }

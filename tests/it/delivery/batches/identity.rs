@@ -42,7 +42,10 @@ async fn an_empty_one_is_acknowledged_and_stored() {
     let answer = batch(&[]).send(gateway.ingest_addr().unwrap()).await;
     assert_eq!((answer.status, answer.outcome()), (202, "unhandled"));
     assert_eq!(recorded(&pool).await, (0, 1, 0));
-    assert_eq!(count(&pool, &format!("deliveries where id = '{}'", answer.id())).await, 1);
+    assert_eq!(
+        count(&pool, &format!("deliveries where id = '{}'", answer.id())).await,
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -52,9 +55,16 @@ async fn two_elements_with_one_id_and_different_bodies_are_a_conflict_and_not_lo
         let database = database().await;
         let pool = database.pool().await;
         let (handler, _runs) = witness(on("payments", &["*"]).name("book"));
-        let gateway = start(&database, &source(&format!("on_conflict = {policy:?}")), vec![handler]).await;
+        let gateway = start(
+            &database,
+            &source(&format!("on_conflict = {policy:?}")),
+            vec![handler],
+        )
+        .await;
         execute(&pool, "update hookgate.subscriptions set paused = true").await;
-        let answer = batch(&[event("EV1", "PM1"), event("EV1", "PM2")]).send(gateway.ingest_addr().unwrap()).await;
+        let answer = batch(&[event("EV1", "PM1"), event("EV1", "PM2")])
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!((answer.status, answer.outcome()), (202, "accepted"));
         assert_eq!(queued(&pool, answer.id()).await, jobs, "{policy}");
         assert_eq!(count(&pool, "conflicts where event = 1").await, 1);
@@ -68,12 +78,25 @@ async fn of_a_conflict_that_is_processed_only_the_conflicting_element_runs() {
     let database = database().await;
     let pool = database.pool().await;
     let (handler, _runs) = witness(on("payments", &["*"]).name("book"));
-    let gateway = start(&database, &source("on_conflict = \"process\""), vec![handler]).await;
+    let gateway = start(
+        &database,
+        &source("on_conflict = \"process\""),
+        vec![handler],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    assert_eq!(batch(&[event("EV1", "PM1"), event("EV2", "PM2")]).send(to).await.status, 202);
+    assert_eq!(
+        batch(&[event("EV1", "PM1"), event("EV2", "PM2")])
+            .send(to)
+            .await
+            .status,
+        202
+    );
     eventually("both are done", 0, async || unfinished(&pool).await).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
-    let again = batch(&[event("EV1", "PM1"), event("EV2", "another")]).send(to).await;
+    let again = batch(&[event("EV1", "PM1"), event("EV2", "another")])
+        .send(to)
+        .await;
     assert_eq!((again.status, again.outcome()), (202, "conflict"));
     assert_eq!(queued(&pool, again.id()).await, [1]);
     assert_eq!(unfinished(&pool).await, 1);
@@ -91,12 +114,25 @@ async fn a_body_of_a_key_whose_receipt_expired_is_kept_again() {
     let conflict = send(r#"{"n": 2}"#).await;
     assert_eq!(conflict.outcome(), "conflict");
     // Expire the deduplication records by giving them a delivery id with a timestamp in 2004.
-    execute(&pool, "update hookgate.receipts set delivery = '01000000-0000-7000-8000-000000000000'").await;
+    execute(
+        &pool,
+        "update hookgate.receipts set delivery = '01000000-0000-7000-8000-000000000000'",
+    )
+    .await;
 
     let renewed = send(r#"{"n": 1}"#).await;
-    assert_eq!((renewed.outcome(), renewed.id() == original.id()), ("unhandled", false));
+    assert_eq!(
+        (renewed.outcome(), renewed.id() == original.id()),
+        ("unhandled", false)
+    );
     let again = send(r#"{"n": 2}"#).await;
-    assert_eq!((again.outcome(), again.id() == conflict.id()), ("conflict", false));
-    assert_eq!(count(&pool, &format!("deliveries where id = '{}'", again.id())).await, 1);
+    assert_eq!(
+        (again.outcome(), again.id() == conflict.id()),
+        ("conflict", false)
+    );
+    assert_eq!(
+        count(&pool, &format!("deliveries where id = '{}'", again.id())).await,
+        1
+    );
     gateway.shutdown().await;
 }

@@ -22,14 +22,24 @@ async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_co
     for order in [Order::None, Order::Lane] {
         let database = database().await;
         let pool = database.pool().await;
-        start(&database, &source(""), vec![witness(on("payments", &["*"]).name("all").order(order)).0])
-            .await
-            .shutdown()
-            .await;
+        start(
+            &database,
+            &source(""),
+            vec![witness(on("payments", &["*"]).name("all").order(order)).0],
+        )
+        .await
+        .shutdown()
+        .await;
         // Only the limits on statements should end a request.
-        let gateway = start_receiving(&database, &format!("recorder.timeout = '30s'\n{}", source(""))).await;
+        let gateway = start_receiving(
+            &database,
+            &format!("recorder.timeout = '30s'\n{}", source("")),
+        )
+        .await;
         let to = gateway.ingest_addr().unwrap();
-        let events: Vec<_> = (0..EVENTS).map(|n| event(&format!("EV{n}"), &format!("PM{}", n / 2))).collect();
+        let events: Vec<_> = (0..EVENTS)
+            .map(|n| event(&format!("EV{n}"), &format!("PM{}", n / 2)))
+            .collect();
         let all = EVENTS as i64;
         let states = [
             ("accepted", "select"),
@@ -49,8 +59,13 @@ async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_co
                 (answer, tries) = (batch(&events).send(to).await, tries + 1);
             }
             // A request that got 503 may have been stored all the same.
-            let is_expected = |outcome| outcome == expected || (tries > 1 && outcome == "duplicate");
-            assert!(answer.status == 202 && is_expected(answer.outcome()), "{order:?}, {expected}: {}", answer.text);
+            let is_expected =
+                |outcome| outcome == expected || (tries > 1 && outcome == "duplicate");
+            assert!(
+                answer.status == 202 && is_expected(answer.outcome()),
+                "{order:?}, {expected}: {}",
+                answer.text
+            );
             assert_eq!(recorded(&pool).await, (all, 1, all));
         }
         gateway.shutdown().await;
@@ -61,8 +76,16 @@ async fn ten_thousand_events_are_answered_in_time_whenever_they_come_and_each_co
 async fn more_events_than_a_request_may_have_are_refused_and_the_answer_says_how_many_it_may() {
     let database = database().await;
     let gateway = start_receiving(&database, &source("")).await;
-    let answer = batch(&vec![event("EV1", "PM1"); MAX_EVENTS + 1]).send(gateway.ingest_addr().unwrap()).await;
-    assert_eq!((answer.status, answer.text), (413, format!("too many events: a request may have {MAX_EVENTS}")));
+    let answer = batch(&vec![event("EV1", "PM1"); MAX_EVENTS + 1])
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    assert_eq!(
+        (answer.status, answer.text),
+        (
+            413,
+            format!("too many events: a request may have {MAX_EVENTS}")
+        )
+    );
     assert_eq!(count(&database.pool().await, "deliveries").await, 0);
     gateway.shutdown().await;
 }

@@ -15,8 +15,18 @@ use crate::support::work::{database_with_effects, deaths, execute, number, unfin
 async fn a_handler_runs_no_more_at_once_than_its_concurrency_in_lanes_and_outside() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
-        let (narrow, mut narrow_calls) = puppet(on("stripe", &["*"]).name("narrow").order(order).concurrency(2));
-        let (wide, mut wide_calls) = puppet(on("stripe", &["*"]).name("wide").order(order).concurrency(10));
+        let (narrow, mut narrow_calls) = puppet(
+            on("stripe", &["*"])
+                .name("narrow")
+                .order(order)
+                .concurrency(2),
+        );
+        let (wide, mut wide_calls) = puppet(
+            on("stripe", &["*"])
+                .name("wide")
+                .order(order)
+                .concurrency(10),
+        );
         let gateway = start(&database, "", vec![narrow, wide]).await;
         for n in 0..6 {
             Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}"))
@@ -56,9 +66,17 @@ async fn a_source_that_appears_later_has_the_handlers_that_match_it() {
     let mut config = config(&database, late);
     config.server.roles = [ProcessRole::Ingest].into();
     let second = start_with(config, vec![]).await;
-    let event = Signed { source: "late", ..Signed::stripe_event("evt_1", "a.b", "in_1") };
+    let event = Signed {
+        source: "late",
+        ..Signed::stripe_event("evt_1", "a.b", "in_1")
+    };
     let answer = event.send(second.ingest_addr().unwrap()).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
     let call = calls.next().await;
     assert_eq!(call.delivery.to_string(), answer.id());
     call.succeed();
@@ -75,7 +93,9 @@ async fn a_paused_subscription_is_recorded_for_and_not_run() {
         let gateway = start(&database, "", vec![paused, other]).await;
         let set = "update hookgate.subscriptions set paused = $ where handler = (select id from hookgate.handlers where name = 'paused')";
         execute(&pool, &set.replace('$', "true")).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         other_calls.next().await.succeed();
         eventually("the other's end", 1, async || unfinished(&pool).await).await;
         assert!(!calls.has_more());
@@ -97,18 +117,31 @@ async fn handlers_that_sit_on_every_connection_do_not_make_their_worker_look_dea
     let gateway = start_with(config, vec![handler]).await;
     let mut held = Vec::new();
     for n in 0..3 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}")).send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}"))
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let call = calls.next().await;
         call.book().await;
         held.push(call);
     }
-    let spoke = "select (extract(epoch from max(heartbeat_at)) * 1000)::bigint from hookgate.workers";
+    let spoke =
+        "select (extract(epoch from max(heartbeat_at)) * 1000)::bigint from hookgate.workers";
     let before = number(&pool, spoke).await;
     // Wait until the worker has kept sending heartbeats for longer than its two-second lease.
-    eventually("it goes on saying that it lives", true, async || number(&pool, spoke).await > before + 2500).await;
+    eventually("it goes on saying that it lives", true, async || {
+        number(&pool, spoke).await > before + 2500
+    })
+    .await;
     held.into_iter().for_each(|call| call.succeed());
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome <> 'ok'").await, 0);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where outcome <> 'ok'"
+        )
+        .await,
+        0
+    );
     assert_eq!(number(&pool, "select count(*) from effect").await, 3);
     gateway.shutdown().await;
 }
@@ -121,19 +154,30 @@ async fn a_claim_whose_worker_is_not_registered_is_taken_back() {
         let mut config = config(&database, "");
         config.worker.lease = SHORT_LEASE;
         let gateway = start_with(config, vec![handler]).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let held = calls.next().await;
         // Simulate a claim by an unregistered worker. This happens if a worker freezes, is removed by crash recovery,
         // and then resumes and claims a job.
         let stranger = "worker = '00000000-0000-4000-8000-000000000001'";
-        execute(&pool, &format!("update hookgate.lanes set {stranger} where worker is not null")).await;
-        execute(&pool, &format!("update hookgate.jobs set {stranger} where worker is not null")).await;
+        execute(
+            &pool,
+            &format!("update hookgate.lanes set {stranger} where worker is not null"),
+        )
+        .await;
+        execute(
+            &pool,
+            &format!("update hookgate.jobs set {stranger} where worker is not null"),
+        )
+        .await;
         let again = calls.next().await;
         assert_eq!(again.attempt, 2);
         again.succeed();
         held.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        let outcomes = "select count(*) filter (where outcome = 'ok') * 10 + count(*) from hookgate.attempts";
+        let outcomes =
+            "select count(*) filter (where outcome = 'ok') * 10 + count(*) from hookgate.attempts";
         eventually("lost and ok", 12, async || number(&pool, outcomes).await).await;
         gateway.shutdown().await;
     }
@@ -145,11 +189,17 @@ async fn two_sources_of_one_handler_take_turns() {
     let (handler, mut calls) = puppet(on("*", &["*"]).name("both").concurrency(1));
     let gateway = start(&database, "", vec![handler]).await;
     let ingest = gateway.ingest_addr().unwrap();
-    Signed::stripe_event("evt_0", "a.b", "stripe's").send(ingest).await;
+    Signed::stripe_event("evt_0", "a.b", "stripe's")
+        .send(ingest)
+        .await;
     let mut running = calls.next().await;
     for n in 1..=6 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "stripe's").send(ingest).await;
-        Signed::github(&format!("gh-{n}"), "push", "{}").send(ingest).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "stripe's")
+            .send(ingest)
+            .await;
+        Signed::github(&format!("gh-{n}"), "push", "{}")
+            .send(ingest)
+            .await;
     }
     let mut order = Vec::new();
     for _ in 0..12 {
@@ -158,7 +208,12 @@ async fn two_sources_of_one_handler_take_turns() {
         order.push(running.object.clone());
     }
     running.succeed();
-    assert!(order.windows(3).all(|three| three[0] != three[1] || three[1] != three[2]), "{order:?}");
+    assert!(
+        order
+            .windows(3)
+            .all(|three| three[0] != three[1] || three[1] != three[2]),
+        "{order:?}"
+    );
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
 }
@@ -167,21 +222,43 @@ async fn two_sources_of_one_handler_take_turns() {
 async fn a_statement_ends_with_its_job_and_gives_its_connection_back() {
     let (database, pool) = database_with_effects().await;
     let brief = Duration::from_millis(300);
-    let named = on("stripe", &["*"]).name("stuck").attempts(8).timeout(brief).backoff(Duration::ZERO, 1, brief);
+    let named = on("stripe", &["*"])
+        .name("stuck")
+        .attempts(8)
+        .timeout(brief)
+        .backoff(Duration::ZERO, 1, brief);
     let (handler, mut calls) = puppet(named);
     let config = config(&database, "");
-    let settings = hookgate::config::Database { worker_connections: 4, ..config.database.clone() };
-    let gateway = start_with(Config { database: settings, ..config }, vec![handler]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let settings = hookgate::config::Database {
+        worker_connections: 4,
+        ..config.database.clone()
+    };
+    let gateway = start_with(
+        Config {
+            database: settings,
+            ..config
+        },
+        vec![handler],
+    )
+    .await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     for _ in 0..8 {
         let call = calls.next().await;
         // This query must be cancelled when the handler times out.
         let _ = call.try_execute("select pg_sleep(40)").await;
     }
-    eventually("its death", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
+    eventually("its death", vec!["exhausted".to_owned()], async || {
+        deaths(&pool).await
+    })
+    .await;
     let sleeping = "select count(*) from pg_stat_activity
                      where datname = current_database() and state = 'active' and query like '%pg_sleep(40)'";
-    eventually("nobody sleeps on", 0, async || number(&pool, sleeping).await).await;
+    eventually("nobody sleeps on", 0, async || {
+        number(&pool, sleeping).await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -193,13 +270,27 @@ async fn a_rescue_and_a_refused_result_are_counted() {
     let mut config = config(&database, "");
     config.worker.lease = SHORT_LEASE;
     let gateway = start_with(config, vec![handler]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let held = calls.next().await;
-    let counted = || (counter("hookgate_fenced_total"), counter("hookgate_rescued_total"));
+    let counted = || {
+        (
+            counter("hookgate_fenced_total"),
+            counter("hookgate_rescued_total"),
+        )
+    };
     let before = counted();
-    execute(&pool, "update hookgate.jobs set worker = '00000000-0000-4000-8000-000000000001'").await;
+    execute(
+        &pool,
+        "update hookgate.jobs set worker = '00000000-0000-4000-8000-000000000001'",
+    )
+    .await;
     calls.next().await.succeed();
     held.succeed();
-    eventually("both are counted", true, async || counted().0 > before.0 && counted().1 > before.1).await;
+    eventually("both are counted", true, async || {
+        counted().0 > before.0 && counted().1 > before.1
+    })
+    .await;
     gateway.shutdown().await;
 }

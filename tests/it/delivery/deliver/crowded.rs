@@ -40,7 +40,12 @@ async fn all_end(pool: &PgPool) {
 async fn handlers_end_however_many_run_at_once() {
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("many").order(order).concurrency(RUNNING));
+        let (handler, mut calls) = puppet(
+            on("stripe", &["*"])
+                .name("many")
+                .order(order)
+                .concurrency(RUNNING),
+        );
         let gateway = start(&database, "", vec![handler]).await;
         backlog(&gateway, &pool, RUNNING).await;
         // Keep every job running until the handler reaches its concurrency limit.
@@ -58,10 +63,16 @@ async fn handlers_end_however_many_run_at_once() {
 }
 
 fn writing(name: &str, order: Order) -> Handler {
-    on("stripe", &["*"]).name(name).order(order).concurrency(RUNNING).run(async |_: Raw, cx: &mut Context| {
-        sqlx::query("insert into effect values ('written', 1)").execute(cx.tx().await?).await?;
-        Ok::<_, HandlerError>(())
-    })
+    on("stripe", &["*"])
+        .name(name)
+        .order(order)
+        .concurrency(RUNNING)
+        .run(async |_: Raw, cx: &mut Context| {
+            sqlx::query("insert into effect values ('written', 1)")
+                .execute(cx.tx().await?)
+                .await?;
+            Ok::<_, HandlerError>(())
+        })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,11 +120,17 @@ async fn what_a_crash_interrupted_runs_again_side_by_side() {
     let gateway = start_with(config, vec![handler]).await;
     let mut held = Vec::new();
     for n in 0..8 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         held.push(calls.next().await);
     }
     // Simulate a crash by assigning all running jobs to a worker that does not exist.
-    execute(&pool, "update hookgate.jobs set worker = '00000000-0000-4000-8000-000000000001'").await;
+    execute(
+        &pool,
+        "update hookgate.jobs set worker = '00000000-0000-4000-8000-000000000001'",
+    )
+    .await;
     held.into_iter().for_each(|call| call.succeed());
     let mut again = Vec::new();
     for _ in 0..8 {
@@ -130,7 +147,8 @@ async fn what_a_crash_interrupted_runs_again_side_by_side() {
 async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("one").order(order).concurrency(1));
+        let (handler, mut calls) =
+            puppet(on("stripe", &["*"]).name("one").order(order).concurrency(1));
         let gateway = start(&database, "", vec![handler]).await;
         backlog(&gateway, &pool, 5).await;
         let first = calls.next().await;
@@ -141,7 +159,9 @@ async fn what_just_came_does_not_wait_until_all_that_piled_up_is_done() {
         .await;
         first.succeed();
         let mut running = calls.next().await;
-        Signed::stripe_event("evt_live", "a.b", "live").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_live", "a.b", "live")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let mut before = 0;
         while running.object != "live" {
             before += 1;
@@ -181,8 +201,14 @@ async fn heartbeats_go_on_while_the_operator_pool_is_occupied() {
     // pool too. Block this poll with a lock, so that it keeps the connection. Heartbeats must then fall back to the
     // engine's pool, whose sessions are named `hookgate worker`.
     let mut lock = pool.begin().await.unwrap();
-    sqlx::raw_sql("lock table hookgate.bulk_replays").execute(&mut *lock).await.unwrap();
-    eventually("heartbeats use the engine's pool", true, async || effects(&pool, "hookgate worker").await >= 2).await;
+    sqlx::raw_sql("lock table hookgate.bulk_replays")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
+    eventually("heartbeats use the engine's pool", true, async || {
+        effects(&pool, "hookgate worker").await >= 2
+    })
+    .await;
     lock.rollback().await.unwrap();
     gateway.shutdown().await;
 }

@@ -9,7 +9,9 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::postgres::TestDatabase;
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, deaths, execute, job, lanes, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, deaths, execute, job, lanes, tried, unfinished,
+};
 
 async fn impatient(database: &TestDatabase, handler: &Handler) -> Running {
     let mut config = config(database, "");
@@ -23,18 +25,32 @@ async fn a_job_that_one_new_gateway_after_another_cuts_off_is_dead_and_halts_its
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("deploy").attempts(1).order(order);
-        let (handler, mut calls) = puppet(if order == Order::Lane { named.on_failure(OnFailure::Halt) } else { named });
+        let (handler, mut calls) = puppet(if order == Order::Lane {
+            named.on_failure(OnFailure::Halt)
+        } else {
+            named
+        });
         for run in 1..=3 {
             let gateway = impatient(&database, &handler).await;
             if run == 1 {
-                Signed::stripe_event("evt_1", "a.b", "hot").send(gateway.ingest_addr().unwrap()).await;
+                Signed::stripe_event("evt_1", "a.b", "hot")
+                    .send(gateway.ingest_addr().unwrap())
+                    .await;
             }
             let _running = calls.next().await;
             gateway.shutdown().await;
         }
-        assert_eq!((deaths(&pool).await, unfinished(&pool).await), (vec!["poison".to_owned()], 0));
+        assert_eq!(
+            (deaths(&pool).await, unfinished(&pool).await),
+            (vec!["poison".to_owned()], 0)
+        );
         assert_eq!(attempts(&pool).await, tried(&["lost"; 3]));
-        assert!(lanes(&pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("halted", 0)));
+        assert!(
+            lanes(&pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("halted", 0))
+        );
     }
 }
 
@@ -46,10 +62,16 @@ async fn a_rolling_deploy_ends_no_job_however_many_old_gateways_hand_it_on() {
     for run in 1..=4 {
         let gateway = impatient(&database, &handler).await;
         if run == 1 {
-            Signed::stripe_event("evt_1", "a.b", "hot").send(gateway.ingest_addr().unwrap()).await;
+            Signed::stripe_event("evt_1", "a.b", "hot")
+                .send(gateway.ingest_addr().unwrap())
+                .await;
         }
         let _running = calls.next().await;
-        execute(&pool, "update hookgate.workers set started_at = now() - interval '1 day'").await;
+        execute(
+            &pool,
+            "update hookgate.workers set started_at = now() - interval '1 day'",
+        )
+        .await;
         gateway.shutdown().await;
     }
     let left = job(&pool).await;
@@ -66,7 +88,9 @@ async fn a_forward_is_dead_when_its_fifth_gateway_in_a_row_crashes() {
         silent.local_addr().unwrap()
     );
     let gateway = start(&database, &forward, vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "hot").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "hot")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let mut open = Vec::new();
     for crash in 1..=5 {
         open.push(silent.accept().await.unwrap());
@@ -78,7 +102,10 @@ async fn a_forward_is_dead_when_its_fifth_gateway_in_a_row_crashes() {
         execute(&pool, &crashed).await;
         eventually("the rescue", crash, async || attempts(&pool).await.len()).await;
     }
-    assert_eq!((deaths(&pool).await, unfinished(&pool).await), (vec!["poison".to_owned()], 0));
+    assert_eq!(
+        (deaths(&pool).await, unfinished(&pool).await),
+        (vec!["poison".to_owned()], 0)
+    );
     drop((open, silent));
     gateway.shutdown().await;
 }

@@ -31,7 +31,9 @@ async fn recorded(head: &'static str, expected: &str) {
         "[[forward]]\nname = 'app'\nfrom = 'stripe'\nevents = ['*']\nto = 'http://{to}/'\ntimeout = '900ms'\nsign = 'none'\n"
     );
     let gateway = start(&database, &forward, vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let count = "select count(*) from hookgate.attempts";
     eventually("an attempt", true, async || number(&pool, count).await > 0).await;
     let first: String = sqlx::query_scalar(
@@ -46,10 +48,18 @@ async fn recorded(head: &'static str, expected: &str) {
 
 #[tokio::test]
 async fn an_accepted_forward_is_done_though_its_answer_never_ends() {
-    recorded("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", "ok 200").await;
+    recorded(
+        "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
+        "ok 200",
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn a_refused_forward_is_a_failure_and_no_timeout_though_its_explanation_never_ends() {
-    recorded("HTTP/1.1 503 Busy\r\ntransfer-encoding: chunked\r\n\r\n", "failed 503").await;
+    recorded(
+        "HTTP/1.1 503 Busy\r\ntransfer-encoding: chunked\r\n\r\n",
+        "failed 503",
+    )
+    .await;
 }

@@ -10,7 +10,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_with};
 use crate::support::puppet::{Call, Calls, puppet};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number, unfinished,
+    attempts, database_with_effects, deaths, execute, jobs, lanes, let_time_pass, number,
+    unfinished,
 };
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
@@ -26,9 +27,15 @@ impl Scene {
     /// running handler call for the first event.
     async fn new(n: usize, options: impl FnOnce(Named) -> Named) -> (Self, Call) {
         let (database, pool) = database_with_effects().await;
-        let (handler, calls) = puppet(options(on("stripe", &["*"]).name("lane").order(Order::Lane)));
+        let (handler, calls) = puppet(options(
+            on("stripe", &["*"]).name("lane").order(Order::Lane),
+        ));
         let gateway = start(&database, "", vec![handler]).await;
-        let mut scene = Self { gateway, pool, calls };
+        let mut scene = Self {
+            gateway,
+            pool,
+            calls,
+        };
         // Keep the first job running until all events are recorded.
         scene.deliver("evt_1", "hot").await;
         let first = scene.calls.next().await;
@@ -39,14 +46,22 @@ impl Scene {
     }
 
     async fn deliver(&self, id: &str, key: &str) -> String {
-        let answer = Signed::stripe_event(id, "a.b", key).send(self.gateway.ingest_addr().unwrap()).await;
+        let answer = Signed::stripe_event(id, "a.b", key)
+            .send(self.gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(answer.status, 202, "{}", answer.text);
         answer.outcome().to_owned()
     }
 
     async fn all_done(self) {
-        eventually("no unfinished job", 0, async || unfinished(&self.pool).await).await;
-        let idle = lanes(&self.pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0));
+        eventually("no unfinished job", 0, async || {
+            unfinished(&self.pool).await
+        })
+        .await;
+        let idle = lanes(&self.pool)
+            .await
+            .iter()
+            .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0));
         assert!(idle, "{:?}", lanes(&self.pool).await);
         self.gateway.shutdown().await;
     }
@@ -57,8 +72,12 @@ async fn a_failing_head_holds_up_its_own_key_and_no_other() {
     let (mut scene, head) = Scene::new(3, |handler| handler).await;
     let head_sequence = head.sequence;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    eventually("the lane waits", vec![("hot".to_owned(), "ready".to_owned(), 3)], async || lanes(&scene.pool).await)
-        .await;
+    eventually(
+        "the lane waits",
+        vec![("hot".to_owned(), "ready".to_owned(), 3)],
+        async || lanes(&scene.pool).await,
+    )
+    .await;
     let due_in = "select extract(epoch from due - now())::bigint from hookgate.lanes";
     assert!((290..=300).contains(&number(&scene.pool, due_in).await));
     scene.deliver("evt_other", "other").await;
@@ -79,10 +98,14 @@ async fn a_failing_head_holds_up_its_own_key_and_no_other() {
 
 #[tokio::test]
 async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_marked() {
-    let (mut scene, head) = Scene::new(3, |handler| handler.block_for(Duration::from_secs(900))).await;
+    let (mut scene, head) =
+        Scene::new(3, |handler| handler.block_for(Duration::from_secs(900))).await;
     let late = head.delivery;
     head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    eventually("the head waits", true, async || jobs(&scene.pool).await[0].state == "waiting").await;
+    eventually("the head waits", true, async || {
+        jobs(&scene.pool).await[0].state == "waiting"
+    })
+    .await;
     execute(
         &scene.pool,
         "update hookgate.jobs set failing_since = now() - interval '11 minutes' where state = 'waiting'",
@@ -100,8 +123,19 @@ async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_
     }
     eventually("the others' end", 1, async || unfinished(&scene.pool).await).await;
     let job = &jobs(&scene.pool).await[0];
-    assert_eq!((job.state.as_str(), job.in_lane, job.out_of_order, job.failures), ("waiting", false, true, 2));
-    assert_eq!(lanes(&scene.pool).await, [("hot".to_owned(), "idle".to_owned(), 0)]);
+    assert_eq!(
+        (
+            job.state.as_str(),
+            job.in_lane,
+            job.out_of_order,
+            job.failures
+        ),
+        ("waiting", false, true, 2)
+    );
+    assert_eq!(
+        lanes(&scene.pool).await,
+        [("hot".to_owned(), "idle".to_owned(), 0)]
+    );
 
     let_time_pass(&scene.pool).await;
     let head = scene.calls.next().await;
@@ -111,18 +145,37 @@ async fn a_head_that_blocked_its_lane_for_long_enough_retries_outside_it_and_is_
     scene.all_done().await;
     let marked = "select count(*) from hookgate.attempts where out_of_order and attempt = 3 and outcome = 'ok'";
     assert_eq!(number(&pool, marked).await, 1);
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order").await, 1);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where out_of_order"
+        )
+        .await,
+        1
+    );
 }
 
 #[tokio::test]
 async fn a_lane_with_much_to_do_leaves_its_place_to_another_when_its_turn_is_over() {
-    for (turn, next) in [(Duration::from_secs(3600), "hot"), (Duration::ZERO, "other")] {
+    for (turn, next) in [
+        (Duration::from_secs(3600), "hot"),
+        (Duration::ZERO, "other"),
+    ] {
         let (database, pool) = database_with_effects().await;
-        let (handler, calls) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane).concurrency(1));
+        let (handler, calls) = puppet(
+            on("stripe", &["*"])
+                .name("lane")
+                .order(Order::Lane)
+                .concurrency(1),
+        );
         let mut config = config(&database, "");
         config.worker.lane_turn = turn;
         let gateway = start_with(config, vec![handler]).await;
-        let mut scene = Scene { gateway, pool, calls };
+        let mut scene = Scene {
+            gateway,
+            pool,
+            calls,
+        };
         scene.deliver("evt_0", "first").await;
         let first = scene.calls.next().await;
         for (id, key) in [("evt_1", "hot"), ("evt_2", "hot"), ("evt_3", "other")] {
@@ -149,7 +202,8 @@ async fn a_dead_head_lets_its_lane_go_on() {
 }
 
 #[tokio::test]
-async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_again_when_another_ends() {
+async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_again_when_another_ends()
+ {
     let (mut scene, first) = Scene::new(4, |handler| handler).await;
     let order: Vec<_> = {
         let mut order = vec![first.delivery];
@@ -159,7 +213,11 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
         for aside in [false, true, false, false, false] {
             let call = scene.calls.next().await;
             order.push(call.delivery);
-            if aside { call.end(HandlerError::snooze(FIVE_MINUTES)) } else { call.succeed() }
+            if aside {
+                call.end(HandlerError::snooze(FIVE_MINUTES))
+            } else {
+                call.succeed()
+            }
         }
         order
     };
@@ -169,10 +227,21 @@ async fn a_job_that_steps_aside_keeps_its_place_uses_no_failure_and_is_tried_aga
     assert_eq!(order[4], a, "and after the third ended: {order:?}");
     let pool = scene.pool.clone();
     scene.all_done().await;
-    let outcomes: Vec<String> = attempts(&pool).await.into_iter().map(|(_, outcome)| outcome).collect();
+    let outcomes: Vec<String> = attempts(&pool)
+        .await
+        .into_iter()
+        .map(|(_, outcome)| outcome)
+        .collect();
     assert_eq!(outcomes, ["snoozed", "ok", "snoozed", "ok", "ok", "ok"]);
     // Only the snoozed job is marked as out of order, because it finished after jobs that arrived later.
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order and outcome = 'ok'").await, 1);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where out_of_order and outcome = 'ok'"
+        )
+        .await,
+        1
+    );
 }
 
 #[tokio::test]
@@ -198,25 +267,56 @@ async fn stepping_aside_counts_by_the_time_it_really_took() {
         call.succeed();
     }
     scene.all_done().await;
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome = 'failed'").await, 0);
-    assert!(number(&pool, "select count(*) from hookgate.attempts where outcome = 'snoozed'").await > 2);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where outcome = 'failed'"
+        )
+        .await,
+        0
+    );
+    assert!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where outcome = 'snoozed'"
+        )
+        .await
+            > 2
+    );
 }
 
 #[tokio::test]
 async fn a_job_that_steps_aside_alone_comes_back_at_its_time_and_at_last_fails() {
     for order in [Order::Lane, Order::None] {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("aside").order(order).attempts(1));
+        let (handler, mut calls) =
+            puppet(on("stripe", &["*"]).name("aside").order(order).attempts(1));
         let gateway = start(&database, "", vec![handler]).await;
-        Signed::stripe_event("evt_1", "a.b", "hot").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "hot")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         for snoozes in 1..=2 {
             calls.next().await.end(HandlerError::snooze(FIVE_MINUTES));
-            eventually("it stands aside", 300_000 * snoozes, async || jobs(&pool).await[0].snoozed_ms).await;
-            assert_eq!((jobs(&pool).await[0].state.as_str(), jobs(&pool).await[0].failures), ("waiting", 0));
+            eventually("it stands aside", 300_000 * snoozes, async || {
+                jobs(&pool).await[0].snoozed_ms
+            })
+            .await;
+            assert_eq!(
+                (
+                    jobs(&pool).await[0].state.as_str(),
+                    jobs(&pool).await[0].failures
+                ),
+                ("waiting", 0)
+            );
             let_time_pass(&pool).await;
         }
         calls.next().await.end(HandlerError::snooze(FIVE_MINUTES));
-        eventually("its budget is used up", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
+        eventually(
+            "its budget is used up",
+            vec!["exhausted".to_owned()],
+            async || deaths(&pool).await,
+        )
+        .await;
         gateway.shutdown().await;
     }
 }
@@ -227,18 +327,38 @@ async fn a_revived_job_runs_next_at_its_original_place_and_is_marked_if_later_on
     let (revived, place) = (first.delivery, first.sequence);
     first.end(HandlerError::because("hopeless").permanent());
     let second = scene.calls.next().await;
-    eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&scene.pool).await).await;
+    eventually("a dead job", vec!["permanent".to_owned()], async || {
+        deaths(&scene.pool).await
+    })
+    .await;
     // Resend the dead job's event while the second job runs. The worker has already claimed the third and fourth jobs.
     assert_eq!(scene.deliver("evt_1", "hot").await, "requeued");
     second.succeed();
     let next = scene.calls.next().await;
-    assert_eq!((next.delivery, next.sequence, next.attempt), (revived, place, 2));
+    assert_eq!(
+        (next.delivery, next.sequence, next.attempt),
+        (revived, place, 2)
+    );
     next.succeed();
     for _ in 0..2 {
         scene.calls.next().await.succeed();
     }
     let pool = scene.pool.clone();
     scene.all_done().await;
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order and attempt = 2").await, 1);
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order").await, 1);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where out_of_order and attempt = 2"
+        )
+        .await,
+        1
+    );
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where out_of_order"
+        )
+        .await,
+        1
+    );
 }

@@ -13,7 +13,8 @@ use crate::support::lost_answer::{COMMIT, DONE, FAILED, Line};
 use crate::support::postgres::{TestDatabase, server_of_its_own};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, execute, jobs, lanes, number, tried, unfinished, workers,
+    attempts, database_with_effects, deaths, effects, execute, jobs, lanes, number, tried,
+    unfinished, workers,
 };
 
 struct Scene {
@@ -36,15 +37,27 @@ async fn scene(order: Order) -> Scene {
     scene_in(&database, pool, order, |_| {}).await
 }
 
-async fn scene_in(database: &TestDatabase, pool: PgPool, order: Order, set: impl FnOnce(&mut Config)) -> Scene {
+async fn scene_in(
+    database: &TestDatabase,
+    pool: PgPool,
+    order: Order,
+    set: impl FnOnce(&mut Config),
+) -> Scene {
     let (line, through) = Line::to(database).await;
-    let options = |named: Named| named.order(order).concurrency(1).backoff(Duration::ZERO, 1, Duration::from_secs(60));
+    let options = |named: Named| {
+        named
+            .order(order)
+            .concurrency(1)
+            .backoff(Duration::ZERO, 1, Duration::from_secs(60))
+    };
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("book")));
     // Pause the handler while both events are recorded, so that a worker later claims them together.
     let recording = start(database, "", vec![handler.clone()]).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
     for n in 1..=2 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(recording.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(recording.ingest_addr().unwrap())
+            .await;
     }
     recording.shutdown().await;
     execute(&pool, "update hookgate.subscriptions set paused = false").await;
@@ -53,18 +66,42 @@ async fn scene_in(database: &TestDatabase, pool: PgPool, order: Order, set: impl
     config.worker.lane_turn = QUIET;
     set(&mut config);
     let gateway = start_with(config, vec![handler]).await;
-    Scene { gateway, pool, calls, line }
+    Scene {
+        gateway,
+        pool,
+        calls,
+        line,
+    }
 }
 
 impl Scene {
     async fn end(self, expected_attempts: usize) {
-        eventually("no unfinished job", 0, async || unfinished(&self.pool).await).await;
+        eventually("no unfinished job", 0, async || {
+            unfinished(&self.pool).await
+        })
+        .await;
         assert!(self.line.has_lost_it());
-        assert!(lanes(&self.pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0)));
-        assert_eq!(attempts(&self.pool).await.len(), expected_attempts, "{:?}", attempts(&self.pool).await);
+        assert!(
+            lanes(&self.pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
+        );
+        assert_eq!(
+            attempts(&self.pool).await.len(),
+            expected_attempts,
+            "{:?}",
+            attempts(&self.pool).await
+        );
         let doubled = "select count(*) from (select from hookgate.attempts where outcome = 'ok'
                         group by delivery, event, subscription, run having count(*) > 1) d";
-        assert_eq!((number(&self.pool, doubled).await, deaths(&self.pool).await.len()), (0, 0));
+        assert_eq!(
+            (
+                number(&self.pool, doubled).await,
+                deaths(&self.pool).await.len()
+            ),
+            (0, 0)
+        );
         assert_eq!(workers(&self.pool).await, 1, "nobody was taken for dead");
         self.gateway.shutdown().await;
     }
@@ -94,7 +131,11 @@ async fn a_settle_that_took_place_and_was_not_heard_of_is_not_done_again() {
             scene.end(2).await;
             assert_eq!(effects(&pool, "in_1").await, if writes { 2 } else { 0 });
             assert_eq!(
-                number(&pool, "select count(*) from hookgate.attempts where outcome = 'ok' and attempt = 1").await,
+                number(
+                    &pool,
+                    "select count(*) from hookgate.attempts where outcome = 'ok' and attempt = 1"
+                )
+                .await,
                 2
             );
         }
@@ -142,12 +183,24 @@ async fn a_failure_whose_settle_was_not_heard_of_counts_once() {
         let failed = first.delivery;
         scene.line.lose_the_answer_to(FAILED);
         first.end(HandlerError::because("later").retry_after(Duration::from_secs(30)));
-        eventually("one failure", vec![("waiting".to_owned(), 1, 1)], async || {
-            let jobs = jobs(&scene.pool).await.into_iter().filter(|job| job.failures > 0);
-            jobs.map(|job| (job.state, job.failures, job.attempt)).collect::<Vec<_>>()
-        })
+        eventually(
+            "one failure",
+            vec![("waiting".to_owned(), 1, 1)],
+            async || {
+                let jobs = jobs(&scene.pool)
+                    .await
+                    .into_iter()
+                    .filter(|job| job.failures > 0);
+                jobs.map(|job| (job.state, job.failures, job.attempt))
+                    .collect::<Vec<_>>()
+            },
+        )
         .await;
-        execute(&scene.pool, "update hookgate.lanes set due = now(); update hookgate.jobs set due = now()").await;
+        execute(
+            &scene.pool,
+            "update hookgate.lanes set due = now(); update hookgate.jobs set due = now()",
+        )
+        .await;
         let mut of_the_failed = Vec::new();
         for _ in 0..2 {
             let call = scene.calls.next().await;
@@ -180,12 +233,22 @@ async fn a_connection_that_is_ended_while_it_commits_doubles_and_loses_nothing()
             call.book().await;
             call.succeed();
         }
-        eventually("no unfinished job", 0, async || unfinished(&scene.pool).await).await;
-        assert_eq!((effects(&scene.pool, "in_1").await, scene.calls.has_more()), (2, false));
+        eventually("no unfinished job", 0, async || {
+            unfinished(&scene.pool).await
+        })
+        .await;
+        assert_eq!(
+            (effects(&scene.pool, "in_1").await, scene.calls.has_more()),
+            (2, false)
+        );
         let mut outcomes = attempts(&scene.pool).await;
         outcomes.sort();
-        let twice =
-            |expected: &[&str]| tried(expected).into_iter().flat_map(|one| [one.clone(), one]).collect::<Vec<_>>();
+        let twice = |expected: &[&str]| {
+            tried(expected)
+                .into_iter()
+                .flat_map(|one| [one.clone(), one])
+                .collect::<Vec<_>>()
+        };
         assert_eq!(outcomes, twice(&["failed", "ok"]));
         scene.gateway.shutdown().await;
     }
@@ -203,7 +266,8 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
     // if it is synchronous.
     execute(&pool, "alter system set wal_writer_delay = '10s'").await;
     execute(&pool, "select pg_reload_conf()").await;
-    let at_rest = |config: &mut Config| (config.worker.heartbeat, config.worker.lease) = (QUIET, 4 * QUIET);
+    let at_rest =
+        |config: &mut Config| (config.worker.heartbeat, config.worker.lease) = (QUIET, 4 * QUIET);
     let mut scene = scene_in(&database, pool, Order::Lane, at_rest).await;
     scene.calls.next().await.succeed();
     let second = scene.calls.next().await;
@@ -211,18 +275,40 @@ async fn an_end_is_on_disk_before_the_next_job_of_its_key_starts() {
     let mut bystander = database.options().connect().await.expect("a connection");
     let backend = number(&scene.pool, "select pg_backend_pid()::bigint").await;
     // Killing one backend makes Postgres end every session and run crash recovery from the data on disk.
-    let killed = std::process::Command::new("kill").args(["-9", &backend.to_string()]).status().expect("kill");
+    let killed = std::process::Command::new("kill")
+        .args(["-9", &backend.to_string()])
+        .status()
+        .expect("kill");
     assert!(killed.success());
     // Postgres accepts connections until it notices the crash, so a successful connection would prove nothing yet.
     // First wait until Postgres ends this session.
-    sqlx::query("select pg_sleep(20)").execute(&mut bystander).await.expect_err("the crash ends every session");
-    eventually("the server is back", true, async || database.options().connect().await.is_ok()).await;
+    sqlx::query("select pg_sleep(20)")
+        .execute(&mut bystander)
+        .await
+        .expect_err("the crash ends every session");
+    eventually("the server is back", true, async || {
+        database.options().connect().await.is_ok()
+    })
+    .await;
     scene.pool = database.pool().await;
-    assert_eq!((unfinished(&scene.pool).await, attempts(&scene.pool).await.len()), (1, 1), "the first has ended");
+    assert_eq!(
+        (
+            unfinished(&scene.pool).await,
+            attempts(&scene.pool).await.len()
+        ),
+        (1, 1),
+        "the first has ended"
+    );
     second.succeed();
-    eventually("no unfinished job", 0, async || unfinished(&scene.pool).await).await;
+    eventually("no unfinished job", 0, async || {
+        unfinished(&scene.pool).await
+    })
+    .await;
     let once = [tried(&["ok"]), tried(&["ok"])].concat();
-    assert_eq!((attempts(&scene.pool).await, scene.calls.has_more()), (once, false));
+    assert_eq!(
+        (attempts(&scene.pool).await, scene.calls.has_more()),
+        (once, false)
+    );
     scene.gateway.shutdown().await;
     server.stop().await.expect("stop Postgres");
 }

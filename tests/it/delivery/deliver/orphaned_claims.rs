@@ -18,8 +18,8 @@ use crate::support::proxy::Proxy;
 use crate::support::puppet::{Call, puppet};
 use crate::support::server::{Database, Stop};
 use crate::support::work::{
-    attempts, database_with_effects, execute, job, lanes, number, tried, unfinished, wait_for_no_lock,
-    withhold_payloads,
+    attempts, database_with_effects, execute, job, lanes, number, tried, unfinished,
+    wait_for_no_lock, withhold_payloads,
 };
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
@@ -33,7 +33,9 @@ async fn a_claim_whose_commit_was_not_heard_of_is_handed_back() {
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("unheard").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         execute(&pool, PAUSE).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         // Simulate a claim that was committed, but whose confirmation never reached the worker.
         let claim = "worker = (select id from hookgate.workers), claim = 999999";
         let held = match order {
@@ -61,9 +63,14 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("patient").order(order));
         let config = config(&database, "");
-        let worker = Worker { lease: Duration::from_millis(6500), ..config.worker.clone() };
+        let worker = Worker {
+            lease: Duration::from_millis(6500),
+            ..config.worker.clone()
+        };
         let gateway = start_with(Config { worker, ..config }, vec![handler]).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let call = calls.next().await;
         // Make the database reject every heartbeat and every job result, while other statements still succeed.
         //
@@ -83,7 +90,10 @@ async fn an_outage_shorter_than_the_lease_strands_no_claim_and_loses_no_result()
         .await;
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["ok"]), false));
+        assert_eq!(
+            (attempts(&pool).await, calls.has_more()),
+            (tried(&["ok"]), false)
+        );
         gateway.shutdown().await;
     }
 }
@@ -100,14 +110,26 @@ async fn whoever_lives_through_an_outage_of_the_server_settles_what_it_ran_even_
     let (alone, mut calls) = puppet(on("stripe", &["*"]).name("alone"));
     let (in_lane, mut calls_in_lane) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let gateway = start_with(config, vec![alone, in_lane]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let running = [calls.next().await, calls_in_lane.next().await];
     let meanwhile = async { running.map(Call::succeed) };
-    tokio::join!(server.restart(Stop::Kill, LEASE + Duration::from_secs(1)), meanwhile);
+    tokio::join!(
+        server.restart(Stop::Kill, LEASE + Duration::from_secs(1)),
+        meanwhile
+    );
     let pool = server.pool().await;
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     let once = [(1, "ok".to_owned()), (1, "ok".to_owned())];
-    assert_eq!((attempts(&pool).await, calls.has_more(), calls_in_lane.has_more()), (once.to_vec(), false, false));
+    assert_eq!(
+        (
+            attempts(&pool).await,
+            calls.has_more(),
+            calls_in_lane.has_more()
+        ),
+        (once.to_vec(), false, false)
+    );
     pool.close().await;
     gateway.shutdown().await;
     server.stop().await;
@@ -115,7 +137,9 @@ async fn whoever_lives_through_an_outage_of_the_server_settles_what_it_ran_even_
 
 /// Starts a destination that accepts everything. Returns its URL, and the idempotency keys and bodies that it receives.
 /// Before its first response, the destination calls `first`, which makes the database unavailable.
-async fn accepting(first: impl Fn() + Clone + Send + Sync + 'static) -> (String, UnboundedReceiver<(String, String)>) {
+async fn accepting(
+    first: impl Fn() + Clone + Send + Sync + 'static,
+) -> (String, UnboundedReceiver<(String, String)>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/", listener.local_addr().expect("an address"));
     let (got, arrivals) = unbounded_channel();
@@ -124,7 +148,13 @@ async fn accepting(first: impl Fn() + Clone + Send + Sync + 'static) -> (String,
         if is_first.swap(false, Ordering::SeqCst) {
             first();
         }
-        let _ = got.send((headers["idempotency-key"].to_str().expect("text").to_owned(), body));
+        let _ = got.send((
+            headers["idempotency-key"]
+                .to_str()
+                .expect("text")
+                .to_owned(),
+            body,
+        ));
         StatusCode::NO_CONTENT
     };
     tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(answer)).await });
@@ -133,15 +163,17 @@ async fn accepting(first: impl Fn() + Clone + Send + Sync + 'static) -> (String,
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again_under_its_key_and_in_its_place() {
+async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again_under_its_key_and_in_its_place()
+ {
     for another in [false, true] {
         let (database, pool) = database_with_effects().await;
         let (proxy, through) = Proxy::before(&database).await;
         let proxy = Arc::new(proxy);
         let line = Arc::clone(&proxy);
         let (url, mut arrivals) = accepting(move || line.cut()).await;
-        let forward =
-            format!("[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{url}'\nsign = 'none'\norder = 'lane'\n");
+        let forward = format!(
+            "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{url}'\nsign = 'none'\norder = 'lane'\n"
+        );
         let start = async |database: &TestDatabase| {
             let mut config = config(database, &forward);
             config.worker.lease = SHORT_LEASE;
@@ -150,23 +182,42 @@ async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again
         let gateway = start(&through).await;
         execute(&pool, PAUSE).await;
         for n in 1..=3 {
-            Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+            Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+                .send(gateway.ingest_addr().unwrap())
+                .await;
         }
         execute(&pool, RESUME).await;
         let mut got = vec![arrivals.recv().await.expect("the first")];
-        let nearer = if another { Some(start(&database).await) } else { None };
-        if another {
-            eventually("another one does all of it", 0, async || unfinished(&pool).await).await;
+        let nearer = if another {
+            Some(start(&database).await)
         } else {
-            let silent =
-                "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '4 s'";
-            eventually("two leases are over", 1, async || number(&pool, silent).await).await;
+            None
+        };
+        if another {
+            eventually("another one does all of it", 0, async || {
+                unfinished(&pool).await
+            })
+            .await;
+        } else {
+            let silent = "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '4 s'";
+            eventually("two leases are over", 1, async || {
+                number(&pool, silent).await
+            })
+            .await;
         }
         proxy.open();
         let speaks = "select count(*) from hookgate.workers where heartbeat_at > clock_timestamp() - interval '1 s'";
-        eventually("it is back", 1 + i64::from(another), async || number(&pool, speaks).await).await;
+        eventually("it is back", 1 + i64::from(another), async || {
+            number(&pool, speaks).await
+        })
+        .await;
         eventually("nothing is stranded", 0, async || unfinished(&pool).await).await;
-        assert!(lanes(&pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0)));
+        assert!(
+            lanes(&pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
+        );
         gateway.shutdown().await;
         if let Some(nearer) = nearer {
             nearer.shutdown().await;
@@ -175,7 +226,10 @@ async fn a_forward_whose_result_an_outage_beyond_the_lease_swallowed_comes_again
         println!("another: {another}; {} requests for 3 events", got.len());
         // Remove consecutive duplicates. A retry has the same key and body, and must arrive before the next event.
         got.dedup();
-        let events: Vec<&str> = got.iter().map(|(_, body)| &body[body.find("evt_").expect("an id")..][..5]).collect();
+        let events: Vec<&str> = got
+            .iter()
+            .map(|(_, body)| &body[body.find("evt_").expect("an id")..][..5])
+            .collect();
         assert_eq!(events, ["evt_1", "evt_2", "evt_3"]);
     }
 }
@@ -189,10 +243,16 @@ async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("blind").order(order));
         let gateway = start(&database, "", vec![handler]).await;
         execute(&pool, PAUSE).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let withheld = withhold_payloads(&pool).await;
         execute(&pool, RESUME).await;
-        let table = if order == Order::Lane { "lanes" } else { "jobs" };
+        let table = if order == Order::Lane {
+            "lanes"
+        } else {
+            "jobs"
+        };
         // The worker can't read the payload, so it keeps claiming the job and handing it back. The attempt number is 1
         // during each claim, and must be 0 in between. Read the state and the attempt number in one statement, so that
         // no claim can happen between the two reads.
@@ -200,13 +260,21 @@ async fn a_job_whose_payload_cannot_be_read_is_left_alone_for_a_while_and_loses_
             "select count(*) from hookgate.{table} where state = 'ready' and due > clock_timestamp() + interval '0.3 s'
                 and (select attempt from hookgate.jobs) = 0"
         );
-        eventually("it is left alone with no attempt used", 1, async || number(&pool, &waits).await).await;
+        eventually("it is left alone with no attempt used", 1, async || {
+            number(&pool, &waits).await
+        })
+        .await;
         withheld.rollback().await.expect("the end of the lock");
         let call = calls.next().await;
         assert_eq!(call.attempt, 1);
         call.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert!(lanes(&pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0)));
+        assert!(
+            lanes(&pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
+        );
         gateway.shutdown().await;
     }
 }

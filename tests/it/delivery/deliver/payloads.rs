@@ -12,7 +12,9 @@ use crate::support::plans::{plans, stage};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::proxy::Proxy;
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, execute, number, tried, unfinished, withhold_payloads};
+use crate::support::work::{
+    attempts, database_with_effects, execute, number, tried, unfinished, withhold_payloads,
+};
 
 const PAUSE: &str = "update hookgate.subscriptions set paused = true";
 const RESUME: &str = "update hookgate.subscriptions set paused = false";
@@ -24,7 +26,9 @@ fn event(id: &str, padding: usize) -> Signed {
 
 fn event_about(object: &str, id: &str, padding: usize) -> Signed {
     let object = serde_json::json!({"id": object, "padding": "x".repeat(padding)});
-    Signed::stripe(serde_json::json!({"id": id, "type": "a.b", "data": {"object": object}}).to_string())
+    Signed::stripe(
+        serde_json::json!({"id": id, "type": "a.b", "data": {"object": object}}).to_string(),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,18 +38,34 @@ async fn only_a_large_payload_needs_a_query_of_its_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_encrypted_payload_needs_no_query_of_its_own_either() {
-    let sealed = format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n", "A".repeat(43));
+    let sealed = format!(
+        "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{}=' }}\n",
+        "A".repeat(43)
+    );
     assert_only_large_payloads_are_read_alone(&sealed).await;
 }
 
 async fn assert_only_large_payloads_are_read_alone(settings: &str) {
-    let Some((server, _watchdog, database, pool)) = stage().await else { return };
+    let Some((server, _watchdog, database, pool)) = stage().await else {
+        return;
+    };
     let (lane, mut ordered) = puppet(on("stripe", &["*"]).name("lane").order(Order::Lane));
     let (alone, mut unordered) = puppet(on("stripe", &["*"]).name("alone").order(Order::None));
     let gateway = start(&database, settings, vec![lane, alone]).await;
     execute(&pool, PAUSE).await;
-    for (id, padding) in [("evt_1", 0), ("evt_2", 20_000), ("evt_3", 100_000), ("evt_4", 0)] {
-        assert_eq!(event(id, padding).send(gateway.ingest_addr().unwrap()).await.status, 202);
+    for (id, padding) in [
+        ("evt_1", 0),
+        ("evt_2", 20_000),
+        ("evt_3", 100_000),
+        ("evt_4", 0),
+    ] {
+        assert_eq!(
+            event(id, padding)
+                .send(gateway.ingest_addr().unwrap())
+                .await
+                .status,
+            202
+        );
     }
     execute(&pool, RESUME).await;
     for calls in [&mut ordered, &mut unordered] {
@@ -57,7 +77,11 @@ async fn assert_only_large_payloads_are_read_alone(settings: &str) {
     }
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
-    assert_eq!(reads_of_one_payload(&server), 2, "each handler reads the large payload");
+    assert_eq!(
+        reads_of_one_payload(&server),
+        2,
+        "each handler reads the large payload"
+    );
     pool.close().await;
     server.stop().await.expect("stop Postgres");
 }
@@ -66,7 +90,10 @@ async fn assert_only_large_payloads_are_read_alone(settings: &str) {
 fn reads_of_one_payload(server: &Embedded) -> usize {
     let log = std::fs::read(server.data_folder().join("postgres.log")).expect("read the log");
     let plans = plans(&String::from_utf8_lossy(&log));
-    plans.iter().filter(|(text, _)| text.starts_with("select d.id, s.name as source")).count()
+    plans
+        .iter()
+        .filter(|(text, _)| text.starts_with("select d.id, s.name as source"))
+        .count()
 }
 
 /// Small payloads share 16 MB. With 600 claims at once, a payload of 31 KB is above its share.
@@ -74,11 +101,24 @@ fn reads_of_one_payload(server: &Embedded) -> usize {
 #[ignore = "system: puts the gateway under load"]
 async fn many_claims_at_once_lower_the_size_limit() {
     const JOBS: usize = 600;
-    let Some((server, _watchdog, database, pool)) = stage().await else { return };
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("wide").order(Order::None).concurrency(JOBS));
+    let Some((server, _watchdog, database, pool)) = stage().await else {
+        return;
+    };
+    let (handler, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("wide")
+            .order(Order::None)
+            .concurrency(JOBS),
+    );
     let gateway = start(&database, "", vec![handler]).await;
     execute(&pool, PAUSE).await;
-    assert_eq!(event("evt_1", 31_000).send(gateway.ingest_addr().unwrap()).await.status, 202);
+    assert_eq!(
+        event("evt_1", 31_000)
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status,
+        202
+    );
     let copies = format!(
         "insert into hookgate.jobs (delivery, event, subscription, run, retention, class, due)
          select delivery, event, subscription, n, retention, class, due
@@ -93,7 +133,10 @@ async fn many_claims_at_once_lower_the_size_limit() {
     running.into_iter().for_each(|call| call.succeed());
     gateway.shutdown().await;
     let with_the_claim = JOBS - reads_of_one_payload(&server);
-    assert!(with_the_claim * 31_000 <= 16 * 1024 * 1024, "{with_the_claim} payloads came with their claims");
+    assert!(
+        with_the_claim * 31_000 <= 16 * 1024 * 1024,
+        "{with_the_claim} payloads came with their claims"
+    );
     pool.close().await;
     server.stop().await.expect("stop Postgres");
 }
@@ -107,13 +150,20 @@ async fn a_payload_with_a_missing_toast_chunk_is_left_out_without_an_error() {
     gateway.shutdown().await;
     // Hashes don't compress, so Postgres stores this body out of line, in the partition's TOAST table.
     let body = "(select string_agg(sha256(int4send(n)), '') from generate_series(1, 500) n)";
-    execute(&pool, &format!("update hookgate.deliveries set body = {body}")).await;
+    execute(
+        &pool,
+        &format!("update hookgate.deliveries set body = {body}"),
+    )
+    .await;
     let small = "select count(md5(p.body))
                    from hookgate.deliveries d, hookgate.small_deliveries(array[d.id], array[d.retention], 30000) p";
     assert_eq!(number(&pool, small).await, 1);
     // A deleted chunk is still read until it is pruned, which an open transaction in any database can prevent.
     let mut neighbour = pool.begin().await.unwrap();
-    sqlx::query("select pg_current_xact_id()").execute(&mut *neighbour).await.unwrap();
+    sqlx::query("select pg_current_xact_id()")
+        .execute(&mut *neighbour)
+        .await
+        .unwrap();
     // Postgres refuses changes to a TOAST table, so declare it an ordinary table while it is emptied.
     let damage = "do $$
                   declare toast regclass := reltoastrelid from pg_class
@@ -131,7 +181,9 @@ async fn a_payload_with_a_missing_toast_chunk_is_left_out_without_an_error() {
 #[tokio::test]
 async fn a_result_is_stored_although_the_next_payload_of_its_lane_is_locked_or_damaged() {
     use_fresh_databases();
-    for (is_locked, opens_transaction) in [(true, false), (true, true), (false, false), (false, true)] {
+    for (is_locked, opens_transaction) in
+        [(true, false), (true, true), (false, false), (false, true)]
+    {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
         let gateway = start(&database, "", vec![handler]).await;
@@ -144,12 +196,26 @@ async fn a_result_is_stored_although_the_next_payload_of_its_lane_is_locked_or_d
         if opens_transaction {
             first.book().await;
         }
-        let lock = if is_locked { Some(withhold_payloads(&pool).await) } else { None };
+        let lock = if is_locked {
+            Some(withhold_payloads(&pool).await)
+        } else {
+            None
+        };
         if !is_locked {
-            execute(&pool, "alter table hookgate.deliveries rename column content_type to unreadable").await;
+            execute(
+                &pool,
+                "alter table hookgate.deliveries rename column content_type to unreadable",
+            )
+            .await;
         }
         first.succeed();
-        let oldest = async || attempts(&pool).await.into_iter().take(1).collect::<Vec<_>>();
+        let oldest = async || {
+            attempts(&pool)
+                .await
+                .into_iter()
+                .take(1)
+                .collect::<Vec<_>>()
+        };
         eventually("the first job's result is stored", tried(&["ok"]), oldest).await;
         assert!(!calls.has_more());
         if let Some(lock) = lock {
@@ -179,19 +245,32 @@ async fn jobs_that_wait_for_locked_payloads_leave_a_connection_for_results() {
     // can't pass just because the blocked queries timed out.
     config.worker.lease = Duration::from_secs(120);
     let gateway = start_with(config, vec![handler]).await;
-    event("evt_running", 0).send(gateway.ingest_addr().unwrap()).await;
+    event("evt_running", 0)
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let running = calls.next().await;
     execute(&pool, PAUSE).await;
     for n in 0..6 {
-        event_about(&format!("other_{n}"), &format!("evt_{n}"), 0).send(gateway.ingest_addr().unwrap()).await;
+        event_about(&format!("other_{n}"), &format!("evt_{n}"), 0)
+            .send(gateway.ingest_addr().unwrap())
+            .await;
     }
     let lock = withhold_payloads(&pool).await;
     execute(&pool, RESUME).await;
     let started = "select count(*) from hookgate.jobs where state = 'running'";
-    eventually("all jobs are claimed", 7, async || number(&pool, started).await).await;
-    eventually("a read is blocked", true, async || number(&pool, &waiting_for("relation")).await > 0).await;
+    eventually("all jobs are claimed", 7, async || {
+        number(&pool, started).await
+    })
+    .await;
+    eventually("a read is blocked", true, async || {
+        number(&pool, &waiting_for("relation")).await > 0
+    })
+    .await;
     running.succeed();
-    eventually("the result is stored", tried(&["ok"]), async || attempts(&pool).await).await;
+    eventually("the result is stored", tried(&["ok"]), async || {
+        attempts(&pool).await
+    })
+    .await;
     lock.rollback().await.expect("the end of the lock");
     for _ in 0..6 {
         calls.next().await.succeed();
@@ -205,7 +284,10 @@ async fn jobs_that_wait_for_locked_payloads_leave_a_connection_for_results() {
 #[ignore = "system: waits through an outage"]
 async fn a_gateway_that_freezes_while_it_receives_payloads_does_not_keep_their_lanes_locked() {
     fn handler() -> Handler {
-        let named = on("stripe", &["*"]).name("mail").order(Order::Lane).concurrency(50);
+        let named = on("stripe", &["*"])
+            .name("mail")
+            .order(Order::Lane)
+            .concurrency(50);
         named.run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()))
     }
     let (database, pool) = database_with_effects().await;
@@ -217,7 +299,9 @@ async fn a_gateway_that_freezes_while_it_receives_payloads_does_not_keep_their_l
     let frozen = start_with(patient, vec![handler()]).await;
     execute(&pool, PAUSE).await;
     for n in 0..40 {
-        event_about(&format!("in_{n}"), &format!("evt_{n}"), 25_000).send(frozen.ingest_addr().unwrap()).await;
+        event_about(&format!("in_{n}"), &format!("evt_{n}"), 25_000)
+            .send(frozen.ingest_addr().unwrap())
+            .await;
     }
     // This trigger pauses the statement that claims the jobs, just before Postgres sends their payloads to the gateway.
     execute(
@@ -228,17 +312,29 @@ async fn a_gateway_that_freezes_while_it_receives_payloads_does_not_keep_their_l
     )
     .await;
     let mut gate = pool.begin().await.expect("a transaction");
-    sqlx::query("select pg_advisory_xact_lock(1)").execute(&mut *gate).await.expect("the lock");
+    sqlx::query("select pg_advisory_xact_lock(1)")
+        .execute(&mut *gate)
+        .await
+        .expect("the lock");
     execute(&pool, RESUME).await;
-    eventually("the claim waits", 1, async || number(&pool, &waiting_for("advisory")).await).await;
+    eventually("the claim waits", 1, async || {
+        number(&pool, &waiting_for("advisory")).await
+    })
+    .await;
     proxy.silence();
     gate.rollback().await.expect("the end of the lock");
-    eventually("Postgres can't send", 1, async || number(&pool, &waiting_for("ClientWrite")).await).await;
+    eventually("Postgres can't send", 1, async || {
+        number(&pool, &waiting_for("ClientWrite")).await
+    })
+    .await;
 
     let mut impatient = config(&database, "");
     impatient.worker.lease = SHORT_LEASE;
     let other = start_with(impatient, vec![handler()]).await;
-    eventually("the other gateway runs all jobs", 0, async || unfinished(&pool).await).await;
+    eventually("the other gateway runs all jobs", 0, async || {
+        unfinished(&pool).await
+    })
+    .await;
     proxy.open();
     frozen.shutdown().await;
     other.shutdown().await;
@@ -250,11 +346,13 @@ async fn headers_and_the_list_of_events_count_towards_the_size_of_a_payload() {
     let gateway = start(&database, "", vec![]).await;
     event("evt_1", 0).send(gateway.ingest_addr().unwrap()).await;
     gateway.shutdown().await;
-    let small =
-        "select count(*) from hookgate.deliveries d, hookgate.small_deliveries(array[d.id], array[d.retention], 5000)";
+    let small = "select count(*) from hookgate.deliveries d, hookgate.small_deliveries(array[d.id], array[d.retention], 5000)";
     for (change, expected) in [
         ("batch = null", 1),
-        ("batch = (select jsonb_agg(n) from generate_series(1, 5000) n)", 0),
+        (
+            "batch = (select jsonb_agg(n) from generate_series(1, 5000) n)",
+            0,
+        ),
         ("batch = null, headers = repeat('h', 5000)::bytea", 0),
     ] {
         execute(&pool, &format!("update hookgate.deliveries set {change}")).await;

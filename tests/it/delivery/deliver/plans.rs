@@ -22,16 +22,25 @@ const JOBS_DONE: i64 = 200;
 /// Returns a fast handler that opens a transaction for every second event. This covers both ways to store a result: in
 /// the handler's transaction, and in a batch with other results.
 fn briefly(name: &str, order: Order) -> Handler {
-    on("stripe", &["*"]).name(name).order(order).concurrency(4).run(async |_: Raw, cx: &mut Context| {
-        if cx.delivery().event().is_multiple_of(2) {
-            cx.tx().await?;
-        }
-        Ok::<_, HandlerError>(())
-    })
+    on("stripe", &["*"])
+        .name(name)
+        .order(order)
+        .concurrency(4)
+        .run(async |_: Raw, cx: &mut Context| {
+            if cx.delivery().event().is_multiple_of(2) {
+                cx.tx().await?;
+            }
+            Ok::<_, HandlerError>(())
+        })
 }
 
 async fn working(database: &TestDatabase) -> Running {
-    start(database, "", vec![briefly("lane", Order::Lane), briefly("alone", Order::None)]).await
+    start(
+        database,
+        "",
+        vec![briefly("lane", Order::Lane), briefly("alone", Order::None)],
+    )
+    .await
 }
 
 async fn done(pool: &PgPool) -> i64 {
@@ -83,8 +92,13 @@ fn reads(node: &Value, found: &mut Vec<(String, String, u64)>) {
     if let Some(relation @ ("jobs" | "lanes")) = node["Relation Name"].as_str()
         && node["Node Type"] != "ModifyTable"
     {
-        let rows = (number("Actual Rows") + number("Rows Removed by Filter")) * number("Actual Loops");
-        found.push((node["Node Type"].as_str().unwrap_or_default().to_owned(), relation.to_owned(), rows as u64));
+        let rows =
+            (number("Actual Rows") + number("Rows Removed by Filter")) * number("Actual Loops");
+        found.push((
+            node["Node Type"].as_str().unwrap_or_default().to_owned(),
+            relation.to_owned(),
+            rows as u64,
+        ));
     }
     for child in node["Plans"].as_array().into_iter().flatten() {
         reads(child, found);
@@ -109,9 +123,18 @@ const LOOK_AT_ALL: [&str; 11] = [
 
 /// The gateway's frequent SQL statements, as pairs of a name and a substring that identifies the statement in the log.
 const FREQUENT: [(&str, &str); 5] = [
-    ("claiming lanes", "update hookgate.lanes l\n            set state = 'claimed'"),
-    ("claiming jobs", "update hookgate.jobs j\n            set state = 'running', worker"),
-    ("a lane's heads", "cross join lateral (\n                select j.delivery"),
+    (
+        "claiming lanes",
+        "update hookgate.lanes l\n            set state = 'claimed'",
+    ),
+    (
+        "claiming jobs",
+        "update hookgate.jobs j\n            set state = 'running', worker",
+    ),
+    (
+        "a lane's heads",
+        "cross join lateral (\n                select j.delivery",
+    ),
     ("waiting for a lane", "may update hookgate.lanes"),
     ("moving on", "with step as materialized ("),
 ];
@@ -120,7 +143,10 @@ const FREQUENT: [(&str, &str); 5] = [
 fn too_rare(log: &str) -> Option<&'static str> {
     let plans = plans(log);
     let seen = |sign: &str| plans.iter().filter(|(text, _)| text.contains(sign)).count();
-    FREQUENT.into_iter().find(|(_, sign)| seen(sign) < 5).map(|(name, _)| name)
+    FREQUENT
+        .into_iter()
+        .find(|(_, sign)| seen(sign) < 5)
+        .map(|(name, _)| name)
 }
 
 /// Checks the query plans in `log`. Statements not listed in `LOOK_AT_ALL` must not scan the large backlog in `jobs`
@@ -128,7 +154,10 @@ fn too_rare(log: &str) -> Option<&'static str> {
 fn judge(log: &str, when: &str) {
     let plans = plans(log);
     let mut read_the_crowd = BTreeMap::new();
-    for (text, plan) in plans.iter().filter(|(text, _)| !LOOK_AT_ALL.iter().any(|start| text.starts_with(start))) {
+    for (text, plan) in plans
+        .iter()
+        .filter(|(text, _)| !LOOK_AT_ALL.iter().any(|start| text.starts_with(start)))
+    {
         let mut found = Vec::new();
         reads(plan, &mut found);
         if let Some(read) = found.into_iter().find(|(_, _, rows)| *rows > MOST_ROWS) {
@@ -139,16 +168,26 @@ fn judge(log: &str, when: &str) {
 }
 
 async fn all_done(pool: &PgPool) {
-    eventually("all is done", 0, async || number(pool, "select count(*) from hookgate.jobs").await).await;
+    eventually("all is done", 0, async || {
+        number(pool, "select count(*) from hookgate.jobs").await
+    })
+    .await;
 }
 
 /// Waits until the gateway has finished more jobs and repeated each frequent statement. Returns the part of the
 /// server's log after offset `from`.
 async fn logged(log: &Path, from: usize, pool: &PgPool, gateway: Running) -> String {
     let before = done(pool).await;
-    eventually("enough was done", true, async || done(pool).await > before + JOBS_DONE).await;
-    let lines = || String::from_utf8_lossy(&std::fs::read(log).expect("read the log")[from..]).into_owned();
-    eventually("no frequent statement is missing", None, async || too_rare(&lines())).await;
+    eventually("enough was done", true, async || {
+        done(pool).await > before + JOBS_DONE
+    })
+    .await;
+    let lines =
+        || String::from_utf8_lossy(&std::fs::read(log).expect("read the log")[from..]).into_owned();
+    eventually("no frequent statement is missing", None, async || {
+        too_rare(&lines())
+    })
+    .await;
     gateway.shutdown().await;
     lines()
 }
@@ -160,10 +199,14 @@ fn length(log: &Path) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was_analysed() {
-    let Some((server, _watchdog, database, pool)) = stage().await else { return };
+    let Some((server, _watchdog, database, pool)) = stage().await else {
+        return;
+    };
     let log = server.data_folder().join("postgres.log");
     let gateway = working(&database).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     all_done(&pool).await;
     gateway.shutdown().await;
     crowd(&pool).await;
@@ -182,13 +225,16 @@ async fn among_a_hundred_thousand_rows_each_statement_reads_its_own_whatever_was
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn a_gateway_that_had_little_to_do_is_ready_for_a_hundred_thousand_rows() {
-    let Some((server, _watchdog, database, pool)) = stage().await else { return };
+    let Some((server, _watchdog, database, pool)) = stage().await else {
+        return;
+    };
     let log = server.data_folder().join("postgres.log");
     let gateway = working(&database).await;
     for round in 0..2 {
         // Run the statements often enough that every session caches a generic plan.
         for n in 0..100 {
-            let event = Signed::stripe_event(&format!("evt_{round}_{n}"), "a.b", &format!("in_{}", n % 5));
+            let event =
+                Signed::stripe_event(&format!("evt_{round}_{n}"), "a.b", &format!("in_{}", n % 5));
             assert_eq!(event.send(gateway.ingest_addr().unwrap()).await.status, 202);
         }
         all_done(&pool).await;
@@ -202,7 +248,10 @@ async fn a_gateway_that_had_little_to_do_is_ready_for_a_hundred_thousand_rows() 
         let copy = Signed::stripe_event(&format!("evt_1_{n}"), "a.b", &format!("in_{}", n % 5));
         assert_eq!(copy.send(gateway.ingest_addr().unwrap()).await.status, 202);
     }
-    judge(&logged(&log, from, &pool, gateway).await, "planned while there was nothing");
+    judge(
+        &logged(&log, from, &pool, gateway).await,
+        "planned while there was nothing",
+    );
     pool.close().await;
     server.stop().await.expect("stop Postgres");
 }

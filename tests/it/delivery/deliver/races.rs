@@ -8,7 +8,9 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{SHORT_LEASE, Signed, config, start, start_with};
 use crate::support::postgres::TestDatabase;
 use crate::support::puppet::{Calls, puppet};
-use crate::support::work::{attempts, database_with_effects, effects, execute, lanes, number, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, effects, execute, lanes, number, tried, unfinished,
+};
 
 const STRANGER: &str = "00000000-0000-4000-8000-000000000001";
 
@@ -21,16 +23,22 @@ async fn short_leased(database: &TestDatabase, order: Order) -> (Running, Calls)
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: waits through an outage"]
-async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_runs_once_elsewhere() {
+async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_runs_once_elsewhere()
+ {
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (mute, mut of_mute) = short_leased(&database, order).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(mute.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(mute.ingest_addr().unwrap())
+            .await;
         let held = of_mute.next().await;
         held.book().await;
         // Lock the worker's row, which blocks its heartbeats. All its other statements succeed.
         let mut lock = pool.begin().await.unwrap();
-        sqlx::query("select from hookgate.workers for update").execute(&mut *lock).await.unwrap();
+        sqlx::query("select from hookgate.workers for update")
+            .execute(&mut *lock)
+            .await
+            .unwrap();
         let (other, mut of_other) = short_leased(&database, order).await;
 
         let again = of_other.next().await;
@@ -53,8 +61,13 @@ async fn a_worker_that_cannot_say_that_it_lives_starts_nothing_more_and_its_job_
         for n in 1..=6 {
             assert_eq!(effects(&pool, &format!("in_{n}")).await, 1, "in_{n}");
         }
-        let outcomes = "select count(*) filter (where outcome = 'ok') * 10 + count(*) from hookgate.attempts";
-        assert_eq!(number(&pool, outcomes).await, 67, "six times ok and once lost");
+        let outcomes =
+            "select count(*) filter (where outcome = 'ok') * 10 + count(*) from hookgate.attempts";
+        assert_eq!(
+            number(&pool, outcomes).await,
+            67,
+            "six times ok and once lost"
+        );
     }
 }
 
@@ -68,18 +81,29 @@ async fn a_worker_that_cannot_say_that_it_lives_does_not_go_on_in_its_lane() {
     let gateway = start_with(config, vec![handler]).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
     for n in 1..=2 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
     }
     // Resume the handler now that both jobs are queued, so that the worker claims them together.
     execute(&pool, "update hookgate.subscriptions set paused = false").await;
     let first = calls.next().await;
     let mut lock = pool.begin().await.unwrap();
-    sqlx::query("select from hookgate.workers for update").execute(&mut *lock).await.unwrap();
+    sqlx::query("select from hookgate.workers for update")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     let silent = "select count(*) from hookgate.workers where heartbeat_at < clock_timestamp() - interval '6.1 s'";
-    eventually("its lease is all but over", 1, async || number(&pool, silent).await).await;
+    eventually("its lease is all but over", 1, async || {
+        number(&pool, silent).await
+    })
+    .await;
     first.succeed();
     let free = "select count(*) from hookgate.lanes where state = 'ready' and pending > 0";
-    eventually("the lane is anybody's", 1, async || number(&pool, free).await).await;
+    eventually("the lane is anybody's", 1, async || {
+        number(&pool, free).await
+    })
+    .await;
     assert!(!calls.has_more());
     lock.rollback().await.unwrap();
     // Usually only the second job is left. But on a slow machine, the lease may have expired before the first job's
@@ -120,11 +144,20 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
             format!(
                 "select from hookgate.lanes where lane = (select lane from hookgate.jobs where delivery = '{settled}') for update"
             ),
-            format!("select from hookgate.jobs where delivery = '{settled}' and lane is null for update"),
+            format!(
+                "select from hookgate.jobs where delivery = '{settled}' and lane is null for update"
+            ),
         ] {
-            sqlx::query(sqlx::AssertSqlSafe(sql)).execute(&mut *settle).await.unwrap();
+            sqlx::query(sqlx::AssertSqlSafe(sql))
+                .execute(&mut *settle)
+                .await
+                .unwrap();
         }
-        execute(&pool, &format!("delete from hookgate.workers where id = '{STRANGER}'")).await;
+        execute(
+            &pool,
+            &format!("delete from hookgate.workers where id = '{STRANGER}'"),
+        )
+        .await;
         // Once the second job runs again, we know that crash recovery has run and skipped the first job.
         let again = calls.next().await;
         assert_eq!((again.delivery, again.attempt), (held[1].delivery, 2));
@@ -135,7 +168,10 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
             ),
             format!("delete from hookgate.jobs where delivery = '{settled}'"),
         ] {
-            sqlx::query(sqlx::AssertSqlSafe(sql)).execute(&mut *settle).await.unwrap();
+            sqlx::query(sqlx::AssertSqlSafe(sql))
+                .execute(&mut *settle)
+                .await
+                .unwrap();
         }
         settle.commit().await.unwrap();
         again.succeed();
@@ -144,8 +180,13 @@ async fn a_completion_under_way_wins_over_the_rescue_that_meets_it() {
             call.succeed();
         }
         gateway.shutdown().await;
-        let of_settled = format!("select count(*) from hookgate.attempts where delivery = '{settled}'");
-        assert_eq!(number(&pool, &of_settled).await, 0, "the rescue touched what was being settled");
+        let of_settled =
+            format!("select count(*) from hookgate.attempts where delivery = '{settled}'");
+        assert_eq!(
+            number(&pool, &of_settled).await,
+            0,
+            "the rescue touched what was being settled"
+        );
         assert!(!calls.has_more());
     }
 }
@@ -155,7 +196,9 @@ async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book").order(Order::Lane));
     let gateway = start(&database, "", vec![handler]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let last = calls.next().await;
     // Simulate another gateway that has added a job to the lane but not committed yet. Our worker must wait for the
     // lane's row lock before it can store its result.
@@ -170,11 +213,17 @@ async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
     last.succeed();
     let waits = "select count(*) from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'
                     and query like '%update hookgate.lanes%'";
-    eventually("the settle waits", true, async || number(&pool, waits).await > 0).await;
+    eventually("the settle waits", true, async || {
+        number(&pool, waits).await > 0
+    })
+    .await;
     recording.commit().await.unwrap();
     calls.next().await.succeed();
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-    assert_eq!(lanes(&pool).await, [("in_1".to_owned(), "idle".to_owned(), 0)]);
+    assert_eq!(
+        lanes(&pool).await,
+        [("in_1".to_owned(), "idle".to_owned(), 0)]
+    );
     assert_eq!(attempts(&pool).await.len(), tried(&["ok", "ok"]).len());
     gateway.shutdown().await;
 }
@@ -183,14 +232,20 @@ async fn a_job_recorded_while_its_lane_is_let_go_of_is_run() {
 async fn workers_of_one_host_name_are_told_apart() {
     let (database, pool) = database_with_effects().await;
     let (before, mut calls) = short_leased(&database, Order::Lane).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(before.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(before.ingest_addr().unwrap())
+        .await;
     let held = calls.next().await;
     let (after, mut of_after) = short_leased(&database, Order::Lane).await;
     let hosts = "select count(distinct host) * 10 + count(*) from hookgate.workers";
     assert_eq!(number(&pool, hosts).await, 12, "one host, two workers");
     // Simulate that the job's worker has died, by assigning the lane to a worker that sends no heartbeats. The job must
     // be requeued, although other workers on the same host are still alive.
-    execute(&pool, &format!("update hookgate.lanes set worker = '{STRANGER}' where worker is not null")).await;
+    execute(
+        &pool,
+        &format!("update hookgate.lanes set worker = '{STRANGER}' where worker is not null"),
+    )
+    .await;
     let again = async {
         tokio::select! {
             call = of_after.next() => call,

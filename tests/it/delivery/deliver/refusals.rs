@@ -8,7 +8,9 @@ use hookgate::{Order, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, execute, job, last_error, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, execute, job, last_error, tried, unfinished,
+};
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
@@ -31,10 +33,15 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
         // Set a long retry delay. The default backoff may be close to zero, so the test could miss the waiting job.
-        let named = on("stripe", &["*"]).name("refused").order(order).retry(&[Duration::from_secs(300)]);
+        let named = on("stripe", &["*"])
+            .name("refused")
+            .order(order)
+            .retry(&[Duration::from_secs(300)]);
         let (handler, mut calls) = puppet(named);
         let gateway = start(&database, "", vec![handler]).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let call = calls.next().await;
         execute(&pool, &refusal("delete")).await;
         call.succeed();
@@ -44,7 +51,11 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
         })
         .await;
         assert_eq!(attempts(&pool).await, tried(&["failed"]));
-        assert!(last_error(&pool).await.contains("as the test told it"), "{}", last_error(&pool).await);
+        assert!(
+            last_error(&pool).await.contains("as the test told it"),
+            "{}",
+            last_error(&pool).await
+        );
         gateway.shutdown().await;
     }
 }
@@ -54,15 +65,24 @@ async fn a_success_that_the_database_refuses_to_settle_is_a_failure_that_says_wh
 async fn a_job_that_can_be_settled_in_no_way_frees_its_place_and_runs_again() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
-        let (handler, mut calls) = puppet(on("stripe", &["*"]).name("stuck").order(order).concurrency(1));
+        let (handler, mut calls) = puppet(
+            on("stripe", &["*"])
+                .name("stuck")
+                .order(order)
+                .concurrency(1),
+        );
         let gateway = start(&database, "", vec![handler]).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let stuck = calls.next().await;
         let delivery = stuck.delivery;
         // Reject updates too, so that the stuck job can't be requeued and take the free concurrency slot before the
         // second job.
         execute(&pool, &refusal("delete or update")).await;
-        Signed::stripe_event("evt_2", "a.b", "in_2").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_2", "a.b", "in_2")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         stuck.succeed();
         let other = calls.next().await;
         assert_ne!(other.delivery, delivery);

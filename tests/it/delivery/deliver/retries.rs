@@ -9,7 +9,8 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::puppet::{Calls, puppet};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, job, last_error, let_time_pass, number, tried, unfinished,
+    attempts, database_with_effects, deaths, job, last_error, let_time_pass, number, tried,
+    unfinished,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -20,8 +21,15 @@ async fn scene(order: Order, options: impl FnOnce(Named) -> Named) -> (Running, 
     let (database, pool) = database_with_effects().await;
     let (handler, calls) = puppet(options(on("stripe", &["*"]).name("try").order(order)));
     let gateway = start(&database, "", vec![handler]).await;
-    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    let answer = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
     (gateway, pool, calls)
 }
 
@@ -44,18 +52,30 @@ async fn waits(pool: &PgPool, calls: &mut Calls) -> Vec<f64> {
 #[tokio::test]
 async fn the_wait_is_drawn_below_a_bound_that_grows_and_is_capped() {
     for order in ORDERS {
-        let policy = |handler: Named| handler.backoff(Duration::from_secs(1000), 2, Duration::from_secs(5000));
+        let policy = |handler: Named| {
+            handler.backoff(Duration::from_secs(1000), 2, Duration::from_secs(5000))
+        };
         let (gateway, pool, mut calls) = scene(order, policy).await;
         let waits = waits(&pool, &mut calls).await;
         for (wait, bound) in waits.iter().zip([1000.0, 2000.0, 4000.0, 5000.0, 5000.0]) {
             assert!(*wait <= bound && *wait > 0.0, "{waits:?}");
         }
         // Check for jitter: the five delays must not all be the same fraction of their upper bounds.
-        let shares: Vec<f64> = waits.iter().zip([1.0, 2.0, 4.0, 5.0, 5.0]).map(|(wait, bound)| wait / bound).collect();
-        assert!(shares.iter().any(|share| (share - shares[0]).abs() > 1.0), "{shares:?}");
+        let shares: Vec<f64> = waits
+            .iter()
+            .zip([1.0, 2.0, 4.0, 5.0, 5.0])
+            .map(|(wait, bound)| wait / bound)
+            .collect();
+        assert!(
+            shares.iter().any(|share| (share - shares[0]).abs() > 1.0),
+            "{shares:?}"
+        );
         calls.next().await.succeed();
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
-        assert_eq!(attempts(&pool).await, tried(&["failed", "failed", "failed", "failed", "failed", "ok"]));
+        assert_eq!(
+            attempts(&pool).await,
+            tried(&["failed", "failed", "failed", "failed", "failed", "ok"])
+        );
         gateway.shutdown().await;
     }
 }
@@ -66,9 +86,14 @@ async fn nothing_runs_before_its_time() {
         let (gateway, pool, mut calls) = scene(order, |handler| handler).await;
         let later = HandlerError::because("later").retry_after(Duration::from_secs(600));
         calls.next().await.end(later);
-        eventually("it waits", "waiting".to_owned(), async || job(&pool).await.state).await;
+        eventually("it waits", "waiting".to_owned(), async || {
+            job(&pool).await.state
+        })
+        .await;
         // Run an event with another ordering key, to prove that the worker has polled the queue in the meantime.
-        Signed::stripe_event("evt_2", "invoice.paid", "in_2").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_2", "invoice.paid", "in_2")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let other = calls.next().await;
         assert_eq!(other.object, "in_2");
         other.succeed();
@@ -88,8 +113,14 @@ async fn a_wait_that_was_asked_for_is_capped() {
             Order::None | Order::Latest => handler,
         })
         .await;
-        calls.next().await.end(HandlerError::because("much later").retry_after(Duration::from_secs(999_999_999)));
-        eventually("it waits", "waiting".to_owned(), async || job(&pool).await.state).await;
+        calls
+            .next()
+            .await
+            .end(HandlerError::because("much later").retry_after(Duration::from_secs(999_999_999)));
+        eventually("it waits", "waiting".to_owned(), async || {
+            job(&pool).await.state
+        })
+        .await;
         let due_in = job(&pool).await.due_in;
         assert!((3590.0..=3600.0).contains(&due_in), "{due_in}");
         gateway.shutdown().await;
@@ -104,12 +135,20 @@ async fn a_used_up_budget_ends_in_a_dead_job_that_says_why_and_is_not_run_again(
         for _ in 0..3 {
             calls.next().await.fail();
         }
-        eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
-        assert_eq!(attempts(&pool).await, tried(&["failed", "failed", "failed"]));
+        eventually("a dead job", vec!["exhausted".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        assert_eq!(
+            attempts(&pool).await,
+            tried(&["failed", "failed", "failed"])
+        );
         let sql = "select count(*) from hookgate.dead where error = 'as the test told it' and attempt = 3";
         assert_eq!((number(&pool, sql).await, unfinished(&pool).await), (1, 0));
         // The dead job must not block later events for the same object.
-        Signed::stripe_event("evt_2", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_2", "invoice.paid", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         calls.next().await.succeed();
         eventually("the later one's end", 0, async || unfinished(&pool).await).await;
         assert!(!calls.has_more());
@@ -131,15 +170,28 @@ async fn never_called(_: Impossible, cx: &mut Context) -> Result<(), HandlerErro
 async fn a_payload_that_does_not_decode_is_dead_at_once() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
-        let handler = on("stripe", &["*"]).name("decode").order(order).run(never_called);
+        let handler = on("stripe", &["*"])
+            .name("decode")
+            .order(order)
+            .run(never_called);
         let gateway = start(&database, "", vec![handler]).await;
         let ingest = gateway.ingest_addr().unwrap();
-        Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(ingest).await;
-        Signed::stripe("{\"id\": \"evt_2\", broken").send(ingest).await;
-        eventually("dead jobs", vec!["undecodable".to_owned(); 2], async || deaths(&pool).await).await;
+        Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+            .send(ingest)
+            .await;
+        Signed::stripe("{\"id\": \"evt_2\", broken")
+            .send(ingest)
+            .await;
+        eventually("dead jobs", vec!["undecodable".to_owned(); 2], async || {
+            deaths(&pool).await
+        })
+        .await;
         assert_eq!(unfinished(&pool).await, 0);
         assert!(
-            attempts(&pool).await.iter().all(|(attempt, outcome)| (*attempt, outcome.as_str()) == (1, "permanent"))
+            attempts(&pool)
+                .await
+                .iter()
+                .all(|(attempt, outcome)| (*attempt, outcome.as_str()) == (1, "permanent"))
         );
         gateway.shutdown().await;
     }
@@ -177,44 +229,84 @@ async fn explodes_when_asked(_: Raw, _: &mut Context) -> Result<(), HandlerError
 #[tokio::test]
 async fn a_panic_of_what_a_handler_leaves_behind_is_a_failure_like_any_other() {
     let (database, pool) = database_with_effects().await;
-    let named = |name: &'static str| on("stripe", &["*"]).name(name).attempts(2).backoff(Duration::ZERO, 1, HOUR);
+    let named = |name: &'static str| {
+        on("stripe", &["*"])
+            .name(name)
+            .attempts(2)
+            .backoff(Duration::ZERO, 1, HOUR)
+    };
     let handlers = vec![
-        named("cut-off").timeout(Duration::from_millis(50)).run(explodes_when_cut_off),
-        named("asked").timeout(Duration::MAX).run(explodes_when_asked),
+        named("cut-off")
+            .timeout(Duration::from_millis(50))
+            .run(explodes_when_cut_off),
+        named("asked")
+            .timeout(Duration::MAX)
+            .run(explodes_when_asked),
     ];
     let gateway = start(&database, "", handlers).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    eventually("dead jobs", vec!["exhausted".to_owned(); 2], async || deaths(&pool).await).await;
-    assert_eq!(attempts(&pool).await.iter().filter(|(_, outcome)| outcome == "panic").count(), 4);
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    eventually("dead jobs", vec!["exhausted".to_owned(); 2], async || {
+        deaths(&pool).await
+    })
+    .await;
+    assert_eq!(
+        attempts(&pool)
+            .await
+            .iter()
+            .filter(|(_, outcome)| outcome == "panic")
+            .count(),
+        4
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_error_text_is_kept_as_far_as_postgres_can_hold_it() {
     let (gateway, pool, mut calls) = scene(Order::None, |handler| handler).await;
-    calls.next().await.end(HandlerError::because(format!("nul \0 and {}", "long".repeat(10_000))).permanent());
-    eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
+    calls
+        .next()
+        .await
+        .end(HandlerError::because(format!("nul \0 and {}", "long".repeat(10_000))).permanent());
+    eventually("a dead job", vec!["permanent".to_owned()], async || {
+        deaths(&pool).await
+    })
+    .await;
     let text = last_error(&pool).await;
-    assert!(text.starts_with("nul \u{2400} and long") && text.len() <= 4098, "{}", text.len());
+    assert!(
+        text.starts_with("nul \u{2400} and long") && text.len() <= 4098,
+        "{}",
+        text.len()
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_dead_job_that_its_sender_delivers_again_has_a_fresh_budget_and_goes_on_counting_attempts() {
+async fn a_dead_job_that_its_sender_delivers_again_has_a_fresh_budget_and_goes_on_counting_attempts()
+ {
     for order in ORDERS {
         let policy = |handler: Named| handler.attempts(2).backoff(Duration::ZERO, 1, HOUR);
         let (gateway, pool, mut calls) = scene(order, policy).await;
         calls.next().await.fail();
         calls.next().await.fail();
-        eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
-        let again = Signed::stripe_event("evt_1", "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        eventually("a dead job", vec!["exhausted".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        let again = Signed::stripe_event("evt_1", "invoice.paid", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!((again.status, again.outcome()), (202, "requeued"));
         let call = calls.next().await;
         assert_eq!((call.attempt, deaths(&pool).await.len()), (3, 0));
         call.fail();
         calls.next().await.succeed();
         eventually("the job's end", 0, async || unfinished(&pool).await).await;
-        assert_eq!(attempts(&pool).await, tried(&["failed", "failed", "failed", "ok"]));
+        assert_eq!(
+            attempts(&pool).await,
+            tried(&["failed", "failed", "failed", "ok"])
+        );
         gateway.shutdown().await;
     }
 }

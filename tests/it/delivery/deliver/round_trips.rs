@@ -19,7 +19,10 @@ type Trips = Arc<Mutex<Vec<String>>>;
 /// Returns a configuration that connects through a proxy, which notes the trips.
 fn relayed(database: &TestDatabase, trips: &Trips) -> Config {
     let trips = Arc::clone(trips);
-    config(&database.proxied(move |client, server| carry(client, server, Arc::clone(&trips))), "")
+    config(
+        &database.proxied(move |client, server| carry(client, server, Arc::clone(&trips))),
+        "",
+    )
 }
 
 async fn carry(mut client: TcpStream, server: TestDatabase, trips: Trips) -> Option<()> {
@@ -50,19 +53,33 @@ async fn one_insert_takes_three_round_trips_and_seven_in_a_lane() {
         let trips = Trips::default();
         let mut config = relayed(&database, &trips);
         config.database.worker_connections = 1;
-        let handler = on("stripe", &["*"]).name("book").order(order).run(async |_: Raw, cx: &mut Context| {
-            sqlx::query("insert into effect values ($1, 1)").bind("written").execute(cx.tx().await?).await?;
-            Ok::<_, HandlerError>(())
-        });
+        let handler =
+            on("stripe", &["*"])
+                .name("book")
+                .order(order)
+                .run(async |_: Raw, cx: &mut Context| {
+                    sqlx::query("insert into effect values ($1, 1)")
+                        .bind("written")
+                        .execute(cx.tx().await?)
+                        .await?;
+                    Ok::<_, HandlerError>(())
+                });
         let gateway = start_with(config, vec![handler]).await;
         // The first job also prepares the statements.
         for n in 1..=2 {
-            Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+            Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+                .send(gateway.ingest_addr().unwrap())
+                .await;
             eventually("the effect", n, async || effects(&pool, "written").await).await;
         }
         gateway.shutdown().await;
         let trips = trips.lock().unwrap();
-        let last = |sign: &str| trips.iter().rposition(|trip| trip.contains(sign)).expect(sign);
+        let last = |sign: &str| {
+            trips
+                .iter()
+                .rposition(|trip| trip.contains(sign))
+                .expect(sign)
+        };
         let job = &trips[last("set local hookgate.claim")..=last("commit; reset")];
         assert_eq!(job.len(), expected, "{job:#?}");
     }
@@ -75,7 +92,9 @@ async fn a_success_is_recorded_alike_with_and_without_a_transaction() {
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("book"));
     let gateway = start(&database, "", vec![handler]).await;
     for writes in [true, false] {
-        Signed::stripe_event(&format!("evt_{writes}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{writes}"), "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         let call = calls.next().await;
         if writes {
             call.book().await;

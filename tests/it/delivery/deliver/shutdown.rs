@@ -10,7 +10,9 @@ use hookgate::{Order, on};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, config, start, start_receiving, start_with};
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, effects, job, jobs, lanes, tried, unfinished, workers};
+use crate::support::work::{
+    attempts, database_with_effects, effects, job, jobs, lanes, tried, unfinished, workers,
+};
 
 #[tokio::test]
 async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
@@ -21,7 +23,9 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
     let stopping = start_with(works, vec![handler.clone()]).await;
     let receiving = start_receiving(&database, "").await;
     let send = async |n: u32| {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "hot").send(receiving.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "hot")
+            .send(receiving.ingest_addr().unwrap())
+            .await;
     };
     send(0).await;
     let first = calls.next().await;
@@ -34,7 +38,10 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
     let mut stopping = Box::pin(stopping.shutdown());
     // Poll the shutdown future once, to start it. That is enough to tell the worker to stop. This gateway has no
     // `ingest` role, so stopping the worker is the first step of its shutdown.
-    assert!((&mut stopping).now_or_never().is_none(), "the running one is waited for");
+    assert!(
+        (&mut stopping).now_or_never().is_none(),
+        "the running one is waited for"
+    );
     running.book().await;
     running.succeed();
     stopping.await;
@@ -42,8 +49,13 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
     assert_eq!(effects(&pool, "hot").await, 1);
     let left = jobs(&pool).await;
     assert_eq!(left.len(), 9);
-    assert!(left.iter().all(|job| (job.state.as_str(), job.attempt, job.failures, job.rescues) == ("ready", 0, 0, 0)));
-    assert_eq!(lanes(&pool).await, [("hot".to_owned(), "ready".to_owned(), 9)]);
+    assert!(left.iter().all(
+        |job| (job.state.as_str(), job.attempt, job.failures, job.rescues) == ("ready", 0, 0, 0)
+    ));
+    assert_eq!(
+        lanes(&pool).await,
+        [("hot".to_owned(), "ready".to_owned(), 9)]
+    );
     assert_eq!(workers(&pool).await, 0);
     assert!(!calls.has_more());
 
@@ -58,7 +70,8 @@ async fn of_ten_claimed_jobs_the_running_one_ends_and_nine_go_back_untouched() {
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
-async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_once_however_often() {
+async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_once_however_often()
+{
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let (handler, mut calls) = puppet(on("stripe", &["*"]).name("endless").order(order));
@@ -67,10 +80,19 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
         for restart in 1..=4 {
             let config = config(&database, "");
             let grace = Duration::from_millis(100);
-            let server = hookgate::config::Server { shutdown_grace: grace, ..config.server.clone() };
-            let stopping = start_with(hookgate::config::Config { server, ..config }, vec![handler.clone()]).await;
+            let server = hookgate::config::Server {
+                shutdown_grace: grace,
+                ..config.server.clone()
+            };
+            let stopping = start_with(
+                hookgate::config::Config { server, ..config },
+                vec![handler.clone()],
+            )
+            .await;
             if restart == 1 {
-                Signed::stripe_event("evt_1", "a.b", "hot").send(stopping.ingest_addr().unwrap()).await;
+                Signed::stripe_event("evt_1", "a.b", "hot")
+                    .send(stopping.ingest_addr().unwrap())
+                    .await;
             }
             let endless = calls.next().await;
             endless.book().await;
@@ -79,7 +101,15 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
                 .expect("its end, though a handler runs");
             assert_eq!((effects(&pool, "hot").await, workers(&pool).await), (0, 0));
             let left = job(&pool).await;
-            assert_eq!((left.state.as_str(), left.attempt, left.failures, left.rescues), ("ready", restart, 0, 0));
+            assert_eq!(
+                (
+                    left.state.as_str(),
+                    left.attempt,
+                    left.failures,
+                    left.rescues
+                ),
+                ("ready", restart, 0, 0)
+            );
         }
         let next = start(&database, "", vec![handler]).await;
         let again = calls.next().await;
@@ -88,7 +118,10 @@ async fn what_does_not_end_within_the_grace_is_cut_off_rolled_back_and_ready_at_
         again.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         let expected = tried(&["lost", "lost", "lost", "lost", "ok"]);
-        assert_eq!((effects(&pool, "hot").await, attempts(&pool).await), (1, expected));
+        assert_eq!(
+            (effects(&pool, "hot").await, attempts(&pool).await),
+            (1, expected)
+        );
         next.shutdown().await;
     }
 }

@@ -21,7 +21,11 @@ const TO_DO: i64 = 600;
 /// Returns how many entries were read from the index of ready lanes. The count may lag, because a Postgres session
 /// publishes its statistics with a delay. It is complete once the sessions have ended.
 async fn entries_read(pool: &PgPool) -> i64 {
-    number(pool, "select idx_tup_read from pg_stat_user_indexes where indexrelname = 'lanes_ready'").await
+    number(
+        pool,
+        "select idx_tup_read from pg_stat_user_indexes where indexrelname = 'lanes_ready'",
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,13 +36,19 @@ async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
     let done = Arc::new(AtomicI64::new(0));
     let handler = |done: &Arc<AtomicI64>| {
         let done = Arc::clone(done);
-        on("stripe", &["*"]).name("lane").order(Order::Lane).concurrency(4).run(move |_: Raw, _: &mut Context| {
-            done.fetch_add(1, Ordering::Relaxed);
-            async { Ok::<_, HandlerError>(()) }
-        })
+        on("stripe", &["*"])
+            .name("lane")
+            .order(Order::Lane)
+            .concurrency(4)
+            .run(move |_: Raw, _: &mut Context| {
+                done.fetch_add(1, Ordering::Relaxed);
+                async { Ok::<_, HandlerError>(()) }
+            })
     };
     let gateway = start(&database, "", vec![handler(&done)]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     eventually("it is done", 1, async || done.load(Ordering::Relaxed)).await;
     gateway.shutdown().await;
 
@@ -51,12 +61,18 @@ async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
         )
     };
     execute(&pool, &lanes("done", DONE, "2 minutes")).await;
-    let mut holder = PgConnection::connect_with(&database.options()).await.expect("a connection");
+    let mut holder = PgConnection::connect_with(&database.options())
+        .await
+        .expect("a connection");
     holder
         .execute("begin isolation level repeatable read; select from hookgate.lanes limit 1")
         .await
         .expect("a snapshot");
-    execute(&pool, "update hookgate.lanes set state = 'idle', pending = 0").await;
+    execute(
+        &pool,
+        "update hookgate.lanes set state = 'idle', pending = 0",
+    )
+    .await;
     execute(&pool, &lanes("to do", TO_DO, "1 minute")).await;
     let jobs = "insert into hookgate.jobs (delivery, event, subscription, run, retention, class, lane, seq, due)
                 select (select id from hookgate.deliveries order by id limit 1), row_number() over (), subscription, 0,
@@ -66,20 +82,38 @@ async fn while_a_snapshot_is_held_looks_do_not_read_all_that_was_done_since() {
     let before = entries_read(&pool).await;
 
     let gateway = start(&database, "", vec![handler(&done)]).await;
-    eventually("all is done", 0, async || number(&pool, "select count(*) from hookgate.jobs").await).await;
+    eventually("all is done", 0, async || {
+        number(&pool, "select count(*) from hookgate.jobs").await
+    })
+    .await;
     gateway.shutdown().await;
     let read = entries_read(&pool).await - before;
     assert!(read > 0, "the sessions have said what they read");
-    assert!(read < 40 * DONE, "{read} entries were read for {TO_DO} lanes");
+    assert!(
+        read < 40 * DONE,
+        "{read} entries were read for {TO_DO} lanes"
+    );
 
     // New events set a mark, which the scout keeps alive. A lane that appears before it still runs.
     let gateway = start(&database, "", vec![handler(&done)]).await;
     for id in ["evt_2", "evt_3"] {
-        Signed::stripe_event(id, "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-        eventually("it is done", 0, async || number(&pool, "select count(*) from hookgate.jobs").await).await;
+        Signed::stripe_event(id, "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
+        eventually("it is done", 0, async || {
+            number(&pool, "select count(*) from hookgate.jobs").await
+        })
+        .await;
     }
-    execute(&pool, &format!("{}; {jobs}", lanes("late", 1, "90 seconds"))).await;
-    eventually("the late lane has run", TO_DO + 4, async || done.load(Ordering::Relaxed)).await;
+    execute(
+        &pool,
+        &format!("{}; {jobs}", lanes("late", 1, "90 seconds")),
+    )
+    .await;
+    eventually("the late lane has run", TO_DO + 4, async || {
+        done.load(Ordering::Relaxed)
+    })
+    .await;
     gateway.shutdown().await;
     holder.execute("commit").await.expect("the end");
     pool.close().await;

@@ -32,14 +32,20 @@ impl Bank {
     /// Returns the number of the charge.
     pub(super) async fn charge(&self, key: String) -> Result<i64, HandlerError> {
         let (answer, answered) = oneshot::channel();
-        self.0.send(Charge { key, answer }).map_err(|_| HandlerError::because("the test has ended"))?;
-        answered.await.map_err(|_| HandlerError::because("the bank did not answer"))?
+        self.0
+            .send(Charge { key, answer })
+            .map_err(|_| HandlerError::because("the test has ended"))?;
+        answered
+            .await
+            .map_err(|_| HandlerError::because("the bank did not answer"))?
     }
 }
 
 impl Charges {
     pub(super) async fn next(&mut self) -> Charge {
-        let next = tokio::time::timeout(TIME_LIMIT, self.0.recv()).await.expect("no call came");
+        let next = tokio::time::timeout(TIME_LIMIT, self.0.recv())
+            .await
+            .expect("no call came");
         next.expect("a handler has the bank")
     }
 

@@ -9,30 +9,51 @@ use super::{deliver, replay_by_force};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{config, enable_housekeeping, start, start_with};
 use crate::support::rows::count;
-use crate::support::work::{attempts, database_with_effects, effects, execute, number, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, effects, execute, number, tried, unfinished,
+};
 
 /// Ships an order under `cx.once`. The first attempt fails after making all its writes.
 async fn ship(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
     if !cx.once("shipment", "order 17").await? {
         return Ok(());
     }
-    sqlx::query("insert into effect values ('order 17', 1)").execute(cx.tx().await?).await?;
-    if cx.attempt() == 1 { Err(HandlerError::because("rolled back")) } else { Ok(()) }
+    sqlx::query("insert into effect values ('order 17', 1)")
+        .execute(cx.tx().await?)
+        .await?;
+    if cx.attempt() == 1 {
+        Err(HandlerError::because("rolled back"))
+    } else {
+        Ok(())
+    }
 }
 
 #[tokio::test]
 async fn a_business_key_counts_as_processed_only_once_its_effects_are_committed() {
     let (database, pool) = database_with_effects().await;
-    let ship = on("stripe", &["*"]).name("ship").retry(&[Duration::from_millis(10)]).run(ship);
+    let ship = on("stripe", &["*"])
+        .name("ship")
+        .retry(&[Duration::from_millis(10)])
+        .run(ship);
     let gateway = start(&database, "", vec![ship]).await;
     let first = deliver(&gateway, "evt_1", "in_1").await;
-    eventually("it is done", tried(&["failed", "ok"]), async || attempts(&pool).await).await;
+    eventually("it is done", tried(&["failed", "ok"]), async || {
+        attempts(&pool).await
+    })
+    .await;
     assert_eq!(effects(&pool, "order 17").await, 1);
 
     replay_by_force(&gateway, &first).await;
     deliver(&gateway, "evt_2", "in_1").await;
-    eventually("all are done", (0, 4), async || (unfinished(&pool).await, count(&pool, "attempts").await)).await;
-    assert_eq!(effects(&pool, "order 17").await, 1, "neither a replay nor another delivery ships again");
+    eventually("all are done", (0, 4), async || {
+        (unfinished(&pool).await, count(&pool, "attempts").await)
+    })
+    .await;
+    assert_eq!(
+        effects(&pool, "order 17").await,
+        1,
+        "neither a replay nor another delivery ships again"
+    );
     gateway.shutdown().await;
 }
 
@@ -42,7 +63,9 @@ async fn a_business_key_counts_as_processed_only_once_its_effects_are_committed(
 async fn guards_go_when_no_payload_needs_them_any_more() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
-    let id = |year: i64, n: u128| Uuid::from_u128(((year * 31_557_600_000) as u128) << 80 | (7 << 76) | (2 << 62) | n);
+    let id = |year: i64, n: u128| {
+        Uuid::from_u128(((year * 31_557_600_000) as u128) << 80 | (7 << 76) | (2 << 62) | n)
+    };
     let (old, unfinished, new) = (id(31, 1), id(31, 2), Uuid::now_v7());
     for delivery in [old, unfinished, new] {
         for sql in [
@@ -71,11 +94,20 @@ async fn guards_go_when_no_payload_needs_them_any_more() {
     );
     execute(&pool, &compensations).await;
     let gateway = start_with(config(&database, ""), Vec::new()).await;
-    eventually("one compensation is kept", 1, async || count(&pool, "compensations").await).await;
+    eventually("one compensation is kept", 1, async || {
+        count(&pool, "compensations").await
+    })
+    .await;
     for table in ["durable_steps", "once"] {
         let left = format!("select count(*) from hookgate.{table}");
-        eventually("the old ones are gone", 3000, async || number(&pool, &left).await).await;
-        assert_eq!(count(&pool, &format!("{table} where delivery = '{old}'")).await, 0);
+        eventually("the old ones are gone", 3000, async || {
+            number(&pool, &left).await
+        })
+        .await;
+        assert_eq!(
+            count(&pool, &format!("{table} where delivery = '{old}'")).await,
+            0
+        );
     }
     gateway.shutdown().await;
 }

@@ -17,7 +17,9 @@ async fn announce(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 }
 
 async fn ship(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    cx.step("reserve", async |_| Ok(())).compensate("undo", ()).await?;
+    cx.step("reserve", async |_| Ok(()))
+        .compensate("undo", ())
+        .await?;
     Err("sold out".permanent())
 }
 
@@ -33,8 +35,12 @@ async fn an_operation_id_finds_its_request_message_compensation_and_log_lines() 
     // which has no subscriber, reaches the span first.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let log = std::fs::File::create(folder.join("log")).unwrap();
-    let _logging =
-        tracing::subscriber::set_default(tracing_subscriber::fmt().with_ansi(false).with_writer(log).finish());
+    let _logging = tracing::subscriber::set_default(
+        tracing_subscriber::fmt()
+            .with_ansi(false)
+            .with_writer(log)
+            .finish(),
+    );
     let database = database().await;
     let pool = database.pool().await;
     let settings = format!(
@@ -52,29 +58,60 @@ async fn an_operation_id_finds_its_request_message_compensation_and_log_lines() 
     // The webhook's event id and the command's idempotency key are both `task-7`. Only the key is an operation id, so a
     // search for `task-7` must not find the webhook.
     let webhook = deliver(&gateway, "task-7", "in_1").await;
-    let command = client().post(format!("http://{}/in/tasks/order", gateway.ingest_addr().unwrap()));
-    let sent = command.bearer_auth(TOKEN).header("idempotency-key", "task-7").json(&json!({})).send().await.unwrap();
+    let command = client().post(format!(
+        "http://{}/in/tasks/order",
+        gateway.ingest_addr().unwrap()
+    ));
+    let sent = command
+        .bearer_auth(TOKEN)
+        .header("idempotency-key", "task-7")
+        .json(&json!({}))
+        .send()
+        .await
+        .unwrap();
     assert!(sent.status().is_success());
-    eventually("both chains have ended", 6, async || count(&pool, "attempts").await).await;
+    eventually("both chains have ended", 6, async || {
+        count(&pool, "attempts").await
+    })
+    .await;
 
     let url = format!("http://{}", gateway.operator_addr().unwrap());
-    let search =
-        async |query: &str| client().get(format!("{url}/api/v1/deliveries?operation={query}")).send().await.unwrap();
+    let search = async |query: &str| {
+        client()
+            .get(format!("{url}/api/v1/deliveries?operation={query}"))
+            .send()
+            .await
+            .unwrap()
+    };
     let log = std::fs::read_to_string(folder.join("log")).unwrap();
     for (operation, first) in [(webhook.as_str(), "a.b"), ("task-7", "order")] {
         let page: Value = search(operation).await.json().await.unwrap();
         let items = page["items"].as_array().unwrap();
-        let types: Vec<_> = items.iter().map(|item| item["event_type"].as_str().unwrap()).collect();
+        let types: Vec<_> = items
+            .iter()
+            .map(|item| item["event_type"].as_str().unwrap())
+            .collect();
         assert_eq!(types, ["compensate.undo", "ordered", first]);
         let field = format!("operation={operation:?}");
-        assert!(log.lines().any(|line| line.contains(&field) && line.contains("released the stock")), "{log}");
+        assert!(
+            log.lines()
+                .any(|line| line.contains(&field) && line.contains("released the stock")),
+            "{log}"
+        );
     }
     assert_eq!(search("task-7&id=1").await.status(), 400);
 
     let mut list = Command::new(crate::support::built::hookgate());
-    list.args(["deliveries", "list", "--operation", "task-7", "--api", &url]).current_dir(&folder);
+    list.args(["deliveries", "list", "--operation", "task-7", "--api", &url])
+        .current_dir(&folder);
     let listed = list.output().await.unwrap();
-    assert_eq!(String::from_utf8_lossy(&listed.stdout).matches("compensate.undo").count(), 1, "{listed:?}");
+    assert_eq!(
+        String::from_utf8_lossy(&listed.stdout)
+            .matches("compensate.undo")
+            .count(),
+        1,
+        "{listed:?}"
+    );
     gateway.shutdown().await;
     std::fs::remove_dir_all(&folder).unwrap();
 }

@@ -28,23 +28,34 @@ use crate::support::work::{execute, number};
 type Charge = (String, oneshot::Sender<Value>);
 
 async fn bank() -> (SocketAddr, UnboundedReceiver<Charge>) {
-    async fn charge(State(charges): State<UnboundedSender<Charge>>, headers: HeaderMap) -> Json<Value> {
+    async fn charge(
+        State(charges): State<UnboundedSender<Charge>>,
+        headers: HeaderMap,
+    ) -> Json<Value> {
         let (answer, answered) = oneshot::channel();
-        let key = headers["idempotency-key"].to_str().expect("a key of text").to_owned();
+        let key = headers["idempotency-key"]
+            .to_str()
+            .expect("a key of text")
+            .to_owned();
         charges.send((key, answer)).expect("the test runs");
         Json(answered.await.unwrap_or_default())
     }
     let (sender, charges) = unbounded_channel();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
-    let router =
-        Router::new().route("/charges", post(charge)).route("/charges/ch_1/refund", post(charge)).with_state(sender);
+    let router = Router::new()
+        .route("/charges", post(charge))
+        .route("/charges/ch_1/refund", post(charge))
+        .with_state(sender);
     tokio::spawn(async move { axum::serve(listener, router).await });
     (address, charges)
 }
 
 async fn next(charges: &mut UnboundedReceiver<Charge>) -> Charge {
-    tokio::time::timeout(Duration::from_secs(20), charges.recv()).await.expect("no charge came").expect("the bank runs")
+    tokio::time::timeout(Duration::from_secs(20), charges.recv())
+        .await
+        .expect("no charge came")
+        .expect("the bank runs")
 }
 
 /// The running example. Killed when dropped.
@@ -59,14 +70,21 @@ impl Payments {
     fn operated(database: &TestDatabase, bank: SocketAddr, port: u16, operator: u16) -> Self {
         let folder = fresh_folder();
         let file = folder.join("hookgate.toml");
-        let shop =
-            format!("[source.shop]\nprovider = 'standard-webhooks'\nsecrets = [{{ literal = {STANDARD_SECRET:?} }}]\n");
+        let shop = format!(
+            "[source.shop]\nprovider = 'standard-webhooks'\nsecrets = [{{ literal = {STANDARD_SECRET:?} }}]\n"
+        );
         std::fs::write(&file, toml(database, &shop)).expect("write the configuration");
         let mut program = Command::new(PROGRAM.as_path());
-        program.args(["dev", "--config"]).arg(&file).env("BANK_URL", format!("http://{bank}/charges"));
+        program
+            .args(["dev", "--config"])
+            .arg(&file)
+            .env("BANK_URL", format!("http://{bank}/charges"));
         program.env("HOOKGATE__WORKER__LEASE", show_duration(SHORT_LEASE));
         program.env("HOOKGATE__SERVER__INGEST", format!("127.0.0.1:{port}"));
-        program.env("HOOKGATE__SERVER__OPERATOR", format!("127.0.0.1:{operator}"));
+        program.env(
+            "HOOKGATE__SERVER__OPERATOR",
+            format!("127.0.0.1:{operator}"),
+        );
         Self(
             program
                 .stdin(Stdio::null())
@@ -108,19 +126,31 @@ static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| example("payments"));
 /// take the port during a later build.
 async fn free_port() -> u16 {
     LazyLock::force(&PROGRAM);
-    TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address").port()
+    TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port")
+        .local_addr()
+        .expect("an address")
+        .port()
 }
 
 /// Sends an order as soon as the example program accepts requests.
 async fn place(order: &str, port: u16) {
-    let body = json!({ "type": "order.placed", "data": { "order": order, "cents": 1200 } }).to_string();
+    let body =
+        json!({ "type": "order.placed", "data": { "order": order, "cents": 1200 } }).to_string();
     let request = Signed::standard(&format!("msg_{order}"), body).to("shop");
     let to = SocketAddr::from(([127, 0, 0, 1], port));
-    eventually("it is accepted", Some(202), async || request.try_send(to).await.map(|answer| answer.status)).await;
+    eventually("it is accepted", Some(202), async || {
+        request.try_send(to).await.map(|answer| answer.status)
+    })
+    .await;
 }
 
 async fn paid_and_shipped(pool: &PgPool) -> (i64, i64) {
-    (number(pool, "select count(*) from payment").await, number(pool, "select count(*) from shipment").await)
+    (
+        number(pool, "select count(*) from payment").await,
+        number(pool, "select count(*) from shipment").await,
+    )
 }
 
 #[tokio::test]
@@ -136,8 +166,13 @@ async fn an_external_call_ends_and_the_process_dies_before_writing_it_down() {
     let _payments = Payments::start(&database, bank, 0);
     let (again, answer) = next(&mut charges).await;
     assert_eq!(again, key, "so the bank answers with the first charge");
-    answer.send(json!({ "id": "ch_1" })).expect("the example waits");
-    eventually("paid and shipped once", (1, 1), async || paid_and_shipped(&pool).await).await;
+    answer
+        .send(json!({ "id": "ch_1" }))
+        .expect("the example waits");
+    eventually("paid and shipped once", (1, 1), async || {
+        paid_and_shipped(&pool).await
+    })
+    .await;
     assert!(charges.is_empty());
 }
 
@@ -152,14 +187,25 @@ async fn the_process_dies_right_after_the_commit_and_the_message_is_sent() {
     // Turning a published message into a delivery needs a lock on `registry`. Hold that lock, so that the
     // message stays in the outbox.
     let mut held = pool.begin().await.unwrap();
-    sqlx::query("lock table hookgate.registry in exclusive mode").execute(&mut *held).await.unwrap();
-    answer.send(json!({ "id": "ch_1" })).expect("the example waits");
-    eventually("it is committed", (1, 0), async || paid_and_shipped(&pool).await).await;
+    sqlx::query("lock table hookgate.registry in exclusive mode")
+        .execute(&mut *held)
+        .await
+        .unwrap();
+    answer
+        .send(json!({ "id": "ch_1" }))
+        .expect("the example waits");
+    eventually("it is committed", (1, 0), async || {
+        paid_and_shipped(&pool).await
+    })
+    .await;
     payments.kill();
     assert_eq!(count(&pool, "outbox").await, 1);
     held.rollback().await.unwrap();
     let _payments = Payments::start(&database, bank, 0);
-    eventually("paid and shipped once", (1, 1), async || paid_and_shipped(&pool).await).await;
+    eventually("paid and shipped once", (1, 1), async || {
+        paid_and_shipped(&pool).await
+    })
+    .await;
     assert!(charges.is_empty());
 }
 
@@ -172,13 +218,28 @@ async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
     let payments = Payments::operated(&database, bank, port, operator);
     place("17", port).await;
     let (charge, answer) = next(&mut charges).await;
-    answer.send(json!({ "id": "ch_1" })).expect("the example waits");
+    answer
+        .send(json!({ "id": "ch_1" }))
+        .expect("the example waits");
     // The item is sold out. The refund waits for a person's approval.
-    eventually("the refund is held", 1, async || count(&pool, "jobs where state = 'held'").await).await;
+    eventually("the refund is held", 1, async || {
+        count(&pool, "jobs where state = 'held'").await
+    })
+    .await;
     assert!(charges.is_empty());
     let id = number(&pool, "select id from hookgate.holds").await;
-    let approve = client().post(format!("http://127.0.0.1:{operator}/api/v1/held/{id}/approve"));
-    assert_eq!(approve.json(&json!({ "reason": "sold out" })).send().await.unwrap().status(), 200);
+    let approve = client().post(format!(
+        "http://127.0.0.1:{operator}/api/v1/held/{id}/approve"
+    ));
+    assert_eq!(
+        approve
+            .json(&json!({ "reason": "sold out" }))
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        200
+    );
 
     let (key, _answer) = next(&mut charges).await;
     assert_ne!(key, charge, "a refund is another request than its charge");
@@ -189,5 +250,8 @@ async fn a_compensation_runs_once_though_its_first_attempt_crashed() {
     assert_eq!(again, key, "so the bank answers with the first refund");
     answer.send(json!({})).expect("the example waits");
     eventually("all is done", 0, async || count(&pool, "jobs").await).await;
-    assert_eq!((paid_and_shipped(&pool).await, charges.is_empty()), ((0, 0), true));
+    assert_eq!(
+        (paid_and_shipped(&pool).await, charges.is_empty()),
+        ((0, 0), true)
+    );
 }

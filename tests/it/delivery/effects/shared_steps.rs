@@ -19,16 +19,26 @@ async fn pay(event: Value, cx: &mut Context) -> Result<(), HandlerError> {
     let plan = event["data"]["object"]["id"].as_str().unwrap();
     let cents: i64 = plan.trim_end_matches(" sold out").parse()?;
     let step = cx.step("charge", async |key| cx.state::<Bank>()?.charge(key).await);
-    let charge: i64 = step.for_key("order", "17").input(cents).compensate("refund", ()).await?;
+    let charge: i64 = step
+        .for_key("order", "17")
+        .input(cents)
+        .compensate("refund", ())
+        .await?;
     if plan.ends_with("sold out") {
         return Err("sold out".permanent());
     }
-    sqlx::query("insert into effect values ('paid', $1)").bind(charge as i32).execute(cx.tx().await?).await?;
+    sqlx::query("insert into effect values ('paid', $1)")
+        .bind(charge as i32)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
 async fn refund(undo: Compensation<(), i64>, cx: &mut Context) -> Result<(), HandlerError> {
-    cx.state::<Bank>()?.charge(format!("refunds {}", undo.result)).await.map(|_| ())
+    cx.state::<Bank>()?
+        .charge(format!("refunds {}", undo.result))
+        .await
+        .map(|_| ())
 }
 
 async fn shop() -> (TestDatabase, PgPool, Running, Charges) {
@@ -43,8 +53,20 @@ async fn shop() -> (TestDatabase, PgPool, Running, Charges) {
 }
 
 async fn replay(gateway: &Running, delivery: &str) {
-    let url = format!("http://{}/api/v1/deliveries/{delivery}/replay", gateway.operator_addr().unwrap());
-    assert!(client().post(url).json(&json!({})).send().await.unwrap().status().is_success());
+    let url = format!(
+        "http://{}/api/v1/deliveries/{delivery}/replay",
+        gateway.operator_addr().unwrap()
+    );
+    assert!(
+        client()
+            .post(url)
+            .json(&json!({}))
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .is_success()
+    );
 }
 
 async fn paid_with(pool: &PgPool, charge: i64, times: i64) {
@@ -58,11 +80,24 @@ async fn another_amount_neither_gets_the_result_nor_is_sent_under_the_same_key()
         let (_database, pool, gateway, mut calls) = shop().await;
         deliver(&gateway, "evt_1", "1200").await;
         let unanswered = HandlerError::because("no answer").retry_after(Duration::from_secs(3600));
-        calls.next().await.end(if is_finished { Ok(7) } else { Err(unanswered) });
-        eventually("the attempt has ended", 1, async || count(&pool, "attempts").await).await;
+        calls
+            .next()
+            .await
+            .end(if is_finished { Ok(7) } else { Err(unanswered) });
+        eventually("the attempt has ended", 1, async || {
+            count(&pool, "attempts").await
+        })
+        .await;
         deliver(&gateway, "evt_2", "9900").await;
-        eventually("it is dead", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
-        assert!(last_error(&pool).await.contains("with another `.input(…)`"), "{}", last_error(&pool).await);
+        eventually("it is dead", vec!["permanent".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        assert!(
+            last_error(&pool).await.contains("with another `.input(…)`"),
+            "{}",
+            last_error(&pool).await
+        );
         assert!(!calls.has_more());
 
         deliver(&gateway, "evt_3", "1200").await;
@@ -81,7 +116,10 @@ async fn after_each_refund_a_new_event_pays_under_a_new_key() {
     for (number, plan) in [(1, "1200 sold out"), (2, "1200 sold out"), (3, "900")] {
         deliveries.push(deliver(&gateway, &format!("evt_{number}"), plan).await);
         let charge = calls.next().await;
-        assert!(!keys.contains(&charge.key), "the bank would answer with the refunded charge");
+        assert!(
+            !keys.contains(&charge.key),
+            "the bank would answer with the refunded charge"
+        );
         keys.push(charge.key.clone());
         charge.succeed(number);
         if number < 3 {
@@ -96,8 +134,15 @@ async fn after_each_refund_a_new_event_pays_under_a_new_key() {
 
     // The refunded event does not pay again, and does not take the new payment for its own.
     replay(&gateway, &deliveries[0]).await;
-    eventually("it ran again", 3, async || count(&pool, "attempts where outcome = 'permanent'").await).await;
-    assert!(last_error(&pool).await.contains("new event"), "{}", last_error(&pool).await);
+    eventually("it ran again", 3, async || {
+        count(&pool, "attempts where outcome = 'permanent'").await
+    })
+    .await;
+    assert!(
+        last_error(&pool).await.contains("new event"),
+        "{}",
+        last_error(&pool).await
+    );
     assert!(!calls.has_more());
     gateway.shutdown().await;
 }
@@ -109,14 +154,21 @@ async fn a_new_payment_waits_for_the_refund_and_is_not_made_if_the_refund_failed
     calls.next().await.succeed(1);
     let refund = calls.next().await;
     let second = deliver(&gateway, "evt_2", "1200").await;
-    eventually("it waits", true, async || count(&pool, "attempts where outcome = 'snoozed'").await > 0).await;
+    eventually("it waits", true, async || {
+        count(&pool, "attempts where outcome = 'snoozed'").await > 0
+    })
+    .await;
     refund.end(Err("the bank refuses".permanent()));
     eventually("all three are dead", 3, async || deaths(&pool).await.len()).await;
     assert!(!calls.has_more());
 
     // Follow the error's advice.
     let error = last_error(&pool).await;
-    let advised = error.split("`hookgate replay ").nth(1).and_then(|rest| rest.split('`').next()).expect(&error);
+    let advised = error
+        .split("`hookgate replay ")
+        .nth(1)
+        .and_then(|rest| rest.split('`').next())
+        .expect(&error);
     replay(&gateway, advised).await;
     let refund = calls.next().await;
     assert_eq!(refund.key, "refunds 1");

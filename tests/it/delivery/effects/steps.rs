@@ -14,24 +14,37 @@ use crate::support::gateway::{client, start};
 use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::rows::{count, tables_with};
 use crate::support::work::{
-    attempts, database_with_effects, deaths, effects, execute, last_error, let_time_pass, number, tried, unfinished,
+    attempts, database_with_effects, deaths, effects, execute, last_error, let_time_pass, number,
+    tried, unfinished,
 };
 
 fn quick(name: &str) -> Named {
-    on("stripe", &["*"]).name(name).backoff(Duration::from_millis(10), 1, Duration::from_millis(10))
+    on("stripe", &["*"])
+        .name(name)
+        .backoff(Duration::from_millis(10), 1, Duration::from_millis(10))
 }
 
 /// Inserts the charge number into the `effect` table, which tests use to count side effects.
 async fn book(charge: i64, object: &str, cx: &mut Context) -> Result<(), HandlerError> {
     let sql = "insert into effect (object, attempt) values ($1, $2)";
-    sqlx::query(sql).bind(object).bind(charge as i32).execute(cx.tx().await?).await?;
+    sqlx::query(sql)
+        .bind(object)
+        .bind(charge as i32)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
 async fn charge_and_fail_once(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let charge: i64 = cx.step("charge", async |key| cx.state::<Bank>()?.charge(key).await).await?;
+    let charge: i64 = cx
+        .step("charge", async |key| cx.state::<Bank>()?.charge(key).await)
+        .await?;
     book(charge, "in_1", cx).await?;
-    if cx.attempt() == 1 { Err(HandlerError::because("after the charge")) } else { Ok(()) }
+    if cx.attempt() == 1 {
+        Err(HandlerError::because("after the charge"))
+    } else {
+        Ok(())
+    }
 }
 
 #[tokio::test]
@@ -41,8 +54,15 @@ async fn a_retry_gets_the_result_of_a_finished_step_and_does_not_run_it() {
     let gateway = gateway(&database, "", bank, quick("pay").run(charge_and_fail_once)).await;
     deliver(&gateway, "evt_1", "in_1").await;
     charges.next().await.succeed(7);
-    eventually("it is done", tried(&["failed", "ok"]), async || attempts(&pool).await).await;
-    assert_eq!(number(&pool, "select attempt::bigint from effect").await, 7, "booked once, with the first result");
+    eventually("it is done", tried(&["failed", "ok"]), async || {
+        attempts(&pool).await
+    })
+    .await;
+    assert_eq!(
+        number(&pool, "select attempt::bigint from effect").await,
+        7,
+        "booked once, with the first result"
+    );
     assert!(!charges.has_more());
     gateway.shutdown().await;
 }
@@ -57,14 +77,18 @@ async fn a_webhook_that_is_replayed_with_its_delivery_id_makes_no_second_call() 
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     replay_by_force(&gateway, &delivery).await;
     // Both the original run and the replay insert a row, because the write is not protected by `cx.once`.
-    eventually("the replay is done", 2, async || number(&pool, "select count(*) from effect where attempt = 7").await)
-        .await;
+    eventually("the replay is done", 2, async || {
+        number(&pool, "select count(*) from effect where attempt = 7").await
+    })
+    .await;
     assert!(!charges.has_more());
     gateway.shutdown().await;
 }
 
 async fn charge(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let charge: i64 = cx.step("charge", async |key| cx.state::<Bank>()?.charge(key).await).await?;
+    let charge: i64 = cx
+        .step("charge", async |key| cx.state::<Bank>()?.charge(key).await)
+        .await?;
     book(charge, "in_1", cx).await
 }
 
@@ -81,7 +105,10 @@ async fn an_unfinished_step_runs_again_with_the_same_key_while_the_other_side_re
     let second = charges.next().await;
     assert_eq!(second.key, key);
     second.succeed(8);
-    eventually("it is done", tried(&["failed", "ok"]), async || attempts(&pool).await).await;
+    eventually("it is done", tried(&["failed", "ok"]), async || {
+        attempts(&pool).await
+    })
+    .await;
     deliver(&gateway, "evt_2", "in_1").await;
     let other = charges.next().await;
     assert_ne!(other.key, key, "another event is another charge");
@@ -100,7 +127,10 @@ async fn a_call_whose_result_could_not_be_stored_is_made_again_with_the_same_key
     deliver(&gateway, "evt_1", "in_1").await;
     let first = charges.next().await;
     let mut lock = pool.begin().await.unwrap();
-    sqlx::query("select from hookgate.durable_steps for update").execute(&mut *lock).await.unwrap();
+    sqlx::query("select from hookgate.durable_steps for update")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     let key = first.key.clone();
     first.succeed(7);
     let end = "select count(pg_terminate_backend(pid)) from pg_stat_activity
@@ -115,7 +145,9 @@ async fn a_call_whose_result_could_not_be_stored_is_made_again_with_the_same_key
 }
 
 async fn charge_unremembered(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let step = cx.step("charge", async |key| cx.state::<Bank>()?.charge(key).await).key_ttl(Duration::ZERO);
+    let step = cx
+        .step("charge", async |key| cx.state::<Bank>()?.charge(key).await)
+        .key_ttl(Duration::ZERO);
     let charge: i64 = step.await?;
     book(charge, "in_1", cx).await
 }
@@ -129,17 +161,37 @@ async fn a_person_decides_if_the_other_side_has_forgotten_the_key_of_an_unfinish
     let first = charges.next().await;
     let key = first.key.clone();
     first.end(Err(HandlerError::because("the connection broke")));
-    let held = async || number(&pool, "select count(*) from hookgate.jobs where state = 'held'").await;
+    let held = async || {
+        number(
+            &pool,
+            "select count(*) from hookgate.jobs where state = 'held'",
+        )
+        .await
+    };
     // Each approval permits only one call.
     for _ in 0..2 {
         eventually("it is held", 1, held).await;
         let error = last_error(&pool).await;
-        assert!(error.contains("step `charge`") && error.contains(&key), "{error}");
+        assert!(
+            error.contains("step `charge`") && error.contains(&key),
+            "{error}"
+        );
         assert!(!charges.has_more());
-        let id = number(&pool, "select id from hookgate.holds where decision is null").await;
-        let url = format!("http://{}/api/v1/held/{id}/approve", gateway.operator_addr().unwrap());
-        let approved =
-            client().post(url).json(&json!({ "reason": "the bank has no such charge" })).send().await.unwrap();
+        let id = number(
+            &pool,
+            "select id from hookgate.holds where decision is null",
+        )
+        .await;
+        let url = format!(
+            "http://{}/api/v1/held/{id}/approve",
+            gateway.operator_addr().unwrap()
+        );
+        let approved = client()
+            .post(url)
+            .json(&json!({ "reason": "the bank has no such charge" }))
+            .send()
+            .await
+            .unwrap();
         assert_eq!(approved.status(), 200);
         let again = charges.next().await;
         assert_eq!(again.key, key);
@@ -156,7 +208,9 @@ async fn charge_verified(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         .key_ttl(Duration::ZERO)
         .verify_wait(Duration::ZERO)
         // The bank answers zero if it does not know the charge.
-        .verify(async |key| Ok(Some(bank.charge(format!("looks up {key}")).await?).filter(|found| *found != 0)))
+        .verify(async |key| {
+            Ok(Some(bank.charge(format!("looks up {key}")).await?).filter(|found| *found != 0))
+        })
         .await?;
     book(charge, "in_1", cx).await
 }
@@ -180,15 +234,20 @@ async fn a_forgotten_call_is_looked_up_and_made_only_if_it_had_no_effect() {
             again.succeed(8);
         }
         eventually("booked once", 1, async || effects(&pool, "in_1").await).await;
-        assert_eq!(number(&pool, "select attempt::bigint from effect").await, if found == 0 { 8 } else { 7 });
+        assert_eq!(
+            number(&pool, "select attempt::bigint from effect").await,
+            if found == 0 { 8 } else { 7 }
+        );
         assert!(!charges.has_more());
         gateway.shutdown().await;
     }
 }
 
 async fn refund(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let refund: i64 =
-        cx.step("refund", async |key| cx.state::<Bank>()?.charge(key).await).for_key("refund", "order 17").await?;
+    let refund: i64 = cx
+        .step("refund", async |key| cx.state::<Bank>()?.charge(key).await)
+        .for_key("refund", "order 17")
+        .await?;
     book(refund, "order 17", cx).await
 }
 
@@ -200,13 +259,24 @@ async fn two_deliveries_with_one_business_meaning_make_one_call() {
     deliver(&gateway, "evt_1", "in_1").await;
     let only = charges.next().await;
     deliver(&gateway, "evt_2", "in_1").await;
-    eventually("the other waits", tried(&["snoozed"]), async || attempts(&pool).await).await;
+    eventually("the other waits", tried(&["snoozed"]), async || {
+        attempts(&pool).await
+    })
+    .await;
     only.succeed(7);
-    eventually("the first is done", 1, async || effects(&pool, "order 17").await).await;
+    eventually("the first is done", 1, async || {
+        effects(&pool, "order 17").await
+    })
+    .await;
     let_time_pass(&pool).await;
-    eventually("both got its result", 2, async || number(&pool, "select count(*) from effect where attempt = 7").await)
-        .await;
-    assert_eq!(count(&pool, "attempts where outcome not in ('ok', 'snoozed')").await, 0);
+    eventually("both got its result", 2, async || {
+        number(&pool, "select count(*) from effect where attempt = 7").await
+    })
+    .await;
+    assert_eq!(
+        count(&pool, "attempts where outcome not in ('ok', 'snoozed')").await,
+        0
+    );
     assert!(!charges.has_more());
     gateway.shutdown().await;
 }
@@ -221,40 +291,64 @@ async fn a_failed_call_is_free_for_the_other_delivery_of_its_meaning() {
     let first = charges.next().await;
     let key = first.key.clone();
     first.end(Err("refused".permanent()));
-    eventually("the first is dead", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
+    eventually(
+        "the first is dead",
+        vec!["permanent".to_owned()],
+        async || deaths(&pool).await,
+    )
+    .await;
     assert_eq!(last_error(&pool).await, "refused");
     deliver(&gateway, "evt_2", "in_1").await;
     let second = charges.next().await;
     assert_eq!(second.key, key);
     second.succeed(1);
-    eventually("the second is done", 1, async || effects(&pool, "order 17").await).await;
+    eventually("the second is done", 1, async || {
+        effects(&pool, "order 17").await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_result_is_sealed_like_a_payload() {
     async fn quotes(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let said: String = cx.step("ask", async |_| Ok("a very private answer".to_owned())).await?;
+        let said: String = cx
+            .step("ask", async |_| Ok("a very private answer".to_owned()))
+            .await?;
         if cx.attempt() == 1 {
             return Err(HandlerError::because("once more"));
         }
-        sqlx::query("insert into effect values ($1, 1)").bind(said).execute(cx.tx().await?).await?;
+        sqlx::query("insert into effect values ($1, 1)")
+            .bind(said)
+            .execute(cx.tx().await?)
+            .await?;
         Ok(())
     }
     let (database, pool) = database_with_effects().await;
-    let seal = format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n", "A".repeat(43));
+    let seal = format!(
+        "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
+        "A".repeat(43)
+    );
     let gateway = start(&database, &seal, vec![quick("ask").run(quotes)]).await;
     deliver(&gateway, "evt_1", "in_1").await;
-    eventually("it is read back", 1, async || effects(&pool, "a very private answer").await).await;
+    eventually("it is read back", 1, async || {
+        effects(&pool, "a very private answer").await
+    })
+    .await;
     // hookgate's own tables must not contain the plaintext. The only match is the test's table `effect`, which is in
     // the same schema, and to which the handler wrote the step's result.
-    assert_eq!(tables_with(&pool, "a very private answer").await, ["effect"]);
+    assert_eq!(
+        tables_with(&pool, "a very private answer").await,
+        ["effect"]
+    );
     gateway.shutdown().await;
 }
 
 async fn report(handler: hookgate::Handler, pool: &PgPool) -> (Outcome, String) {
     let event = testing::event("stripe", "a.b", json!({}));
-    let report = testing::run(&handler, event, pool).await.expect("the database works");
+    let report = testing::run(&handler, event, pool)
+        .await
+        .expect("the database works");
     (report.outcome, report.error.unwrap_or_default())
 }
 
@@ -266,7 +360,11 @@ async fn a_step_is_refused_after_the_transaction_and_under_a_name_that_is_taken(
         let one: u8 = cx.step("one", async |_| Ok(1)).await?;
         let two: u8 = cx.step("two", async |_| Ok(one + 1)).await?;
         cx.tx().await?;
-        if two == 2 { Ok(()) } else { Err(HandlerError::because("wrong results")) }
+        if two == 2 {
+            Ok(())
+        } else {
+            Err(HandlerError::because("wrong results"))
+        }
     }
     async fn writes_first(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
         cx.tx().await?;
@@ -281,11 +379,23 @@ async fn a_step_is_refused_after_the_transaction_and_under_a_name_that_is_taken(
     }
     let pool = database().await.pool().await;
     execute(&pool, "drop schema hookgate cascade").await;
-    assert_eq!(report(quick("works").run(works), &pool).await, (Outcome::Ok, String::new()));
+    assert_eq!(
+        report(quick("works").run(works), &pool).await,
+        (Outcome::Ok, String::new())
+    );
     let refusals = [
-        (report(quick("late").run(writes_first), &pool).await, "step `charge` comes after `cx.tx()`"),
-        (report(quick("twice").run(twice), &pool).await, "two steps of one run are named `charge`"),
-        (report(quick("nameless").run(nameless), &pool).await, "a step's name has 1 to 200 bytes"),
+        (
+            report(quick("late").run(writes_first), &pool).await,
+            "step `charge` comes after `cx.tx()`",
+        ),
+        (
+            report(quick("twice").run(twice), &pool).await,
+            "two steps of one run are named `charge`",
+        ),
+        (
+            report(quick("nameless").run(nameless), &pool).await,
+            "a step's name has 1 to 200 bytes",
+        ),
     ];
     for ((outcome, error), expected) in refusals {
         assert_eq!(outcome, Outcome::Permanent);

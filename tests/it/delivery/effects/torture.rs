@@ -13,7 +13,11 @@ use crate::support::work::{execute, number};
 /// `hookgate` schema, because Postgres defaults to the schema that has the same name as the user.
 async fn pool() -> PgPool {
     let pool = database().await.pool().await;
-    execute(&pool, "create table payment (id serial, at timestamptz default clock_timestamp(), charge text)").await;
+    execute(
+        &pool,
+        "create table payment (id serial, at timestamptz default clock_timestamp(), charge text)",
+    )
+    .await;
     pool
 }
 
@@ -22,16 +26,26 @@ fn named() -> Named {
 }
 
 async fn tortured(handler: Handler, pool: &PgPool) -> Result<usize, Torn> {
-    torture(&handler, testing::event("shop", "order.placed", json!({})).state(pool.clone()), pool).await
+    torture(
+        &handler,
+        testing::event("shop", "order.placed", json!({})).state(pool.clone()),
+        pool,
+    )
+    .await
 }
 
 async fn book(charge: &str, cx: &mut Context) -> Result<(), HandlerError> {
-    sqlx::query("insert into payment (charge) values ($1)").bind(charge).execute(cx.tx().await?).await?;
+    sqlx::query("insert into payment (charge) values ($1)")
+        .bind(charge)
+        .execute(cx.tx().await?)
+        .await?;
     Ok(())
 }
 
 async fn pay(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let charge: String = cx.step("charge", async |key| Ok(format!("charged for {key}"))).await?;
+    let charge: String = cx
+        .step("charge", async |key| Ok(format!("charged for {key}")))
+        .await?;
     if !cx.once("payment", "order 17").await? {
         return Ok(());
     }
@@ -45,12 +59,19 @@ async fn a_handler_with_a_step_a_guard_and_a_message_passes() {
     // There are seven crash points: before and after the external call, after the step, at the start and end of the
     // transaction, at `cx.once`, and at `cx.publish`.
     assert_eq!(tortured(named().run(pay), &pool).await.unwrap(), 7);
-    assert_eq!(number(&pool, "select count(*) from payment").await, 0, "rolled back");
+    assert_eq!(
+        number(&pool, "select count(*) from payment").await,
+        0,
+        "rolled back"
+    );
 }
 
 /// Runs the torture test on a faulty handler, and returns the reported error.
 async fn broken(handler: Handler) -> String {
-    tortured(handler, &pool().await).await.expect_err("it is broken").to_string()
+    tortured(handler, &pool().await)
+        .await
+        .expect_err("it is broken")
+        .to_string()
 }
 
 #[tokio::test]
@@ -59,14 +80,18 @@ async fn a_broken_handler_is_caught_and_told_why() {
         book("x", cx).await
     }
     async fn past_the_transaction(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        sqlx::query("insert into payment (charge) values ('x')").execute(cx.state::<PgPool>()?).await?;
+        sqlx::query("insert into payment (charge) values ('x')")
+            .execute(cx.state::<PgPool>()?)
+            .await?;
         Ok(())
     }
     async fn another_key_each_time(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        cx.step(format!("charge-{}", cx.attempt()), async |_| Ok(())).await
+        cx.step(format!("charge-{}", cx.attempt()), async |_| Ok(()))
+            .await
     }
     async fn another_message_each_time(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        cx.publish(format!("paid-{}", cx.attempt()), json!({})).await
+        cx.publish(format!("paid-{}", cx.attempt()), json!({}))
+            .await
     }
     async fn fails(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
         Err(HandlerError::because("no money"))
@@ -80,33 +105,61 @@ async fn a_broken_handler_is_caught_and_told_why() {
         "it writes outside `cx.tx()` and ran twice: table `payment` has 2 rows instead of 1"
     );
     let text = broken(named().run(another_key_each_time)).await;
-    assert!(text.contains("made its call with another idempotency key"), "{text}");
+    assert!(
+        text.contains("made its call with another idempotency key"),
+        "{text}"
+    );
     let text = broken(named().run(another_message_each_time)).await;
     assert!(text.contains("a message on `paid-"), "{text}");
-    assert_eq!(broken(named().run(fails)).await, "the handler fails without a crash: no money");
+    assert_eq!(
+        broken(named().run(fails)).await,
+        "the handler fails without a crash: no money"
+    );
 }
 
 #[tokio::test]
 async fn verify_must_find_a_call_whose_key_is_forgotten() {
     /// Runs a `charge` step whose `verify` callback always returns `found`.
     async fn verifies(found: Option<String>, cx: &mut Context) -> Result<(), HandlerError> {
-        let charge = cx.step("charge", async |_| Ok("ch_1".to_owned())).verify(async move |_| Ok(found)).await?;
-        if cx.once("payment", "order 17").await? { book(&charge, cx).await } else { Ok(()) }
+        let charge = cx
+            .step("charge", async |_| Ok("ch_1".to_owned()))
+            .verify(async move |_| Ok(found))
+            .await?;
+        if cx.once("payment", "order 17").await? {
+            book(&charge, cx).await
+        } else {
+            Ok(())
+        }
     }
     let (handler, pool) = (named().run(verifies), pool().await);
-    let finding = async |found| torture(&handler, testing::event("shop", "order.placed", found), &pool).await;
+    let finding = async |found| {
+        torture(
+            &handler,
+            testing::event("shop", "order.placed", found),
+            &pool,
+        )
+        .await
+    };
     finding(json!("ch_1")).await.unwrap();
     let text = finding(json!(null)).await.unwrap_err().to_string();
-    assert!(text.contains("forgot the key: step `charge` took effect twice"), "{text}");
+    assert!(
+        text.contains("forgot the key: step `charge` took effect twice"),
+        "{text}"
+    );
     let text = finding(json!("ch_2")).await.unwrap_err().to_string();
-    assert!(text.contains("forgot the key: table `payment` has the row"), "{text}");
+    assert!(
+        text.contains("forgot the key: table `payment` has the row"),
+        "{text}"
+    );
 }
 
 #[tokio::test]
 async fn a_handler_that_leaves_the_work_to_its_fenced_rival_is_caught() {
     static RUNNING: Mutex<()> = Mutex::const_new(());
     async fn skips(event: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let Ok(_running) = RUNNING.try_lock() else { return Ok(()) };
+        let Ok(_running) = RUNNING.try_lock() else {
+            return Ok(());
+        };
         pay(event, cx).await
     }
     async fn waits(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
@@ -117,20 +170,40 @@ async fn a_handler_that_leaves_the_work_to_its_fenced_rival_is_caught() {
         broken(named().run(skips)).await,
         "it stalled before the call of step `charge`, and a rival took over: table `payment` has 0 rows instead of 1"
     );
-    tortured(named().timeout(std::time::Duration::from_secs(8)).run(waits), &pool().await).await.unwrap();
+    tortured(
+        named()
+            .timeout(std::time::Duration::from_secs(8))
+            .run(waits),
+        &pool().await,
+    )
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
 async fn a_late_write_of_a_fenced_attempt_is_caught() {
     async fn reports(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let status = if cx.once("payment", "order 17").await? { "paid" } else { "skipped" };
-        sqlx::query("update payment set charge = $1").bind(status).execute(cx.state::<PgPool>()?).await?;
+        let status = if cx.once("payment", "order 17").await? {
+            "paid"
+        } else {
+            "skipped"
+        };
+        sqlx::query("update payment set charge = $1")
+            .bind(status)
+            .execute(cx.state::<PgPool>()?)
+            .await?;
         Ok(())
     }
     let pool = pool().await;
     execute(&pool, "insert into payment (charge) values ('new')").await;
-    let text = tortured(named().run(reports), &pool).await.unwrap_err().to_string();
-    assert!(text.contains("a rival took over: the fenced attempt wrote outside `cx.tx()`"), "{text}");
+    let text = tortured(named().run(reports), &pool)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        text.contains("a rival took over: the fenced attempt wrote outside `cx.tx()`"),
+        "{text}"
+    );
 }
 
 /// A bank that makes one charge for each idempotency key.
@@ -143,7 +216,10 @@ impl Ledger {
         if !keys.contains(&key) {
             keys.push(key.clone());
         }
-        format!("ch_{}", keys.iter().position(|known| *known == key).unwrap())
+        format!(
+            "ch_{}",
+            keys.iter().position(|known| *known == key).unwrap()
+        )
     }
 
     fn event(&self) -> testing::Event {
@@ -156,25 +232,43 @@ fn new_key() -> String {
 }
 
 async fn book_once(charge: &str, cx: &mut Context) -> Result<(), HandlerError> {
-    if cx.once("payment", "order 17").await? { book(charge, cx).await } else { Ok(()) }
+    if cx.once("payment", "order 17").await? {
+        book(charge, cx).await
+    } else {
+        Ok(())
+    }
 }
 
 #[tokio::test]
 async fn a_step_that_makes_a_new_key_for_every_call_is_caught() {
     async fn own_key(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let charge: String = cx.step("charge", async |_| Ok(cx.state::<Ledger>()?.charge(new_key()))).await?;
+        let charge: String = cx
+            .step("charge", async |_| {
+                Ok(cx.state::<Ledger>()?.charge(new_key()))
+            })
+            .await?;
         book_once(&charge, cx).await
     }
     async fn given_key(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let call = async |key| Ok(json!({ "id": cx.state::<Ledger>()?.charge(key), "receipt": new_key() }));
+        let call = async |key| {
+            Ok(json!({ "id": cx.state::<Ledger>()?.charge(key), "receipt": new_key() }))
+        };
         let charge: serde_json::Value = cx.step("charge", call).await?;
         book_once(&charge.to_string(), cx).await
     }
     let pool = pool().await;
-    let text = torture(&named().run(own_key), Ledger::default().event(), &pool).await.unwrap_err().to_string();
-    assert!(text.contains("step `charge`") && text.contains("a new idempotency key for every call"), "{text}");
+    let text = torture(&named().run(own_key), Ledger::default().event(), &pool)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        text.contains("step `charge`") && text.contains("a new idempotency key for every call"),
+        "{text}"
+    );
     let ledger = Ledger::default();
-    torture(&named().run(given_key), ledger.event(), &pool).await.unwrap();
+    torture(&named().run(given_key), ledger.event(), &pool)
+        .await
+        .unwrap();
     assert_eq!(ledger.0.lock().unwrap().len(), 1);
 }
 
@@ -186,18 +280,28 @@ async fn counting_catches_a_new_key_that_no_result_shows() {
         match plan.as_str().unwrap() {
             "without a step" => charge(new_key()),
             "with the job's key" => charge(cx.idempotency_key().to_owned()),
-            _ => cx.step("charge", async |_| Ok(ledger.charge(new_key()).is_empty())).await.map(drop)?,
+            _ => cx
+                .step("charge", async |_| Ok(ledger.charge(new_key()).is_empty()))
+                .await
+                .map(drop)?,
         }
         book_once("paid", cx).await
     }
     let pool = pool().await;
-    for (plan, is_right) in [("without a step", false), ("in a step", false), ("with the job's key", true)] {
+    for (plan, is_right) in [
+        ("without a step", false),
+        ("in a step", false),
+        ("with the job's key", true),
+    ] {
         let ledger = Ledger::default();
         let event = testing::event("shop", "order.placed", json!(plan)).state(ledger.clone());
         let event = event.counting(move || ledger.0.lock().unwrap().len());
         match torture(&named().run(pays), event, &pool).await {
             Ok(_) => assert!(is_right, "{plan}"),
-            Err(torn) => assert!(!is_right && torn.to_string().contains("2 effects instead of 1"), "{plan}: {torn}"),
+            Err(torn) => assert!(
+                !is_right && torn.to_string().contains("2 effects instead of 1"),
+                "{plan}: {torn}"
+            ),
         }
     }
 }
@@ -209,9 +313,17 @@ async fn a_step_may_be_declared_to_vary_but_its_input_may_not() {
         book_once(&lot, cx).await
     }
     async fn raises_the_price(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        cx.step("charge", async |_| Ok(())).input(cx.attempt()).await
+        cx.step("charge", async |_| Ok(()))
+            .input(cx.attempt())
+            .await
     }
-    torture(&named().run(draws), Ledger::default().event().varying("draw"), &pool().await).await.unwrap();
+    torture(
+        &named().run(draws),
+        Ledger::default().event().varying("draw"),
+        &pool().await,
+    )
+    .await
+    .unwrap();
     let text = broken(named().run(raises_the_price)).await;
     assert!(text.contains("with another `.input(…)`"), "{text}");
 }

@@ -32,7 +32,11 @@ pub(crate) async fn backlog(pool: &PgPool, source: &str, class: i16, n: usize) {
 
 /// Pauses all subscriptions, or resumes them.
 pub(crate) async fn pause(pool: &PgPool, paused: bool) {
-    execute(pool, &format!("update hookgate.subscriptions set paused = {paused}")).await;
+    execute(
+        pool,
+        &format!("update hookgate.subscriptions set paused = {paused}"),
+    )
+    .await;
 }
 
 /// The number of attempts that have started on a source's deliveries, including those that still run.

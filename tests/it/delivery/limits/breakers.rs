@@ -12,11 +12,13 @@ use crate::support::gateway::{Signed, start};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::scripted::Scripted;
 use crate::support::work::{
-    database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock, withhold_payloads,
+    database_with_effects, execute, jobs, let_time_pass, number, unfinished, wait_for_no_lock,
+    withhold_payloads,
 };
 
 /// Three failures open the breaker. It then stays open until the test ends its cooldown.
-const BREAKER: &str = "breaker = { failures = 3, within = '1h', open_for = '1h', longest = '10h' }\n";
+const BREAKER: &str =
+    "breaker = { failures = 3, within = '1h', open_for = '1h', longest = '10h' }\n";
 
 pub(super) async fn state(pool: &PgPool) -> String {
     sqlx::query_scalar("select coalesce(max(state), 'none') from hookgate.breakers")
@@ -27,13 +29,18 @@ pub(super) async fn state(pool: &PgPool) -> String {
 
 /// Expires the cooldown of every open circuit breaker, so that a probe may run.
 pub(super) async fn let_it_be_tried(pool: &PgPool) {
-    execute(pool, "update hookgate.breakers set open_until = now() where state <> 'closed'").await;
+    execute(
+        pool,
+        "update hookgate.breakers set open_until = now() where state <> 'closed'",
+    )
+    .await;
 }
 
 async fn send(gateway: &Running, n: std::ops::Range<usize>, key: &str) {
     for n in n {
-        let answer =
-            Signed::stripe_event(&format!("evt_{key}_{n}"), "a.b", key).send(gateway.ingest_addr().unwrap()).await;
+        let answer = Signed::stripe_event(&format!("evt_{key}_{n}"), "a.b", key)
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(answer.status, 202, "{}", answer.text);
     }
 }
@@ -50,7 +57,10 @@ async fn ended(pool: &PgPool, handler: &str, outcome: &str) -> i64 {
 /// Returns TOML for a second forward, whose destination is healthy. An event arriving there proves that the worker has
 /// polled for both forwards' jobs.
 fn healthy(other: &Destination) -> String {
-    format!("[[forward]]\nname = 'healthy'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n", other.url())
+    format!(
+        "[[forward]]\nname = 'healthy'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n",
+        other.url()
+    )
 }
 
 /// Jobs use no retry attempts while the circuit breaker is open, and one successful probe closes it
@@ -60,7 +70,11 @@ async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(500).await;
     let mut other = Destination::answering(&[]).await;
-    let toml = format!("{BREAKER}{}{}", moody.forward("app", "concurrency = 1"), healthy(&other));
+    let toml = format!(
+        "{BREAKER}{}{}",
+        moody.forward("app", "concurrency = 1"),
+        healthy(&other)
+    );
     let gateway = start(&database, &toml, vec![]).await;
     send(&gateway, 0..5, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
@@ -72,15 +86,29 @@ async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
     send(&gateway, 5..7, "in_1").await;
     other.next().await;
     other.next().await;
-    eventually("the healthy one's are done", 7, async || ended(&pool, "healthy", "ok").await).await;
-    assert_eq!((moody.arrived(), ended(&pool, "app", "%").await), (3, 3), "an attempt was burned");
+    eventually("the healthy one's are done", 7, async || {
+        ended(&pool, "healthy", "ok").await
+    })
+    .await;
+    assert_eq!(
+        (moody.arrived(), ended(&pool, "app", "%").await),
+        (3, 3),
+        "an attempt was burned"
+    );
     let failures: i32 = jobs(&pool).await.iter().map(|job| job.failures).sum();
     assert_eq!(failures, 3);
 
     moody.answer(204);
     let_it_be_tried(&pool).await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
-    assert_eq!((state(&pool).await, moody.arrived(), ended(&pool, "app", "ok").await), ("closed".to_owned(), 10, 7));
+    assert_eq!(
+        (
+            state(&pool).await,
+            moody.arrived(),
+            ended(&pool, "app", "ok").await
+        ),
+        ("closed".to_owned(), 10, 7)
+    );
     gateway.shutdown().await;
 }
 
@@ -88,14 +116,23 @@ async fn while_it_is_open_no_attempt_is_burned_and_one_success_closes_it() {
 async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(500).await;
-    let toml = format!("{BREAKER}{}{}", moody.forward("app", "concurrency = 1"), moody.forward(WELL, ""));
+    let toml = format!(
+        "{BREAKER}{}{}",
+        moody.forward("app", "concurrency = 1"),
+        moody.forward(WELL, "")
+    );
     let gateway = start(&database, &toml, vec![]).await;
     send(&gateway, 0..5, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
     send(&gateway, 5..7, "in_1").await;
-    eventually("the other one's are done", 7, async || ended(&pool, WELL, "ok").await).await;
-    let names: Vec<String> =
-        sqlx::query_scalar("select name from hookgate.breakers").fetch_all(&pool).await.expect("read");
+    eventually("the other one's are done", 7, async || {
+        ended(&pool, WELL, "ok").await
+    })
+    .await;
+    let names: Vec<String> = sqlx::query_scalar("select name from hookgate.breakers")
+        .fetch_all(&pool)
+        .await
+        .expect("read");
     assert_eq!((moody.arrived(), names), (3, vec![moody.breaker("app")]));
     // Let the destination recover. The breaker uses one of the forward's queued jobs as its probe.
     moody.answer(204);
@@ -110,14 +147,22 @@ async fn a_forward_goes_on_while_another_one_to_the_same_host_is_left_alone() {
 async fn a_try_that_fails_opens_it_again_for_longer() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(500).await;
-    let gateway = start(&database, &format!("{BREAKER}{}", moody.forward("app", "concurrency = 1")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{BREAKER}{}", moody.forward("app", "concurrency = 1")),
+        vec![],
+    )
+    .await;
     send(&gateway, 0..1, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
     let hours = "select round(extract(epoch from open_until - opened_at) / 3600)::bigint from hookgate.breakers";
     assert_eq!(number(&pool, hours).await, 1);
     let_it_be_tried(&pool).await;
     eventually("longer", 2, async || number(&pool, hours).await).await;
-    assert_eq!((state(&pool).await, moody.arrived()), ("open".to_owned(), 4));
+    assert_eq!(
+        (state(&pool).await, moody.arrived()),
+        ("open".to_owned(), 4)
+    );
     gateway.shutdown().await;
 }
 
@@ -128,7 +173,8 @@ async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
     for order in ["none", "lane"] {
         let (database, pool) = database_with_effects().await;
         let moody = Moody::answering(500).await;
-        let breaker = "breaker = { failures = 1, within = '1h', open_for = '1h', longest = '10h' }\n";
+        let breaker =
+            "breaker = { failures = 1, within = '1h', open_for = '1h', longest = '10h' }\n";
         let forward = moody.forward("app", &format!("retry = ['1h']\norder = '{order}'"));
         let gateway = start(&database, &format!("{breaker}{forward}"), vec![]).await;
         send(&gateway, 0..1, "in_1").await;
@@ -136,7 +182,10 @@ async fn a_try_does_not_wait_for_the_retry_of_the_only_job() {
         moody.answer(204);
         let_it_be_tried(&pool).await;
         eventually("it is done", 0, async || unfinished(&pool).await).await;
-        assert_eq!((state(&pool).await, moody.arrived()), ("closed".to_owned(), 2));
+        assert_eq!(
+            (state(&pool).await, moody.arrived()),
+            ("closed".to_owned(), 2)
+        );
         gateway.shutdown().await;
     }
 }
@@ -150,7 +199,11 @@ async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_use
             "breaker = {{ open_for = '250ms', longest = '250ms' }}\n[[forward]]\nname = 'app'\nfrom = 'stripe'\n\
              to = '{}/app'\nsign = 'none'\norder = '{order}'\n{}\n",
             moody.origin(),
-            if order == "lane" { "block_for = '2d'" } else { "" }
+            if order == "lane" {
+                "block_for = '2d'"
+            } else {
+                ""
+            }
         );
         let gateway = start(&database, &toml, vec![]).await;
         execute(&pool, "update hookgate.subscriptions set paused = true").await;
@@ -159,7 +212,10 @@ async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_use
         // during the test, hookgate ran it early to check whether the destination has recovered.
         execute(&pool, "update hookgate.jobs set failures = 20; update hookgate.subscriptions set paused = false")
             .await;
-        eventually("an early retry", true, async || ended(&pool, "app", "failed").await >= 2).await;
+        eventually("an early retry", true, async || {
+            ended(&pool, "app", "failed").await >= 2
+        })
+        .await;
         assert_eq!(state(&pool).await, "closed");
         assert!(jobs(&pool).await[0].failures <= 21);
         gateway.shutdown().await;
@@ -170,9 +226,17 @@ async fn a_destination_with_too_few_events_to_open_it_is_tested_too_and_that_use
 async fn what_an_event_is_to_blame_for_opens_nothing() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(400).await;
-    let gateway = start(&database, &format!("{BREAKER}{}", moody.forward("app", "")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{BREAKER}{}", moody.forward("app", "")),
+        vec![],
+    )
+    .await;
     send(&gateway, 0..2, "in_1").await;
-    eventually("more failures than would open it", true, async || ended(&pool, "app", "failed").await > 6).await;
+    eventually("more failures than would open it", true, async || {
+        ended(&pool, "app", "failed").await > 6
+    })
+    .await;
     assert_eq!(state(&pool).await, "none");
     moody.answer(204);
     eventually("all are done", 0, async || unfinished(&pool).await).await;
@@ -184,7 +248,12 @@ async fn a_503_that_says_when_to_come_back_keeps_it_open_until_then() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(503).await;
     moody.retry_after(7_200);
-    let gateway = start(&database, &format!("{BREAKER}{}", moody.forward("app", "concurrency = 1")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{BREAKER}{}", moody.forward("app", "concurrency = 1")),
+        vec![],
+    )
+    .await;
     send(&gateway, 0..3, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
     let hours = "select round(extract(epoch from open_until - opened_at) / 3600)::bigint from hookgate.breakers";
@@ -196,9 +265,17 @@ async fn a_503_that_says_when_to_come_back_keeps_it_open_until_then() {
 async fn a_forward_may_do_without() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(500).await;
-    let gateway = start(&database, &format!("{BREAKER}{}", moody.forward("app", "breaker = false")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{BREAKER}{}", moody.forward("app", "breaker = false")),
+        vec![],
+    )
+    .await;
     send(&gateway, 0..1, "in_1").await;
-    eventually("more failures than would open it", true, async || ended(&pool, "app", "failed").await > 6).await;
+    eventually("more failures than would open it", true, async || {
+        ended(&pool, "app", "failed").await > 6
+    })
+    .await;
     assert_eq!(state(&pool).await, "none");
     gateway.shutdown().await;
 }
@@ -217,7 +294,10 @@ async fn of_two_gateways_one_job_tries_it() {
     let second = start(&database, &toml, vec![]).await;
     let in_flight = "select count(*) from hookgate.jobs j join hookgate.subscriptions u on u.id = j.subscription
                        join hookgate.handlers h on h.id = u.handler where j.state = 'running' and h.name <> 'healthy'";
-    eventually("what began before is over", 0, async || number(&pool, in_flight).await).await;
+    eventually("what began before is over", 0, async || {
+        number(&pool, in_flight).await
+    })
+    .await;
 
     moody.answer(0);
     let before = moody.arrived();
@@ -227,7 +307,11 @@ async fn of_two_gateways_one_job_tries_it() {
     assert_eq!(state(&pool).await, "half_open");
     // Send events until each gateway has run a job of the healthy forward, which proves that both have polled for jobs.
     // These polls must not start a second probe.
-    execute(&pool, "create table looked as select clock_timestamp() as at").await;
+    execute(
+        &pool,
+        "create table looked as select clock_timestamp() as at",
+    )
+    .await;
     for n in 6..200 {
         // A gateway prefers to run the events that it has received itself.
         send([&first, &second][n % 2], n..n + 1, "in_1").await;
@@ -239,7 +323,11 @@ async fn of_two_gateways_one_job_tries_it() {
         }
         assert!(n < 199, "one gateway does all the work");
     }
-    assert_eq!((moody.arrived(), number(&pool, in_flight).await), (before + 1, 1), "a second job tries it");
+    assert_eq!(
+        (moody.arrived(), number(&pool, in_flight).await),
+        (before + 1, 1),
+        "a second job tries it"
+    );
 
     moody.answer(204);
     eventually("all are done", 0, async || unfinished(&pool).await).await;
@@ -269,11 +357,21 @@ async fn a_try_whose_worker_crashed_is_made_by_another() {
     send(&gateway, 0..2, "in_1").await;
     other.next().await;
     other.next().await;
-    eventually("the healthy one's are done", 2, async || ended(&pool, "healthy", "ok").await).await;
-    assert_eq!((moody.arrived(), state(&pool).await), (0, "half_open".to_owned()), "it is another one's to try");
+    eventually("the healthy one's are done", 2, async || {
+        ended(&pool, "healthy", "ok").await
+    })
+    .await;
+    assert_eq!(
+        (moody.arrived(), state(&pool).await),
+        (0, "half_open".to_owned()),
+        "it is another one's to try"
+    );
     execute(&pool, "update hookgate.breakers set probe_until = now()").await;
     eventually("all are done", 0, async || unfinished(&pool).await).await;
-    assert_eq!((moody.arrived(), state(&pool).await), (2, "closed".to_owned()));
+    assert_eq!(
+        (moody.arrived(), state(&pool).await),
+        (2, "closed".to_owned())
+    );
     gateway.shutdown().await;
 }
 
@@ -289,16 +387,27 @@ async fn a_try_that_could_not_start_is_made_again_at_once() {
     );
     execute(&pool, &open).await;
     wait_for_no_lock(&database, &pool).await;
-    let gateway = start(&database, &format!("{BREAKER}{}", moody.forward("app", "timeout = '1h'")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{BREAKER}{}", moody.forward("app", "timeout = '1h'")),
+        vec![],
+    )
+    .await;
     send(&gateway, 0..1, "in_1").await;
     // Make payloads unreadable, so that the probe job is claimed but can't start.
     let withheld = withhold_payloads(&pool).await;
     let_it_be_tried(&pool).await;
-    eventually("it is given back", "half_open".to_owned(), async || state(&pool).await).await;
+    eventually("it is given back", "half_open".to_owned(), async || {
+        state(&pool).await
+    })
+    .await;
     assert_eq!(moody.arrived(), 0);
     withheld.rollback().await.expect("the end of the lock");
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!((moody.arrived(), state(&pool).await), (1, "closed".to_owned()));
+    assert_eq!(
+        (moody.arrived(), state(&pool).await),
+        (1, "closed".to_owned())
+    );
     gateway.shutdown().await;
 }
 
@@ -307,11 +416,20 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(500).await;
     let lane = moody.forward("app", "order = 'lane'\nblock_for = '15m'");
-    let gateway = start(&database, &format!("{}{lane}", BREAKER.replace("failures = 3", "failures = 1")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{}{lane}", BREAKER.replace("failures = 3", "failures = 1")),
+        vec![],
+    )
+    .await;
     send(&gateway, 0..4, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
     eventually("all wait", 4, async || {
-        number(&pool, "select count(*) from hookgate.jobs where state <> 'running'").await
+        number(
+            &pool,
+            "select count(*) from hookgate.jobs where state <> 'running'",
+        )
+        .await
     })
     .await;
     // Simulate that the breaker has been open for an hour. Then let the lane's first job run as a probe and fail again.
@@ -322,8 +440,15 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
     .await;
     let_time_pass(&pool).await;
     let_it_be_tried(&pool).await;
-    eventually("the try failed", 2, async || ended(&pool, "app", "failed").await).await;
-    assert!(jobs(&pool).await.iter().all(|job| job.in_lane), "{:?}", jobs(&pool).await);
+    eventually("the try failed", 2, async || {
+        ended(&pool, "app", "failed").await
+    })
+    .await;
+    assert!(
+        jobs(&pool).await.iter().all(|job| job.in_lane),
+        "{:?}",
+        jobs(&pool).await
+    );
 
     moody.answer(204);
     let_time_pass(&pool).await;
@@ -338,8 +463,18 @@ async fn what_waits_for_its_destination_keeps_its_order_and_blocks_nothing_by_th
             event["id"].as_str().expect("an id").to_owned()
         })
         .collect();
-    assert_eq!(order, ["evt_in_1_0", "evt_in_1_1", "evt_in_1_2", "evt_in_1_3"]);
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order").await, 0);
+    assert_eq!(
+        order,
+        ["evt_in_1_0", "evt_in_1_1", "evt_in_1_2", "evt_in_1_3"]
+    );
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where out_of_order"
+        )
+        .await,
+        0
+    );
     gateway.shutdown().await;
 }
 
@@ -359,7 +494,11 @@ async fn a_success_after_failures_is_written_once_and_starts_the_count_afresh() 
     let written = number(&pool, version).await;
     send(&gateway, 3..8, "in_1").await;
     eventually("they are done", 6, async || ended(&pool, "app", "ok").await).await;
-    assert_eq!(number(&pool, version).await, written, "a success wrote again");
+    assert_eq!(
+        number(&pool, version).await,
+        written,
+        "a success wrote again"
+    );
     assert_eq!(ended(&pool, "app", "failed").await, 2);
     gateway.shutdown().await;
 }
@@ -369,15 +508,26 @@ async fn while_it_is_open_its_jobs_are_not_even_claimed() {
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(500).await;
     let mut other = Destination::answering(&[]).await;
-    let toml = format!("{BREAKER}{}{}", moody.forward("app", "concurrency = 1"), healthy(&other));
+    let toml = format!(
+        "{BREAKER}{}{}",
+        moody.forward("app", "concurrency = 1"),
+        healthy(&other)
+    );
     let gateway = start(&database, &toml, vec![]).await;
     send(&gateway, 0..5, "in_1").await;
     eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
-    eventually("the healthy one's are done", 5, async || ended(&pool, "healthy", "ok").await).await;
+    eventually("the healthy one's are done", 5, async || {
+        ended(&pool, "healthy", "ok").await
+    })
+    .await;
     let running = "select count(*) from hookgate.jobs where state = 'running'";
     eventually("nothing runs", 0, async || number(&pool, running).await).await;
     let_time_pass(&pool).await;
-    execute(&pool, "create table seen as select delivery, xmin::text as version from hookgate.jobs").await;
+    execute(
+        &pool,
+        "create table seen as select delivery, xmin::text as version from hookgate.jobs",
+    )
+    .await;
     for _ in 0..5 {
         other.next().await;
     }
@@ -388,7 +538,11 @@ async fn while_it_is_open_its_jobs_are_not_even_claimed() {
         other.next().await;
     }
     let written = "select count(*) from seen s join hookgate.jobs j using (delivery) where j.xmin::text <> s.version";
-    assert_eq!(number(&pool, written).await, 0, "a claim wrote what may not start");
+    assert_eq!(
+        number(&pool, written).await,
+        0,
+        "a claim wrote what may not start"
+    );
     gateway.shutdown().await;
 }
 
@@ -396,7 +550,14 @@ async fn while_it_is_open_its_jobs_are_not_even_claimed() {
 async fn application_with_a_bug(header: (&'static str, &'static str)) -> (Scripted, String) {
     let application = Scripted::start(move |request| async move {
         let is_broken = request.header("hookgate-event") == "a.b";
-        (if is_broken { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK }, [header])
+        (
+            if is_broken {
+                StatusCode::INTERNAL_SERVER_ERROR
+            } else {
+                StatusCode::OK
+            },
+            [header],
+        )
     })
     .await;
     let toml = format!(
@@ -419,10 +580,19 @@ async fn another_event_type_closes_the_breaker_and_the_failing_type_does_not_reo
         }
         eventually("it opens", "open".to_owned(), async || state(&pool).await).await;
 
-        Signed::stripe_event("evt_healthy", "c.d", "cs_1").send(gateway.ingest_addr().unwrap()).await;
-        eventually("every event is tried", 11, async || ended(&pool, "app", "%").await).await;
+        Signed::stripe_event("evt_healthy", "c.d", "cs_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
+        eventually("every event is tried", 11, async || {
+            ended(&pool, "app", "%").await
+        })
+        .await;
 
-        assert_eq!(application.headers("hookgate-event")[3], "c.d", "the probe skips the failing backlog");
+        assert_eq!(
+            application.headers("hookgate-event")[3],
+            "c.d",
+            "the probe skips the failing backlog"
+        );
         assert_eq!(state(&pool).await, "closed");
         gateway.shutdown().await;
     }
@@ -435,7 +605,10 @@ async fn errors_that_the_application_attributes_to_a_handler_do_not_count() {
     let gateway = start(&database, &toml, vec![]).await;
 
     send(&gateway, 0..5, "in_1").await;
-    eventually("more failures than would open it", 5, async || ended(&pool, "app", "failed").await).await;
+    eventually("more failures than would open it", 5, async || {
+        ended(&pool, "app", "failed").await
+    })
+    .await;
 
     assert_eq!(state(&pool).await, "none");
     gateway.shutdown().await;

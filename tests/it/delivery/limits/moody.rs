@@ -40,7 +40,9 @@ impl Moody {
             changed: Notify::new(),
             bodies: Mutex::default(),
         });
-        let router = axum::Router::new().fallback(answer).with_state(Arc::clone(&mood));
+        let router = axum::Router::new()
+            .fallback(answer)
+            .with_state(Arc::clone(&mood));
         tokio::spawn(async move { axum::serve(listener, router).await });
         Self { addr, mood }
     }
@@ -84,7 +86,11 @@ impl Moody {
     }
 }
 
-async fn answer(State(mood): State<Arc<Mood>>, uri: Uri, body: String) -> (StatusCode, [(&'static str, String); 1]) {
+async fn answer(
+    State(mood): State<Arc<Mood>>,
+    uri: Uri,
+    body: String,
+) -> (StatusCode, [(&'static str, String); 1]) {
     if uri.path().strip_prefix('/') == Some(WELL) {
         return (StatusCode::NO_CONTENT, [("retry-after", "0".to_owned())]);
     }
@@ -99,5 +105,11 @@ async fn answer(State(mood): State<Arc<Mood>>, uri: Uri, body: String) -> (Statu
     if status.is_success() {
         mood.bodies.lock().await.push(body);
     }
-    (status, [("retry-after", mood.retry_after.load(Ordering::SeqCst).to_string())])
+    (
+        status,
+        [(
+            "retry-after",
+            mood.retry_after.load(Ordering::SeqCst).to_string(),
+        )],
+    )
 }

@@ -33,14 +33,21 @@ async fn limited() -> (SocketAddr, Arc<Mutex<Taken>>) {
     let taken = Arc::<Mutex<Taken>>::default();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let addr = listener.local_addr().expect("an address");
-    let router = axum::Router::new().fallback(take).with_state(Arc::clone(&taken));
+    let router = axum::Router::new()
+        .fallback(take)
+        .with_state(Arc::clone(&taken));
     tokio::spawn(async move { axum::serve(listener, router).await });
     (addr, taken)
 }
 
-async fn take(State(taken): State<Arc<Mutex<Taken>>>) -> (StatusCode, [(&'static str, &'static str); 1]) {
+async fn take(
+    State(taken): State<Arc<Mutex<Taken>>>,
+) -> (StatusCode, [(&'static str, &'static str); 1]) {
     let mut taken = taken.lock().expect("no panic");
-    if taken.refused_at.is_some_and(|at| at.elapsed() >= Duration::from_secs(1)) {
+    if taken
+        .refused_at
+        .is_some_and(|at| at.elapsed() >= Duration::from_secs(1))
+    {
         (taken.refused_at, taken.since_its_pause) = (None, 0);
     }
     if taken.since_its_pause == AT_ONCE {
@@ -65,7 +72,9 @@ async fn everything_reaches_a_destination_with_a_limit_and_nothing_counts_as_fai
     let gateway = start(&database, &forwards, vec![]).await;
     let events = 3 * AT_ONCE;
     for n in 0..events {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
     }
     eventually("all are done", 0, async || unfinished(&pool).await).await;
     for taken in [of_guarded, of_free] {
@@ -76,7 +85,14 @@ async fn everything_reaches_a_destination_with_a_limit_and_nothing_counts_as_fai
     let limits = "select count(*) from hookgate.attempts where outcome = 'snoozed' and status = 429
                     and error like 'the destination answered 429%this forward pauses for%'";
     assert!(number(&pool, limits).await > 0, "nothing met the limit");
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome = 'failed'").await, 0);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where outcome = 'failed'"
+        )
+        .await,
+        0
+    );
     gateway.shutdown().await;
 }
 
@@ -86,17 +102,35 @@ async fn nothing_is_sent_before_the_time_that_a_429_names() {
     let moody = Moody::answering(429).await;
     moody.retry_after(1800);
     let mut other = Destination::answering(&[]).await;
-    let toml = moody.forward("app", "concurrency = 1").replace("backoff_cap = '1ms'", "backoff_cap = '1h'");
-    let healthy = format!("[[forward]]\nname = 'healthy'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n", other.url());
+    let toml = moody
+        .forward("app", "concurrency = 1")
+        .replace("backoff_cap = '1ms'", "backoff_cap = '1h'");
+    let healthy = format!(
+        "[[forward]]\nname = 'healthy'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n",
+        other.url()
+    );
     let gateway = start(&database, &(toml.clone() + &healthy), vec![]).await;
     for n in 0..5 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         other.next().await;
     }
-    eventually("one was sent, and five wait", 5, async || unfinished(&pool).await).await;
-    eventually("the 429 is recorded", true, async || jobs(&pool).await.iter().any(|job| job.state == "waiting")).await;
+    eventually("one was sent, and five wait", 5, async || {
+        unfinished(&pool).await
+    })
+    .await;
+    eventually("the 429 is recorded", true, async || {
+        jobs(&pool).await.iter().any(|job| job.state == "waiting")
+    })
+    .await;
     let waiting = jobs(&pool).await;
-    assert!(waiting.iter().any(|job| (1700.0..=1800.0).contains(&job.due_in)), "{waiting:?}");
+    assert!(
+        waiting
+            .iter()
+            .any(|job| (1700.0..=1800.0).contains(&job.due_in)),
+        "{waiting:?}"
+    );
     assert!(waiting.iter().all(|job| job.failures == 0), "{waiting:?}");
     assert_eq!(moody.arrived(), 1);
     gateway.shutdown().await;
@@ -114,12 +148,27 @@ async fn a_destination_that_answers_nothing_but_429_is_given_up_in_the_end() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
     let moody = Moody::answering(429).await;
-    let gateway = start(&database, &moody.forward("app", "give_up_after = '2d'"), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    let since = "select count(*) from hookgate.jobs where failing_since is not null and failures = 0";
+    let gateway = start(
+        &database,
+        &moody.forward("app", "give_up_after = '2d'"),
+        vec![],
+    )
+    .await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    let since =
+        "select count(*) from hookgate.jobs where failing_since is not null and failures = 0";
     eventually("its time runs", 1, async || number(&pool, since).await).await;
-    execute(&pool, "update hookgate.jobs set failing_since = failing_since - interval '2 days'").await;
-    eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
+    execute(
+        &pool,
+        "update hookgate.jobs set failing_since = failing_since - interval '2 days'",
+    )
+    .await;
+    eventually("a dead job", vec!["exhausted".to_owned()], async || {
+        deaths(&pool).await
+    })
+    .await;
     let told = "select count(*) from hookgate.dead where error like 'given up:%`give_up_after` (2d)%answered 429%'";
     assert_eq!(number(&pool, told).await, 1, "{}", last_error(&pool).await);
     gateway.shutdown().await;

@@ -36,8 +36,14 @@ async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let handler = || {
-            let named = on("stripe", &["*"]).name("limited").order(order).rate(20, SECOND).burst(4);
-            named.backoff(Duration::ZERO, 1, Duration::ZERO).run(second_time_lucky)
+            let named = on("stripe", &["*"])
+                .name("limited")
+                .order(order)
+                .rate(20, SECOND)
+                .burst(4);
+            named
+                .backoff(Duration::ZERO, 1, Duration::ZERO)
+                .run(second_time_lucky)
         };
         let first = start(&database, "", vec![handler()]).await;
         let second = start(&database, "", vec![handler()]).await;
@@ -57,11 +63,17 @@ async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_
         eventually("all are done", 0, async || {
             let (passed, begun) = since_empty(&pool).await;
             // The bucket started empty and gains 20 tokens a second. Each attempt needs one token.
-            assert!(begun * 1000 <= 20 * passed, "{order:?}: {begun} runs in {passed} ms");
+            assert!(
+                begun * 1000 <= 20 * passed,
+                "{order:?}: {begun} runs in {passed} ms"
+            );
             unfinished(&pool).await
         })
         .await;
-        assert_eq!(number(&pool, "select count(*) from hookgate.attempts").await, 20);
+        assert_eq!(
+            number(&pool, "select count(*) from hookgate.attempts").await,
+            20
+        );
         first.shutdown().await;
         second.shutdown().await;
     }
@@ -70,17 +82,25 @@ async fn a_rate_holds_over_two_gateways_in_lanes_and_outside_for_first_runs_and_
 #[tokio::test]
 async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
     let (database, pool) = database_with_effects().await;
-    let named = on("stripe", &["*"]).name("limited").concurrency(10).rate(1, HOUR).burst(3);
+    let named = on("stripe", &["*"])
+        .name("limited")
+        .concurrency(10)
+        .rate(1, HOUR)
+        .burst(3);
     let (handler, mut calls) = puppet(named);
     let (other, mut other_calls) = puppet(on("stripe", &["*"]).name("other"));
     let gateway = start(&database, "", vec![handler, other]).await;
     for n in 0..3 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         calls.next().await.succeed();
         other_calls.next().await.succeed();
     }
     eventually("all three are done", 0, async || unfinished(&pool).await).await;
-    Signed::stripe_event("evt_3", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_3", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     other_calls.next().await.succeed();
     eventually("the limited one waits", 1, async || unfinished(&pool).await).await;
     assert!(!calls.has_more(), "a fourth start needs a fourth token");
@@ -97,12 +117,20 @@ async fn a_token_is_taken_by_what_starts_and_not_by_who_asks() {
 #[tokio::test]
 async fn what_waits_for_a_token_starts_when_there_is_one_and_not_at_the_next_poll() {
     let (database, pool) = database_with_effects().await;
-    let (handler, mut calls) = puppet(on("stripe", &["*"]).name("limited").order(Order::Lane).rate(4, SECOND).burst(1));
+    let (handler, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("limited")
+            .order(Order::Lane)
+            .rate(4, SECOND)
+            .burst(1),
+    );
     let mut config = config(&database, "");
     config.worker.poll = HOUR;
     let gateway = start_with(config, vec![handler]).await;
     for n in 0..4 {
-        Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}")).send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "a.b", &format!("in_{n}"))
+            .send(gateway.ingest_addr().unwrap())
+            .await;
     }
     let mut held = Vec::new();
     for _ in 0..4 {
@@ -120,10 +148,13 @@ async fn a_handler_without_a_rate_has_no_bucket() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("stripe", &["*"]).name("free"));
     let gateway = start(&database, "", vec![handler]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     calls.next().await.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    let rows = "select (select count(*) from hookgate.buckets) + (select count(*) from hookgate.breakers)";
+    let rows =
+        "select (select count(*) from hookgate.buckets) + (select count(*) from hookgate.breakers)";
     assert_eq!(number(&pool, rows).await, 0);
     gateway.shutdown().await;
 }

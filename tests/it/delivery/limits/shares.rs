@@ -17,9 +17,13 @@ use crate::support::work::{database_with_effects, execute, number, unfinished};
 /// Starts a gateway, handles one Stripe event and one GitHub event, and then pauses all subscriptions.
 async fn settled(pool: &PgPool, config: Config, handler: Handler, calls: &mut Calls) -> Running {
     let gateway = start_with(config, vec![handler]).await;
-    Signed::stripe_event("evt_0", "a.b", "in_0").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_0", "a.b", "in_0")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     calls.next().await.succeed();
-    Signed::github("gh-0", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
+    Signed::github("gh-0", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     calls.next().await.succeed();
     eventually("both are done", 0, async || unfinished(pool).await).await;
     pause(pool, true).await;
@@ -64,9 +68,20 @@ async fn sources_are_served_by_their_weight() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(on("*", &["*"]).name("busy").concurrency(1));
     let mut config = config(&database, "");
-    config.sources.values_mut().filter(|source| source.name.as_str() == "stripe").for_each(|source| source.weight = 4);
+    config
+        .sources
+        .values_mut()
+        .filter(|source| source.name.as_str() == "stripe")
+        .for_each(|source| source.weight = 4);
     let gateway = settled(&pool, config, handler, &mut calls).await;
-    assert_eq!(number(&pool, "select weight::bigint from hookgate.sources where name = 'stripe'").await, 4);
+    assert_eq!(
+        number(
+            &pool,
+            "select weight::bigint from hookgate.sources where name = 'stripe'"
+        )
+        .await,
+        4
+    );
     backlog(&pool, "stripe", 0, 120).await;
     backlog(&pool, "github", 0, 120).await;
     pause(&pool, false).await;
@@ -74,7 +89,10 @@ async fn sources_are_served_by_their_weight() {
         "select (s.name = 'stripe')::int::bigint from hookgate.deliveries d join hookgate.sources s on s.id = d.source
                       where d.id = $";
     let runs = runs(&pool, &mut calls, 100, is_stripe).await;
-    assert!(runs[&1].abs_diff(80) <= 3, "of stripe, which weighs four times as much: {runs:?}");
+    assert!(
+        runs[&1].abs_diff(80) <= 3,
+        "of stripe, which weighs four times as much: {runs:?}"
+    );
     drop(calls);
     gateway.shutdown().await;
 }
@@ -86,14 +104,25 @@ async fn nothing(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 /// Checks that ten jobs of one source don't have to wait for a backlog of `crowd` jobs from another source.
 async fn ten_beside(crowd: usize) {
     let (database, pool) = database_with_effects().await;
-    let handler = on("*", &["*"]).name("shared").concurrency(4).order(Order::None).run(nothing);
+    let handler = on("*", &["*"])
+        .name("shared")
+        .concurrency(4)
+        .order(Order::None)
+        .run(nothing);
     let gateway = start_with(config(&database, ""), vec![handler]).await;
-    Signed::stripe_event("evt_0", "a.b", "in_0").send(gateway.ingest_addr().unwrap()).await;
-    Signed::github("gh-0", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_0", "a.b", "in_0")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    Signed::github("gh-0", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     eventually("both are done", 0, async || unfinished(&pool).await).await;
     execute(&pool, "truncate hookgate.attempts").await;
     backlog(&pool, "stripe", 0, crowd).await;
-    eventually("the crowd is worked on", true, async || begun(&pool, "stripe").await > 20).await;
+    eventually("the crowd is worked on", true, async || {
+        begun(&pool, "stripe").await > 20
+    })
+    .await;
     backlog(&pool, "github", 0, 10).await;
     eventually("the ten are done", 10, async || {
         let done = "select count(*) from hookgate.attempts a join hookgate.subscriptions u on u.id = a.subscription
@@ -108,8 +137,14 @@ async fn ten_beside(crowd: usize) {
                       join hookgate.sources s on s.id = u.source where s.name = 'github') ten
                     where s.name = 'stripe' and a.started_at between ten.first and ten.last";
     let between = number(&pool, between).await;
-    assert!(between <= 40, "{between} jobs of the crowd came between the ten");
-    assert!(unfinished(&pool).await > 0, "the crowd was gone before it could be in the way");
+    assert!(
+        between <= 40,
+        "{between} jobs of the crowd came between the ten"
+    );
+    assert!(
+        unfinished(&pool).await > 0,
+        "the crowd was gone before it could be in the way"
+    );
     gateway.shutdown().await;
 }
 

@@ -23,7 +23,10 @@ async fn has_history(pool: &PgPool, expected: &str) {
         "select coalesce(string_agg(d.provider_id || ':' || a.outcome, ' ' order by d.provider_id, a.ended_at), '')
                    from hookgate.attempts a join hookgate.deliveries d on d.id = a.delivery";
     eventually("the attempts", expected.to_owned(), async || {
-        sqlx::query_scalar::<_, String>(query).fetch_one(pool).await.unwrap()
+        sqlx::query_scalar::<_, String>(query)
+            .fetch_one(pool)
+            .await
+            .unwrap()
     })
     .await;
 }

@@ -24,9 +24,18 @@ pub(super) struct Event {
 pub(super) type Calls = Arc<Mutex<Vec<Vec<(String, String)>>>>;
 
 /// Writes a row and publishes a message for each event, and then fails as the end of an event's name says.
-pub(super) async fn book(events: &[BatchEvent<Event>], cx: &mut BatchContext) -> Result<(), HandlerError> {
-    let names: Vec<String> = events.iter().map(|event| event.payload().id.clone()).collect();
-    sqlx::query("insert into effect select unnest($1::text[]), 1").bind(&names).execute(cx.tx().await?).await?;
+pub(super) async fn book(
+    events: &[BatchEvent<Event>],
+    cx: &mut BatchContext,
+) -> Result<(), HandlerError> {
+    let names: Vec<String> = events
+        .iter()
+        .map(|event| event.payload().id.clone())
+        .collect();
+    sqlx::query("insert into effect select unnest($1::text[]), 1")
+        .bind(&names)
+        .execute(cx.tx().await?)
+        .await?;
     for event in events {
         cx.publish(event, "booked", json!({})).await?;
     }
@@ -36,12 +45,20 @@ pub(super) async fn book(events: &[BatchEvent<Event>], cx: &mut BatchContext) ->
         sqlx::raw_sql("commit").execute(cx.tx().await?).await?;
     }
     if has("later") {
-        return Err(HandlerError::because("it quotes an event").retry_after(Duration::from_secs(3600)));
+        return Err(
+            HandlerError::because("it quotes an event").retry_after(Duration::from_secs(3600))
+        );
     }
     if has("unpaid") {
-        cx.dependency("bank").call(async || Err::<(), _>(HandlerError::because("unpaid"))).await?;
+        cx.dependency("bank")
+            .call(async || Err::<(), _>(HandlerError::because("unpaid")))
+            .await?;
     }
-    if has("bad") { Err(HandlerError::because("bad").permanent()) } else { Ok(()) }
+    if has("bad") {
+        Err(HandlerError::because("bad").permanent())
+    } else {
+        Ok(())
+    }
 }
 
 /// Limits with which only being full starts a batch.
@@ -69,38 +86,76 @@ impl Scene {
     ) -> Self {
         let calls = Calls::default();
         let noted = Arc::clone(&calls);
-        let named = options(on("stripe", &["*"]).name("book").retry(&[Duration::from_secs(3600)]));
+        let named = options(
+            on("stripe", &["*"])
+                .name("book")
+                .retry(&[Duration::from_secs(3600)]),
+        );
         let handler = named.run_batch_boxed(limits, move |events: &[BatchEvent<Event>], cx| {
             // Taking a key tells the gateway that another system may have been called.
             let key = |event: &BatchEvent<Event>| {
-                if event.payload().id.contains("-local") { String::new() } else { event.idempotency_key().to_owned() }
+                if event.payload().id.contains("-local") {
+                    String::new()
+                } else {
+                    event.idempotency_key().to_owned()
+                }
             };
-            noted.lock().unwrap().push(events.iter().map(|event| (event.payload().id.clone(), key(event))).collect());
+            noted.lock().unwrap().push(
+                events
+                    .iter()
+                    .map(|event| (event.payload().id.clone(), key(event)))
+                    .collect(),
+            );
             Box::pin(book(events, cx))
         });
-        Self { gateway: start_with(config, vec![handler]).await, pool, calls }
+        Self {
+            gateway: start_with(config, vec![handler]).await,
+            pool,
+            calls,
+        }
     }
 
     /// Returns the ids of the deliveries.
     pub(super) async fn send(&self, names: &[&str]) -> Vec<String> {
         let mut ids = Vec::new();
         for name in names {
-            ids.push(event(name).insist(self.gateway.ingest_addr().unwrap()).await.id().to_owned());
+            ids.push(
+                event(name)
+                    .insist(self.gateway.ingest_addr().unwrap())
+                    .await
+                    .id()
+                    .to_owned(),
+            );
         }
         ids
     }
 
     /// Lets the handler see these events only when all are there.
     pub(super) async fn backlog(&self, names: &[&str]) -> Vec<String> {
-        assert!(post(&self.gateway, "pause", json!({ "handler": "book" })).await.0.is_success());
+        assert!(
+            post(&self.gateway, "pause", json!({ "handler": "book" }))
+                .await
+                .0
+                .is_success()
+        );
         let ids = self.send(names).await;
-        assert!(post(&self.gateway, "resume", json!({ "handler": "book" })).await.0.is_success());
+        assert!(
+            post(&self.gateway, "resume", json!({ "handler": "book" }))
+                .await
+                .0
+                .is_success()
+        );
         ids
     }
 
     /// The names of each call, as the handler got them.
     pub(super) fn sequences(&self) -> Vec<String> {
-        let names = |call: &Vec<(String, String)>| call.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join(" ");
+        let names = |call: &Vec<(String, String)>| {
+            call.iter()
+                .map(|(name, _)| &**name)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         self.calls.lock().unwrap().iter().map(names).collect()
     }
 
@@ -115,6 +170,9 @@ impl Scene {
     }
 
     pub(super) async fn effects(&self) -> Vec<String> {
-        sqlx::query_scalar("select object from effect order by 1").fetch_all(&self.pool).await.unwrap()
+        sqlx::query_scalar("select object from effect order by 1")
+            .fetch_all(&self.pool)
+            .await
+            .unwrap()
     }
 }

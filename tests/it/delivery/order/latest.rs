@@ -11,7 +11,9 @@ use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, enable_housekeeping, start};
 use crate::support::puppet::puppet;
-use crate::support::work::{database_with_effects, deaths, execute, jobs, let_time_pass, number, unfinished};
+use crate::support::work::{
+    database_with_effects, deaths, execute, jobs, let_time_pass, number, unfinished,
+};
 
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
@@ -21,8 +23,14 @@ async fn latest() -> Scene {
 }
 
 async fn expect_outcomes(scene: &Scene, delivery: Uuid, expected: &[&str]) {
-    let expected: Vec<String> = expected.iter().map(|outcome| (*outcome).to_owned()).collect();
-    eventually("what became of it", expected, async || outcomes(&scene.pool, delivery).await).await;
+    let expected: Vec<String> = expected
+        .iter()
+        .map(|outcome| (*outcome).to_owned())
+        .collect();
+    eventually("what became of it", expected, async || {
+        outcomes(&scene.pool, delivery).await
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,7 +44,12 @@ async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_
     let sent: Vec<(i64, Uuid)> = stream::iter(versions)
         .map(|version| {
             let scene = &scene;
-            async move { (version, scene.send(&format!("evt_{version}"), "hot", version).await) }
+            async move {
+                (
+                    version,
+                    scene.send(&format!("evt_{version}"), "hot", version).await,
+                )
+            }
         })
         .buffer_unordered(32)
         .collect()
@@ -47,7 +60,11 @@ async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, newest);
     eventually("the others are superseded", 999, async || {
-        number(&scene.pool, "select count(*) from hookgate.attempts where outcome = 'superseded'").await
+        number(
+            &scene.pool,
+            "select count(*) from hookgate.attempts where outcome = 'superseded'",
+        )
+        .await
     })
     .await;
     scene.lane_is("claimed", 1).await;
@@ -55,7 +72,10 @@ async fn of_a_thousand_updates_that_come_while_the_handler_runs_only_the_newest_
     expect_outcomes(&scene, first, &["ok"]).await;
     expect_outcomes(&scene, newest, &["ok"]).await;
     let shown = scene.read(&format!("deliveries/{}/jobs", sent[0].1)).await;
-    assert!(["superseded", "done"].contains(&shown["items"][0]["state"].as_str().unwrap()), "{shown}");
+    assert!(
+        ["superseded", "done"].contains(&shown["items"][0]["state"].as_str().unwrap()),
+        "{shown}"
+    );
     scene.all_done().await;
 }
 
@@ -91,16 +111,29 @@ async fn what_was_not_handled_well_leaves_no_mark() {
     next.succeed();
     scene.lane_is("idle", 0).await;
     let listed = scene.read("lanes?state=unapplied").await;
-    assert_eq!(listed["items"][0]["unapplied"], nine.to_string(), "{listed}");
+    assert_eq!(
+        listed["items"][0]["unapplied"],
+        nine.to_string(),
+        "{listed}"
+    );
 
-    let (status, replayed) = scene.post(&format!("deliveries/{nine}/replay"), json!({})).await;
-    assert_eq!((status, &replayed["redriven"]), (202, &json!(["ordered"])), "{replayed}");
+    let (status, replayed) = scene
+        .post(&format!("deliveries/{nine}/replay"), json!({}))
+        .await;
+    assert_eq!(
+        (status, &replayed["redriven"]),
+        (202, &json!(["ordered"])),
+        "{replayed}"
+    );
     let again = scene.calls.next().await;
     assert_eq!((again.delivery, again.attempt), (nine, 2));
     again.succeed();
     scene.lane_is("idle", 0).await;
     expect_outcomes(&scene, nine, &["permanent", "ok"]).await;
-    assert_eq!(scene.read("lanes?state=unapplied").await["items"], json!([]));
+    assert_eq!(
+        scene.read("lanes?state=unapplied").await["items"],
+        json!([])
+    );
     scene.all_done().await;
 }
 
@@ -108,13 +141,23 @@ async fn what_was_not_handled_well_leaves_no_mark() {
 async fn a_dead_one_that_is_older_than_what_was_handled_since_ends_stale_when_redriven() {
     let mut scene = latest().await;
     let three = scene.send("evt_3", "hot", 3).await;
-    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("hopeless").permanent());
     eventually("it is dead", 1, async || deaths(&scene.pool).await.len()).await;
     scene.send("evt_9", "hot", 9).await;
     scene.calls.next().await.succeed();
     scene.lane_is("idle", 0).await;
-    assert_eq!(scene.read("lanes?state=unapplied").await["items"], json!([]), "nine covers it");
-    scene.post(&format!("deliveries/{three}/replay"), json!({})).await;
+    assert_eq!(
+        scene.read("lanes?state=unapplied").await["items"],
+        json!([]),
+        "nine covers it"
+    );
+    scene
+        .post(&format!("deliveries/{three}/replay"), json!({}))
+        .await;
     expect_outcomes(&scene, three, &["permanent", "stale"]).await;
     assert!(!scene.calls.has_more());
     scene.all_done().await;
@@ -145,15 +188,31 @@ async fn of_equal_versions_the_later_wins_and_both_are_marked() {
 async fn a_newer_one_does_not_wait_for_the_retry_of_what_it_replaces_and_an_older_one_does() {
     let mut scene = latest().await;
     let five = scene.send("evt_5", "hot", 5).await;
-    scene.calls.next().await.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    eventually("it waits", true, async || jobs(&scene.pool).await[0].state == "waiting").await;
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("later").retry_after(FIVE_MINUTES));
+    eventually("it waits", true, async || {
+        jobs(&scene.pool).await[0].state == "waiting"
+    })
+    .await;
     let four = scene.send("evt_4", "hot", 4).await;
     eventually("four was looked at and left", true, async || {
-        number(&scene.pool, "select extract(epoch from due - now())::bigint from hookgate.lanes").await > 200
+        number(
+            &scene.pool,
+            "select extract(epoch from due - now())::bigint from hookgate.lanes",
+        )
+        .await
+            > 200
     })
     .await;
     assert!(!scene.calls.has_more());
-    assert_eq!(unfinished(&scene.pool).await, 2, "nothing is superseded by what has not started");
+    assert_eq!(
+        unfinished(&scene.pool).await,
+        2,
+        "nothing is superseded by what has not started"
+    );
     let six = scene.send("evt_6", "hot", 6).await;
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, six);
@@ -182,12 +241,30 @@ async fn the_newest_never_leaves_its_lane_however_long_it_fails() {
     enable_housekeeping();
     let mut scene = latest().await;
     scene.send("evt_5", "hot", 5).await;
-    scene.calls.next().await.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    eventually("it waits", true, async || jobs(&scene.pool).await[0].state == "waiting").await;
-    execute(&scene.pool, "update hookgate.jobs set failing_since = now() - interval '1 day'").await;
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("later").retry_after(FIVE_MINUTES));
+    eventually("it waits", true, async || {
+        jobs(&scene.pool).await[0].state == "waiting"
+    })
+    .await;
+    execute(
+        &scene.pool,
+        "update hookgate.jobs set failing_since = now() - interval '1 day'",
+    )
+    .await;
     let_time_pass(&scene.pool).await;
-    scene.calls.next().await.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-    eventually("it failed twice", 2, async || jobs(&scene.pool).await[0].failures).await;
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("later").retry_after(FIVE_MINUTES));
+    eventually("it failed twice", 2, async || {
+        jobs(&scene.pool).await[0].failures
+    })
+    .await;
     assert!(jobs(&scene.pool).await[0].in_lane);
     let_time_pass(&scene.pool).await;
     scene.calls.next().await.succeed();
@@ -198,8 +275,15 @@ async fn the_newest_never_leaves_its_lane_however_long_it_fails() {
 async fn one_that_steps_aside_comes_back_with_whatever_comes_next_unless_that_is_newer() {
     let mut scene = latest().await;
     let five = scene.send("evt_5", "hot", 5).await;
-    scene.calls.next().await.end(HandlerError::snooze(FIVE_MINUTES));
-    eventually("it stands aside", 300_000, async || jobs(&scene.pool).await[0].snoozed_ms).await;
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::snooze(FIVE_MINUTES));
+    eventually("it stands aside", 300_000, async || {
+        jobs(&scene.pool).await[0].snoozed_ms
+    })
+    .await;
     let four = scene.send("evt_4", "hot", 4).await;
     assert!(unfinished(&scene.pool).await == 2 && !scene.calls.has_more());
     let six = scene.send("evt_6", "hot", 6).await;
@@ -220,13 +304,21 @@ async fn an_older_event_replayed_by_force_runs_and_does_not_lower_the_mark() {
     scene.send("evt_9", "hot", 9).await;
     scene.calls.next().await.succeed();
     scene.lane_is("idle", 0).await;
-    scene.post(&format!("deliveries/{three}/replay"), json!({"force": true})).await;
+    scene
+        .post(
+            &format!("deliveries/{three}/replay"),
+            json!({"force": true}),
+        )
+        .await;
     let replayed = scene.calls.next().await;
     assert_eq!((replayed.delivery, replayed.replay), (three, true));
     replayed.succeed();
     scene.lane_is("idle", 0).await;
     expect_outcomes(&scene, three, &["ok", "ok!"]).await;
-    assert_eq!(number(&scene.pool, "select version from hookgate.lanes").await, 9);
+    assert_eq!(
+        number(&scene.pool, "select version from hookgate.lanes").await,
+        9
+    );
     let late = scene.send("evt_4", "hot", 4).await;
     expect_outcomes(&scene, late, &["stale"]).await;
     assert!(!scene.calls.has_more());
@@ -242,7 +334,12 @@ async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
     scene.send("evt_9", "hot", 9).await;
     let running = scene.calls.next().await;
     let ten = scene.send("evt_10", "hot", 10).await;
-    scene.post(&format!("deliveries/{three}/replay"), json!({"force": true})).await;
+    scene
+        .post(
+            &format!("deliveries/{three}/replay"),
+            json!({"force": true}),
+        )
+        .await;
     running.succeed();
     for expected in [three, ten] {
         let next = scene.calls.next().await;
@@ -250,7 +347,10 @@ async fn what_comes_while_an_older_event_is_replayed_has_the_last_word() {
         next.succeed();
     }
     scene.lane_is("idle", 0).await;
-    assert_eq!(number(&scene.pool, "select version from hookgate.lanes").await, 10);
+    assert_eq!(
+        number(&scene.pool, "select version from hookgate.lanes").await,
+        10
+    );
     scene.all_done().await;
 }
 
@@ -267,22 +367,35 @@ async fn a_settle_that_would_put_something_older_over_something_newer_is_fenced(
     execute(&scene.pool, mark).await;
     running.succeed();
     eventually("it ends stale", 1, async || {
-        number(&scene.pool, "select count(*) from hookgate.attempts where outcome = 'stale'").await
+        number(
+            &scene.pool,
+            "select count(*) from hookgate.attempts where outcome = 'stale'",
+        )
+        .await
     })
     .await;
-    assert_eq!(crate::support::work::effects(&scene.pool, "hot").await, 0, "its effects are rolled back");
+    assert_eq!(
+        crate::support::work::effects(&scene.pool, "hot").await,
+        0,
+        "its effects are rolled back"
+    );
     scene.all_done().await;
 }
 
 #[tokio::test]
 async fn events_without_a_version_are_as_new_as_they_come() {
     let (handler, calls) = crate::support::puppet::puppet(
-        hookgate::on("standard", &["*"]).name("ordered").order(Order::Latest).ordering_key(&["json:/type"]),
+        hookgate::on("standard", &["*"])
+            .name("ordered")
+            .order(Order::Latest)
+            .ordering_key(&["json:/type"]),
     );
     let mut scene = Scene::with(handler, calls, "").await;
     let to = scene.gateway.ingest_addr().unwrap();
     let send = async |id: &str| {
-        let answer = crate::support::gateway::Signed::standard(id, r#"{"type":"a.b"}"#).send(to).await;
+        let answer = crate::support::gateway::Signed::standard(id, r#"{"type":"a.b"}"#)
+            .send(to)
+            .await;
         answer.id().parse::<Uuid>().unwrap()
     };
     send("msg_1").await;
@@ -304,14 +417,21 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
     scene.calls.next().await.succeed();
     scene.lane_is("idle", 0).await;
     let age = async |interval: &str| {
-        execute(&scene.pool, &format!("update hookgate.lanes set touched_at = now() - interval '{interval}'")).await;
+        execute(
+            &scene.pool,
+            &format!("update hookgate.lanes set touched_at = now() - interval '{interval}'"),
+        )
+        .await;
     };
     let (pool, database) = (scene.pool.clone(), &scene._database);
     age("99 days").await;
     scene.gateway.shutdown().await;
     let restart = async || {
-        let (handler, _calls) =
-            crate::support::puppet::puppet(hookgate::on("stripe", &["*"]).name("ordered").order(Order::Latest));
+        let (handler, _calls) = crate::support::puppet::puppet(
+            hookgate::on("stripe", &["*"])
+                .name("ordered")
+                .order(Order::Latest),
+        );
         crate::support::gateway::start(database, "", vec![handler]).await
     };
     // Insert an idle lane that is old enough to be purged. Its deletion tells the test that the purge has run.
@@ -321,12 +441,22 @@ async fn a_mark_outlives_an_idle_lane_by_as_long_as_receipts_are_kept() {
                    from hookgate.subscriptions limit 1";
     execute(&pool, other).await;
     let gateway = restart().await;
-    eventually("the purge was there", 1, async || number(&pool, "select count(*) from hookgate.lanes").await).await;
+    eventually("the purge was there", 1, async || {
+        number(&pool, "select count(*) from hookgate.lanes").await
+    })
+    .await;
     assert_eq!(number(&pool, "select version from hookgate.lanes").await, 9);
     gateway.shutdown().await;
-    execute(&pool, "update hookgate.lanes set touched_at = now() - interval '101 days'").await;
+    execute(
+        &pool,
+        "update hookgate.lanes set touched_at = now() - interval '101 days'",
+    )
+    .await;
     let gateway = restart().await;
-    eventually("it is gone", 0, async || number(&pool, "select count(*) from hookgate.lanes").await).await;
+    eventually("it is gone", 0, async || {
+        number(&pool, "select count(*) from hookgate.lanes").await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -338,8 +468,14 @@ async fn what_was_queued_while_every_event_counted_is_handled_after_the_order_ch
     let gateway = start(&database, "", vec![ordered(Order::Lane).0]).await;
     execute(&pool, "update hookgate.subscriptions set paused = true").await;
     let send = async |gateway: &Running, id: &str, version: i64| -> Uuid {
-        let body = json!({"id": id, "type": "a.b", "created": version, "data": {"object": {"id": "hot"}}});
-        Signed::stripe(body.to_string()).send(gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+        let body =
+            json!({"id": id, "type": "a.b", "created": version, "data": {"object": {"id": "hot"}}});
+        Signed::stripe(body.to_string())
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .id()
+            .parse()
+            .unwrap()
     };
     let mut queued = Vec::new();
     for version in [5, 3, 4] {
@@ -360,9 +496,15 @@ async fn what_was_queued_while_every_event_counted_is_handled_after_the_order_ch
         call.succeed();
     }
     eventually("all is done", 0, async || unfinished(&pool).await).await;
-    assert!(!calls.has_more(), "of what came after the change only the newest runs");
+    assert!(
+        !calls.has_more(),
+        "of what came after the change only the newest runs"
+    );
     // This event is older than the one that was handled.
     let stale = send(&gateway, "evt_2", 2).await;
-    eventually("it is stale", vec!["stale".to_owned()], async || outcomes(&pool, stale).await).await;
+    eventually("it is stale", vec!["stale".to_owned()], async || {
+        outcomes(&pool, stale).await
+    })
+    .await;
     gateway.shutdown().await;
 }

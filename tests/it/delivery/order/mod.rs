@@ -38,9 +38,20 @@ impl Scene {
 
     pub(super) async fn with(handler: Handler, calls: Calls, more: &str) -> Self {
         let (database, pool) = database_with_effects().await;
-        let settings = Settings::from_toml(&toml(&database, more), &Default::default(), Mode::Dev).unwrap();
-        let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
-        Self { gateway, pool, calls, _database: database }
+        let settings =
+            Settings::from_toml(&toml(&database, more), &Default::default(), Mode::Dev).unwrap();
+        let gateway = gateway_builder()
+            .settings(settings)
+            .handler(handler)
+            .start()
+            .await
+            .unwrap();
+        Self {
+            gateway,
+            pool,
+            calls,
+            _database: database,
+        }
     }
 
     /// A gateway that forwards Stripe's events in lanes.
@@ -58,14 +69,19 @@ impl Scene {
             "id": id, "object": "event", "type": "a.b", "created": version,
             "data": {"object": {"id": key, "changed_by": id}},
         });
-        let answer = Signed::stripe(body.to_string()).send(self.gateway.ingest_addr().unwrap()).await;
+        let answer = Signed::stripe(body.to_string())
+            .send(self.gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(answer.status, 202, "{}", answer.text);
         answer.id().parse().unwrap()
     }
 
     /// The API's response to a GET.
     pub(super) async fn read(&self, path: &str) -> Value {
-        let url = format!("http://{}/api/v1/{path}", self.gateway.operator_addr().unwrap());
+        let url = format!(
+            "http://{}/api/v1/{path}",
+            self.gateway.operator_addr().unwrap()
+        );
         let response = client().get(url).send().await.expect("an answer");
         let (status, text) = (response.status(), response.text().await.expect("a body"));
         assert!(status.is_success(), "{path}: {status} {text}");
@@ -74,9 +90,20 @@ impl Scene {
 
     /// Sends a POST to the operator API and returns the response's status and JSON body.
     pub(super) async fn post(&self, path: &str, body: Value) -> (u16, Value) {
-        let url = format!("http://{}/api/v1/{path}", self.gateway.operator_addr().unwrap());
-        let response = client().post(url).json(&body).send().await.expect("an answer");
-        let (status, text) = (response.status().as_u16(), response.text().await.expect("a body"));
+        let url = format!(
+            "http://{}/api/v1/{path}",
+            self.gateway.operator_addr().unwrap()
+        );
+        let response = client()
+            .post(url)
+            .json(&body)
+            .send()
+            .await
+            .expect("an answer");
+        let (status, text) = (
+            response.status().as_u16(),
+            response.text().await.expect("a body"),
+        );
         (status, serde_json::from_str(&text).expect("JSON"))
     }
 
@@ -90,7 +117,9 @@ impl Scene {
 
     /// Applies this command to the only lane. Returns the lane as it is afterwards.
     pub(super) async fn act(&self, act: &str) -> Value {
-        let (status, done) = self.post(&format!("lanes/{}/{act}", self.lane().await), json!({})).await;
+        let (status, done) = self
+            .post(&format!("lanes/{}/{act}", self.lane().await), json!({}))
+            .await;
         assert_eq!(status, 200, "{act}: {done}");
         done
     }
@@ -99,15 +128,25 @@ impl Scene {
     pub(super) async fn lane_is(&self, state: &str, pending: i32) {
         let expected = vec![(state.to_owned(), pending)];
         eventually("the lane", expected, async || {
-            lanes(&self.pool).await.into_iter().map(|(_, state, pending)| (state, pending)).collect::<Vec<_>>()
+            lanes(&self.pool)
+                .await
+                .into_iter()
+                .map(|(_, state, pending)| (state, pending))
+                .collect::<Vec<_>>()
         })
         .await;
     }
 
     pub(super) async fn all_done(self) {
-        eventually("no unfinished job", 0, async || unfinished(&self.pool).await).await;
+        eventually("no unfinished job", 0, async || {
+            unfinished(&self.pool).await
+        })
+        .await;
         eventually("lanes are idle", true, async || {
-            lanes(&self.pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
+            lanes(&self.pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
         })
         .await;
         self.gateway.shutdown().await;
@@ -121,5 +160,8 @@ pub(super) async fn outcomes(pool: &PgPool, delivery: uuid::Uuid) -> Vec<String>
         "select outcome || case when ambiguous then '?' else '' end || case when out_of_order then '!' else '' end
            from hookgate.attempts where delivery = '{delivery}' order by attempt, started_at"
     );
-    sqlx::query_scalar(AssertSqlSafe(sql)).fetch_all(pool).await.expect("read attempts")
+    sqlx::query_scalar(AssertSqlSafe(sql))
+        .fetch_all(pool)
+        .await
+        .expect("read attempts")
 }

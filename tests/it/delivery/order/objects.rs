@@ -47,7 +47,12 @@ fn thin(kind: &str, id: &str) -> Value {
 impl Scene {
     async fn deliver(&self, mut event: Value) -> Uuid {
         event["id"] = json!(Uuid::new_v4());
-        Signed::stripe(event.to_string()).send(self.gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+        Signed::stripe(event.to_string())
+            .send(self.gateway.ingest_addr().unwrap())
+            .await
+            .id()
+            .parse()
+            .unwrap()
     }
 
     /// Pauses the handler, and sends these events.
@@ -85,72 +90,144 @@ impl Scene {
 #[tokio::test]
 async fn siblings_and_keyless_events_are_not_compared() {
     let mut scene = Scene::new(latest).await;
-    let siblings = [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(kind, at)| snapshot(kind, "x", at));
-    assert_eq!(scene.handle(siblings).await, ["ok", "ok", "superseded", "ok"]);
-    assert_eq!(scene.handle([snapshot("a", "x", 3), snapshot("c", "x", 3)]).await, ["stale", "ok"]);
+    let siblings =
+        [("a", 5), ("b", 5), ("a", 4), ("c", 1)].map(|(kind, at)| snapshot(kind, "x", at));
+    assert_eq!(
+        scene.handle(siblings).await,
+        ["ok", "ok", "superseded", "ok"]
+    );
+    assert_eq!(
+        scene
+            .handle([snapshot("a", "x", 3), snapshot("c", "x", 3)])
+            .await,
+        ["stale", "ok"]
+    );
     scene.lane_is("idle", 0).await;
 
     let keyless = [2, 2, 1].map(|at| json!({"type": "a.b", "created": at}));
     assert_eq!(scene.handle(keyless).await, ["ok"; 3]);
 
     let mut conn = scene.pool.acquire().await.unwrap();
-    assert_eq!(objects::purge_marks(&mut conn, 0..9, Duration::from_secs(3600), 9).await.unwrap(), 0);
-    assert_eq!(objects::purge_marks(&mut conn, 0..9, Duration::ZERO, 9).await.unwrap(), 3);
+    assert_eq!(
+        objects::purge_marks(&mut conn, 0..9, Duration::from_secs(3600), 9)
+            .await
+            .unwrap(),
+        0
+    );
+    assert_eq!(
+        objects::purge_marks(&mut conn, 0..9, Duration::ZERO, 9)
+            .await
+            .unwrap(),
+        3
+    );
 }
 
 #[tokio::test]
 async fn a_failing_object_does_not_hold_up_its_siblings_and_its_death_is_listed() {
     let mut scene = Scene::new(latest).await;
     let failing = scene.deliver(snapshot("a", "x", 1)).await;
-    scene.calls.next().await.end(HandlerError::because("later").retry_after(Duration::from_secs(300)));
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("later").retry_after(Duration::from_secs(300)));
     let sibling = scene.deliver(snapshot("b", "x", 2)).await;
     scene.runs(sibling).await;
     scene.lane_is("ready", 1).await;
 
-    scene.post("jobs/cancel", json!({"delivery": failing})).await;
-    assert_eq!(scene.read("lanes?state=unapplied").await["items"][0]["unapplied"], failing.to_string());
+    scene
+        .post("jobs/cancel", json!({"delivery": failing}))
+        .await;
+    assert_eq!(
+        scene.read("lanes?state=unapplied").await["items"][0]["unapplied"],
+        failing.to_string()
+    );
 
     assert_eq!(scene.read("lanes").await["items"][0]["state"], "idle");
-    scene.post("dead/dismiss", json!({"filter": {"state": "dead"}})).await;
-    assert_eq!(scene.read("lanes").await["items"], json!([]), "a dismissed job needs no attention");
+    scene
+        .post("dead/dismiss", json!({"filter": {"state": "dead"}}))
+        .await;
+    assert_eq!(
+        scene.read("lanes").await["items"],
+        json!([]),
+        "a dismissed job needs no attention"
+    );
 }
 
 #[tokio::test]
 async fn a_users_key_says_what_replaces_what() {
-    let mut scene = Scene::new(|it| latest(it).ordering_key(&["json:/account", "json:/context"])).await;
-    assert_eq!(scene.handle([snapshot("a", "x", 1), thin("a", "y")]).await, ["superseded", "ok"]);
-    assert_eq!(scene.handle([snapshot("a", "z", 2), snapshot("a", "x", NOW + 1)]).await, ["stale", "ok"]);
+    let mut scene =
+        Scene::new(|it| latest(it).ordering_key(&["json:/account", "json:/context"])).await;
+    assert_eq!(
+        scene.handle([snapshot("a", "x", 1), thin("a", "y")]).await,
+        ["superseded", "ok"]
+    );
+    assert_eq!(
+        scene
+            .handle([snapshot("a", "z", 2), snapshot("a", "x", NOW + 1)])
+            .await,
+        ["stale", "ok"]
+    );
 }
 
 #[tokio::test]
 async fn an_event_without_a_version_is_ambiguous_and_no_version_is_forgotten() {
     for key in [&[][..], &["json:/data/object/id"]] {
         let mut scene = Scene::new(|it| latest(it).ordering_key(key)).await;
-        for (version, outcome) in
-            [(Some(5), "ok"), (None, "ok?"), (Some(1), "stale"), (Some(6), "ok?"), (Some(7), "ok")]
-        {
-            assert_eq!(scene.handle([snapshot("a", "x", version)]).await, [outcome], "{key:?} {version:?}");
+        for (version, outcome) in [
+            (Some(5), "ok"),
+            (None, "ok?"),
+            (Some(1), "stale"),
+            (Some(6), "ok?"),
+            (Some(7), "ok"),
+        ] {
+            assert_eq!(
+                scene.handle([snapshot("a", "x", version)]).await,
+                [outcome],
+                "{key:?} {version:?}"
+            );
         }
 
         let together = [Some(5), None, Some(1)].map(|version| snapshot("a", "y", version));
-        assert_eq!(scene.handle(together).await, ["superseded", "ok?", "superseded"]);
+        assert_eq!(
+            scene.handle(together).await,
+            ["superseded", "ok?", "superseded"]
+        );
         assert_eq!(scene.handle([snapshot("a", "y", 4)]).await, ["stale"]);
     }
 }
 
 #[tokio::test]
 async fn only_different_states_of_one_object_tie_in_a_sorted_lane() {
-    let mut scene = Scene::new(|it| it.order(Order::Lane).reorder_window(Duration::from_millis(1))).await;
+    let mut scene = Scene::new(|it| {
+        it.order(Order::Lane)
+            .reorder_window(Duration::from_millis(1))
+    })
+    .await;
     let first = snapshot("a", "x", 5);
-    assert_eq!(scene.handle([first.clone(), snapshot("b", "x", 5)]).await, ["ok", "ok"]);
-    assert_eq!(scene.handle([first, snapshot("b", "x", 5), snapshot("c", "x", 5)]).await, ["ok", "ok?", "ok"]);
+    assert_eq!(
+        scene.handle([first.clone(), snapshot("b", "x", 5)]).await,
+        ["ok", "ok"]
+    );
+    assert_eq!(
+        scene
+            .handle([first, snapshot("b", "x", 5), snapshot("c", "x", 5)])
+            .await,
+        ["ok", "ok?", "ok"]
+    );
 }
 
 #[tokio::test]
 async fn queued_jobs_and_stored_versions_survive_the_migration() {
     use_fresh_databases();
     let mut scene = Scene::new(latest).await;
-    scene.handle([snapshot("a", "x", 5), thin("a", "thin"), snapshot("a", "expired", 5)]).await;
+    scene
+        .handle([
+            snapshot("a", "x", 5),
+            thin("a", "thin"),
+            snapshot("a", "expired", 5),
+        ])
+        .await;
     let queued = [
         (snapshot("b", "x", 1), "superseded"),
         (snapshot("b", "x", 2), "ok"),
@@ -164,17 +241,37 @@ async fn queued_jobs_and_stored_versions_survive_the_migration() {
     let queued = scene.queue(events).await;
     scene.gateway.shutdown().await;
     execute(&scene.pool, UNDO_MIGRATION).await;
-    execute(&scene.pool, "delete from hookgate.deliveries where ordering_key = 'acct/expired' and version = 5").await;
+    execute(
+        &scene.pool,
+        "delete from hookgate.deliveries where ordering_key = 'acct/expired' and version = 5",
+    )
+    .await;
 
-    Gateway::builder().config(config(&scene._database, "")).migrate().await.unwrap();
+    Gateway::builder()
+        .config(config(&scene._database, ""))
+        .migrate()
+        .await
+        .unwrap();
     let (handler, calls) = puppet(latest(on("stripe", &["*"]).name("ordered")));
     let gateway = start(&scene._database, "", vec![handler]).await;
-    assert_eq!(Scene { gateway, calls, ..scene }.drain(queued).await, expected);
+    assert_eq!(
+        Scene {
+            gateway,
+            calls,
+            ..scene
+        }
+        .drain(queued)
+        .await,
+        expected
+    );
 }
 
 #[tokio::test]
 async fn forwards_scripts_and_pull_workers_get_the_object() {
-    let (mut plain, mut scripted) = (Destination::answering(&[]).await, Destination::answering(&[]).await);
+    let (mut plain, mut scripted) = (
+        Destination::answering(&[]).await,
+        Destination::answering(&[]).await,
+    );
     let more = format!(
         "transform = 'e => ({{ ...e, body: e.object }})'
          [[forward]]\nname = 'plain'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\norder = 'latest'
@@ -186,20 +283,29 @@ async fn forwards_scripts_and_pull_workers_get_the_object() {
     let object = json!({"type": "a", "id": "x y", "account": "acct"});
 
     let first = plain.next().await;
-    let headers = ["type", "id", "account"].map(|name| first.header(&format!("hookgate-object-{name}")).unwrap());
+    let headers = ["type", "id", "account"]
+        .map(|name| first.header(&format!("hookgate-object-{name}")).unwrap());
     assert_eq!(headers, ["a", "x%20y", "acct"]);
 
     let reshaped = scripted.next().await;
-    assert_eq!(serde_json::from_slice::<Value>(&reshaped.body).unwrap(), object);
+    assert_eq!(
+        serde_json::from_slice::<Value>(&reshaped.body).unwrap(),
+        object
+    );
     assert_eq!(reshaped.header("hookgate-object-id"), None);
 
-    let (_, claimed) = scene.post("pull/p/claim", json!({"claim": Uuid::now_v7()})).await;
+    let (_, claimed) = scene
+        .post("pull/p/claim", json!({"claim": Uuid::now_v7()}))
+        .await;
     assert_eq!(claimed["jobs"][0]["object"], object);
 
     // The handler packages compare the events that have one `hookgate-lane-id`.
     for (kind, is_compared) in [("a", true), ("b", false)] {
         scene.deliver(snapshot(kind, "x y", 2)).await;
-        assert_eq!(plain.next().await.header("hookgate-lane-id") == first.header("hookgate-lane-id"), is_compared);
+        assert_eq!(
+            plain.next().await.header("hookgate-lane-id") == first.header("hookgate-lane-id"),
+            is_compared
+        );
     }
     scene.deliver(json!({"type": "a.b"})).await;
     assert_eq!(plain.next().await.header("hookgate-lane-id"), None);

@@ -39,7 +39,10 @@ async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_un
     let third = scene.send("evt_3", "hot", 3).await;
     scene.lane_is("paused", 2).await;
     assert!(!scene.calls.has_more());
-    assert_eq!(scene.read("lanes?state=paused").await["items"][0]["pending"], 2);
+    assert_eq!(
+        scene.read("lanes?state=paused").await["items"][0]["pending"],
+        2
+    );
 
     // On resume, the worker claims both jobs together. Pause the lane again while the first of them runs. The other job
     // must not start, although it is already claimed.
@@ -62,17 +65,27 @@ async fn a_paused_lane_finishes_what_runs_takes_what_comes_and_starts_nothing_un
 async fn a_pause_outlives_a_rescue_a_redelivery_and_a_recount() {
     let mut scene = lanes_scene().await;
     let first = scene.send("evt_1", "hot", 1).await;
-    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("hopeless").permanent());
     eventually("it is dead", 1, async || deaths(&scene.pool).await.len()).await;
     scene.send("evt_2", "hot", 2).await;
     let _lost = scene.calls.next().await;
     scene.act("pause").await;
     // Simulate a worker crash by assigning the lane to a worker that does not exist.
-    execute(&scene.pool, "update hookgate.lanes set worker = '00000000-0000-4000-8000-000000000001'").await;
+    execute(
+        &scene.pool,
+        "update hookgate.lanes set worker = '00000000-0000-4000-8000-000000000001'",
+    )
+    .await;
     scene.lane_is("paused", 1).await;
     scene.send("evt_1", "hot", 1).await;
     scene.lane_is("paused", 2).await;
-    scene.post(&format!("deliveries/{first}/replay"), json!({})).await;
+    scene
+        .post(&format!("deliveries/{first}/replay"), json!({}))
+        .await;
     scene.lane_is("paused", 2).await;
     assert!(!scene.calls.has_more());
     scene.act("resume").await;
@@ -94,7 +107,11 @@ async fn an_idle_lane_can_be_paused_before_anything_comes() {
     scene.calls.next().await.succeed();
     scene.lane_is("idle", 0).await;
     assert_eq!(scene.act("pause").await["lane"]["state"], "paused");
-    assert_eq!(scene.act("pause").await["lane"]["state"], "paused", "asked for twice");
+    assert_eq!(
+        scene.act("pause").await["lane"]["state"],
+        "paused",
+        "asked for twice"
+    );
     scene.send("evt_2", "hot", 2).await;
     scene.lane_is("paused", 1).await;
     assert!(!scene.calls.has_more());
@@ -110,8 +127,14 @@ async fn a_pause_outlives_the_cancellation_of_what_runs() {
     let _hangs = scene.calls.next().await;
     scene.send("evt_2", "hot", 2).await;
     scene.act("pause").await;
-    let (status, cancelled) = scene.post("jobs/cancel", json!({ "delivery": first, "running": true })).await;
-    assert_eq!((status, &cancelled["cancelled"]), (200, &json!(1)), "{cancelled}");
+    let (status, cancelled) = scene
+        .post("jobs/cancel", json!({ "delivery": first, "running": true }))
+        .await;
+    assert_eq!(
+        (status, &cancelled["cancelled"]),
+        (200, &json!(1)),
+        "{cancelled}"
+    );
     scene.lane_is("paused", 1).await;
     scene.act("resume").await;
     scene.calls.next().await.succeed();
@@ -120,7 +143,8 @@ async fn a_pause_outlives_the_cancellation_of_what_runs() {
 
 #[tokio::test]
 async fn what_nobody_has_tried_is_not_skipped_in_the_place_of_a_dead_head() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let mut scene =
+        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     scene.send("evt_1", "hot", 1).await;
     let head = scene.calls.next().await;
     let second = scene.send("evt_2", "hot", 2).await;
@@ -133,11 +157,19 @@ async fn what_nobody_has_tried_is_not_skipped_in_the_place_of_a_dead_head() {
     // The skipped job is still dead, but it is not the one that halts the lane next.
     next.fail();
     scene.lane_is("halted", 1).await;
-    assert_eq!(scene.read("lanes").await["items"][0]["head"]["delivery"], second.to_string());
+    assert_eq!(
+        scene.read("lanes").await["items"][0]["head"]["delivery"],
+        second.to_string()
+    );
     scene.act("cancel").await;
     let third = scene.send("evt_3", "hot", 3).await;
-    let (status, refused) = scene.post(&format!("lanes/{}/skip", scene.lane().await), json!({})).await;
-    assert!(status == 409 && refused["detail"].as_str().unwrap().contains("resume"), "{refused}");
+    let (status, refused) = scene
+        .post(&format!("lanes/{}/skip", scene.lane().await), json!({}))
+        .await;
+    assert!(
+        status == 409 && refused["detail"].as_str().unwrap().contains("resume"),
+        "{refused}"
+    );
     scene.act("resume").await;
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, third);
@@ -147,7 +179,8 @@ async fn what_nobody_has_tried_is_not_skipped_in_the_place_of_a_dead_head() {
 
 #[tokio::test]
 async fn a_dead_job_that_halted_its_lane_is_named_and_runs_first_when_the_lane_is_resumed() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let mut scene =
+        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = scene.send("evt_1", "hot", 1).await;
     let mut call = scene.calls.next().await;
     let second = scene.send("evt_2", "hot", 2).await;
@@ -155,7 +188,11 @@ async fn a_dead_job_that_halted_its_lane_is_named_and_runs_first_when_the_lane_i
         call.end(HandlerError::because(error).permanent());
         scene.lane_is("halted", 1).await;
         let head = scene.read("lanes?state=halted").await["items"][0]["head"].clone();
-        assert_eq!((&head["delivery"], &head["dead"]), (&json!(first), &json!("permanent")), "{head}");
+        assert_eq!(
+            (&head["delivery"], &head["dead"]),
+            (&json!(first), &json!("permanent")),
+            "{head}"
+        );
         assert!(head["error"].as_str().unwrap().contains(error), "{head}");
         scene.act("resume").await;
         call = scene.calls.next().await;
@@ -165,19 +202,35 @@ async fn a_dead_job_that_halted_its_lane_is_named_and_runs_first_when_the_lane_i
     let next = scene.calls.next().await;
     assert_eq!(next.delivery, second);
     next.succeed();
-    assert_eq!(outcomes(&scene.pool, first).await, ["permanent", "permanent", "ok"]);
+    assert_eq!(
+        outcomes(&scene.pool, first).await,
+        ["permanent", "permanent", "ok"]
+    );
     scene.all_done().await;
 }
 
 #[tokio::test]
 async fn a_resume_does_not_repeat_a_job_whose_writes_may_have_committed() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let mut scene =
+        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     scene.send("evt_1", "hot", 1).await;
-    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("hopeless").permanent());
     scene.lane_is("halted", 0).await;
-    sqlx::query("update hookgate.dead set reason = 'transaction_escaped'").execute(&scene.pool).await.unwrap();
-    let (status, refused) = scene.post(&format!("lanes/{}/resume", scene.lane().await), json!({})).await;
-    assert!(status == 409 && refused["detail"].as_str().unwrap().contains("replay"), "{refused}");
+    sqlx::query("update hookgate.dead set reason = 'transaction_escaped'")
+        .execute(&scene.pool)
+        .await
+        .unwrap();
+    let (status, refused) = scene
+        .post(&format!("lanes/{}/resume", scene.lane().await), json!({}))
+        .await;
+    assert!(
+        status == 409 && refused["detail"].as_str().unwrap().contains("replay"),
+        "{refused}"
+    );
     scene.act("skip").await;
     scene.all_done().await;
 }
@@ -185,18 +238,37 @@ async fn a_resume_does_not_repeat_a_job_whose_writes_may_have_committed() {
 #[tokio::test]
 async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
     for on_failure in [OnFailure::Block, OnFailure::Halt] {
-        let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
+        let mut scene =
+            Scene::new(|handler| handler.order(Order::Lane).on_failure(on_failure)).await;
         let first = scene.send("evt_1", "hot", 1).await;
         let head = scene.calls.next().await;
-        let (status, refused) = scene.post(&format!("lanes/{}/skip", scene.lane().await), json!({})).await;
-        assert_eq!((status, refused["type"].as_str()), (409, Some("urn:hookgate:problem:conflict")), "{refused}");
+        let (status, refused) = scene
+            .post(&format!("lanes/{}/skip", scene.lane().await), json!({}))
+            .await;
+        assert_eq!(
+            (status, refused["type"].as_str()),
+            (409, Some("urn:hookgate:problem:conflict")),
+            "{refused}"
+        );
         let second = scene.send("evt_2", "hot", 2).await;
         head.end(HandlerError::because("later").retry_after(FIVE_MINUTES));
-        let state = if on_failure == OnFailure::Halt { "halted" } else { "ready" };
+        let state = if on_failure == OnFailure::Halt {
+            "halted"
+        } else {
+            "ready"
+        };
         scene.lane_is(state, 2).await;
-        let shown = if on_failure == OnFailure::Halt { "halted" } else { "blocked" };
+        let shown = if on_failure == OnFailure::Halt {
+            "halted"
+        } else {
+            "blocked"
+        };
         let listed = scene.read(&format!("lanes?state={shown}")).await;
-        assert_eq!(listed["items"][0]["head"]["delivery"], first.to_string(), "{listed}");
+        assert_eq!(
+            listed["items"][0]["head"]["delivery"],
+            first.to_string(),
+            "{listed}"
+        );
 
         assert_eq!(scene.act("skip").await["left"], 1);
         let next = scene.calls.next().await;
@@ -204,15 +276,27 @@ async fn a_skipped_head_is_among_the_dead_and_its_lane_goes_on_without_it() {
         next.succeed();
         scene.lane_is("idle", 0).await;
         assert_eq!(deaths(&scene.pool).await, ["cancelled"]);
-        assert_eq!(scene.read("lanes").await["items"][0]["gaps"], 1, "the gap is in sight though the lane is idle");
+        assert_eq!(
+            scene.read("lanes").await["items"][0]["gaps"],
+            1,
+            "the gap is in sight though the lane is idle"
+        );
         // Requeue the dead job. Its attempt is marked as out of order, because later jobs have already finished.
-        scene.post(&format!("deliveries/{first}/replay"), json!({})).await;
+        scene
+            .post(&format!("deliveries/{first}/replay"), json!({}))
+            .await;
         scene.calls.next().await.succeed();
-        eventually("it is told", vec!["failed".to_owned(), "ok!".to_owned()], async || {
-            outcomes(&scene.pool, first).await
-        })
+        eventually(
+            "it is told",
+            vec!["failed".to_owned(), "ok!".to_owned()],
+            async || outcomes(&scene.pool, first).await,
+        )
         .await;
-        let audited = number(&scene.pool, "select count(*) from hookgate.audit where action = 'lane.skip'").await;
+        let audited = number(
+            &scene.pool,
+            "select count(*) from hookgate.audit where action = 'lane.skip'",
+        )
+        .await;
         assert_eq!(audited, 1, "what was refused is no line");
         scene.all_done().await;
     }
@@ -232,15 +316,27 @@ async fn cancelling_a_lane_puts_what_is_queued_among_the_dead_and_leaves_what_ru
     let listed = scene.read("lanes?key=hot").await;
     let id = listed["items"][0]["id"].as_str().unwrap().to_owned();
     let (status, done) = scene.post(&format!("lanes/{id}/cancel"), json!({})).await;
-    assert_eq!((status, &done["left"], &done["lane"]["pending"]), (200, &json!(3), &json!(1)), "{done}");
-    assert_eq!(deaths(&scene.pool).await, ["cancelled", "cancelled", "cancelled"]);
+    assert_eq!(
+        (status, &done["left"], &done["lane"]["pending"]),
+        (200, &json!(3), &json!(1)),
+        "{done}"
+    );
+    assert_eq!(
+        deaths(&scene.pool).await,
+        ["cancelled", "cancelled", "cancelled"]
+    );
     running.succeed();
     other.succeed();
-    eventually("no unfinished job", 0, async || unfinished(&scene.pool).await).await;
+    eventually("no unfinished job", 0, async || {
+        unfinished(&scene.pool).await
+    })
+    .await;
     assert_eq!(outcomes(&scene.pool, running_one).await, ["ok"]);
     assert!(!scene.calls.has_more());
     for delivery in &queued {
-        scene.post(&format!("deliveries/{delivery}/replay"), json!({})).await;
+        scene
+            .post(&format!("deliveries/{delivery}/replay"), json!({}))
+            .await;
         let call = scene.calls.next().await;
         assert_eq!(call.delivery, *delivery);
         call.succeed();
@@ -250,28 +346,69 @@ async fn cancelling_a_lane_puts_what_is_queued_among_the_dead_and_leaves_what_ru
 
 #[tokio::test]
 async fn an_unknown_lane_state_or_act_is_told_apart_and_readers_may_not_act() {
-    let (handler, calls) =
-        crate::support::puppet::puppet(hookgate::on("stripe", &["*"]).name("ordered").order(Order::Lane));
+    let (handler, calls) = crate::support::puppet::puppet(
+        hookgate::on("stripe", &["*"])
+            .name("ordered")
+            .order(Order::Lane),
+    );
     let token = "[[operator.token]]\nname = \"eye\"\nrole = \"read\"\nsecret = { literal = \"only-looks-at-all-of-it\" }\n\
                  [[operator.token]]\nname = \"hand\"\nrole = \"operate\"\nsecret = { literal = \"and-touches-it-as-well\" }\n";
     let scene = Scene::with(handler, calls, token).await;
-    let base = format!("http://{}/api/v1/lanes", scene.gateway.operator_addr().unwrap());
+    let base = format!(
+        "http://{}/api/v1/lanes",
+        scene.gateway.operator_addr().unwrap()
+    );
     let unknown = "0".repeat(32);
     let get = async |path: &str| {
-        let answer = client().get(format!("{base}{path}")).bearer_auth("only-looks-at-all-of-it").send().await.unwrap();
+        let answer = client()
+            .get(format!("{base}{path}"))
+            .bearer_auth("only-looks-at-all-of-it")
+            .send()
+            .await
+            .unwrap();
         answer.status().as_u16()
     };
     let post = async |path: &str, secret: &str, body: Value| {
-        let answer = client().post(format!("{base}{path}")).bearer_auth(secret).json(&body).send().await.unwrap();
+        let answer = client()
+            .post(format!("{base}{path}"))
+            .bearer_auth(secret)
+            .json(&body)
+            .send()
+            .await
+            .unwrap();
         answer.status().as_u16()
     };
-    assert_eq!((get("").await, get("?state=stuck").await, get("?colour=red").await), (200, 400, 400));
-    assert_eq!((get(&format!("/{unknown}")).await, get("/xyz").await), (404, 400));
+    assert_eq!(
+        (
+            get("").await,
+            get("?state=stuck").await,
+            get("?colour=red").await
+        ),
+        (200, 400, 400)
+    );
+    assert_eq!(
+        (get(&format!("/{unknown}")).await, get("/xyz").await),
+        (404, 400)
+    );
     let pause = format!("/{unknown}/pause");
-    assert_eq!(post(&pause, "only-looks-at-all-of-it", json!({})).await, 403);
+    assert_eq!(
+        post(&pause, "only-looks-at-all-of-it", json!({})).await,
+        403
+    );
     assert_eq!(post(&pause, "and-touches-it-as-well", json!({})).await, 404);
-    assert_eq!(post(&pause, "and-touches-it-as-well", json!({"for": "1h"})).await, 400);
-    assert_eq!(post(&format!("/{unknown}/explode"), "and-touches-it-as-well", json!({})).await, 404);
+    assert_eq!(
+        post(&pause, "and-touches-it-as-well", json!({"for": "1h"})).await,
+        400
+    );
+    assert_eq!(
+        post(
+            &format!("/{unknown}/explode"),
+            "and-touches-it-as-well",
+            json!({})
+        )
+        .await,
+        404
+    );
     scene.gateway.shutdown().await;
 }
 
@@ -293,7 +430,9 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
     .await;
     let (mut pages, mut found, mut cursor) = (0, Vec::new(), String::new());
     loop {
-        let page = scene.read(&format!("lanes?key=12000&cursor={cursor}")).await;
+        let page = scene
+            .read(&format!("lanes?key=12000&cursor={cursor}"))
+            .await;
         pages += 1;
         found.extend(page["items"].as_array().unwrap().clone());
         match page["next"].as_str() {
@@ -302,10 +441,19 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
         }
     }
     assert_eq!((pages, found.len()), (3, 1));
-    assert_eq!(scene.read("lanes?state=paused").await["items"].as_array().unwrap().len(), 1, "found without a walk");
+    assert_eq!(
+        scene.read("lanes?state=paused").await["items"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1,
+        "found without a walk"
+    );
     let (mut idle, mut cursor) = (0, String::new());
     loop {
-        let page = scene.read(&format!("lanes?state=idle&limit=200&cursor={cursor}")).await;
+        let page = scene
+            .read(&format!("lanes?state=idle&limit=200&cursor={cursor}"))
+            .await;
         idle += page["items"].as_array().unwrap().len();
         match page["next"].as_str() {
             Some(next) => cursor = next.to_owned(),
@@ -318,7 +466,8 @@ async fn a_search_examines_so_many_lanes_a_page_and_goes_on_from_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_lists_shows_and_moves_a_lane() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let mut scene =
+        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = scene.send("evt_1", "hot", 1).await;
     let head = scene.calls.next().await;
     scene.send("evt_2", "hot", 2).await;
@@ -327,29 +476,68 @@ async fn the_command_line_lists_shows_and_moves_a_lane() {
     let api = format!("http://{}", scene.gateway.operator_addr().unwrap());
     let run = |line: &str| {
         let mut command = Command::new(crate::support::built::hookgate());
-        command.env_remove("HOOKGATE_CONFIG").env_remove("HOOKGATE_TOKEN").args(line.split_whitespace());
-        let output = command.args(["--api", &api]).output().expect("the binary runs");
-        (output.status.code().unwrap(), String::from_utf8_lossy(&output.stdout).into_owned())
+        command
+            .env_remove("HOOKGATE_CONFIG")
+            .env_remove("HOOKGATE_TOKEN")
+            .args(line.split_whitespace());
+        let output = command
+            .args(["--api", &api])
+            .output()
+            .expect("the binary runs");
+        (
+            output.status.code().unwrap(),
+            String::from_utf8_lossy(&output.stdout).into_owned(),
+        )
     };
     let (code, listed) = run("lanes list --state halted --json");
     let listed: Value = serde_json::from_str(&listed).unwrap();
-    assert_eq!((code, &listed["items"][0]["key"]), (0, &json!("hot")), "{listed}");
+    assert_eq!(
+        (code, &listed["items"][0]["key"]),
+        (0, &json!("hot")),
+        "{listed}"
+    );
     let id = listed["items"][0]["id"].as_str().unwrap();
     let (code, shown) = run(&format!("lanes show {id}"));
-    assert!(code == 0 && shown.contains(&first.to_string()) && shown.contains("halted"), "{shown}");
+    assert!(
+        code == 0 && shown.contains(&first.to_string()) && shown.contains("halted"),
+        "{shown}"
+    );
     let (code, status) = run("status");
-    assert!(code == 1 && status.contains("1 lane is halted") && !status.contains("is retrying"), "{status}");
-    for command in ["failures".to_owned(), format!("deliveries show {first}"), format!("replay {first}")] {
+    assert!(
+        code == 1 && status.contains("1 lane is halted") && !status.contains("is retrying"),
+        "{status}"
+    );
+    for command in [
+        "failures".to_owned(),
+        format!("deliveries show {first}"),
+        format!("replay {first}"),
+    ] {
         let (_, said) = run(&command);
-        assert!(said.contains("is halted") && !said.contains("retrying"), "{command}: {said}");
-        assert!(said.contains(&format!("`hookgate lanes resume {id}`")), "{command}: {said}");
+        assert!(
+            said.contains("is halted") && !said.contains("retrying"),
+            "{command}: {said}"
+        );
+        assert!(
+            said.contains(&format!("`hookgate lanes resume {id}`")),
+            "{command}: {said}"
+        );
     }
-    assert_eq!(run("deliveries list").1.matches("halted").count(), 2, "the event behind it waits too");
+    assert_eq!(
+        run("deliveries list").1.matches("halted").count(),
+        2,
+        "the event behind it waits too"
+    );
     let (code, skipped) = run(&format!("lanes skip {id}"));
-    assert!(code == 0 && skipped.contains("now marked dead"), "{skipped}");
+    assert!(
+        code == 0 && skipped.contains("now marked dead"),
+        "{skipped}"
+    );
     let running = scene.calls.next().await;
     let (code, paused) = run(&format!("lanes pause {id}"));
-    assert!(code == 0 && paused.contains("paused when its running job ends"), "{paused}");
+    assert!(
+        code == 0 && paused.contains("paused when its running job ends"),
+        "{paused}"
+    );
     running.succeed();
     scene.lane_is("paused", 0).await;
     assert!(run("status").1.contains("1 lane is paused"));
@@ -364,7 +552,8 @@ async fn the_command_line_lists_shows_and_moves_a_lane() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replay_of_the_dead_job_that_halted_a_lane_does_not_advise_skipping_it() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
+    let mut scene =
+        Scene::new(|handler| handler.order(Order::Lane).on_failure(OnFailure::Halt)).await;
     let first = scene.send("evt_1", "hot", 1).await;
     let head = scene.calls.next().await;
     scene.send("evt_2", "hot", 2).await;
@@ -372,9 +561,17 @@ async fn a_replay_of_the_dead_job_that_halted_a_lane_does_not_advise_skipping_it
     scene.lane_is("halted", 1).await;
     let api = format!("http://{}", scene.gateway.operator_addr().unwrap());
     let mut command = Command::new(crate::support::built::hookgate());
-    command.env_remove("HOOKGATE_CONFIG").env_remove("HOOKGATE_TOKEN");
-    let output = command.args(["replay", &first.to_string(), "--api", &api]).output().expect("the binary runs");
+    command
+        .env_remove("HOOKGATE_CONFIG")
+        .env_remove("HOOKGATE_TOKEN");
+    let output = command
+        .args(["replay", &first.to_string(), "--api", &api])
+        .output()
+        .expect("the binary runs");
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("lanes resume") && !said.contains("lanes skip"), "{said}");
+    assert!(
+        said.contains("lanes resume") && !said.contains("lanes skip"),
+        "{said}"
+    );
     scene.gateway.shutdown().await;
 }

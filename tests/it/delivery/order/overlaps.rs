@@ -8,23 +8,49 @@ use crate::support::destination::Destination;
 use crate::support::eventually::eventually;
 use crate::support::work::unfinished;
 
-const HUBSPOT: Batching = Batching { provider: "hubspot", secret: "app-secret", around: ("[", "]"), query: "" };
-const META: Batching = Batching { provider: "meta", around: (r#"{"entry":["#, "]}"), ..HUBSPOT };
-const REVENUECAT: Batching = Batching { provider: "revenuecat", around: (r#"{"event":"#, "}"), ..HUBSPOT };
+const HUBSPOT: Batching = Batching {
+    provider: "hubspot",
+    secret: "app-secret",
+    around: ("[", "]"),
+    query: "",
+};
+const META: Batching = Batching {
+    provider: "meta",
+    around: (r#"{"entry":["#, "]}"),
+    ..HUBSPOT
+};
+const REVENUECAT: Batching = Batching {
+    provider: "revenuecat",
+    around: (r#"{"event":"#, "}"),
+    ..HUBSPOT
+};
 
 /// Sends requests one at a time to a forward with `order = "latest"`, and checks the outcome of each.
 async fn check(sender: Batching, options: &str, requests: &[(&[Value], &str)]) {
     let app = Destination::answering(&[]).await;
     let url = app.url();
-    let forward =
-        format!("[[forward]]\nname = 'mirror'\nfrom = 'batch'\nto = '{url}'\nsign = 'none'\norder = 'latest'");
+    let forward = format!(
+        "[[forward]]\nname = 'mirror'\nfrom = 'batch'\nto = '{url}'\nsign = 'none'\norder = 'latest'"
+    );
     let scene = Scene::forwarding(&url, &sender.source(&format!("{forward}\n{options}"))).await;
 
     for (events, expected) in requests {
         let events: Vec<String> = events.iter().map(Value::to_string).collect();
-        let delivery = sender.send(&scene.gateway, &events).await.id().parse().unwrap();
-        eventually("no unfinished job", 0, async || unfinished(&scene.pool).await).await;
-        assert_eq!(outcomes(&scene.pool, delivery).await, [*expected], "{options} {events:?}");
+        let delivery = sender
+            .send(&scene.gateway, &events)
+            .await
+            .id()
+            .parse()
+            .unwrap();
+        eventually("no unfinished job", 0, async || {
+            unfinished(&scene.pool).await
+        })
+        .await;
+        assert_eq!(
+            outcomes(&scene.pool, delivery).await,
+            [*expected],
+            "{options} {events:?}"
+        );
     }
     scene.all_done().await;
 }
@@ -83,5 +109,10 @@ async fn an_entry_with_several_statuses_is_never_replaced_and_flags_older_status
     ];
     let status = "json:/changes/0/value/statuses/0";
     check(META, "", requests).await;
-    check(META, &format!("ordering_key = '{status}/id'\nversion = '{status}/timestamp'"), requests).await;
+    check(
+        META,
+        &format!("ordering_key = '{status}/id'\nversion = '{status}/timestamp'"),
+        requests,
+    )
+    .await;
 }

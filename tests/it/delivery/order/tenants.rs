@@ -20,13 +20,24 @@ impl Scene {
 
     async fn reading(self, place: &str, order: Order, more: &str) -> Self {
         self.gateway.shutdown().await;
-        let text = toml(&self._database, more)
-            .replace("[source.stripe]", &format!("[source.stripe]\ntenant_from = '{place}'"));
+        let text = toml(&self._database, more).replace(
+            "[source.stripe]",
+            &format!("[source.stripe]\ntenant_from = '{place}'"),
+        );
         let settings = Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap();
         let from = if more.is_empty() { "stripe" } else { "github" };
         let (handler, calls) = puppet(on(from, &["*"]).name("ordered").order(order));
-        let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
-        Self { gateway, calls, ..self }
+        let gateway = gateway_builder()
+            .settings(settings)
+            .handler(handler)
+            .start()
+            .await
+            .unwrap();
+        Self {
+            gateway,
+            calls,
+            ..self
+        }
     }
 
     /// The event has no ordering key, so without tenants all share a lane.
@@ -35,34 +46,61 @@ impl Scene {
             "id": format!("evt_{account}_{version}"), "object": "event", "type": "a.b", "created": version,
             "account": account, "data": {"object": {}},
         });
-        Signed::stripe(body.to_string()).send(self.gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+        Signed::stripe(body.to_string())
+            .send(self.gateway.ingest_addr().unwrap())
+            .await
+            .id()
+            .parse()
+            .unwrap()
     }
 
     async fn column(&self, path: &str, name: &str) -> Value {
-        self.read(path).await["items"].as_array().unwrap().iter().map(|item| item[name].clone()).collect()
+        self.read(path).await["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|item| item[name].clone())
+            .collect()
     }
 
     async fn ends(&self, delivery: Uuid, outcome: &str) {
-        eventually("the outcome", vec![outcome.to_owned()], async || outcomes(&self.pool, delivery).await).await;
+        eventually("the outcome", vec![outcome.to_owned()], async || {
+            outcomes(&self.pool, delivery).await
+        })
+        .await;
     }
 }
 
 #[tokio::test]
 async fn tenants_with_one_key_neither_wait_for_nor_replace_each_other() {
-    let mut scene = Scene::new(|it| it).await.with_tenants(Order::Latest, "").await;
+    let mut scene = Scene::new(|it| it)
+        .await
+        .with_tenants(Order::Latest, "")
+        .await;
     assert_eq!(scene.post("pause", json!({"tenant": "a"})).await.0, 200);
     let (a, b) = (scene.send_for("a", 1).await, scene.send_for("b", 2).await);
     scene.runs(b).await;
     scene.ends(b, "ok").await;
     assert_eq!(scene.column("jobs?tenant=a", "paused").await, json!([true]));
     assert_eq!(scene.column("jobs?tenant=b", "paused").await, json!([]));
-    assert_eq!(scene.column("lanes?tenant=a", "key").await, json!(["(no key)"]));
-    assert_eq!(scene.column("deliveries?exact=b", "tenant").await, json!(["b"]));
+    assert_eq!(
+        scene.column("lanes?tenant=a", "key").await,
+        json!(["(no key)"])
+    );
+    assert_eq!(
+        scene.column("deliveries?exact=b", "tenant").await,
+        json!(["b"])
+    );
     assert_eq!(scene.column("deliveries?key=b", "id").await, json!([]));
-    assert_eq!(scene.post("jobs/cancel", json!({"tenant": "a"})).await.0, 200);
+    assert_eq!(
+        scene.post("jobs/cancel", json!({"tenant": "a"})).await.0,
+        200
+    );
     assert_eq!(scene.column("dead?tenant=a", "delivery").await, json!([a]));
     assert_eq!(scene.column("dead?tenant=b", "delivery").await, json!([]));
-    scene.post(&format!("deliveries/{a}/replay"), json!({})).await;
+    scene
+        .post(&format!("deliveries/{a}/replay"), json!({}))
+        .await;
     assert_eq!(scene.column("jobs?tenant=a", "paused").await, json!([true]));
     scene.post("resume", json!({"tenant": "a"})).await;
     scene.runs(a).await;
@@ -72,13 +110,23 @@ async fn tenants_with_one_key_neither_wait_for_nor_replace_each_other() {
 #[tokio::test]
 async fn receipts_and_downstream_keys_are_the_same_with_the_option() {
     let mut plain = Scene::new(|it| it).await;
-    let mut scene = Scene::new(|it| it).await.with_tenants(Order::None, "").await;
+    let mut scene = Scene::new(|it| it)
+        .await
+        .with_tenants(Order::None, "")
+        .await;
     let first = plain.send_for("a", 1).await;
     scene.send_for("a", 1).await;
     let (without, with) = (plain.calls.next().await, scene.calls.next().await);
     assert_eq!(without.key, with.key);
     without.succeed();
-    assert_eq!(plain.with_tenants(Order::None, "").await.send_for("a", 1).await, first);
+    assert_eq!(
+        plain
+            .with_tenants(Order::None, "")
+            .await
+            .send_for("a", 1)
+            .await,
+        first
+    );
 }
 
 #[tokio::test]
@@ -88,7 +136,13 @@ async fn a_key_keeps_its_order_when_the_option_is_added() {
     let before = scene.send_for("a", 5).await;
     let mut scene = scene.with_tenants(Order::Latest, "").await;
     let late = scene.send_for("a", 4).await;
-    assert!(scene.read("attention").await.to_string().contains("tenant.former"));
+    assert!(
+        scene
+            .read("attention")
+            .await
+            .to_string()
+            .contains("tenant.former")
+    );
     scene.post("resume", json!({"all": true})).await;
     scene.runs(before).await;
     scene.runs(late).await;
@@ -111,35 +165,71 @@ async fn holds_and_erasures_reach_deliveries_from_before_the_option() {
     }
     let scene = scene.with_tenants(Order::None, "").await;
     let kept = "select count(*) from hookgate.deliveries where erased_at is null";
-    scene.post("erasures", json!({"filter": {"tenant": "a"}})).await;
+    scene
+        .post("erasures", json!({"filter": {"tenant": "a"}}))
+        .await;
     eventually("one is erased", 2, async || number(&scene.pool, kept).await).await;
-    scene.post("legal-holds", json!({"filter": {"tenant": "b"}, "reason": "a suit"})).await;
-    scene.post("erasures", json!({"filter": {"source": "stripe"}})).await;
+    scene
+        .post(
+            "legal-holds",
+            json!({"filter": {"tenant": "b"}, "reason": "a suit"}),
+        )
+        .await;
+    scene
+        .post("erasures", json!({"filter": {"source": "stripe"}}))
+        .await;
     eventually("one is held", 1, async || number(&scene.pool, kept).await).await;
-    assert_eq!(scene.column("deliveries?tenant=b", "erased_at").await, json!([null]));
+    assert_eq!(
+        scene.column("deliveries?tenant=b", "erased_at").await,
+        json!([null])
+    );
 }
 
 #[tokio::test]
 async fn an_earlier_release_heeds_a_tenants_hold() {
-    let scene = Scene::new(|it| it).await.with_tenants(Order::None, "").await;
-    scene.post("legal-holds", json!({"filter": {"tenant": "b"}, "reason": "a suit"})).await;
-    let as_it_asks =
-        "select count(*) from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)";
+    let scene = Scene::new(|it| it)
+        .await
+        .with_tenants(Order::None, "")
+        .await;
+    scene
+        .post(
+            "legal-holds",
+            json!({"filter": {"tenant": "b"}, "reason": "a suit"}),
+        )
+        .await;
+    let as_it_asks = "select count(*) from hookgate.legal_holds l join hookgate.sources s on l.tenant = any(s.former_tenants)";
     assert_eq!(number(&scene.pool, as_it_asks).await, 1);
 }
 
 #[tokio::test]
 async fn a_pause_that_may_stop_nothing_says_so() {
-    let mut scene = Scene::new(|it| it).await.with_tenants(Order::None, "").await;
+    let mut scene = Scene::new(|it| it)
+        .await
+        .with_tenants(Order::None, "")
+        .await;
     let sent = scene.send_for("a", 1).await;
     scene.runs(sent).await;
     for (tenant, is_unknown) in [("a", false), ("A", true), ("evt_a_1", true)] {
         let (status, answer) = scene.post("pause", json!({"tenant": tenant})).await;
-        assert_eq!((status == 200, answer["unknown_tenant"] == true), (true, is_unknown), "{tenant}");
+        assert_eq!(
+            (status == 200, answer["unknown_tenant"] == true),
+            (true, is_unknown),
+            "{tenant}"
+        );
     }
-    let is_told = async || scene.read("attention").await.to_string().contains("an earlier release may run");
+    let is_told = async || {
+        scene
+            .read("attention")
+            .await
+            .to_string()
+            .contains("an earlier release may run")
+    };
     assert!(!is_told().await);
-    execute(&scene.pool, "update hookgate.processes set knows_tenants = default").await;
+    execute(
+        &scene.pool,
+        "update hookgate.processes set knows_tenants = default",
+    )
+    .await;
     eventually("the finding", true, is_told).await;
 }
 
@@ -151,13 +241,25 @@ async fn however_many_tenants_get_429_or_500_the_forward_goes_on() {
             "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\n[breaker]\nopen_for = '1h'\nlongest = '1h'",
             app.url()
         );
-        let scene = Scene::new(|it| it).await.with_tenants(Order::None, &forward).await;
+        let scene = Scene::new(|it| it)
+            .await
+            .with_tenants(Order::None, &forward)
+            .await;
         for account in (0..13).map(|n| "a".repeat(n)) {
             scene.send_for(&account, 1).await;
-            while app.next().await.header("hookgate-tenant").unwrap_or_default() != account {}
+            while app
+                .next()
+                .await
+                .header("hookgate-tenant")
+                .unwrap_or_default()
+                != account
+            {}
         }
         let opened = "select count(*) from hookgate.breakers where opened_at is not null";
-        eventually("opened breakers", i64::from(status == 500), async || number(&scene.pool, opened).await).await;
+        eventually("opened breakers", i64::from(status == 500), async || {
+            number(&scene.pool, opened).await
+        })
+        .await;
     }
 }
 
@@ -171,9 +273,14 @@ async fn a_paused_lane_still_holds_its_key_when_the_option_is_added() {
     let mut scene = scene.with_tenants(Order::Lane, "").await;
     let next = scene.send_for("a", 2).await;
     let waits = "select count(*) from hookgate.lanes where state = 'ready' and due > now()";
-    eventually("the new lane waits", 1, async || number(&scene.pool, waits).await).await;
+    eventually("the new lane waits", 1, async || {
+        number(&scene.pool, waits).await
+    })
+    .await;
     assert!(!scene.calls.has_more());
-    scene.post(&format!("lanes/{former}/resume"), json!({})).await;
+    scene
+        .post(&format!("lanes/{former}/resume"), json!({}))
+        .await;
     scene.runs(next).await;
 }
 
@@ -181,20 +288,53 @@ async fn a_paused_lane_still_holds_its_key_when_the_option_is_added() {
 async fn only_the_location_in_force_says_whose_a_delivery_is() {
     let mut scene = Scene::new(|it| it).await;
     let sent = scene.send_for("a", 1).await;
-    scene.calls.next().await.end(hookgate::HandlerError::because("hopeless").permanent());
-    for (place, own, other) in [("provider", "a", "1"), ("json:/created", "1", "a"), ("provider", "a", "1")] {
+    scene
+        .calls
+        .next()
+        .await
+        .end(hookgate::HandlerError::because("hopeless").permanent());
+    for (place, own, other) in [
+        ("provider", "a", "1"),
+        ("json:/created", "1", "a"),
+        ("provider", "a", "1"),
+    ] {
         scene = scene.reading(place, Order::None, "").await;
-        assert_eq!(scene.column(&format!("dead?tenant={own}"), "delivery").await, json!([sent]));
-        assert_eq!(scene.column(&format!("deliveries?tenant={other}"), "id").await, json!([]));
-        let (_, plan) = scene.post("erasures", json!({"filter": {"tenant": other}, "plan": true})).await;
+        assert_eq!(
+            scene
+                .column(&format!("dead?tenant={own}"), "delivery")
+                .await,
+            json!([sent])
+        );
+        assert_eq!(
+            scene
+                .column(&format!("deliveries?tenant={other}"), "id")
+                .await,
+            json!([])
+        );
+        let (_, plan) = scene
+            .post(
+                "erasures",
+                json!({"filter": {"tenant": other}, "plan": true}),
+            )
+            .await;
         assert_eq!(plan["deliveries"], 0);
     }
-    assert!(scene.post("pause", json!({"tenant": "a/b"})).await.1.to_string().contains("a_b@"));
+    assert!(
+        scene
+            .post("pause", json!({"tenant": "a/b"}))
+            .await
+            .1
+            .to_string()
+            .contains("a_b@")
+    );
 }
 
 #[tokio::test]
 async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
-    let scene = Scene::new(|it| it).await.with_tenants(Order::None, "").await;
+    let scene = Scene::new(|it| it)
+        .await
+        .with_tenants(Order::None, "")
+        .await;
     scene.post("pause", json!({"all": true})).await;
     let shared = scene.send_for("a", 1).await;
     scene.send_for("a", 2).await;
@@ -203,7 +343,18 @@ async fn a_tenants_erasure_leaves_an_unhandled_request_that_it_shares() {
                                                           from jsonb_each(handler_keys)) where id = '{shared}'"
     );
     execute(&scene.pool, &sharing).await;
-    let (_, plan) = scene.post("erasures", json!({"filter": {"tenant": "a"}, "unfinished": true, "plan": true})).await;
+    let (_, plan) = scene
+        .post(
+            "erasures",
+            json!({"filter": {"tenant": "a"}, "unfinished": true, "plan": true}),
+        )
+        .await;
     assert_eq!([&plan["deliveries"], &plan["left_unfinished"]], [1, 1]);
-    assert!(scene.read("attention").await.to_string().contains("tenant.mixed"));
+    assert!(
+        scene
+            .read("attention")
+            .await
+            .to_string()
+            .contains("tenant.mixed")
+    );
 }

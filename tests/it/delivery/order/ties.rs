@@ -26,20 +26,29 @@ const LIFE: [Step; 5] = [
 
 /// Has the shape of <https://docs.stripe.com/api/events/object>.
 async fn send(gateway: &Running, key: usize, n: usize, (kind, status, before): Step) -> uuid::Uuid {
-    let mut data = json!({"object": {"id": format!("sub_{key}"), "object": "subscription", "status": status}});
+    let mut data =
+        json!({"object": {"id": format!("sub_{key}"), "object": "subscription", "status": status}});
     if let Some(before) = before {
         data["previous_attributes"] = json!({"status": before});
     }
     let kind = format!("customer.subscription.{kind}");
     let body = json!({"id": format!("evt_{key}_{n}"), "object": "event", "type": kind, "created": 1_800_000_000, "data": data});
-    Signed::stripe(body.to_string()).send(gateway.ingest_addr().unwrap()).await.id().parse().unwrap()
+    Signed::stripe(body.to_string())
+        .send(gateway.ingest_addr().unwrap())
+        .await
+        .id()
+        .parse()
+        .unwrap()
 }
 
 async fn mirror(Raw(body): Raw, cx: &mut Context) -> Result<(), HandlerError> {
     let object = &serde_json::from_slice::<Value>(&body).unwrap()["data"]["object"];
     let is_marked = cx.delivery().is_ambiguous() || cx.delivery().is_out_of_order();
     let write = "insert into mirror values ($1, $2, $3) on conflict (id) do update set status = $2, is_marked = $3";
-    let write = sqlx::query(write).bind(object["id"].as_str()).bind(object["status"].as_str()).bind(is_marked);
+    let write = sqlx::query(write)
+        .bind(object["id"].as_str())
+        .bind(object["status"].as_str())
+        .bind(is_marked);
     write.execute(cx.tx().await?).await?;
     Ok(())
 }
@@ -51,10 +60,24 @@ async fn drained(pool: &PgPool) {
 /// Sends every permutation to a subscription of its own. Returns how many end right and unmarked, and how many marked.
 async fn endings(order: Order, steps: [Step; 5], is_one_by_one: bool) -> [i64; 2] {
     let (database, pool) = database_with_effects().await;
-    execute(&pool, "create table mirror (id text primary key, status text, is_marked bool)").await;
-    let handler = on("stripe", &["*"]).name("mirror").order(order).reorder_window(Duration::from_millis(1));
+    execute(
+        &pool,
+        "create table mirror (id text primary key, status text, is_marked bool)",
+    )
+    .await;
+    let handler = on("stripe", &["*"])
+        .name("mirror")
+        .order(order)
+        .reorder_window(Duration::from_millis(1));
     let gateway = start(&database, "", vec![handler.run(mirror)]).await;
-    execute(&pool, &format!("update hookgate.subscriptions set paused = {}", !is_one_by_one)).await;
+    execute(
+        &pool,
+        &format!(
+            "update hookgate.subscriptions set paused = {}",
+            !is_one_by_one
+        ),
+    )
+    .await;
     let permutation = |mut code: usize| {
         let mut left = vec![0, 1, 2, 3, 4];
         [5, 4, 3, 2, 1].map(|size| {
@@ -64,7 +87,9 @@ async fn endings(order: Order, steps: [Step; 5], is_one_by_one: bool) -> [i64; 2
         })
     };
     for round in 0..5 {
-        let sent = (0..120).map(|key| (key, permutation(key)[round])).map(|(key, n)| send(&gateway, key, n, steps[n]));
+        let sent = (0..120)
+            .map(|key| (key, permutation(key)[round]))
+            .map(|(key, n)| send(&gateway, key, n, steps[n]));
         stream::iter(sent).buffer_unordered(30).count().await;
         if is_one_by_one {
             drained(&pool).await;
@@ -73,8 +98,14 @@ async fn endings(order: Order, steps: [Step; 5], is_one_by_one: bool) -> [i64; 2
     execute(&pool, "update hookgate.subscriptions set paused = false").await;
     drained(&pool).await;
     gateway.shutdown().await;
-    let right = format!("select count(*) from mirror where status = '{}' and not is_marked", steps[4].1);
-    [number(&pool, &right).await, number(&pool, "select count(*) from mirror where is_marked").await]
+    let right = format!(
+        "select count(*) from mirror where status = '{}' and not is_marked",
+        steps[4].1
+    );
+    [
+        number(&pool, &right).await,
+        number(&pool, "select count(*) from mirror where is_marked").await,
+    ]
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +114,11 @@ async fn every_permutation_of_a_subscriptions_life_ends_in_its_last_state() {
     assert_eq!(endings(Order::Latest, LIFE, true).await, [120, 0]);
     assert_eq!(endings(Order::Latest, LIFE, false).await, [120, 0]);
     assert_eq!(endings(Order::Lane, LIFE, false).await, [120, 0]);
-    assert_eq!(endings(Order::Lane, LIFE, true).await, [24, 96], "a lane also runs what comes late");
+    assert_eq!(
+        endings(Order::Lane, LIFE, true).await,
+        [24, 96],
+        "a lane also runs what comes late"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +134,11 @@ async fn a_newer_event_that_is_recorded_late_is_not_stale() {
     send(&scene.gateway, 0, 0, LIFE[0]).await;
     let running = scene.calls.next().await;
     let newer = send(&scene.gateway, 0, 1, LIFE[1]).await;
-    execute(&scene.pool, "update hookgate.jobs set seq = 1 where state = 'ready'").await;
+    execute(
+        &scene.pool,
+        "update hookgate.jobs set seq = 1 where state = 'ready'",
+    )
+    .await;
     running.succeed();
     scene.calls.next().await.succeed();
     drained(&scene.pool).await;
@@ -111,11 +150,16 @@ async fn a_forward_a_batch_and_a_script_get_both_marks() {
     let script = "transform = 'e => ({ body: [!!e.ambiguous, !!e.outOfOrder] })'";
     for options in [script, "batch = { envelope = false }"] {
         let mut app = Destination::answering(&[]).await;
-        let scene = Scene::forwarding(&app.url(), &format!("reorder_window = '1ms'\n{options}")).await;
+        let scene =
+            Scene::forwarding(&app.url(), &format!("reorder_window = '1ms'\n{options}")).await;
         for (n, marks) in [(1, [false, false]), (3, [true, false]), (0, [false, true])] {
             send(&scene.gateway, 0, n, LIFE[n]).await;
             let got = app.next().await;
-            assert_eq!(["hookgate-ambiguous", "hookgate-out-of-order"].map(|name| got.header(name).is_some()), marks);
+            assert_eq!(
+                ["hookgate-ambiguous", "hookgate-out-of-order"]
+                    .map(|name| got.header(name).is_some()),
+                marks
+            );
             assert!(options != script || got.body == json!(marks).to_string());
             drained(&scene.pool).await;
         }
@@ -126,19 +170,34 @@ async fn a_forward_a_batch_and_a_script_get_both_marks() {
 async fn a_tie_with_a_dead_job_is_marked() {
     let mut scene = Scene::new(|handler| handler.order(Order::Latest)).await;
     send(&scene.gateway, 0, 1, LIFE[1]).await;
-    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("hopeless").permanent());
     let older = send(&scene.gateway, 0, 0, LIFE[0]).await;
     scene.calls.next().await.succeed();
     drained(&scene.pool).await;
     assert_eq!(outcomes(&scene.pool, older).await, ["ok?"]);
-    assert_eq!(scene.read("lanes?state=unapplied").await["items"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        scene.read("lanes?state=unapplied").await["items"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
 }
 
 #[tokio::test]
 async fn an_event_that_is_older_than_one_which_has_left_the_lane_is_marked() {
     let moment = Duration::from_millis(1);
-    let skips =
-        |handler: Named| handler.order(Order::Lane).on_failure(OnFailure::Skip).reorder_window(moment).retry(&[moment]);
+    let skips = |handler: Named| {
+        handler
+            .order(Order::Lane)
+            .on_failure(OnFailure::Skip)
+            .reorder_window(moment)
+            .retry(&[moment])
+    };
     let mut scene = Scene::new(skips).await;
     send(&scene.gateway, 0, 1, LIFE[1]).await;
     scene.calls.next().await.end(HandlerError::because("down"));
@@ -155,11 +214,21 @@ async fn status_tells_of_a_late_event_that_no_rule_places() {
     scene.send("evt_1", "a", 1).await;
     let running = scene.calls.next().await;
     let late = scene.send("evt_2", "a", 1).await;
-    execute(&scene.pool, "update hookgate.jobs set seq = 1 where state = 'ready'").await;
+    execute(
+        &scene.pool,
+        "update hookgate.jobs set seq = 1 where state = 'ready'",
+    )
+    .await;
     running.succeed();
     drained(&scene.pool).await;
     assert_eq!(outcomes(&scene.pool, late).await, ["stale?"]);
-    assert!(scene.read("attention").await.to_string().contains(&format!("deliveries show {late}")));
+    assert!(
+        scene
+            .read("attention")
+            .await
+            .to_string()
+            .contains(&format!("deliveries show {late}"))
+    );
 }
 
 #[tokio::test]
@@ -173,8 +242,18 @@ async fn a_pull_worker_gets_both_marks() {
         let claim = uuid::Uuid::now_v7();
         let (_, claimed) = scene.post("pull/p/claim", json!({"claim": claim})).await;
         let job = &claimed["jobs"][0];
-        assert_eq!(json!([job["ambiguous"], job["out_of_order"]]), json!(marks), "{claimed}");
-        assert_eq!(scene.post("pull/p/ack", json!({"claim": claim, "job": job["job"]})).await.0, 200);
+        assert_eq!(
+            json!([job["ambiguous"], job["out_of_order"]]),
+            json!(marks),
+            "{claimed}"
+        );
+        assert_eq!(
+            scene
+                .post("pull/p/ack", json!({"claim": claim, "job": job["job"]}))
+                .await
+                .0,
+            200
+        );
     }
 }
 
@@ -185,9 +264,15 @@ async fn a_replay_keeps_the_mark_of_its_dead_job() {
     scene.send("evt_1", "a", 1).await;
     let tied = scene.send("evt_2", "a", 1).await;
     scene.post("resume", json!({"all": true})).await;
-    scene.calls.next().await.end(HandlerError::because("hopeless").permanent());
+    scene
+        .calls
+        .next()
+        .await
+        .end(HandlerError::because("hopeless").permanent());
     drained(&scene.pool).await;
-    scene.post(&format!("deliveries/{tied}/replay"), json!({})).await;
+    scene
+        .post(&format!("deliveries/{tied}/replay"), json!({}))
+        .await;
     scene.runs(tied).await;
     drained(&scene.pool).await;
     assert_eq!(outcomes(&scene.pool, tied).await, ["permanent?", "ok?"]);
@@ -205,16 +290,24 @@ async fn a_forced_bulk_replay_ends_on_the_newest_state() {
         let request = json!({"filter": {"source": "stripe"}, "force": true, "count": 2});
         let path = format!("replays/{}", scene.post("replays", request).await.1["id"]);
         scene.runs(newer).await;
-        eventually("the replay ends", json!("done"), async || scene.read(&path).await["state"].clone()).await;
+        eventually("the replay ends", json!("done"), async || {
+            scene.read(&path).await["state"].clone()
+        })
+        .await;
         drained(&scene.pool).await;
         assert_eq!(outcomes(&scene.pool, newer).await, ["ok", "ok"]);
 
         // A replay by id runs the older event, which does not become the newest by that.
         for _ in 0..2 {
-            scene.post(&format!("deliveries/{tied}/replay"), json!({"force": true})).await;
+            scene
+                .post(&format!("deliveries/{tied}/replay"), json!({"force": true}))
+                .await;
             scene.runs(tied).await;
             drained(&scene.pool).await;
         }
-        assert_eq!(outcomes(&scene.pool, tied).await, ["stale", "stale!", "ok!", "ok!"]);
+        assert_eq!(
+            outcomes(&scene.pool, tied).await,
+            ["stale", "stale!", "ok!", "ok!"]
+        );
     }
 }

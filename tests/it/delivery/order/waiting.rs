@@ -28,7 +28,10 @@ impl Scene {
         let due = "select (select count(*) from hookgate.lanes where state <> 'idle' and due <= now())
                         + (select count(*) from hookgate.jobs where due <= now() or state <> 'ready')";
         eventually("due work", 0, async || number(&self.pool, due).await).await;
-        assert_eq!(number(&self.pool, "select count(*) from hookgate.jobs").await, jobs);
+        assert_eq!(
+            number(&self.pool, "select count(*) from hookgate.jobs").await,
+            jobs
+        );
         assert!(!self.calls.has_more());
     }
 
@@ -59,22 +62,35 @@ async fn each_event_waits_for_its_own_delay_in_every_order() {
 
 #[tokio::test]
 async fn a_delayed_event_replaces_a_failing_one_when_it_is_due() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Latest).delay(HOUR / 6).retry(&[9 * HOUR])).await;
+    let mut scene = Scene::new(|handler| {
+        handler
+            .order(Order::Latest)
+            .delay(HOUR / 6)
+            .retry(&[9 * HOUR])
+    })
+    .await;
     let failed = scene.send("evt_1", "a", 1).await;
     scene.pass(10).await;
     let running = scene.calls.next().await;
     let newer = scene.send("evt_2", "a", 2).await;
     running.end(HandlerError::because("down"));
     let waits = "select count(*) from hookgate.lanes where state = 'ready' and due > now()";
-    eventually("the lane waits", 1, async || number(&scene.pool, waits).await).await;
+    eventually("the lane waits", 1, async || {
+        number(&scene.pool, waits).await
+    })
+    .await;
     scene.pass(11).await;
     scene.runs(newer).await;
-    assert_eq!(outcomes(&scene.pool, failed).await, ["failed", "superseded"]);
+    assert_eq!(
+        outcomes(&scene.pool, failed).await,
+        ["failed", "superseded"]
+    );
 }
 
 #[tokio::test]
 async fn the_newest_runs_once_its_key_is_quiet_or_the_bound_is_reached() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Latest).debounce(HOUR, 2 * HOUR)).await;
+    let mut scene =
+        Scene::new(|handler| handler.order(Order::Latest).debounce(HOUR, 2 * HOUR)).await;
     let newest = scene.send("evt_2", "a", 2).await;
     scene.pass(40).await;
     scene.send("evt_1", "a", 1).await;
@@ -96,11 +112,24 @@ async fn the_newest_runs_once_its_key_is_quiet_or_the_bound_is_reached() {
 #[tokio::test]
 async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
     let mut app = Destination::answering(&[]).await;
-    let scene = Scene::forwarding(&app.url(), "debounce = { quiet = '1h' }\nbatch = {}\nrate = '100/s'").await;
+    let scene = Scene::forwarding(
+        &app.url(),
+        "debounce = { quiet = '1h' }\nbatch = {}\nrate = '100/s'",
+    )
+    .await;
     let mut burst = async || {
         let items: Vec<Value> = serde_json::from_slice(&app.next().await.body).unwrap();
-        let late = |item: &Value| if item["headers"]["hookgate-out-of-order"].is_null() { "" } else { "!" };
-        items.iter().map(|item| format!("{}{} ", item["body"]["id"].as_str().unwrap(), late(item))).collect::<String>()
+        let late = |item: &Value| {
+            if item["headers"]["hookgate-out-of-order"].is_null() {
+                ""
+            } else {
+                "!"
+            }
+        };
+        items
+            .iter()
+            .map(|item| format!("{}{} ", item["body"]["id"].as_str().unwrap(), late(item)))
+            .collect::<String>()
     };
     let send = async |events: &[(&str, i64)]| {
         for (key, version) in events {
@@ -112,7 +141,10 @@ async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
     let mut bursts = [burst().await, burst().await, burst().await];
     bursts.sort();
     assert_eq!(bursts, ["a3 a4 a5 ", "b1 ", "c1 "]);
-    eventually("jobs", 0, async || number(&scene.pool, "select count(*) from hookgate.jobs").await).await;
+    eventually("jobs", 0, async || {
+        number(&scene.pool, "select count(*) from hookgate.jobs").await
+    })
+    .await;
     send(&[("a", 6), ("a", 2), ("a", 1)]).await;
     assert_eq!(burst().await, "a1! a2! a6 ");
     scene.all_done().await;
@@ -122,7 +154,11 @@ async fn with_batch_each_keys_burst_is_one_request_in_the_order_of_versions() {
 async fn a_burst_ends_when_it_is_quiet_although_the_option_is_gone() {
     let mut scene = Scene::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
     let waiting = scene.send("evt_1", "a", 1).await;
-    execute(&scene.pool, "update hookgate.subscriptions set routing = '{}'").await;
+    execute(
+        &scene.pool,
+        "update hookgate.subscriptions set routing = '{}'",
+    )
+    .await;
     scene.pass(61).await;
     scene.runs(waiting).await;
 }
@@ -134,20 +170,42 @@ async fn a_replay_ends_a_delay_but_a_bulk_replay_only_shortens_it_unless_asked()
         let mut scene = Scene::new(|handler| handler.order(order).delay(5 * HOUR)).await;
         let first = scene.send("evt_1", "a", 1).await;
         let second = scene.send("evt_2", "a", 2).await;
-        scene.post(&format!("deliveries/{first}/replay"), json!({})).await;
+        scene
+            .post(&format!("deliveries/{first}/replay"), json!({}))
+            .await;
         scene.runs(first).await;
         scene.rests(1).await;
 
-        scene.post("replays", json!({"filter": {"ids": [second]}})).await;
-        assert_eq!(number(&scene.pool, "select expected from hookgate.bulk_replays").await, 0);
+        scene
+            .post("replays", json!({"filter": {"ids": [second]}}))
+            .await;
+        assert_eq!(
+            number(&scene.pool, "select expected from hookgate.bulk_replays").await,
+            0
+        );
 
-        execute(&scene.pool, "update hookgate.subscriptions set routing = routing || '{\"delay_ms\": 3600000}'").await;
-        scene.post("replays", json!({"filter": {"state": "pending"}})).await;
-        let shortened = "select count(*) from hookgate.jobs where due = waits_since + interval '1 hour'";
-        eventually("the corrected delay applies", 1, async || number(&scene.pool, shortened).await).await;
+        execute(
+            &scene.pool,
+            "update hookgate.subscriptions set routing = routing || '{\"delay_ms\": 3600000}'",
+        )
+        .await;
+        scene
+            .post("replays", json!({"filter": {"state": "pending"}}))
+            .await;
+        let shortened =
+            "select count(*) from hookgate.jobs where due = waits_since + interval '1 hour'";
+        eventually("the corrected delay applies", 1, async || {
+            number(&scene.pool, shortened).await
+        })
+        .await;
         scene.rests(1).await;
 
-        scene.post("replays", json!({"filter": {"state": "pending"}, "only": "unfinished"})).await;
+        scene
+            .post(
+                "replays",
+                json!({"filter": {"state": "pending"}, "only": "unfinished"}),
+            )
+            .await;
         scene.runs(second).await;
         scene.all_done().await;
     }
@@ -158,7 +216,9 @@ async fn a_replay_ends_a_debounce() {
     let mut scene = Scene::new(|handler| handler.order(Order::Lane).debounce(HOUR, 9 * HOUR)).await;
     let first = scene.send("evt_1", "a", 1).await;
     scene.send("evt_2", "a", 2).await;
-    scene.post(&format!("deliveries/{first}/replay"), serde_json::json!({})).await;
+    scene
+        .post(&format!("deliveries/{first}/replay"), serde_json::json!({}))
+        .await;
     scene.runs(first).await;
 }
 
@@ -167,7 +227,9 @@ async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
     let mut scene = Scene::new(|handler| handler.delay(HOUR)).await;
     let sent = scene.send("evt_1", "a", 1).await;
     execute(&scene.pool, "delete from hookgate.jobs").await;
-    scene.post(&format!("deliveries/{sent}/replay"), serde_json::json!({})).await;
+    scene
+        .post(&format!("deliveries/{sent}/replay"), serde_json::json!({}))
+        .await;
     scene.rests(1).await;
     scene.pass(61).await;
     scene.runs(sent).await;
@@ -176,11 +238,18 @@ async fn a_job_that_an_operator_queues_for_the_first_time_waits_too() {
 #[tokio::test]
 async fn older_events_behind_a_failed_burst_are_marked() {
     let mut app = Destination::answering(&[500]).await;
-    let scene = Scene::forwarding(&app.url(), "debounce = { quiet = '1h' }\nbatch = {}\nretry = ['5m']").await;
+    let scene = Scene::forwarding(
+        &app.url(),
+        "debounce = { quiet = '1h' }\nbatch = {}\nretry = ['5m']",
+    )
+    .await;
     scene.send("evt_9", "a", 9).await;
     scene.pass(61).await;
     app.next().await;
-    eventually("the failure", 1, async || number(&scene.pool, "select sum(failures) from hookgate.jobs").await).await;
+    eventually("the failure", 1, async || {
+        number(&scene.pool, "select sum(failures) from hookgate.jobs").await
+    })
+    .await;
     for version in 4..7 {
         scene.send(&format!("evt_{version}"), "a", version).await;
     }
@@ -189,6 +258,9 @@ async fn older_events_behind_a_failed_burst_are_marked() {
     while items.len() < 4 {
         items.append(&mut serde_json::from_slice(&app.next().await.body).unwrap());
     }
-    let marks: Vec<_> = items.iter().map(|item| !item["headers"]["hookgate-out-of-order"].is_null()).collect();
+    let marks: Vec<_> = items
+        .iter()
+        .map(|item| !item["headers"]["hookgate-out-of-order"].is_null())
+        .collect();
     assert_eq!(marks, [false, true, true, true]);
 }

@@ -9,11 +9,14 @@ use super::{Scene, outcomes};
 use crate::support::eventually::eventually;
 use crate::support::work::{execute, number};
 
-const DUE_IN: &str = "select ceil(extract(epoch from due - clock_timestamp()))::bigint from hookgate.lanes";
+const DUE_IN: &str =
+    "select ceil(extract(epoch from due - clock_timestamp()))::bigint from hookgate.lanes";
 
 /// Sends events with these versions while the lane's window is open, and then ends the window.
 async fn after_window(order: Order, versions: &[i64]) -> (Scene, Vec<Uuid>) {
-    let scene = Scene::new(|handler: Named| handler.order(order).reorder_window(Duration::from_secs(5))).await;
+    let scene =
+        Scene::new(|handler: Named| handler.order(order).reorder_window(Duration::from_secs(5)))
+            .await;
     let mut sent = Vec::new();
     for (n, version) in versions.iter().enumerate() {
         sent.push(scene.send(&format!("evt_{n}"), "hot", *version).await);
@@ -21,9 +24,16 @@ async fn after_window(order: Order, versions: &[i64]) -> (Scene, Vec<Uuid>) {
         if n == 0 {
             assert!((1..=5).contains(&due_in), "an idle lane waits: {due_in}");
         } else if order == Order::Lane {
-            assert!(due_in > 3000, "what comes meanwhile neither ends the window nor begins another: {due_in}");
+            assert!(
+                due_in > 3000,
+                "what comes meanwhile neither ends the window nor begins another: {due_in}"
+            );
         }
-        execute(&scene.pool, "update hookgate.lanes set due = now() + interval '1 hour'").await;
+        execute(
+            &scene.pool,
+            "update hookgate.lanes set due = now() + interval '1 hour'",
+        )
+        .await;
     }
     execute(&scene.pool, "update hookgate.lanes set due = now()").await;
     (scene, sent)
@@ -44,19 +54,31 @@ async fn what_comes_within_the_window_starts_by_version_and_ties_are_marked() {
     }
     scene.lane_is("idle", 0).await;
     for (n, expected) in [(0, "ok"), (1, "ok?"), (2, "ok"), (3, "ok?")] {
-        assert_eq!(outcomes(&scene.pool, sent[n]).await, [expected], "number {n}");
+        assert_eq!(
+            outcomes(&scene.pool, sent[n]).await,
+            [expected],
+            "number {n}"
+        );
     }
     // This event is too late for the window. It runs, and is marked as out of order.
     let late = scene.send("evt_late", "hot", 15).await;
     execute(&scene.pool, "update hookgate.lanes set due = now()").await;
     scene.calls.next().await.succeed();
-    eventually("it is marked", vec!["ok!".to_owned()], async || outcomes(&scene.pool, late).await).await;
+    eventually("it is marked", vec!["ok!".to_owned()], async || {
+        outcomes(&scene.pool, late).await
+    })
+    .await;
     scene.all_done().await;
 }
 
 #[tokio::test]
 async fn what_waits_behind_a_running_job_is_sorted_too_and_never_put_before_what_has_begun() {
-    let mut scene = Scene::new(|handler| handler.order(Order::Lane).reorder_window(Duration::from_secs(5))).await;
+    let mut scene = Scene::new(|handler| {
+        handler
+            .order(Order::Lane)
+            .reorder_window(Duration::from_secs(5))
+    })
+    .await;
     let first = scene.send("evt_0", "hot", 50).await;
     execute(&scene.pool, "update hookgate.lanes set due = now()").await;
     let running = scene.calls.next().await;
@@ -73,7 +95,10 @@ async fn what_waits_behind_a_running_job_is_sorted_too_and_never_put_before_what
         assert_eq!(call.delivery, expected);
         call.succeed();
     }
-    eventually("it is marked", vec!["ok!".to_owned()], async || outcomes(&scene.pool, sent[3]).await).await;
+    eventually("it is marked", vec!["ok!".to_owned()], async || {
+        outcomes(&scene.pool, sent[3]).await
+    })
+    .await;
     scene.all_done().await;
 }
 
@@ -89,7 +114,10 @@ async fn with_latest_a_window_spares_the_handler_what_is_replaced_within_it() {
     }
     let late = scene.send("evt_late", "hot", 15).await;
     execute(&scene.pool, "update hookgate.lanes set due = now()").await;
-    eventually("it is stale", vec!["stale".to_owned()], async || outcomes(&scene.pool, late).await).await;
+    eventually("it is stale", vec!["stale".to_owned()], async || {
+        outcomes(&scene.pool, late).await
+    })
+    .await;
     assert!(!scene.calls.has_more());
     scene.all_done().await;
 }

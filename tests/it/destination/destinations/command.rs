@@ -38,7 +38,10 @@ fn executable(file: &Path, text: &str) {
 
 impl Script {
     fn of(text: &str, fault: Fault) -> Self {
-        let script = Self { folder: tempfile::tempdir().unwrap(), fault };
+        let script = Self {
+            folder: tempfile::tempdir().unwrap(),
+            fault,
+        };
         executable(&script.file("first"), text);
         executable(&script.file("mended"), &format!("#!/bin/sh\n{STORE}"));
         symlink("first", script.file("program")).unwrap();
@@ -61,7 +64,8 @@ impl Script {
     /// Whether the process whose id is in this file runs. Collecting an orphan is up to the system's first process.
     fn runs(&self, name: &str) -> bool {
         let pid = self.read(name).trim().parse::<u32>().unwrap();
-        std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+        std::fs::read_to_string(format!("/proc/{pid}/stat"))
+            .is_ok_and(|stat| !stat.contains(") Z "))
     }
 }
 
@@ -88,24 +92,45 @@ impl Server for Script {
     }
 
     fn settings(&self) -> String {
-        let breaker = if self.fault == Fault::Unreachable { "breaker = true" } else { "" };
+        let breaker = if self.fault == Fault::Unreachable {
+            "breaker = true"
+        } else {
+            ""
+        };
         let (program, folder) = (self.file("program"), self.folder.path());
-        format!("command = [{program:?}, 'a b']\ncommand_dir = {folder:?}\ncommand_env.TOKEN.env = 'GIVEN'\n{breaker}")
+        format!(
+            "command = [{program:?}, 'a b']\ncommand_dir = {folder:?}\ncommand_env.TOKEN.env = 'GIVEN'\n{breaker}"
+        )
     }
 
     fn variables(&self) -> Vec<(String, String)> {
-        [("GIVEN", SECRET), ("HOME", "/home/of-the-gateway"), ("OTHER", "x")]
-            .map(|(a, b)| (a.to_owned(), b.to_owned()))
-            .to_vec()
+        [
+            ("GIVEN", SECRET),
+            ("HOME", "/home/of-the-gateway"),
+            ("OTHER", "x"),
+        ]
+        .map(|(a, b)| (a.to_owned(), b.to_owned()))
+        .to_vec()
     }
 
     async fn received(&self) -> Vec<Received> {
         let header = |line: &str| {
-            let (name, value) = line.split_once('=').filter(|(name, _)| name.starts_with("HOOKGATE_"))?;
-            Some((name.trim_start_matches("HOOKGATE_HEADER_").to_lowercase().replace('_', "-"), value.to_owned()))
+            let (name, value) = line
+                .split_once('=')
+                .filter(|(name, _)| name.starts_with("HOOKGATE_"))?;
+            Some((
+                name.trim_start_matches("HOOKGATE_HEADER_")
+                    .to_lowercase()
+                    .replace('_', "-"),
+                value.to_owned(),
+            ))
         };
         let received = |run: &str| Received {
-            headers: self.read(&format!("{run}/env")).lines().filter_map(header).collect(),
+            headers: self
+                .read(&format!("{run}/env"))
+                .lines()
+                .filter_map(header)
+                .collect(),
             body: std::fs::read(self.file(run).join("body")).unwrap(),
         };
         self.read("log").lines().map(received).collect()
@@ -115,13 +140,21 @@ impl Server for Script {
 /// Starts a gateway whose forward runs these lines of shell, and does not retry by itself.
 async fn running(lines: &str, more: &str) -> Stage<Script> {
     let script = Script::of(&format!("#!/bin/sh\n{lines}"), Fault::None);
-    let forward = forward(&script, "app", "*", &format!("retry = ['1h', '1h']\n{more}"));
+    let forward = forward(
+        &script,
+        "app",
+        "*",
+        &format!("retry = ['1h', '1h']\n{more}"),
+    );
     Stage::of(script, database().await, &forward).await
 }
 
 async fn output(stage: &Stage<Script>) -> String {
     let last = "select coalesce(output, '') from hookgate.attempts order by ended_at desc limit 1";
-    sqlx::query_scalar(last).fetch_one(&stage.pool).await.unwrap()
+    sqlx::query_scalar(last)
+        .fetch_one(&stage.pool)
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
@@ -129,16 +162,43 @@ async fn a_program_gets_its_arguments_and_only_its_own_variables() {
     let script = "transform = 'event => ({ args: [event.body.ref] })'";
     let stage = running("env >env; printf '%s|' \"$@\" >args", script).await;
     let event = Signed::github("evt_1", "push", r#"{"ref":"$(touch made); *"}"#);
-    stage.post(&event.with("proxy", "http://theirs").with("ld-preload", "theirs.so")).await;
+    stage
+        .post(
+            &event
+                .with("proxy", "http://theirs")
+                .with("ld-preload", "theirs.so"),
+        )
+        .await;
     stage.settle().await;
     assert_eq!(stage.server.read("args"), "a b|$(touch made); *|");
     let env = stage.server.read("env");
-    let env: BTreeMap<&str, &str> = env.lines().filter_map(|line| line.split_once('=')).collect();
-    let is_foreign = |name: &&str| !name.starts_with("HOOKGATE_") && !["PWD", "SHLVL", "_"].contains(name);
-    assert_eq!(env.keys().copied().filter(is_foreign).collect::<Vec<_>>(), ["HOME", "PATH", "TOKEN"]);
-    let names = ["HOME", "TOKEN", "HOOKGATE_EVENT_ID", "HOOKGATE_HEADER_PROXY", "HOOKGATE_TENANT"];
-    assert_eq!(names.map(|name| env[name]), ["/home/of-the-gateway", SECRET, "evt_1", "http://theirs", ""]);
-    let object = ["HOOKGATE_OBJECT_TYPE", "HOOKGATE_OBJECT_ID", "HOOKGATE_OBJECT_ACCOUNT"].map(|name| env[name]);
+    let env: BTreeMap<&str, &str> = env
+        .lines()
+        .filter_map(|line| line.split_once('='))
+        .collect();
+    let is_foreign =
+        |name: &&str| !name.starts_with("HOOKGATE_") && !["PWD", "SHLVL", "_"].contains(name);
+    assert_eq!(
+        env.keys().copied().filter(is_foreign).collect::<Vec<_>>(),
+        ["HOME", "PATH", "TOKEN"]
+    );
+    let names = [
+        "HOME",
+        "TOKEN",
+        "HOOKGATE_EVENT_ID",
+        "HOOKGATE_HEADER_PROXY",
+        "HOOKGATE_TENANT",
+    ];
+    assert_eq!(
+        names.map(|name| env[name]),
+        ["/home/of-the-gateway", SECRET, "evt_1", "http://theirs", ""]
+    );
+    let object = [
+        "HOOKGATE_OBJECT_TYPE",
+        "HOOKGATE_OBJECT_ID",
+        "HOOKGATE_OBJECT_ACCOUNT",
+    ]
+    .map(|name| env[name]);
     assert_eq!(object, ["ref", "$(touch%20made);%20*", ""]);
     stage.gateway.shutdown().await;
 }
@@ -150,7 +210,9 @@ async fn neither_a_large_body_nor_much_output_blocks_a_program() {
     let stage = running(lines, "").await;
     let body = format!("\"{}\"", "z".repeat(400_000));
     for id in ["unread", "read"] {
-        stage.post(&Signed::github(id, "push", format!("{{\"{id}\":{body}}}"))).await;
+        stage
+            .post(&Signed::github(id, "push", format!("{{\"{id}\":{body}}}")))
+            .await;
         stage.settle().await;
     }
     assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 2]);
@@ -168,33 +230,59 @@ async fn a_failure_is_named_without_secrets_and_only_a_listed_status_is_final() 
     let id = stage.send("evt_1").await;
     assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
     let error = last_error(&stage.pool).await;
-    assert!(error.ends_with("program` exited with status 3: no luck with ***"), "{error}");
+    assert!(
+        error.ends_with("program` exited with status 3: no luck with ***"),
+        "{error}"
+    );
     let output = output(&stage).await;
     assert_eq!(output.matches("with ***\n").count(), 2, "{output}");
 
     std::fs::write(stage.server.file("status"), "65").unwrap();
     stage.settle().await;
     assert_eq!(attempts(&stage.pool).await, tried(&["failed", "permanent"]));
-    let sent = client().get(stage.api(&format!("deliveries/{id}/sent"))).send().await.unwrap().text().await.unwrap();
-    assert!(sent.contains("passed the original on") && !sent.contains("Nothing was sent"), "{sent}");
+    let sent = client()
+        .get(stage.api(&format!("deliveries/{id}/sent")))
+        .send()
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap();
+    assert!(
+        sent.contains("passed the original on") && !sent.contains("Nothing was sent"),
+        "{sent}"
+    );
 
     // A deploy has removed the program for a moment.
     std::fs::remove_file(stage.server.file("program")).unwrap();
     stage.send("evt_2").await;
-    eventually("it is missed", true, async || last_error(&stage.pool).await.contains("No such file")).await;
+    eventually("it is missed", true, async || {
+        last_error(&stage.pool).await.contains("No such file")
+    })
+    .await;
     stage.recover().await;
-    assert_eq!((stage.server.received().await.len(), deaths(&stage.pool).await.len()), (1, 1));
+    assert_eq!(
+        (
+            stage.server.received().await.len(),
+            deaths(&stage.pool).await.len()
+        ),
+        (1, 1)
+    );
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_timeout_ends_the_group_and_says_that_the_work_may_be_done() {
-    let lines = "trap 'echo cleaned up; exit 0' TERM; sleep 600 >/dev/null 2>&1 & echo $! >child; wait";
+    let lines =
+        "trap 'echo cleaned up; exit 0' TERM; sleep 600 >/dev/null 2>&1 & echo $! >child; wait";
     let stage = running(lines, "timeout = '2s'").await;
     stage.send("evt_1").await;
     assert_eq!(stage.first_attempt().await, ("timeout".to_owned(), None));
     let error = last_error(&stage.pool).await;
-    assert!(error.contains("may have done") && error.contains("raise `forward.app.timeout`"), "{error}");
+    assert!(
+        error.contains("may have done") && error.contains("raise `forward.app.timeout`"),
+        "{error}"
+    );
     // On a very busy machine, the time may be over before the script has begun.
     if !stage.server.read("child").is_empty() {
         assert!(!stage.server.runs("child") && output(&stage).await.contains("cleaned up"));
@@ -223,18 +311,34 @@ async fn a_success_ends_what_holds_the_output_and_runs_do_not_overlap() {
 #[tokio::test]
 async fn the_caller_of_a_command_gets_what_the_program_printed() {
     let token = "token-of-the-bot-01";
-    let more =
-        format!("hold = true\n[source.pay]\nprovider = 'api'\nsecrets = [{{ name = 'bot', literal = '{token}' }}]");
+    let more = format!(
+        "hold = true\n[source.pay]\nprovider = 'api'\nsecrets = [{{ name = 'bot', literal = '{token}' }}]"
+    );
     let stage = running("echo working >&2; cat", &more).await;
     let to = format!("http://{}/in/pay", stage.gateway.ingest_addr().unwrap());
-    let request = client().post(to).bearer_auth(token).header("idempotency-key", "k").header("prefer", "wait=25");
-    let answer = request.json(&json!({ "refund": 7 })).send().await.unwrap().text().await.unwrap();
-    assert!(answer.contains(r#""refund":7"#) && !answer.contains("working"), "{answer}");
+    let request = client()
+        .post(to)
+        .bearer_auth(token)
+        .header("idempotency-key", "k")
+        .header("prefer", "wait=25");
+    let answer = request
+        .json(&json!({ "refund": 7 }))
+        .send()
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap();
+    assert!(
+        answer.contains(r#""refund":7"#) && !answer.contains("working"),
+        "{answer}"
+    );
     stage.gateway.shutdown().await;
 }
 
 /// It prints while it cleans up, which must not kill it although nobody reads that any more.
-const ENDLESS: &str = "trap 'echo stopping; echo >cleaned; exit 1' TERM; sleep 600 & echo $! >child; wait";
+const ENDLESS: &str =
+    "trap 'echo stopping; echo >cleaned; exit 1' TERM; sleep 600 & echo $! >child; wait";
 /// A program gets its input only once the watchdog knows its group. A gateway that is killed sooner leaves it running.
 const WATCHED: &str = "cat >/dev/null";
 
@@ -242,17 +346,29 @@ const WATCHED: &str = "cat >/dev/null";
 async fn a_shutdown_ends_the_group_and_keeps_its_output() {
     let script = Script::of(&format!("#!/bin/sh\n{ENDLESS}"), Fault::None);
     let (database, forward) = (database().await, forward(&script, "app", "*", ""));
-    let text = toml(&database, &forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
+    let text =
+        toml(&database, &forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
     let variables = script.variables().into_iter().collect();
-    let settings = hookgate::config::Settings::from_toml(&text, &variables, hookgate::config::Mode::Dev).unwrap();
+    let settings =
+        hookgate::config::Settings::from_toml(&text, &variables, hookgate::config::Mode::Dev)
+            .unwrap();
     let gateway = gateway_builder().settings(settings).start().await.unwrap();
-    Signed::stripe_event("evt_1", "a.b", "in_1").insist(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .insist(gateway.ingest_addr().unwrap())
+        .await;
     script.wrote("child").await;
     gateway.shutdown().await;
     assert!(!script.runs("child"));
     let pool = database.pool().await;
     assert_eq!(attempts(&pool).await, tried(&["lost"]));
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where output like '%stopping%'").await, 1);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where output like '%stopping%'"
+        )
+        .await,
+        1
+    );
 }
 
 #[tokio::test]
@@ -261,8 +377,18 @@ async fn a_cancellation_ends_the_group_and_keeps_its_output() {
         let stage = running(ENDLESS, &format!("order = '{order}'")).await;
         let request = json!({ "delivery": stage.send("evt_1").await, "running": true });
         stage.server.wrote("child").await;
-        client().post(stage.api("jobs/cancel")).json(&request).send().await.unwrap().error_for_status().unwrap();
-        eventually("its output is kept", true, async || output(&stage).await.contains("stopping")).await;
+        client()
+            .post(stage.api("jobs/cancel"))
+            .json(&request)
+            .send()
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap();
+        eventually("its output is kept", true, async || {
+            output(&stage).await.contains("stopping")
+        })
+        .await;
         assert!(!stage.server.runs("child"));
         assert_eq!(attempts(&stage.pool).await, tried(&["cancelled"]));
         stage.gateway.shutdown().await;
@@ -271,16 +397,37 @@ async fn a_cancellation_ends_the_group_and_keeps_its_output() {
 }
 
 /// Starts the gateway's program in another folder than the script's, and returns it while the script runs.
-async fn program_running(script: &Script, database: &TestDatabase, event: &str) -> tokio::process::Child {
+async fn program_running(
+    script: &Script,
+    database: &TestDatabase,
+    event: &str,
+) -> tokio::process::Child {
     let forward = "[[forward]]\nname = 'app'\nfrom = '*'\ncommand = ['./program']";
-    let text = toml(database, forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
+    let text =
+        toml(database, forward).replace("shutdown_grace = \"5s\"", "shutdown_grace = \"100ms\"");
     std::fs::write(script.file("hookgate.toml"), text).unwrap();
     let mut gateway = tokio::process::Command::new(crate::support::built::hookgate());
-    gateway.arg("dev").arg("--config").arg(script.file("hookgate.toml")).current_dir("/").env_clear();
-    let mut gateway = gateway.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    gateway
+        .arg("dev")
+        .arg("--config")
+        .arg(script.file("hookgate.toml"))
+        .current_dir("/")
+        .env_clear();
+    let mut gateway = gateway
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
     let mut lines = BufReader::new(gateway.stdout.take().unwrap()).lines();
-    let line = lines.next_line().await.unwrap().expect("the gateway starts");
-    Signed::stripe_event(event, "a.b", event).insist(line.split('/').nth(2).unwrap().parse().unwrap()).await;
+    let line = lines
+        .next_line()
+        .await
+        .unwrap()
+        .expect("the gateway starts");
+    Signed::stripe_event(event, "a.b", event)
+        .insist(line.split('/').nth(2).unwrap().parse().unwrap())
+        .await;
     tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
     script.wrote("child").await;
     gateway
@@ -289,8 +436,15 @@ async fn program_running(script: &Script, database: &TestDatabase, event: &str) 
 #[tokio::test]
 #[ignore = "system: kills processes"]
 async fn the_group_ends_when_the_gateway_is_killed_and_paths_begin_at_the_file() {
-    let (script, database) = (Script::of(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None), database().await);
-    program_running(&script, &database, "evt_1").await.kill().await.unwrap();
+    let (script, database) = (
+        Script::of(&format!("#!/bin/sh\n{WATCHED}; {ENDLESS}"), Fault::None),
+        database().await,
+    );
+    program_running(&script, &database, "evt_1")
+        .await
+        .kill()
+        .await
+        .unwrap();
     script.wrote("cleaned").await;
     eventually("the child has ended", false, async || script.runs("child")).await;
 }
@@ -301,9 +455,16 @@ async fn a_program_that_outlasts_the_gateway_gets_one_term_and_then_kill() {
                  for _ in 1 2 3; do sleep 600 & wait; done";
     let (script, database) = (Script::of(lines, Fault::None), database().await);
     let mut gateway = program_running(&script, &database, "evt_1").await;
-    kill_process(Pid::from_raw(gateway.id().unwrap().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
+    kill_process(
+        Pid::from_raw(gateway.id().unwrap().try_into().unwrap()).unwrap(),
+        Signal::TERM,
+    )
+    .unwrap();
     gateway.wait().await.unwrap();
-    eventually("the program has ended", false, async || script.runs("child")).await;
+    eventually("the program has ended", false, async || {
+        script.runs("child")
+    })
+    .await;
     assert_eq!(script.read("signals"), "TERM\n");
 }
 
@@ -315,10 +476,21 @@ async fn no_run_begins_beside_that_of_a_killed_gateway() {
                  trap 'sleep 1; echo first >>order; exit 1' TERM; sleep 600 & echo $! >child; wait";
     let lines = format!("#!/bin/sh\n{WATCHED}; {lines}");
     // With a database of its own, the next gateway never takes over the first job.
-    let (script, first, second) = (Script::of(&lines, Fault::None), database().await, database().await);
-    program_running(&script, &first, "evt_1").await.kill().await.unwrap();
+    let (script, first, second) = (
+        Script::of(&lines, Fault::None),
+        database().await,
+        database().await,
+    );
+    program_running(&script, &first, "evt_1")
+        .await
+        .kill()
+        .await
+        .unwrap();
     let mut next = program_running(&script, &second, "evt_2").await;
-    eventually("the next has run", true, async || script.read("order").contains("second")).await;
+    eventually("the next has run", true, async || {
+        script.read("order").contains("second")
+    })
+    .await;
     assert!(script.read("order").starts_with("first\n"));
     next.kill().await.unwrap();
 }
@@ -329,10 +501,19 @@ async fn a_scripts_header_of_several_lines_becomes_a_variable_or_is_refused_for_
     let stage = Stage::<Script>::with(Fault::None, script).await.unwrap();
     stage.send("evt_1").await;
     stage.settle().await;
-    let variables = stage.server.read(&format!("{}/env", stage.server.read("log").trim()));
-    assert!(variables.contains("HOOKGATE_HEADER_A_MESSAGE=Fix\n\nit\n"), "{variables}");
+    let variables = stage
+        .server
+        .read(&format!("{}/env", stage.server.read("log").trim()));
+    assert!(
+        variables.contains("HOOKGATE_HEADER_A_MESSAGE=Fix\n\nit\n"),
+        "{variables}"
+    );
     stage.send("evt_2").await;
     stage.settle().await;
-    assert!(last_error(&stage.pool).await.contains("`a_message` can't be a variable"));
+    assert!(
+        last_error(&stage.pool)
+            .await
+            .contains("`a_message` can't be a variable")
+    );
     stage.gateway.shutdown().await;
 }

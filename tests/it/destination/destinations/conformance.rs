@@ -56,7 +56,8 @@ const PATIENT: &str = "retry = ['1h', '1h']\nbreaker = false";
 const HASTY: &str = "order = 'lane'\nattempts = 50\nretry = ['1ms']\n\
                      [breaker]\nfailures = 3\nwithin = '1h'\nopen_for = '1h'\nlongest = '10h'";
 
-const OPEN_BREAKERS: &str = "select count(*) from hookgate.breakers where state = 'open' and name like '%#app'";
+const OPEN_BREAKERS: &str =
+    "select count(*) from hookgate.breakers where state = 'open' and name like '%#app'";
 
 /// The secret of a source that sends it as it is, and of a caller.
 const TOKEN: &str = "token-of-the-sender-01";
@@ -67,87 +68,218 @@ fn forgets<S: Server>() -> bool {
 }
 
 pub(super) async fn events_commands_and_replays_arrive_and_what_is_too_large_is_dead<S: Server>() {
-    let Some(server) = S::with(Fault::None).await else { return };
-    let signed =
-        format!("secret = '{STANDARD_SECRET}'\nheaders = {{ x-ours = 'configured' }}\nkeep_headers = ['x-gitlab-*']");
+    let Some(server) = S::with(Fault::None).await else {
+        return;
+    };
+    let signed = format!(
+        "secret = '{STANDARD_SECRET}'\nheaders = {{ x-ours = 'configured' }}\nkeep_headers = ['x-gitlab-*']"
+    );
     let script = "transform = 'event => ({ body: { shaped: event.body.id }, headers: { eventType: `a` } })'\nheaders.Type-ID = 'b'";
     let forwards = [
         forward(&server, "app", "git*", &signed).replace("sign = 'none'\n", ""),
         forward(&server, "pay", "pay", "hold = true"),
-        forward(&server, "shaped", "stripe", &format!("{script}\nidempotent = {}", forgets::<S>())),
+        forward(
+            &server,
+            "shaped",
+            "stripe",
+            &format!("{script}\nidempotent = {}", forgets::<S>()),
+        ),
         format!("[source.gitlab]\nprovider = 'gitlab'\nsecrets = ['{TOKEN}']\n"),
-        format!("[source.pay]\nprovider = 'api'\ntenant = 'acme'\nsecrets = [{{ name = 'bot', literal = '{TOKEN}' }}]"),
+        format!(
+            "[source.pay]\nprovider = 'api'\ntenant = 'acme'\nsecrets = [{{ name = 'bot', literal = '{TOKEN}' }}]"
+        ),
     ];
     let stage = Stage::of(server, database().await, &forwards.concat()).await;
 
-    let event = Signed::github("evt_1", "push", "{ \"ref\":\"main\", \"plain\" :\r\n\"é\" }");
-    let event = event.with("x-ours", "theirs").with("x-theirs", "kept").with("hookgate-source", "forged");
-    let delivery = stage.post(&event.clone().with("x-forwarded-host", "hooks.test")).await;
+    let event = Signed::github(
+        "evt_1",
+        "push",
+        "{ \"ref\":\"main\", \"plain\" :\r\n\"é\" }",
+    );
+    let event = event
+        .with("x-ours", "theirs")
+        .with("x-theirs", "kept")
+        .with("hookgate-source", "forged");
+    let delivery = stage
+        .post(&event.clone().with("x-forwarded-host", "hooks.test"))
+        .await;
     let mut headers = Headers::new();
     headers.push("x-gitlab-event", "Push Hook");
-    let with_token = Signed::new("gitlab", "gitlab", TOKEN, headers, "evt_2", br#"{"object_kind":"push"}"#.to_vec());
+    let with_token = Signed::new(
+        "gitlab",
+        "gitlab",
+        TOKEN,
+        headers,
+        "evt_2",
+        br#"{"object_kind":"push"}"#.to_vec(),
+    );
     stage.post(&with_token.with("x-api-key", TOKEN)).await;
     let shaped = stage.send("evt_3").await;
-    let to = format!("http://{}/in/pay/refund?dry_run=true", stage.gateway.ingest_addr().unwrap());
-    let command =
-        client().post(to).bearer_auth(TOKEN).header("idempotency-key", "k").header("hookgate-caller", "forged");
-    assert!(command.json(&json!({ "command": 1 })).send().await.unwrap().status().is_success());
+    let to = format!(
+        "http://{}/in/pay/refund?dry_run=true",
+        stage.gateway.ingest_addr().unwrap()
+    );
+    let command = client()
+        .post(to)
+        .bearer_auth(TOKEN)
+        .header("idempotency-key", "k")
+        .header("hookgate-caller", "forged");
+    assert!(
+        command
+            .json(&json!({ "command": 1 }))
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .is_success()
+    );
     stage.settle().await;
-    assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 4], "{}", last_error(&stage.pool).await);
+    assert_eq!(
+        attempts(&stage.pool).await,
+        vec![(1, "ok".to_owned()); 4],
+        "{}",
+        last_error(&stage.pool).await
+    );
     stage.force_replay(&delivery).await;
     stage.settle().await;
 
     let received = stage.server.received().await;
     let plain = containing(&received, "plain");
-    assert_eq!(plain.len(), if S::REPLAY_REPLACES { 1 } else { 2 }, "the event and its forced replay");
+    assert_eq!(
+        plain.len(),
+        if S::REPLAY_REPLACES { 1 } else { 2 },
+        "the event and its forced replay"
+    );
     for message in &plain {
         assert_eq!(message.body, event.body);
-        assert_eq!(message.headers["webhook-id"], plain[0].headers["webhook-id"]);
+        assert_eq!(
+            message.headers["webhook-id"],
+            plain[0].headers["webhook-id"]
+        );
         has_the_facts_and_a_signature::<S>(message, &delivery);
     }
     if S::HAS_ALL_HEADERS {
-        assert!(plain.iter().any(|message| message.headers["hookgate-replay"] == "true"));
-        assert!(plain[0].headers["x-hub-signature-256"].starts_with("sha256="), "a consumer may verify it");
+        assert!(
+            plain
+                .iter()
+                .any(|message| message.headers["hookgate-replay"] == "true")
+        );
+        assert!(
+            plain[0].headers["x-hub-signature-256"].starts_with("sha256="),
+            "a consumer may verify it"
+        );
     }
-    let [command] = containing(&received, "command")[..] else { panic!("not one command: {received:?}") };
-    let envelope = [("path", "/refund"), ("query", "dry_run=true"), ("caller", "bot"), ("tenant", "acme")];
-    for (name, value) in envelope.into_iter().take(if S::HAS_ALL_HEADERS { 4 } else { 2 }) {
+    let [command] = containing(&received, "command")[..] else {
+        panic!("not one command: {received:?}")
+    };
+    let envelope = [
+        ("path", "/refund"),
+        ("query", "dry_run=true"),
+        ("caller", "bot"),
+        ("tenant", "acme"),
+    ];
+    for (name, value) in envelope
+        .into_iter()
+        .take(if S::HAS_ALL_HEADERS { 4 } else { 2 })
+    {
         assert_eq!(command.headers[&format!("hookgate-{name}")], value);
     }
-    let [with_token] = containing(&received, "object_kind")[..] else { panic!("not one push: {received:?}") };
-    assert!(!format!("{command:?}").contains(TOKEN) && !format!("{received:?}").contains(SECRET), "{received:?}");
-    assert_eq!(format!("{with_token:?}").contains(TOKEN), !S::STORES, "{with_token:?}");
-    let [message] = containing(&received, "evt_3")[..] else { panic!("not one shaped event: {received:?}") };
-    assert_eq!(serde_json::from_slice::<Value>(&message.body).unwrap(), json!({ "shaped": "evt_3" }));
-    let names = if S::HAS_CASE { ["eventType", "Type-ID"] } else { ["eventtype", "type-id"] };
-    assert_eq!(names.map(|name| message.headers.get(name).map(String::as_str)), [Some("a"), Some("b")], "{message:?}");
+    let [with_token] = containing(&received, "object_kind")[..] else {
+        panic!("not one push: {received:?}")
+    };
+    assert!(
+        !format!("{command:?}").contains(TOKEN) && !format!("{received:?}").contains(SECRET),
+        "{received:?}"
+    );
+    assert_eq!(
+        format!("{with_token:?}").contains(TOKEN),
+        !S::STORES,
+        "{with_token:?}"
+    );
+    let [message] = containing(&received, "evt_3")[..] else {
+        panic!("not one shaped event: {received:?}")
+    };
+    assert_eq!(
+        serde_json::from_slice::<Value>(&message.body).unwrap(),
+        json!({ "shaped": "evt_3" })
+    );
+    let names = if S::HAS_CASE {
+        ["eventType", "Type-ID"]
+    } else {
+        ["eventtype", "type-id"]
+    };
+    assert_eq!(
+        names.map(|name| message.headers.get(name).map(String::as_str)),
+        [Some("a"), Some("b")],
+        "{message:?}"
+    );
 
     if let Some((size, limit)) = S::TOO_LARGE {
-        stage.post(&Signed::github("evt_4", "push", format!("{{\"filler\":\"{}\"}}", "x".repeat(size)))).await;
+        stage
+            .post(&Signed::github(
+                "evt_4",
+                "push",
+                format!("{{\"filler\":\"{}\"}}", "x".repeat(size)),
+            ))
+            .await;
         eventually("it is dead", 1, async || deaths(&stage.pool).await.len()).await;
         let error = last_error(&stage.pool).await;
-        assert!(error.contains("too large") && error.contains(limit), "{error}");
+        assert!(
+            error.contains("too large") && error.contains(limit),
+            "{error}"
+        );
         stage.post(&Signed::github("evt_5", "push", "{}")).await;
         stage.settle().await;
-        assert_eq!(attempts(&stage.pool).await.len(), 7, "neither it nor the next event is retried");
+        assert_eq!(
+            attempts(&stage.pool).await.len(),
+            7,
+            "neither it nor the next event is retried"
+        );
     }
     if forgets::<S>() {
-        let age =
-            format!("update hookgate.attempts set started_at = started_at - interval '{} s'", S::KEY_TTL.as_secs());
+        let age = format!(
+            "update hookgate.attempts set started_at = started_at - interval '{} s'",
+            S::KEY_TTL.as_secs()
+        );
         execute(&stage.pool, &age).await;
         stage.force_replay(&shaped).await;
         let held = "select count(*) from hookgate.jobs where state = 'held'";
-        eventually("after `key_ttl`, a replay waits for a person", 1, async || number(&stage.pool, held).await).await;
+        eventually(
+            "after `key_ttl`, a replay waits for a person",
+            1,
+            async || number(&stage.pool, held).await,
+        )
+        .await;
     }
     stage.gateway.shutdown().await;
 }
 
 fn has_the_facts_and_a_signature<S: Server>(message: &Received, delivery: &str) {
     let Received { headers, body } = message;
-    let (id, now) = (&headers["webhook-id"], headers["webhook-timestamp"].parse().unwrap());
-    let unsigned = Unsigned { method: "POST", url: "", headers: &Headers::new(), body, id, now };
-    let signed = sign(find("standard-webhooks").unwrap(), &unsigned, &Secret::new(STANDARD_SECRET).unwrap()).unwrap();
-    assert!(signed.iter().any(|(_, value)| value == headers["webhook-signature"].as_bytes()), "{headers:?}");
+    let (id, now) = (
+        &headers["webhook-id"],
+        headers["webhook-timestamp"].parse().unwrap(),
+    );
+    let unsigned = Unsigned {
+        method: "POST",
+        url: "",
+        headers: &Headers::new(),
+        body,
+        id,
+        now,
+    };
+    let signed = sign(
+        find("standard-webhooks").unwrap(),
+        &unsigned,
+        &Secret::new(STANDARD_SECRET).unwrap(),
+    )
+    .unwrap();
+    assert!(
+        signed
+            .iter()
+            .any(|(_, value)| value == headers["webhook-signature"].as_bytes()),
+        "{headers:?}"
+    );
     let expected = [
         ("hookgate-source", "github"),
         ("hookgate-event", "push"),
@@ -161,16 +293,26 @@ fn has_the_facts_and_a_signature<S: Server>(message: &Received, delivery: &str) 
         ("hookgate-object-id", "main"),
         ("idempotency-key", id.as_str()),
     ];
-    for (name, value) in expected.into_iter().take(if S::HAS_ALL_HEADERS { usize::MAX } else { 5 }) {
+    for (name, value) in expected
+        .into_iter()
+        .take(if S::HAS_ALL_HEADERS { usize::MAX } else { 5 })
+    {
         assert_eq!(headers.get(name).map(String::as_str), Some(value), "{name}");
     }
     assert!(!headers.contains_key("x-forwarded-host"));
 }
 
 pub(super) async fn a_refusal_is_a_failure_and_the_retry_delivers<S: Server>() {
-    let Some(mut stage) = Stage::<S>::with(Fault::Refusing, PATIENT).await else { return };
+    let Some(mut stage) = Stage::<S>::with(Fault::Refusing, PATIENT).await else {
+        return;
+    };
     stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), S::REFUSAL), "{}", last_error(&stage.pool).await);
+    assert_eq!(
+        stage.first_attempt().await,
+        ("failed".to_owned(), S::REFUSAL),
+        "{}",
+        last_error(&stage.pool).await
+    );
     assert!(!last_error(&stage.pool).await.contains(SECRET));
     stage.recover().await;
     assert_eq!(attempts(&stage.pool).await, tried(&["failed", "ok"]));
@@ -179,19 +321,38 @@ pub(super) async fn a_refusal_is_a_failure_and_the_retry_delivers<S: Server>() {
 }
 
 pub(super) async fn a_lost_confirmation_is_retried_with_the_same_key<S: Server>() {
-    let more = format!("{PATIENT}\ntimeout = '{}'", if S::FALLS_SILENT { "3s" } else { "15s" });
-    let Some(mut stage) = Stage::<S>::with(Fault::LosesAnswer, &more).await else { return };
+    let more = format!(
+        "{PATIENT}\ntimeout = '{}'",
+        if S::FALLS_SILENT { "3s" } else { "15s" }
+    );
+    let Some(mut stage) = Stage::<S>::with(Fault::LosesAnswer, &more).await else {
+        return;
+    };
     stage.send("evt_1").await;
     let (outcome, status) = stage.first_attempt().await;
     assert!(
         S::RESENDS || ["timeout", "failed"].contains(&outcome.as_str()) && status.is_none(),
         "{outcome} {status:?}"
     );
-    let [first] = &stage.server.received().await[..] else { panic!("not exactly one message") };
+    let [first] = &stage.server.received().await[..] else {
+        panic!("not exactly one message")
+    };
     stage.recover().await;
-    assert_eq!(attempts(&stage.pool).await, tried(&[&outcome, "ok"][usize::from(S::RESENDS)..]));
-    let keys: Vec<String> = stage.server.received().await.iter().map(|it| it.headers["webhook-id"].clone()).collect();
-    assert_eq!(keys, vec![first.headers["webhook-id"].as_str(); if S::DEDUPLICATES { 1 } else { 2 }]);
+    assert_eq!(
+        attempts(&stage.pool).await,
+        tried(&[&outcome, "ok"][usize::from(S::RESENDS)..])
+    );
+    let keys: Vec<String> = stage
+        .server
+        .received()
+        .await
+        .iter()
+        .map(|it| it.headers["webhook-id"].clone())
+        .collect();
+    assert_eq!(
+        keys,
+        vec![first.headers["webhook-id"].as_str(); if S::DEDUPLICATES { 1 } else { 2 }]
+    );
     stage.gateway.shutdown().await;
 }
 
@@ -201,10 +362,13 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
     if !cfg!(target_os = "linux") {
         return crate::support::skipped::skipped("losing packets needs Linux");
     }
-    let healing =
-        std::env::var("HOOKGATE_TEST_HEALING").ok().map(|seconds| Duration::from_secs(seconds.parse().unwrap()));
+    let healing = std::env::var("HOOKGATE_TEST_HEALING")
+        .ok()
+        .map(|seconds| Duration::from_secs(seconds.parse().unwrap()));
     let more = "order = 'lane'\ntimeout = '4s'\nattempts = 1000\nretry = ['1ms']\nbreaker = false";
-    let Some(stage) = Stage::<S>::with(Fault::None, more).await else { return };
+    let Some(stage) = Stage::<S>::with(Fault::None, more).await else {
+        return;
+    };
     let lines = || stage.server.lines().iter();
     stage.send("evt_1").await;
     stage.settle().await;
@@ -213,7 +377,10 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
     stage.send("evt_3").await;
     stage.settle().await;
     if healing.is_none() {
-        eventually("the connection is reset", true, async || lines().any(Line::has_seen_reset)).await;
+        eventually("the connection is reset", true, async || {
+            lines().any(Line::has_seen_reset)
+        })
+        .await;
     }
     lines().for_each(Line::heal);
     tokio::time::sleep(healing.unwrap_or_default()).await;
@@ -221,10 +388,16 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
         healing.is_none() || !lines().any(Line::has_seen_straggler),
         "something came on a connection that was given up"
     );
-    let id = |message: &Received| serde_json::from_slice::<Value>(&message.body).unwrap()["id"].clone();
+    let id =
+        |message: &Received| serde_json::from_slice::<Value>(&message.body).unwrap()["id"].clone();
     let mut ids: Vec<_> = stage.server.received().await.iter().map(id).collect();
     ids.dedup();
-    assert_eq!(deaths(&stage.pool).await.len(), 0, "{}", last_error(&stage.pool).await);
+    assert_eq!(
+        deaths(&stage.pool).await.len(),
+        0,
+        "{}",
+        last_error(&stage.pool).await
+    );
     assert_eq!(ids, ["evt_1", "evt_2", "evt_3"]);
     stage.gateway.shutdown().await;
 }
@@ -232,8 +405,11 @@ pub(super) async fn what_was_given_up_does_not_arrive_behind_the_next_event<S: S
 pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_order<S: Server>() {
     let log = Log::default();
     let _listening = log.listen(Level::DEBUG);
-    let Some(mut stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else { return };
-    let event = |n: usize| Signed::stripe_event(&format!("evt_{n:02}"), "a.b", &format!("in_{}", n % 3));
+    let Some(mut stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else {
+        return;
+    };
+    let event =
+        |n: usize| Signed::stripe_event(&format!("evt_{n:02}"), "a.b", &format!("in_{}", n % 3));
     let delivery = stage.post(&event(0)).await;
     assert_eq!(stage.first_attempt().await, ("failed".to_owned(), None));
     let error = last_error(&stage.pool).await;
@@ -241,38 +417,77 @@ pub(super) async fn an_outage_shows_no_secret_and_its_end_delivers_each_key_in_o
     for n in 1..12 {
         stage.post(&event(n)).await;
     }
-    eventually("it opens", 1, async || number(&stage.pool, OPEN_BREAKERS).await).await;
+    eventually("it opens", 1, async || {
+        number(&stage.pool, OPEN_BREAKERS).await
+    })
+    .await;
     let mut shown = vec![stage.settings.to_toml(), format!("{:?}", stage.settings)];
-    for path in [&format!("deliveries/{delivery}"), "breakers", "handlers", "attention", "configuration"] {
+    for path in [
+        &format!("deliveries/{delivery}"),
+        "breakers",
+        "handlers",
+        "attention",
+        "configuration",
+    ] {
         shown.push(
-            client().get(stage.api(path)).send().await.unwrap().error_for_status().unwrap().text().await.unwrap(),
+            client()
+                .get(stage.api(path))
+                .send()
+                .await
+                .unwrap()
+                .error_for_status()
+                .unwrap()
+                .text()
+                .await
+                .unwrap(),
         );
     }
 
     stage.recover().await;
     let received = stage.server.received().await;
     for key in 0..3 {
-        let of_key: Vec<&[u8]> = containing(&received, &format!("in_{key}")).iter().map(|it| &it.body[..]).collect();
+        let of_key: Vec<&[u8]> = containing(&received, &format!("in_{key}"))
+            .iter()
+            .map(|it| &it.body[..])
+            .collect();
         let sent: Vec<Vec<u8>> = (key..12).step_by(3).map(|n| event(n).body).collect();
         assert_eq!(of_key, sent);
     }
-    eventually("it closes", 0, async || number(&stage.pool, OPEN_BREAKERS).await).await;
+    eventually("it closes", 0, async || {
+        number(&stage.pool, OPEN_BREAKERS).await
+    })
+    .await;
     stage.gateway.shutdown().await;
     let log = log.text();
     assert!(log.contains("breaker"), "the log was not captured");
-    assert_eq!(shown.iter().flat_map(|text| text.lines()).chain(log.lines()).find(|line| line.contains(SECRET)), None);
+    assert_eq!(
+        shown
+            .iter()
+            .flat_map(|text| text.lines())
+            .chain(log.lines())
+            .find(|line| line.contains(SECRET)),
+        None
+    );
 }
 
 /// This is the same for every kind, so only one runs it.
 pub(super) async fn the_breaker_of_a_former_address_is_forgotten<S: Server>() {
-    let Some(stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else { return };
+    let Some(stage) = Stage::<S>::with(Fault::Unreachable, HASTY).await else {
+        return;
+    };
     stage.send("evt_1").await;
-    eventually("it opens", 1, async || number(&stage.pool, OPEN_BREAKERS).await).await;
+    eventually("it opens", 1, async || {
+        number(&stage.pool, OPEN_BREAKERS).await
+    })
+    .await;
     stage.gateway.shutdown().await;
     let server = S::with(Fault::None).await.unwrap();
     let forward = forward(&server, "app", "*", HASTY);
     let moved = Stage::of(server, stage.database, &forward).await;
     assert_eq!(number(&moved.pool, OPEN_BREAKERS).await, 0);
-    eventually("it arrives at the new address", 1, async || moved.server.received().await.len()).await;
+    eventually("it arrives at the new address", 1, async || {
+        moved.server.received().await.len()
+    })
+    .await;
     moved.gateway.shutdown().await;
 }

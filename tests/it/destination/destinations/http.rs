@@ -24,7 +24,9 @@ type Taken = Arc<Mutex<Option<Vec<(HeaderMap, Bytes)>>>>;
 
 async fn take(State(taken): State<Taken>, headers: HeaderMap, body: Bytes) -> StatusCode {
     let mut taken = taken.lock().unwrap();
-    let Some(taken) = taken.as_mut() else { return StatusCode::SERVICE_UNAVAILABLE };
+    let Some(taken) = taken.as_mut() else {
+        return StatusCode::SERVICE_UNAVAILABLE;
+    };
     taken.push((headers, body));
     StatusCode::OK
 }
@@ -39,9 +41,18 @@ impl Server for Endpoint {
 
     async fn with(fault: Fault) -> Option<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let line = Line::losing(listener.local_addr().unwrap(), fault, Loss { is_silent: true, ..Loss::USUAL });
+        let line = Line::losing(
+            listener.local_addr().unwrap(),
+            fault,
+            Loss {
+                is_silent: true,
+                ..Loss::USUAL
+            },
+        );
         let taken = Arc::new(Mutex::new((fault != Fault::Refusing).then(Vec::new)));
-        let router = axum::Router::new().fallback(take).with_state(Arc::clone(&taken));
+        let router = axum::Router::new()
+            .fallback(take)
+            .with_state(Arc::clone(&taken));
         tokio::spawn(async move { axum::serve(listener, router).await });
         Some(Self { line, taken })
     }
@@ -56,7 +67,10 @@ impl Server for Endpoint {
     }
 
     fn variables(&self) -> Vec<(String, String)> {
-        vec![("URL".to_owned(), format!("http://{}/{SECRET}?token={SECRET}", self.line.addr))]
+        vec![(
+            "URL".to_owned(),
+            format!("http://{}/{SECRET}?token={SECRET}", self.line.addr),
+        )]
     }
 
     fn lines(&self) -> &[Line] {
@@ -65,9 +79,18 @@ impl Server for Endpoint {
 
     async fn received(&self) -> Vec<Received> {
         let received = |(headers, body): &(HeaderMap, Bytes)| Received {
-            headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_str().unwrap().into())).collect(),
+            headers: headers
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_str().unwrap().into()))
+                .collect(),
             body: body.to_vec(),
         };
-        self.taken.lock().unwrap().iter().flatten().map(received).collect()
+        self.taken
+            .lock()
+            .unwrap()
+            .iter()
+            .flatten()
+            .map(received)
+            .collect()
     }
 }

@@ -41,9 +41,16 @@ fn pass_up_to(socket: &Socket, length: u32) {
     #[cfg(target_os = "linux")]
     {
         let (load_length, if_above, keep) = (0x80, 0x25, 0x06);
-        let program = [(load_length, 0, 0), (if_above, 1, length), (keep, 0, u32::MAX), (keep, 0, 0)];
+        let program = [
+            (load_length, 0, 0),
+            (if_above, 1, length),
+            (keep, 0, u32::MAX),
+            (keep, 0, 0),
+        ];
         socket
-            .attach_filter(&program.map(|(code, skip, value)| socket2::SockFilter::new(code, skip, 0, value)))
+            .attach_filter(
+                &program.map(|(code, skip, value)| socket2::SockFilter::new(code, skip, 0, value)),
+            )
             .unwrap();
     }
 }
@@ -59,7 +66,10 @@ pub(super) struct Loss {
 
 impl Loss {
     /// Only an event has these bytes, and no handshake: they begin its id.
-    pub(super) const USUAL: Self = Self { after: b"evt_", is_silent: false };
+    pub(super) const USUAL: Self = Self {
+        after: b"evt_",
+        is_silent: false,
+    };
 }
 
 impl Line {
@@ -71,8 +81,13 @@ impl Line {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let loss = Arc::new(Mutex::new((fault == Fault::LosesAnswer).then_some(loss)));
-        let mut line =
-            Self { addr: socket.local_addr().unwrap(), to, closed: Some(socket), loss, sockets: Arc::default() };
+        let mut line = Self {
+            addr: socket.local_addr().unwrap(),
+            to,
+            closed: Some(socket),
+            loss,
+            sockets: Arc::default(),
+        };
         if fault != Fault::Unreachable {
             line.open();
         }
@@ -80,14 +95,18 @@ impl Line {
     }
 
     pub(super) fn open(&mut self) {
-        let Some(socket) = self.closed.take() else { return };
+        let Some(socket) = self.closed.take() else {
+            return;
+        };
         let listener = socket.listen(64).unwrap();
         let (to, loss, sockets) = (self.to, Arc::clone(&self.loss), Arc::clone(&self.sockets));
         sockets.lock().unwrap().listener = SockRef::from(&listener).try_clone().ok();
         tokio::spawn(async move {
             while let Ok((client, from)) = listener.accept().await {
                 let mut known = sockets.lock().unwrap();
-                known.open.insert(from, SockRef::from(&client).try_clone().unwrap());
+                known
+                    .open
+                    .insert(from, SockRef::from(&client).try_clone().unwrap());
                 if std::mem::take(&mut known.afflicts_next) {
                     known.afflicted.push(from);
                     pass_up_to(&SockRef::from(&listener), u32::MAX);
@@ -110,7 +129,10 @@ impl Line {
     /// Loses what clients send on the connections that are open, and on the next one. Later ones work.
     pub(super) fn lose_packets(&self, resets_too: bool) {
         let known = &mut *self.sockets.lock().unwrap();
-        known.open.values().for_each(|socket| pass_up_to(socket, if resets_too { 0 } else { HEADER }));
+        known
+            .open
+            .values()
+            .for_each(|socket| pass_up_to(socket, if resets_too { 0 } else { HEADER }));
         known.afflicted.extend(known.open.keys());
         // An open one may be about to close. A new one inherits the filter.
         known.afflicts_next = true;
@@ -118,7 +140,12 @@ impl Line {
     }
 
     pub(super) fn heal(&self) {
-        self.sockets.lock().unwrap().open.values().for_each(|socket| pass_up_to(socket, u32::MAX));
+        self.sockets
+            .lock()
+            .unwrap()
+            .open
+            .values()
+            .for_each(|socket| pass_up_to(socket, u32::MAX));
     }
 
     /// Whether a connection that lost packets was reset.
@@ -155,7 +182,10 @@ async fn carry(
         if up.len() > HEADER as usize {
             on_data();
         }
-        let begins = |loss: &mut Loss| up.windows(loss.after.len()).any(|bytes| bytes == loss.after);
+        let begins = |loss: &mut Loss| {
+            up.windows(loss.after.len())
+                .any(|bytes| bytes == loss.after)
+        };
         loss = loss.or(to_come.lock().unwrap().take_if(begins));
         server.write_all(&up).await?;
         client.write_all(&down).await?;

@@ -35,7 +35,8 @@ impl Server for Stream {
     const DEDUPLICATES: bool = true;
     const REFUSAL: Option<i32> = Some(404);
     const KEY_TTL: Duration = Duration::from_secs(120);
-    const TOO_LARGE: Option<(usize, &str)> = Some((1 << 20, "the server's `max_payload` is 1048576 bytes"));
+    const TOO_LARGE: Option<(usize, &str)> =
+        Some((1 << 20, "the server's `max_payload` is 1048576 bytes"));
     const FALLS_SILENT: bool = true;
 
     async fn with(fault: Fault) -> Option<Self> {
@@ -43,8 +44,14 @@ impl Server for Stream {
         if fault != Fault::Refusing {
             nats.stream(None).await;
         }
-        let loss = Loss { is_silent: true, ..Loss::USUAL };
-        Some(Self { line: Line::losing(([127, 0, 0, 1], nats.port).into(), fault, loss), nats })
+        let loss = Loss {
+            is_silent: true,
+            ..Loss::USUAL
+        };
+        Some(Self {
+            line: Line::losing(([127, 0, 0, 1], nats.port).into(), fault, loss),
+            nats,
+        })
     }
 
     async fn recover(&mut self) {
@@ -55,7 +62,10 @@ impl Server for Stream {
 
     fn settings(&self) -> String {
         let auth = format!("auth.basic = {{ user = 'hookgate', password = '{SECRET}' }}");
-        format!("to = 'nats://{}'\nsubject = 'hooks.{{source}}'\n{auth}", self.line.addr)
+        format!(
+            "to = 'nats://{}'\nsubject = 'hooks.{{source}}'\n{auth}",
+            self.line.addr
+        )
     }
 
     fn lines(&self) -> &[Line] {
@@ -94,26 +104,44 @@ retry = {:?}
 /// Publishes a message about the event's object.
 async fn announce(event: Value, cx: &mut Context) -> Result<(), HandlerError> {
     let id = cx.delivery().event_id().unwrap_or_default().to_owned();
-    cx.publish("order.paid", json!({ "order": event["data"]["object"]["id"], "event": id })).await
+    cx.publish(
+        "order.paid",
+        json!({ "order": event["data"]["object"]["id"], "event": id }),
+    )
+    .await
 }
 
 fn announces() -> Vec<Handler> {
-    vec![on("stripe", &["*"]).name("announce").order(Order::Lane).run(announce)]
+    vec![
+        on("stripe", &["*"])
+            .name("announce")
+            .order(Order::Lane)
+            .run(announce),
+    ]
 }
 
 async fn deliver(gateway: &Running, id: &str, object: &str) {
-    let sent = Signed::stripe_event(id, "invoice.paid", object).send(gateway.ingest_addr().unwrap()).await;
+    let sent = Signed::stripe_event(id, "invoice.paid", object)
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(sent.outcome(), "accepted");
 }
 
 /// Replays all published messages, so that the forward sends them again.
 async fn send_again(gateway: &Running, pool: &sqlx::PgPool) {
-    let messages =
-        "select d.id from hookgate.deliveries d join hookgate.sources s on s.id = d.source where s.name = '@outbox'";
+    let messages = "select d.id from hookgate.deliveries d join hookgate.sources s on s.id = d.source where s.name = '@outbox'";
     let ids: Vec<uuid::Uuid> = sqlx::query_scalar(messages).fetch_all(pool).await.unwrap();
     for id in ids {
-        let to = format!("http://{}/api/v1/deliveries/{id}/replay", gateway.operator_addr().unwrap());
-        let answer = client().post(to).json(&json!({ "force": true })).send().await.unwrap();
+        let to = format!(
+            "http://{}/api/v1/deliveries/{id}/replay",
+            gateway.operator_addr().unwrap()
+        );
+        let answer = client()
+            .post(to)
+            .json(&json!({ "force": true }))
+            .send()
+            .await
+            .unwrap();
         assert_eq!(answer.status(), 202);
     }
     eventually("it is sent again", 0, async || unfinished(pool).await).await;
@@ -124,8 +152,15 @@ async fn send_again(gateway: &Running, pool: &sqlx::PgPool) {
 async fn consume(pool: &sqlx::PgPool, message: &Received) {
     let id = &message.headers["webhook-id"];
     let mut tx = pool.begin().await.unwrap();
-    if hookgate_idempotency::inbox::claim(&mut tx, "shipping", id).await.unwrap() {
-        sqlx::query("insert into effect (message) values ($1)").bind(id).execute(&mut *tx).await.unwrap();
+    if hookgate_idempotency::inbox::claim(&mut tx, "shipping", id)
+        .await
+        .unwrap()
+    {
+        sqlx::query("insert into effect (message) values ($1)")
+            .bind(id)
+            .execute(&mut *tx)
+            .await
+            .unwrap();
     }
     tx.commit().await.unwrap();
 }
@@ -133,39 +168,70 @@ async fn consume(pool: &sqlx::PgPool, message: &Received) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs a broker"]
 async fn a_forced_replay_is_stored_again_and_a_consumer_can_skip_it() {
-    let Some(server) = Nats::start().await else { return };
+    let Some(server) = Nats::start().await else {
+        return;
+    };
     server.stream(None).await;
     let database = database().await;
     let pool = database.pool().await;
-    hookgate_idempotency::migrate(&pool).await.expect("the consumer's tables");
+    hookgate_idempotency::migrate(&pool)
+        .await
+        .expect("the consumer's tables");
     execute(&pool, "create table effect (message text not null)").await;
     let gateway = start(&database, &server.forward(), announces()).await;
     deliver(&gateway, "evt_1", "in_1").await;
     eventually("it is stored", 1, async || server.count().await).await;
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     send_again(&gateway, &pool).await;
-    assert_eq!((attempts(&pool).await.len(), server.count().await), (3, 2), "the handler's attempt, and two messages");
+    assert_eq!(
+        (attempts(&pool).await.len(), server.count().await),
+        (3, 2),
+        "the handler's attempt, and two messages"
+    );
     for seq in [1, 2] {
         let (subject, message) = server.message(seq).await;
         let payload: Value = serde_json::from_slice(&message.body).unwrap();
-        assert_eq!((subject.as_str(), payload), ("hooks.order.paid", json!({ "order": "in_1", "event": "evt_1" })));
-        assert_eq!(message.headers["nats-msg-id"] == message.headers["webhook-id"], seq == 1);
+        assert_eq!(
+            (subject.as_str(), payload),
+            (
+                "hooks.order.paid",
+                json!({ "order": "in_1", "event": "evt_1" })
+            )
+        );
+        assert_eq!(
+            message.headers["nats-msg-id"] == message.headers["webhook-id"],
+            seq == 1
+        );
         consume(&pool, &message).await;
     }
-    assert_eq!(number(&pool, "select count(*) from effect").await, 1, "one effect");
+    assert_eq!(
+        number(&pool, "select count(*) from effect").await,
+        1,
+        "one effect"
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs a broker"]
 async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
-    let Some(mut server) = Nats::start().await else { return };
+    let Some(mut server) = Nats::start().await else {
+        return;
+    };
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, &format!("{}breaker = false\n", server.forward()), announces()).await;
+    let gateway = start(
+        &database,
+        &format!("{}breaker = false\n", server.forward()),
+        announces(),
+    )
+    .await;
     deliver(&gateway, "evt_00", "in_0").await;
     let error = "select count(*) from hookgate.attempts where status = 404 and error like 'no stream takes `hooks.order.paid`%'";
-    eventually("nobody takes it", true, async || number(&pool, error).await > 0).await;
+    eventually("nobody takes it", true, async || {
+        number(&pool, error).await > 0
+    })
+    .await;
     server.stream(None).await;
     for n in 1..30 {
         if n == 10 {
@@ -175,7 +241,11 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
     }
     eventually("all is done", 0, async || {
         // Count the outbox too, because messages that are still there have no jobs yet.
-        number(&pool, "select (select count(*) from hookgate.jobs) + (select count(*) from hookgate.outbox)").await
+        number(
+            &pool,
+            "select (select count(*) from hookgate.jobs) + (select count(*) from hookgate.outbox)",
+        )
+        .await
     })
     .await;
     assert_eq!(deaths(&pool).await.len(), 0);
@@ -183,10 +253,17 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
     let mut stored = Vec::new();
     for seq in 1..=30 {
         let payload: Value = serde_json::from_slice(&server.message(seq).await.1.body).unwrap();
-        stored.push((payload["order"].as_str().unwrap().to_owned(), payload["event"].as_str().unwrap().to_owned()));
+        stored.push((
+            payload["order"].as_str().unwrap().to_owned(),
+            payload["event"].as_str().unwrap().to_owned(),
+        ));
     }
     for key in ["in_0", "in_1"] {
-        let events: Vec<&String> = stored.iter().filter(|(order, _)| order == key).map(|(_, event)| event).collect();
+        let events: Vec<&String> = stored
+            .iter()
+            .filter(|(order, _)| order == key)
+            .map(|(_, event)| event)
+            .collect();
         assert!(events.is_sorted() && events.len() == 15, "{events:?}");
     }
     gateway.shutdown().await;
@@ -195,7 +272,9 @@ async fn events_of_a_key_are_stored_in_order_though_the_server_restarts() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: needs a broker"]
 async fn a_name_that_has_moved_is_followed() {
-    let (Some(old), Some(new)) = (Nats::start().await, Nats::start().await) else { return };
+    let (Some(old), Some(new)) = (Nats::start().await, Nats::start().await) else {
+        return;
+    };
     let listeners = on_both().await;
     let port = listeners[0].local_addr().unwrap().port();
     for (listener, server) in listeners.into_iter().zip([&old, &new]) {
@@ -204,7 +283,9 @@ async fn a_name_that_has_moved_is_followed() {
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
                 let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
-                tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+                tokio::spawn(
+                    async move { tokio::io::copy_bidirectional(&mut near, &mut far).await },
+                );
             }
         });
     }
@@ -213,9 +294,14 @@ async fn a_name_that_has_moved_is_followed() {
         "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'nats://nats.test:{port}'\nsubject = 'hooks.a'\n\
          auth.basic = {{ user = 'hookgate', password = '{SECRET}' }}"
     );
-    let (gateway, pool) = (name.gateway(&database, &forward).await, database.pool().await);
+    let (gateway, pool) = (
+        name.gateway(&database, &forward).await,
+        database.pool().await,
+    );
     let counts_after = async |id: &str| {
-        Signed::stripe_event(id, "a.b", "in_1").insist(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(id, "a.b", "in_1")
+            .insist(gateway.ingest_addr().unwrap())
+            .await;
         eventually("it is done", 0, async || unfinished(&pool).await).await;
         (old.count().await, new.count().await)
     };
@@ -225,34 +311,65 @@ async fn a_name_that_has_moved_is_followed() {
     eventually("checks fail", true, async || name.lookups() > lookups + 1).await;
     assert_eq!(counts_after("evt_2").await, (2, 0));
     name.lead_to(&[NEW]);
-    eventually("it has moved", 1, async || counts_after(&uuid::Uuid::new_v4().to_string()).await.1).await;
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome <> 'ok'").await, 0);
+    eventually("it has moved", 1, async || {
+        counts_after(&uuid::Uuid::new_v4().to_string()).await.1
+    })
+    .await;
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where outcome <> 'ok'"
+        )
+        .await,
+        0
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_reload_closes_the_former_connection_and_the_server_obeys_a_configured_header() {
-    let Some(nats) = Nats::start().await else { return };
+    let Some(nats) = Nats::start().await else {
+        return;
+    };
     nats.stream(None).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (addr, to) = (listener.local_addr().unwrap(), ("127.0.0.1", nats.port));
     let (closed, closings) = tokio::sync::mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
-            let (mut far, closed) = (tokio::net::TcpStream::connect(to).await.unwrap(), closed.clone());
-            tokio::spawn(async move { closed.send(tokio::io::copy_bidirectional(&mut near, &mut far).await) });
+            let (mut far, closed) = (
+                tokio::net::TcpStream::connect(to).await.unwrap(),
+                closed.clone(),
+            );
+            tokio::spawn(async move {
+                closed.send(tokio::io::copy_bidirectional(&mut near, &mut far).await)
+            });
         }
     });
     let lines = format!(
         "to = 'nats://hookgate:{SECRET}@{addr}'\nsubject = 'hooks.a'\nheaders.Nats-Expected-Stream = {{ env = 'STREAM' }}"
     );
     let gateway = OneForward::start(&lines, &[("STREAM", "EVENTS")]).await;
-    assert_eq!(gateway.attempt(Signed::stripe_event("evt_1", "a.b", "in_1")).await.outcome, "ok");
+    assert_eq!(
+        gateway
+            .attempt(Signed::stripe_event("evt_1", "a.b", "in_1"))
+            .await
+            .outcome,
+        "ok"
+    );
     gateway.reload_with("STREAM", "OTHERS").await;
-    let refused = gateway.attempt(Signed::stripe_event("evt_2", "a.b", "in_1")).await;
-    assert!(refused.error.contains("expected stream does not match"), "{refused:?}");
-    eventually("the former connection is closed", false, async || closings.is_empty()).await;
+    let refused = gateway
+        .attempt(Signed::stripe_event("evt_2", "a.b", "in_1"))
+        .await;
+    assert!(
+        refused.error.contains("expected stream does not match"),
+        "{refused:?}"
+    );
+    eventually("the former connection is closed", false, async || {
+        closings.is_empty()
+    })
+    .await;
     gateway.running.shutdown().await;
 }
 
@@ -267,7 +384,10 @@ fn of_type(name: &str, to: &str, more: &str) -> String {
 impl Stream {
     async fn of(nats: Nats, largest: Option<i32>) -> Self {
         nats.stream(largest).await;
-        Self { line: Line::to(([127, 0, 0, 1], nats.port).into(), Fault::None), nats }
+        Self {
+            line: Line::to(([127, 0, 0, 1], nats.port).into(), Fault::None),
+            nats,
+        }
     }
 }
 
@@ -275,8 +395,16 @@ impl Stage<Stream> {
     /// Sends an event of this type, and returns the error of its first attempt.
     async fn error_of(&self, name: &str) -> String {
         let before = attempts(&self.pool).await.len();
-        self.post(&Signed::stripe_event(&format!("evt_{before}"), name, "in_1")).await;
-        eventually("an attempt", before + 1, async || attempts(&self.pool).await.len()).await;
+        self.post(&Signed::stripe_event(
+            &format!("evt_{before}"),
+            name,
+            "in_1",
+        ))
+        .await;
+        eventually("an attempt", before + 1, async || {
+            attempts(&self.pool).await.len()
+        })
+        .await;
         last_error(&self.pool).await
     }
 }
@@ -285,33 +413,75 @@ impl Stage<Stream> {
 #[ignore = "system: needs a broker"]
 async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() {
     let user = Identity::user();
-    let limited =
-        |name: &str, permissions: &str| format!("{{ user: {name}, password: pw, permissions: {{ {permissions} }} }}");
+    let limited = |name: &str, permissions: &str| {
+        format!("{{ user: {name}, password: pw, permissions: {{ {permissions} }} }}")
+    };
     let users = [
         format!("{{ nkey: {} }}", user.public()),
         limited("mute", "publish: other"),
         limited("deaf", "subscribe: other"),
     ];
-    let Some(nats) = Nats::with_users(&users.join(", ")).await else { return };
+    let Some(nats) = Nats::with_users(&users.join(", ")).await else {
+        return;
+    };
     let server = Stream::of(nats, None).await;
-    let (up, down) = (server.line.addr, Line::to(server.line.addr, Fault::Unreachable));
+    let (up, down) = (
+        server.line.addr,
+        Line::to(server.line.addr, Fault::Unreachable),
+    );
     let forwards = [
-        of_type("listed", &format!("nats://hookgate:{SECRET}@{},{up}", down.addr), ""),
-        of_type("nkey", &format!("nats://{up}"), &format!("nkey = '{}'", user.seed())),
-        of_type("wrong", &format!("nats://hookgate:x{SECRET}@{},{up}", down.addr), ""),
+        of_type(
+            "listed",
+            &format!("nats://hookgate:{SECRET}@{},{up}", down.addr),
+            "",
+        ),
+        of_type(
+            "nkey",
+            &format!("nats://{up}"),
+            &format!("nkey = '{}'", user.seed()),
+        ),
+        of_type(
+            "wrong",
+            &format!("nats://hookgate:x{SECRET}@{},{up}", down.addr),
+            "",
+        ),
         of_type("mute", &format!("nats://mute:pw@{up}"), ""),
         of_type("deaf", &format!("nats://deaf:pw@{up}"), ""),
     ];
     let stage = Stage::of(server, database().await, &forwards.concat()).await;
-    assert_eq!([stage.error_of("listed").await, stage.error_of("nkey").await], ["", ""]);
+    assert_eq!(
+        [stage.error_of("listed").await, stage.error_of("nkey").await],
+        ["", ""]
+    );
     assert_eq!(stage.server.nats.count().await, 2);
     let wrong = stage.error_of("wrong").await;
-    let has_both_reasons = wrong.contains("refused") && wrong.contains(&format!("; {up}: authorization violation"));
+    let has_both_reasons =
+        wrong.contains("refused") && wrong.contains(&format!("; {up}: authorization violation"));
     assert!(has_both_reasons && !wrong.contains(SECRET), "{wrong}");
-    assert_eq!(stage.error_of("mute").await, "this user may not publish to `hooks.mute`: allow that on the server");
-    assert!(stage.error_of("deaf").await.ends_with("subscribe to `_INBOX.>`"));
-    let handlers: Value = client().get(stage.api("handlers")).send().await.unwrap().json().await.unwrap();
-    let listed = handlers["items"].as_array().unwrap().iter().find(|handler| handler["name"] == "listed").unwrap();
+    assert_eq!(
+        stage.error_of("mute").await,
+        "this user may not publish to `hooks.mute`: allow that on the server"
+    );
+    assert!(
+        stage
+            .error_of("deaf")
+            .await
+            .ends_with("subscribe to `_INBOX.>`")
+    );
+    let handlers: Value = client()
+        .get(stage.api("handlers"))
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
+    let listed = handlers["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|handler| handler["name"] == "listed")
+        .unwrap();
     assert_eq!(listed["to"], format!("nats://{},nats://{up}", down.addr));
     assert_eq!(listed["place"], "subject hooks.{event}");
     stage.gateway.shutdown().await;
@@ -320,8 +490,11 @@ async fn a_list_fails_over_an_nkey_logs_in_and_what_is_not_permitted_is_named() 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
-    let login = || async_nats::ConnectOptions::with_credentials(&nats_identities::credentials()).unwrap();
-    let Some(nats) = Nats::configured(&nats_identities::operator_mode(), login).await else { return };
+    let login =
+        || async_nats::ConnectOptions::with_credentials(&nats_identities::credentials()).unwrap();
+    let Some(nats) = Nats::configured(&nats_identities::operator_mode(), login).await else {
+        return;
+    };
     let server = Stream::of(nats, Some(2000)).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, nats_identities::credentials().replace('\n', "\r\n")).unwrap();
@@ -330,24 +503,36 @@ async fn a_credentials_file_logs_in_and_the_streams_own_limit_is_named() {
     let stage = Stage::of(server, database().await, &forward).await;
     assert_eq!(stage.error_of("paid").await, "");
     stage
-        .post(&Signed::stripe(json!({ "id": "evt_large", "type": "paid", "filler": "x".repeat(2000) }).to_string()))
+        .post(&Signed::stripe(
+            json!({ "id": "evt_large", "type": "paid", "filler": "x".repeat(2000) }).to_string(),
+        ))
         .await;
     eventually("it is dead", 1, async || deaths(&stage.pool).await.len()).await;
     let error = last_error(&stage.pool).await;
-    assert!(error.contains("the `max_msg_size` of the stream EVENTS is 2000 bytes"), "{error}");
+    assert!(
+        error.contains("the `max_msg_size` of the stream EVENTS is 2000 bytes"),
+        "{error}"
+    );
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
-    let Some(server) = Stream::with(Fault::None).await else { return };
+    let Some(server) = Stream::with(Fault::None).await else {
+        return;
+    };
     let script = "transform = 'e => ({ a: { subject: `hooks.of.${e.id}` }, b: { subject: `$JS.API.INFO` }, c: { path: `/c` } })[e.type]'";
     let forward = super::stage::forward(&server, "app", "stripe", script);
     let stage = Stage::of(server, database().await, &forward).await;
     assert_eq!(stage.error_of("a").await, "");
     assert_eq!(stage.server.nats.message(1).await.0, "hooks.of.evt_0");
-    assert!(stage.error_of("b").await.contains("is a subject of the server itself"));
+    assert!(
+        stage
+            .error_of("b")
+            .await
+            .contains("is a subject of the server itself")
+    );
     assert!(stage.error_of("c").await.contains("`path`"));
     assert_eq!(deaths(&stage.pool).await.len(), 2);
     stage.gateway.shutdown().await;
@@ -356,11 +541,16 @@ async fn a_script_chooses_the_subject_but_none_of_the_servers_own() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_plain_subscriber_does_not_hide_that_a_subject_has_no_stream() {
-    let Some(stage) = Stage::<Stream>::with(Fault::Refusing, "timeout = '6s'").await else { return };
+    let Some(stage) = Stage::<Stream>::with(Fault::Refusing, "timeout = '6s'").await else {
+        return;
+    };
     let monitor = stage.server.nats.client().await;
     let _listening = monitor.subscribe("hooks.>").await.unwrap();
     monitor.request("$JS.API.INFO", "".into()).await.unwrap();
     stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(404)));
+    assert_eq!(
+        stage.first_attempt().await,
+        ("failed".to_owned(), Some(404))
+    );
     stage.gateway.shutdown().await;
 }

@@ -41,11 +41,14 @@ impl Server for Redis {
     const UNREACHABLE: &str = "no connection to redis://127.0.0.1:";
     const DEDUPLICATES: bool = true;
     const KEY_TTL: Duration = Duration::from_secs(60 * 60);
-    const TOO_LARGE: Option<(usize, &str)> = Some((1 << 20, "`proto-max-bulk-len` is 1048576 bytes"));
+    const TOO_LARGE: Option<(usize, &str)> =
+        Some((1 << 20, "`proto-max-bulk-len` is 1048576 bytes"));
 
     async fn with(fault: Fault) -> Option<Self> {
         let redis = Self::start(fault, false)?;
-        redis.allow("hookgate", &format!("{LEAST} +config|get")).await;
+        redis
+            .allow("hookgate", &format!("{LEAST} +config|get"))
+            .await;
         if fault == Fault::Refusing {
             redis.run("CONFIG SET maxmemory 1").await;
         }
@@ -71,7 +74,9 @@ impl Server for Redis {
 }
 
 fn to(url: &str, user: &str, stream: &str) -> String {
-    format!("to = '{url}'\nstream = '{stream}'\nauth.basic = {{ user = '{user}', password = '{SECRET}' }}")
+    format!(
+        "to = '{url}'\nstream = '{stream}'\nauth.basic = {{ user = '{user}', password = '{SECRET}' }}"
+    )
 }
 
 impl Redis {
@@ -90,7 +95,13 @@ impl Redis {
              --cluster-enabled {cluster} --cluster-port {bus_port} --bind-source-addr 127.0.0.1"
         );
         daemon.start(&script, "Ready to accept connections");
-        Some(Self { port, tls_port, trust, line: Line::to(([127, 0, 0, 1], port).into(), fault), _daemon: daemon })
+        Some(Self {
+            port,
+            tls_port,
+            trust,
+            line: Line::to(([127, 0, 0, 1], port).into(), fault),
+            _daemon: daemon,
+        })
     }
 
     fn url(&self) -> String {
@@ -98,11 +109,24 @@ impl Redis {
     }
 
     async fn ask<T: FromRedisValue>(&self, database: u8, command: &str) -> T {
-        let client = redis::Client::open(format!("redis://:{SECRET}@127.0.0.1:{}/{database}", self.port)).unwrap();
-        let patient = AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        let mut connection = client.get_multiplexed_async_connection_with_config(&patient).await.unwrap();
+        let client = redis::Client::open(format!(
+            "redis://:{SECRET}@127.0.0.1:{}/{database}",
+            self.port
+        ))
+        .unwrap();
+        let patient = AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None);
+        let mut connection = client
+            .get_multiplexed_async_connection_with_config(&patient)
+            .await
+            .unwrap();
         let words: Vec<&str> = command.split(' ').collect();
-        redis::Cmd::new().arg(words).query_async(&mut connection).await.unwrap()
+        redis::Cmd::new()
+            .arg(words)
+            .query_async(&mut connection)
+            .await
+            .unwrap()
     }
 
     async fn run(&self, command: &str) {
@@ -110,14 +134,19 @@ impl Redis {
     }
 
     async fn allow(&self, user: &str, rights: &str) {
-        self.run(&format!("ACL SETUSER {user} on >{SECRET} {rights}")).await;
+        self.run(&format!("ACL SETUSER {user} on >{SECRET} {rights}"))
+            .await;
     }
 
     async fn entries(&self, database: u8, stream: &str) -> Vec<Received> {
         let entries: Vec<redis::Value> = self.ask(database, &format!("XRANGE {stream} - +")).await;
         let read = |entry| {
-            let (_, mut headers): (String, BTreeMap<String, String>) = redis::from_redis_value(entry).unwrap();
-            Received { body: headers.remove("body").unwrap().into_bytes(), headers }
+            let (_, mut headers): (String, BTreeMap<String, String>) =
+                redis::from_redis_value(entry).unwrap();
+            Received {
+                body: headers.remove("body").unwrap().into_bytes(),
+                headers,
+            }
         };
         entries.into_iter().map(read).collect()
     }
@@ -128,7 +157,9 @@ impl Redis {
 async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
     let log = Log::default();
     let _listening = log.listen(Level::WARN);
-    let Some(redis) = Redis::with(Fault::None).await else { return };
+    let Some(redis) = Redis::with(Fault::None).await else {
+        return;
+    };
     redis.allow("no-scripts", "~hooks +xadd").await;
     redis.allow("no-markers", "~hooks +@all").await;
     redis.allow("no-set", &format!("{LEAST} -set")).await;
@@ -137,11 +168,28 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
     let down = Line::to(redis.line.addr, Fault::Unreachable);
     let in_url = |login: &str| format!("to = 'redis://{login}127.0.0.1:{port}'\nstream = 'hooks'");
     let cases = [
-        (to(&format!("{url}/3"), "hookgate", "hooks:{source}:{event}"), DELIVERS),
-        (to(&format!("rediss://127.0.0.1:{}", redis.tls_port), "hookgate", "hooks") + "\n" + &redis.trust, DELIVERS),
-        (to(&format!("redis://{},{url}", down.addr), "hookgate", "hooks"), DELIVERS),
+        (
+            to(&format!("{url}/3"), "hookgate", "hooks:{source}:{event}"),
+            DELIVERS,
+        ),
+        (
+            to(
+                &format!("rediss://127.0.0.1:{}", redis.tls_port),
+                "hookgate",
+                "hooks",
+            ) + "\n"
+                + &redis.trust,
+            DELIVERS,
+        ),
+        (
+            to(&format!("redis://{},{url}", down.addr), "hookgate", "hooks"),
+            DELIVERS,
+        ),
         (in_url(&format!(":{SECRET}@")), DELIVERS),
-        (format!("{}\nauth.bearer = '{SECRET}'", in_url("")), DELIVERS),
+        (
+            format!("{}\nauth.bearer = '{SECRET}'", in_url("")),
+            DELIVERS,
+        ),
         (to(&url, "no-scripts", "hooks"), DELIVERS),
         (to(&url, "no-markers", "hooks"), DELIVERS),
         (to(&url, "no-set", "hooks"), DELIVERS),
@@ -149,18 +197,45 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
             to(&url, "no-scripts", "hooks") + "\nidempotent = true",
             (Some(403), "with `idempotent`, the user needs EVAL"),
         ),
-        (to(&url, "hookgate", "other"), (Some(403), "let the user run XADD on this key")),
-        (to(&url, "hookgate", "hooks:text"), (Some(409), "something else than a stream")),
-        (to(&format!("{url}/99"), "hookgate", "hooks"), (None, "does not select database 99")),
+        (
+            to(&url, "hookgate", "other"),
+            (Some(403), "let the user run XADD on this key"),
+        ),
+        (
+            to(&url, "hookgate", "hooks:text"),
+            (Some(409), "something else than a stream"),
+        ),
+        (
+            to(&format!("{url}/99"), "hookgate", "hooks"),
+            (None, "does not select database 99"),
+        ),
         (in_url(""), (None, "wants a login (NOAUTH)")),
-        (in_url("hookgate:s3cret-but-wrong@"), (None, "refused the login (WRONGPASS)")),
+        (
+            in_url("hookgate:s3cret-but-wrong@"),
+            (None, "refused the login (WRONGPASS)"),
+        ),
     ];
     let stage = try_each(redis, &cases).await;
     let redis = &stage.server;
-    assert_eq!((redis.received().await.len(), redis.entries(3, "hooks:stripe:a.b").await.len()), (7, 1));
-    assert_eq!(log.text().matches("forward.not_deduplicated").count(), 3, "{}", log.text());
+    assert_eq!(
+        (
+            redis.received().await.len(),
+            redis.entries(3, "hooks:stripe:a.b").await.len()
+        ),
+        (7, 1)
+    );
+    assert_eq!(
+        log.text().matches("forward.not_deduplicated").count(),
+        3,
+        "{}",
+        log.text()
+    );
     let markers: Vec<String> = redis.ask(0, "KEYS hookgate:*").await;
-    assert_eq!(markers.len(), 4, "an entry that was not added has no marker: {markers:?}");
+    assert_eq!(
+        markers.len(),
+        4,
+        "an entry that was not added has no marker: {markers:?}"
+    );
     stage.gateway.shutdown().await;
 }
 
@@ -168,14 +243,23 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
 #[ignore = "system: needs a broker"]
 async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
     let more = "stream_max_length = 2\norder = 'lane'\nidempotent = true\nkey_ttl = '10h'";
-    let Some(stage) = Stage::<Redis>::with(Fault::None, more).await else { return };
-    let events = ["evt_1", "evt_2", "evt_3"].map(|id| Signed::stripe_event(id, "a.b", "in_1").with("body", "forged"));
+    let Some(stage) = Stage::<Redis>::with(Fault::None, more).await else {
+        return;
+    };
+    let events = ["evt_1", "evt_2", "evt_3"]
+        .map(|id| Signed::stripe_event(id, "a.b", "in_1").with("body", "forged"));
     for event in &events {
         stage.post(event).await;
     }
     stage.settle().await;
     let received = stage.server.received().await;
-    assert!(received.iter().map(|entry| &entry.body).eq(events[1..].iter().map(|event| &event.body)), "{received:?}");
+    assert!(
+        received
+            .iter()
+            .map(|entry| &entry.body)
+            .eq(events[1..].iter().map(|event| &event.body)),
+        "{received:?}"
+    );
     let marker = format!("hookgate:{{hooks}}:{}", received[0].headers["webhook-id"]);
     let hours = stage.server.ask::<i64>(0, &format!("TTL {marker}")).await / 3600;
     assert!((9..=10).contains(&hours), "{hours}");
@@ -185,27 +269,58 @@ async fn the_stream_keeps_its_newest_entries_and_markers_last_for_key_ttl() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_server_that_withholds_its_limit_refuses_only_the_large_entry() {
-    let Some(stage) = Stage::<Redis>::with(Fault::None, "retry = ['1h']").await else { return };
+    let Some(stage) = Stage::<Redis>::with(Fault::None, "retry = ['1h']").await else {
+        return;
+    };
     stage.server.allow("hookgate", "-config").await;
     let sizes = [0, 1, 8_000_000, 2, 1_000_000, 3];
-    let events = sizes.map(|size| Signed::github(&format!("evt_{size}"), "push", format!("\"{}\"", "x".repeat(size))));
+    let events = sizes.map(|size| {
+        Signed::github(
+            &format!("evt_{size}"),
+            "push",
+            format!("\"{}\"", "x".repeat(size)),
+        )
+    });
     join_all(events.iter().map(|event| stage.post(event))).await;
-    eventually("an attempt of each", 6, async || results(&stage).await.len()).await;
-    let failed: Vec<_> = results(&stage).await.into_iter().filter(|(status, _)| *status != Some(200)).collect();
-    let [(Some(413), error)] = &failed[..] else { panic!("{failed:?}") };
+    eventually("an attempt of each", 6, async || {
+        results(&stage).await.len()
+    })
+    .await;
+    let failed: Vec<_> = results(&stage)
+        .await
+        .into_iter()
+        .filter(|(status, _)| *status != Some(200))
+        .collect();
+    let [(Some(413), error)] = &failed[..] else {
+        panic!("{failed:?}")
+    };
     assert!(error.contains("`proto-max-bulk-len`"), "{error}");
-    assert_eq!((deaths(&stage.pool).await.len(), stage.server.received().await.len()), (1, 5));
+    assert_eq!(
+        (
+            deaths(&stage.pool).await.len(),
+            stage.server.received().await.len()
+        ),
+        (1, 5)
+    );
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
-    let (Some(old), Some(new)) = (Redis::with(Fault::None).await, Redis::with(Fault::None).await) else { return };
+    let (Some(old), Some(new)) = (
+        Redis::with(Fault::None).await,
+        Redis::with(Fault::None).await,
+    ) else {
+        return;
+    };
     let nowhere = Line::to(old.line.addr, Fault::Unreachable);
     let demote = format!("REPLICAOF 127.0.0.1 {}", nowhere.addr.port());
     let both = forward(&old, "app", "*", "retry = ['1h']");
-    let both = both.replace(&old.line.addr.to_string(), &format!("{},{}", old.line.addr, new.line.addr));
+    let both = both.replace(
+        &old.line.addr.to_string(),
+        &format!("{},{}", old.line.addr, new.line.addr),
+    );
     let stage = Stage::of(old, database().await, &both).await;
     stage.send("evt_1").await;
     stage.settle().await;
@@ -213,7 +328,11 @@ async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
     stage.send("evt_2").await;
     stage.settle().await;
     assert_eq!(
-        (results(&stage).await.len(), stage.server.received().await.len(), new.received().await.len()),
+        (
+            results(&stage).await.len(),
+            stage.server.received().await.len(),
+            new.received().await.len()
+        ),
         (2, 1, 1)
     );
     new.run(&demote).await;
@@ -226,48 +345,80 @@ async fn after_a_failover_the_same_attempt_finds_the_new_primary() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn in_a_cluster_the_marker_shares_the_streams_slot_and_one_address_finds_its_node() {
-    let (Some(empty), Some(owner)) = (Redis::start(Fault::None, true), Redis::start(Fault::None, true)) else { return };
+    let (Some(empty), Some(owner)) = (
+        Redis::start(Fault::None, true),
+        Redis::start(Fault::None, true),
+    ) else {
+        return;
+    };
     owner.run("CLUSTER ADDSLOTSRANGE 0 16383").await;
     let (_, bus): (String, u16) = owner.ask(0, "CONFIG GET cluster-port").await;
-    empty.run(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", owner.port)).await;
+    empty
+        .run(&format!("CLUSTER MEET 127.0.0.1 {} {bus}", owner.port))
+        .await;
     for node in [&empty, &owner] {
         eventually("the cluster is up", true, async || {
-            node.ask::<String>(0, "CLUSTER INFO").await.contains("state:ok")
+            node.ask::<String>(0, "CLUSTER INFO")
+                .await
+                .contains("state:ok")
         })
         .await;
     }
     let both = format!("{},{}", empty.url(), owner.url());
     let cases = [
-        (to(&both, "default", "hooks") + "\nidempotent = true", DELIVERS),
-        (to(&both, "default", "{hooks}:{source}") + "\nidempotent = true", DELIVERS),
+        (
+            to(&both, "default", "hooks") + "\nidempotent = true",
+            DELIVERS,
+        ),
+        (
+            to(&both, "default", "{hooks}:{source}") + "\nidempotent = true",
+            DELIVERS,
+        ),
         (to(&both, "default", "stray}brace"), DELIVERS),
         (to(&empty.url(), "default", "hooks"), DELIVERS),
     ];
     let stage = try_each(owner, &cases).await;
     assert_eq!(stage.server.received().await.len(), 2);
     stage.server.run("FLUSHALL").await;
-    let (slot, id): (u16, String) = (empty.ask(0, "CLUSTER KEYSLOT hooks").await, empty.ask(0, "CLUSTER MYID").await);
+    let (slot, id): (u16, String) = (
+        empty.ask(0, "CLUSTER KEYSLOT hooks").await,
+        empty.ask(0, "CLUSTER MYID").await,
+    );
     let former: String = stage.server.ask(0, "CLUSTER MYID").await;
-    empty.run(&format!("CLUSTER SETSLOT {slot} IMPORTING {former}")).await;
+    empty
+        .run(&format!("CLUSTER SETSLOT {slot} IMPORTING {former}"))
+        .await;
     for node in [&empty, &stage.server] {
         node.run(&format!("CLUSTER SETSLOT {slot} NODE {id}")).await;
     }
     stage.send("evt_2").await;
     stage.settle().await;
-    assert_eq!((results(&stage).await.len(), empty.received().await.len()), (8, 2), "the slot has moved");
+    assert_eq!(
+        (results(&stage).await.len(), empty.received().await.len()),
+        (8, 2),
+        "the slot has moved"
+    );
     empty.run("FLUSHALL").await;
     empty.run("CLUSTER RESET HARD").await;
-    stage.server.run(&format!("CLUSTER SETSLOT {slot} NODE {former}")).await;
+    stage
+        .server
+        .run(&format!("CLUSTER SETSLOT {slot} NODE {former}"))
+        .await;
     stage.server.run(&format!("CLUSTER FORGET {id}")).await;
     stage.send("evt_3").await;
-    eventually("a node that has left is passed over", 1, async || stage.server.received().await.len()).await;
+    eventually("a node that has left is passed over", 1, async || {
+        stage.server.received().await.len()
+    })
+    .await;
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_job_is_done_only_when_a_replica_has_its_entry() {
-    let Some(replica) = Redis::with(Fault::None).await else { return };
+    let Some(replica) = Redis::with(Fault::None).await else {
+        return;
+    };
     let more = "min_replicas = 1\ntimeout = '3s'\nattempts = 50\nretry = ['1h']\nbreaker = false";
     let primary = Redis::with(Fault::None).await.unwrap();
     let both = format!("{},{}", primary.line.addr, replica.line.addr);
@@ -275,25 +426,50 @@ async fn a_job_is_done_only_when_a_replica_has_its_entry() {
     let stage = Stage::of(primary, database().await, &both).await;
     stage.server.allow("hookgate", "+wait").await;
     stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(424)));
-    assert!(last_error(&stage.pool).await.contains("`min_replicas` is not met"));
-    stage.server.run("CONFIG SET repl-diskless-sync-delay 0").await;
-    replica.run(&format!("CONFIG SET masterauth {SECRET}")).await;
-    replica.run(&format!("REPLICAOF 127.0.0.1 {}", stage.server.port)).await;
+    assert_eq!(
+        stage.first_attempt().await,
+        ("failed".to_owned(), Some(424))
+    );
+    assert!(
+        last_error(&stage.pool)
+            .await
+            .contains("`min_replicas` is not met")
+    );
+    stage
+        .server
+        .run("CONFIG SET repl-diskless-sync-delay 0")
+        .await;
+    replica
+        .run(&format!("CONFIG SET masterauth {SECRET}"))
+        .await;
+    replica
+        .run(&format!("REPLICAOF 127.0.0.1 {}", stage.server.port))
+        .await;
     // The retry begins with the replica, which has the marker by then.
     eventually("it is in sync", true, async || {
-        replica.ask::<String>(0, "INFO replication").await.contains("link_status:up")
+        replica
+            .ask::<String>(0, "INFO replication")
+            .await
+            .contains("link_status:up")
     })
     .await;
     stage.settle().await;
-    assert_eq!((replica.received().await.len(), deaths(&stage.pool).await.len()), (1, 0));
+    assert_eq!(
+        (
+            replica.received().await.len(),
+            deaths(&stage.pool).await.len()
+        ),
+        (1, 0)
+    );
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
-    let Some(redis) = Redis::with(Fault::None).await else { return };
+    let Some(redis) = Redis::with(Fault::None).await else {
+        return;
+    };
     let (mut daemon, mut cases, mut script) = (Daemon::new(), Vec::new(), String::new());
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
     script += &format!(
@@ -305,13 +481,20 @@ async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
         ("subjectAltName=DNS:other.test", "`tls.server_name`"),
     ] {
         let port = daemon.port();
-        let file = if extension.is_empty() { "" } else { "-extfile more" };
+        let file = if extension.is_empty() {
+            ""
+        } else {
+            "-extfile more"
+        };
         script += &format!(
             "echo {extension} >more; openssl x509 -req -in csr -CA ca.pem -CAkey ca.key -set_serial 1 -out {port} {file}
              redis-server --bind 127.0.0.1 --port 0 --tls-port {port} --tls-cert-file {port} --tls-key-file key --tls-auth-clients no >{port}.log &
              until grep -q Ready {port}.log; do sleep 0.05; done\n"
         );
-        let at = format!("127.0.0.1:{port}'\ntls.ca.file = {:?}", daemon.folder.join("ca.pem"));
+        let at = format!(
+            "127.0.0.1:{port}'\ntls.ca.file = {:?}",
+            daemon.folder.join("ca.pem")
+        );
         for to in [
             "stream = 'a'\nto = 'rediss",
             "topic = 'a'\nto = 'kafka+tls",
@@ -321,7 +504,10 @@ async fn a_certificates_fault_comes_with_its_remedy_for_every_kind() {
             cases.push((format!("{to}://{at}"), (None, remedy)));
         }
         if extension.contains("other") {
-            cases.push((format!("stream = 'a'\nto = 'rediss://{at}\ntls.server_name = 'other.test'"), DELIVERS));
+            cases.push((
+                format!("stream = 'a'\nto = 'rediss://{at}\ntls.server_name = 'other.test'"),
+                DELIVERS,
+            ));
         }
     }
     daemon.start(&(script + "echo all up; wait"), "all up");

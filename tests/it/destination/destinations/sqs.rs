@@ -49,7 +49,13 @@ impl Queue {
     async fn new(suffix: &str, fault: Fault) -> Option<Self> {
         let moto = tokio::task::spawn_blocking(moto).await.unwrap()?;
         let name = format!("{}{suffix}", uuid::Uuid::new_v4());
-        let queue = Self { moto, line: Line::to(moto, fault), name, fault, taken: Mutex::default() };
+        let queue = Self {
+            moto,
+            line: Line::to(moto, fault),
+            name,
+            fault,
+            taken: Mutex::default(),
+        };
         if fault != Fault::Refusing {
             queue.create().await;
         }
@@ -57,21 +63,42 @@ impl Queue {
     }
 
     async fn create(&self) {
-        let attributes = if self.name.ends_with(".fifo") { json!({ "FifoQueue": "true" }) } else { json!({}) };
-        self.call("CreateQueue", json!({ "QueueName": self.name, "Attributes": attributes })).await;
+        let attributes = if self.name.ends_with(".fifo") {
+            json!({ "FifoQueue": "true" })
+        } else {
+            json!({})
+        };
+        self.call(
+            "CreateQueue",
+            json!({ "QueueName": self.name, "Attributes": attributes }),
+        )
+        .await;
     }
 
     async fn call(&self, action: &str, mut parameters: Value) -> Value {
         if action != "CreateQueue" {
-            parameters["QueueUrl"] = format!("http://{}/123456789012/{}", self.moto, self.name).into();
+            parameters["QueueUrl"] =
+                format!("http://{}/123456789012/{}", self.moto, self.name).into();
         }
         // moto reads the service and the region from a signature, and checks nothing else of it.
-        let scope =
-            "AWS4-HMAC-SHA256 Credential=test/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0";
-        let request = client().post(format!("http://{}/", self.moto)).header("authorization", scope);
-        let request = request.header("content-type", "application/x-amz-json-1.0").body(parameters.to_string());
-        let answer = request.header("x-amz-target", format!("AmazonSQS.{action}")).send().await.unwrap();
-        answer.error_for_status().unwrap().json().await.unwrap_or_default()
+        let scope = "AWS4-HMAC-SHA256 Credential=test/20260101/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0";
+        let request = client()
+            .post(format!("http://{}/", self.moto))
+            .header("authorization", scope);
+        let request = request
+            .header("content-type", "application/x-amz-json-1.0")
+            .body(parameters.to_string());
+        let answer = request
+            .header("x-amz-target", format!("AmazonSQS.{action}"))
+            .send()
+            .await
+            .unwrap();
+        answer
+            .error_for_status()
+            .unwrap()
+            .json()
+            .await
+            .unwrap_or_default()
     }
 
     /// The next messages, which stay in the queue.
@@ -79,7 +106,10 @@ impl Queue {
         let all = json!({
             "MaxNumberOfMessages": 10, "VisibilityTimeout": 0, "MessageAttributeNames": ["All"], "AttributeNames": ["All"],
         });
-        self.call("ReceiveMessage", all).await["Messages"].as_array().cloned().unwrap_or_default()
+        self.call("ReceiveMessage", all).await["Messages"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
     }
 
     async fn messages(&self) -> Vec<Value> {
@@ -93,7 +123,11 @@ impl Queue {
                 return self.taken.lock().unwrap().clone();
             }
             for message in next {
-                self.call("DeleteMessage", json!({ "ReceiptHandle": message["ReceiptHandle"] })).await;
+                self.call(
+                    "DeleteMessage",
+                    json!({ "ReceiptHandle": message["ReceiptHandle"] }),
+                )
+                .await;
                 self.taken.lock().unwrap().push(message);
             }
         }
@@ -103,9 +137,13 @@ impl Queue {
 /// Reads a message as the guide says.
 fn decoded(message: &Value) -> Received {
     let attributes = message["MessageAttributes"].as_object().unwrap().iter();
-    let mut headers: BTreeMap<String, String> =
-        attributes.map(|(name, it)| (name.clone(), it["StringValue"].as_str().unwrap().to_owned())).collect();
-    assert!(headers.len() <= 10 && !headers.values().any(String::is_empty), "{headers:?}");
+    let mut headers: BTreeMap<String, String> = attributes
+        .map(|(name, it)| (name.clone(), it["StringValue"].as_str().unwrap().to_owned()))
+        .collect();
+    assert!(
+        headers.len() <= 10 && !headers.values().any(String::is_empty),
+        "{headers:?}"
+    );
     let text = message["Body"].as_str().unwrap();
     let body = match headers.get("hookgate-body-encoding").map(String::as_str) {
         None => text.into(),
@@ -113,7 +151,10 @@ fn decoded(message: &Value) -> Received {
         Some(_) => BASE64_STANDARD.decode(text).unwrap(),
     };
     let rest = headers.remove("hookgate-headers");
-    headers.extend(rest.iter().flat_map(|json| serde_json::from_str::<BTreeMap<String, String>>(json).unwrap()));
+    headers.extend(
+        rest.iter()
+            .flat_map(|json| serde_json::from_str::<BTreeMap<String, String>>(json).unwrap()),
+    );
     Received { headers, body }
 }
 
@@ -151,9 +192,20 @@ impl Server for Queue {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn any_body_and_header_reaches_a_standard_queue_intact_within_the_queues_own_limit() {
-    let Some(queue) = Queue::new("", Fault::None).await else { return };
-    queue.call("SetQueueAttributes", json!({ "Attributes": { "MaximumMessageSize": "4096" } })).await;
-    let gateway = OneForward::start(&format!("{}\nheaders = {{ 'aws.x' = 'a' }}", queue.settings()), &[]).await;
+    let Some(queue) = Queue::new("", Fault::None).await else {
+        return;
+    };
+    queue
+        .call(
+            "SetQueueAttributes",
+            json!({ "Attributes": { "MaximumMessageSize": "4096" } }),
+        )
+        .await;
+    let gateway = OneForward::start(
+        &format!("{}\nheaders = {{ 'aws.x' = 'a' }}", queue.settings()),
+        &[],
+    )
+    .await;
     let bodies: [(&[u8], _); 5] = [
         ("\t\r\n<é😀\u{7f}\u{fffd}>".as_bytes(), None),
         (b"", Some("empty")),
@@ -161,48 +213,105 @@ async fn any_body_and_header_reaches_a_standard_queue_intact_within_the_queues_o
         (b"a\0b", Some("base64")),
         ("\u{ffff}".as_bytes(), Some("base64")),
     ];
-    let odd = [("x-empty", ""), ("x..dots", "1"), ("x+plus", "1"), ("x-no-character", "\u{fffe}")];
+    let odd = [
+        ("x-empty", ""),
+        ("x..dots", "1"),
+        ("x+plus", "1"),
+        ("x-no-character", "\u{fffe}"),
+    ];
     for (n, (body, _)) in bodies.iter().enumerate() {
-        let event = Signed::standard(&format!("evt_{n}"), *body).with("x-twice", "a").with("x-twice", "b");
-        let attempt = gateway.attempt(odd.iter().fold(event, |event, (name, value)| event.with(name, value))).await;
+        let event = Signed::standard(&format!("evt_{n}"), *body)
+            .with("x-twice", "a")
+            .with("x-twice", "b");
+        let attempt = gateway
+            .attempt(
+                odd.iter()
+                    .fold(event, |event, (name, value)| event.with(name, value)),
+            )
+            .await;
         assert_eq!(attempt.outcome, "ok", "{attempt:?}");
     }
     let messages = queue.messages().await;
     assert_eq!(messages.len(), bodies.len());
     for (message, (body, encoding)) in messages.iter().zip(bodies) {
-        let (Received { headers, body: read }, attributes) = (decoded(message), &message["MessageAttributes"]);
-        assert_eq!((&read[..], attributes["hookgate-body-encoding"]["StringValue"].as_str()), (body, encoding));
-        assert!(attributes.get("webhook-id").is_some() && attributes.get("aws.x").is_none(), "{attributes}");
-        assert!(!message.to_string().contains(['\u{fffe}', '\u{ffff}']), "{message}");
-        assert!(message["Attributes"].get("MessageGroupId").is_none(), "{message}");
+        let (
+            Received {
+                headers,
+                body: read,
+            },
+            attributes,
+        ) = (decoded(message), &message["MessageAttributes"]);
+        assert_eq!(
+            (
+                &read[..],
+                attributes["hookgate-body-encoding"]["StringValue"].as_str()
+            ),
+            (body, encoding)
+        );
+        assert!(
+            attributes.get("webhook-id").is_some() && attributes.get("aws.x").is_none(),
+            "{attributes}"
+        );
+        assert!(
+            !message.to_string().contains(['\u{fffe}', '\u{ffff}']),
+            "{message}"
+        );
+        assert!(
+            message["Attributes"].get("MessageGroupId").is_none(),
+            "{message}"
+        );
         for (name, value) in odd.into_iter().chain([("x-twice", "a, b"), ("aws.x", "a")]) {
             assert_eq!(headers[name], value, "{name}");
         }
     }
-    let attempt = gateway.attempt(Signed::github("evt_large", "push", "x".repeat(5000))).await;
-    assert!(attempt.outcome == "permanent" && attempt.error.contains("`MaximumMessageSize` is 4096"), "{attempt:?}");
+    let attempt = gateway
+        .attempt(Signed::github("evt_large", "push", "x".repeat(5000)))
+        .await;
+    assert!(
+        attempt.outcome == "permanent" && attempt.error.contains("`MaximumMessageSize` is 4096"),
+        "{attempt:?}"
+    );
     gateway.running.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_group_is_the_ordering_key_or_its_hash_and_events_without_a_key_share_none() {
-    let Some(queue) = Queue::new(".fifo", Fault::None).await else { return };
+    let Some(queue) = Queue::new(".fifo", Fault::None).await else {
+        return;
+    };
     let gateway = OneForward::start(&queue.settings(), &[]).await;
-    let keys = ["k".repeat(128), "k".repeat(129), "a b".to_owned(), "é".to_owned()];
+    let keys = [
+        "k".repeat(128),
+        "k".repeat(129),
+        "a b".to_owned(),
+        "é".to_owned(),
+    ];
     for (n, key) in keys.iter().enumerate() {
-        gateway.send(Signed::stripe_event(&format!("evt_{n}"), "a.b", key)).await;
+        gateway
+            .send(Signed::stripe_event(&format!("evt_{n}"), "a.b", key))
+            .await;
     }
     for id in ["evt_a", "evt_b"] {
         gateway.send(Signed::standard(id, "{}")).await;
     }
     gateway.finish().await;
     let messages = queue.messages().await;
-    let group = |message: &Value| message["Attributes"]["MessageGroupId"].as_str().unwrap().to_owned();
+    let group = |message: &Value| {
+        message["Attributes"]["MessageGroupId"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
     let groups: BTreeSet<String> = messages.iter().map(group).collect();
     assert_eq!(groups.len(), 6, "{groups:?}");
     assert!(groups.contains(&keys[0]), "{groups:?}");
-    assert!(keys[1..].iter().all(|key| groups.contains(&hex::encode(Sha256::digest(key)))), "{groups:?}");
+    assert!(
+        keys[1..]
+            .iter()
+            .all(|key| groups.contains(&hex::encode(Sha256::digest(key)))),
+        "{groups:?}"
+    );
     gateway.running.shutdown().await;
 }
 
@@ -213,14 +322,70 @@ async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
     type Case<'a> = (u16, &'a str, &'a str, &'a str, Option<i32>, &'a str);
     const CASES: [Case<'_>; 9] = [
         (200, "", "", "failed", None, "another MD5"),
-        (400, "QueueDoesNotExist", "No queue.", "failed", Some(503), "create the queue"),
-        (403, "AccessDenied", "Not authorized.", "permanent", Some(403), "allow sqs:SendMessage"),
-        (400, "KmsAccessDenied", "No key.", "permanent", Some(403), "kms:GenerateDataKey"),
-        (400, "InvalidSignatureException", "Signature expired: …", "failed", Some(403), "clock"),
-        (403, "ExpiredToken", "Expired.", "failed", Some(403), "replace them and reload"),
-        (403, "SignatureDoesNotMatch", SESSION, "failed", Some(403), "SignatureDoesNotMatch: ***; check"),
-        (500, "InternalFailure", "Oops.", "failed", Some(500), "InternalFailure: Oops."),
-        (400, "RequestThrottled", "Slow down.", "snoozed", Some(429), "this forward pauses"),
+        (
+            400,
+            "QueueDoesNotExist",
+            "No queue.",
+            "failed",
+            Some(503),
+            "create the queue",
+        ),
+        (
+            403,
+            "AccessDenied",
+            "Not authorized.",
+            "permanent",
+            Some(403),
+            "allow sqs:SendMessage",
+        ),
+        (
+            400,
+            "KmsAccessDenied",
+            "No key.",
+            "permanent",
+            Some(403),
+            "kms:GenerateDataKey",
+        ),
+        (
+            400,
+            "InvalidSignatureException",
+            "Signature expired: …",
+            "failed",
+            Some(403),
+            "clock",
+        ),
+        (
+            403,
+            "ExpiredToken",
+            "Expired.",
+            "failed",
+            Some(403),
+            "replace them and reload",
+        ),
+        (
+            403,
+            "SignatureDoesNotMatch",
+            SESSION,
+            "failed",
+            Some(403),
+            "SignatureDoesNotMatch: ***; check",
+        ),
+        (
+            500,
+            "InternalFailure",
+            "Oops.",
+            "failed",
+            Some(500),
+            "InternalFailure: Oops.",
+        ),
+        (
+            400,
+            "RequestThrottled",
+            "Slow down.",
+            "snoozed",
+            Some(429),
+            "this forward pauses",
+        ),
     ];
     let sqs = Scripted::start(async |asked: Asked| {
         let (status, code, message, ..) = CASES[asked.index.min(CASES.len() - 1)];
@@ -229,12 +394,24 @@ async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
         (StatusCode::from_u16(status).unwrap(), Json(body))
     })
     .await;
-    let gateway = OneForward::start(&format!("{}\npermanent = '4xx'", settings(sqs.addr, "orders")), &[]).await;
+    let gateway = OneForward::start(
+        &format!("{}\npermanent = '4xx'", settings(sqs.addr, "orders")),
+        &[],
+    )
+    .await;
     for (n, (.., outcome, status, part)) in CASES.into_iter().enumerate() {
         let attempt = gateway.attempt(event(n)).await;
-        assert_eq!((attempt.outcome.as_str(), attempt.status), (outcome, status), "{attempt:?}");
+        assert_eq!(
+            (attempt.outcome.as_str(), attempt.status),
+            (outcome, status),
+            "{attempt:?}"
+        );
         assert!(attempt.error.contains(part), "{attempt:?}");
-        assert_eq!(attempt.called == Some(false), !matches!(status, None | Some(500)), "{attempt:?}");
+        assert_eq!(
+            attempt.called == Some(false),
+            !matches!(status, None | Some(500)),
+            "{attempt:?}"
+        );
     }
     gateway.running.shutdown().await;
     assert_signed(&[(sqs.asked().remove(0), "sqs")], "eu-west-1", KEY);
@@ -243,9 +420,14 @@ async fn requests_are_signed_and_each_answer_has_its_outcome_and_remedy() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_port_without_tls_is_named_with_the_scheme_for_it() {
-    let Some(queue) = Queue::new("", Fault::None).await else { return };
+    let Some(queue) = Queue::new("", Fault::None).await else {
+        return;
+    };
     let gateway = OneForward::start(&queue.settings().replace("sqs+http://", "sqs://"), &[]).await;
     let attempt = gateway.attempt(Signed::standard("evt_1", "{}")).await;
-    assert!(attempt.error.contains("has to begin with sqs+http://"), "{attempt:?}");
+    assert!(
+        attempt.error.contains("has to begin with sqs+http://"),
+        "{attempt:?}"
+    );
     gateway.running.shutdown().await;
 }

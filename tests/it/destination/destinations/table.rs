@@ -43,17 +43,42 @@ impl Server for Table {
         let database = database().await;
         let pool = database.pool().await;
         let user = database.options().get_username().to_owned();
-        let line = Line::losing(database.address(), fault, Loss { after: b"commit\0", is_silent: false });
+        let line = Line::losing(
+            database.address(),
+            fault,
+            Loss {
+                after: b"commit\0",
+                is_silent: false,
+            },
+        );
         if fault == Fault::Refusing {
-            execute(&pool, &format!("alter database {} set default_transaction_read_only = on", database.name())).await;
+            execute(
+                &pool,
+                &format!(
+                    "alter database {} set default_transaction_read_only = on",
+                    database.name()
+                ),
+            )
+            .await;
         }
-        Some(Self { line, database, pool, user })
+        Some(Self {
+            line,
+            database,
+            pool,
+            user,
+        })
     }
 
     async fn recover(&mut self) {
         self.line.open();
-        execute(&self.pool, &format!("begin read write; alter database {} reset all; commit", self.database.name()))
-            .await;
+        execute(
+            &self.pool,
+            &format!(
+                "begin read write; alter database {} reset all; commit",
+                self.database.name()
+            ),
+        )
+        .await;
     }
 
     fn settings(&self) -> String {
@@ -77,7 +102,9 @@ impl Server for Table {
     async fn received(&self) -> Vec<Received> {
         let rows = sqlx::query_as("select headers, body from public.events order by written_in");
         let rows: Vec<(Json<_>, Vec<u8>)> = rows.fetch_all(&self.pool).await.unwrap();
-        rows.into_iter().map(|(Json(headers), body)| Received { headers, body }).collect()
+        rows.into_iter()
+            .map(|(Json(headers), body)| Received { headers, body })
+            .collect()
     }
 }
 
@@ -85,8 +112,12 @@ const PATIENT: &str = "retry = ['1h']\nattempts = 20\nbreaker = false";
 
 /// Starts a gateway that writes to `table`, at `to`.
 async fn start(database: &TestDatabase, to: &TestDatabase, table: &str, more: &str) -> Running {
-    let forward = format!("[[forward]]\nname = 'app'\nfrom = '*'\nto = '{}'\ntable = '{table}'\n{more}", to.url());
-    let settings = Settings::from_toml(&toml(database, &forward), &BTreeMap::new(), Mode::Dev).unwrap();
+    let forward = format!(
+        "[[forward]]\nname = 'app'\nfrom = '*'\nto = '{}'\ntable = '{table}'\n{more}",
+        to.url()
+    );
+    let settings =
+        Settings::from_toml(&toml(database, &forward), &BTreeMap::new(), Mode::Dev).unwrap();
     gateway_builder().settings(settings).start().await.unwrap()
 }
 
@@ -106,13 +137,19 @@ async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
         b"{\"n\":\"\xff\0\"}",
         b"n='); drop table events; --",
     ];
-    let events: Vec<_> = (0..).zip(bodies).map(|(n, body)| Signed::standard(&format!("evt_{n}"), body)).collect();
+    let events: Vec<_> = (0..)
+        .zip(bodies)
+        .map(|(n, body)| Signed::standard(&format!("evt_{n}"), body))
+        .collect();
     futures_util::future::join_all(events.iter().map(|event| stage.post(event))).await;
     stage.settle().await;
     assert_eq!(attempts(&stage.pool).await, vec![(1, "ok".to_owned()); 7]);
     let rows = sqlx::query_as("select body, payload->>'n' from events order by event_id");
     let rows: Vec<(Vec<u8>, Option<String>)> = rows.fetch_all(&stage.server.pool).await.unwrap();
-    assert_eq!(rows.iter().map(|(body, _)| &body[..]).collect::<Vec<_>>(), bodies);
+    assert_eq!(
+        rows.iter().map(|(body, _)| &body[..]).collect::<Vec<_>>(),
+        bodies
+    );
     let numbers: Vec<_> = rows.iter().filter_map(|(_, n)| n.as_deref()).collect();
     assert_eq!(numbers, ["12345678901234567890.123456789", "1"]);
     stage.gateway.shutdown().await;
@@ -120,21 +157,39 @@ async fn bytes_are_kept_and_json_is_queryable_where_postgres_can_hold_it() {
 
 #[tokio::test]
 #[ignore = "system: needs PgBouncer"]
-async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_database_through_a_pooler() {
+async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_database_through_a_pooler()
+ {
     let database = database().await;
     let through = pgbouncer::before(&database).unwrap_or_else(|| database.clone());
     let more = "[source.gocardless]\nprovider = 'gocardless'\nsecrets = ['secret-of-gocardless']";
     let table = r#"App."Web ""hooks""""#;
-    let gateways = [start(&database, &through, table, more).await, start(&database, &through, table, more).await];
+    let gateways = [
+        start(&database, &through, table, more).await,
+        start(&database, &through, table, more).await,
+    ];
     for (gateway, ids) in gateways.iter().zip([0..20, 10..30]) {
         let event = |n| json!({ "id": format!("EV{n}"), "resource_type": "payments", "action": "paid_out" });
-        let body = json!({ "events": ids.map(event).collect::<Vec<_>>() }).to_string().into_bytes();
-        let batch = Signed::new("gocardless", "gocardless", "secret-of-gocardless", Default::default(), "", body);
+        let body = json!({ "events": ids.map(event).collect::<Vec<_>>() })
+            .to_string()
+            .into_bytes();
+        let batch = Signed::new(
+            "gocardless",
+            "gocardless",
+            "secret-of-gocardless",
+            Default::default(),
+            "",
+            body,
+        );
         batch.insist(gateway.ingest_addr().unwrap()).await;
     }
     let pool = database.pool().await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!(attempts(&pool).await, vec![(1, "ok".to_owned()); 30], "{}", last_error(&pool).await);
+    assert_eq!(
+        attempts(&pool).await,
+        vec![(1, "ok".to_owned()); 30],
+        "{}",
+        last_error(&pool).await
+    );
     let rows = r#"select count(*) from app."Web ""hooks""" where payload->>'id' = event_id"#;
     assert_eq!(number(&pool, rows).await, 30);
     for gateway in gateways {
@@ -146,8 +201,14 @@ async fn two_gateways_write_a_row_for_each_event_of_a_batch_into_their_own_datab
 async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
     let mut server = Table::with(Fault::None).await.unwrap();
     server.user = format!("writer_{}", server.database.name());
-    execute(&server.pool, &format!("create role {} login; revoke create on schema public from public", server.user))
-        .await;
+    execute(
+        &server.pool,
+        &format!(
+            "create role {} login; revoke create on schema public from public",
+            server.user
+        ),
+    )
+    .await;
     let forward = forward(&server, "app", "*", PATIENT);
     let stage = Stage::of(server, database().await, &forward).await;
     let target = &stage.server.pool;
@@ -155,14 +216,25 @@ async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
     let mend = async |id: &str, expected: &str, before: &str| {
         let tried = attempts(&stage.pool).await.len();
         stage.send(id).await;
-        eventually("an attempt", tried + 1, async || attempts(&stage.pool).await.len()).await;
+        eventually("an attempt", tried + 1, async || {
+            attempts(&stage.pool).await.len()
+        })
+        .await;
         let error = last_error(&stage.pool).await;
         assert!(error.contains(expected), "{error}");
-        execute(target, error.split_once(before).unwrap().1.trim_matches('`')).await;
+        execute(
+            target,
+            error.split_once(before).unwrap().1.trim_matches('`'),
+        )
+        .await;
         stage.settle().await;
     };
     mend("evt_1", "does not exist, and can't be created", "run: ").await;
-    execute(target, &format!("revoke insert on events from {}", stage.server.user)).await;
+    execute(
+        target,
+        &format!("revoke insert on events from {}", stage.server.user),
+    )
+    .await;
     mend("evt_2", "permission denied", "needs: ").await;
     execute(target, "alter table events drop constraint events_pkey").await;
     mend("evt_3", "has no unique key on `webhook_id`", "run ").await;
@@ -176,19 +248,37 @@ async fn each_fault_of_a_table_names_the_statements_that_mend_it() {
 async fn no_body_is_lost_in_a_table_that_has_only_payload() {
     let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
     let target = &stage.server.pool;
-    execute(target, "create table public.events (webhook_id text primary key, payload jsonb)").await;
+    execute(
+        target,
+        "create table public.events (webhook_id text primary key, payload jsonb)",
+    )
+    .await;
     let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
     gzip.write_all(br#"{"n":1}"#).unwrap();
-    stage.post(&Signed::standard("evt_1", gzip.finish().unwrap()).with("content-encoding", "gzip")).await;
+    stage
+        .post(&Signed::standard("evt_1", gzip.finish().unwrap()).with("content-encoding", "gzip"))
+        .await;
     stage.settle().await;
-    assert_eq!(texts(target, "select payload->>'n' from events").await, [Some("1".to_owned())]);
+    assert_eq!(
+        texts(target, "select payload->>'n' from events").await,
+        [Some("1".to_owned())]
+    );
 
     stage.post(&Signed::standard("evt_2", "n=2")).await;
-    stage.post(&Signed::standard("evt_3", r#"{"n":"\u0000"}"#)).await;
-    eventually("each was tried", 3, async || attempts(&stage.pool).await.len()).await;
+    stage
+        .post(&Signed::standard("evt_3", r#"{"n":"\u0000"}"#))
+        .await;
+    eventually("each was tried", 3, async || {
+        attempts(&stage.pool).await.len()
+    })
+    .await;
     assert_eq!(number(target, "select count(*) from events").await, 1);
     let error = last_error(&stage.pool).await;
-    execute(target, error.split_once("run ").unwrap().1.trim_matches('`')).await;
+    execute(
+        target,
+        error.split_once("run ").unwrap().1.trim_matches('`'),
+    )
+    .await;
     stage.settle().await;
     assert_eq!(number(target, "select count(body) from events").await, 2);
     stage.gateway.shutdown().await;
@@ -197,11 +287,21 @@ async fn no_body_is_lost_in_a_table_that_has_only_payload() {
 #[tokio::test]
 async fn no_table_is_created_beside_one_whose_name_has_capitals() {
     let stage = Stage::<Table>::with(Fault::None, PATIENT).await.unwrap();
-    execute(&stage.server.pool, r#"create table public."Events" (webhook_id text primary key, body bytea)"#).await;
+    execute(
+        &stage.server.pool,
+        r#"create table public."Events" (webhook_id text primary key, body bytea)"#,
+    )
+    .await;
     stage.send("evt_1").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(503)));
+    assert_eq!(
+        stage.first_attempt().await,
+        ("failed".to_owned(), Some(503))
+    );
     let error = last_error(&stage.pool).await;
-    assert!(error.contains(r#"write table = '"public"."Events"'"#), "{error}");
+    assert!(
+        error.contains(r#"write table = '"public"."Events"'"#),
+        "{error}"
+    );
     stage.gateway.shutdown().await;
 }
 
@@ -211,11 +311,25 @@ async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row()
     let own = "create table public.events (id bigserial primary key, webhook_id uuid unique, payload jsonb, note text, \
                constraint wanted check (payload->>'id' <> 'evt_private'))";
     execute(&stage.server.pool, own).await;
-    let sent = futures_util::future::join_all(["evt_1", "evt_private", "evt_2"].map(|id| stage.send(id))).await;
-    eventually("each was tried", 3, async || attempts(&stage.pool).await.len()).await;
-    let errors = texts(&stage.pool, "select status || ' ' || error from hookgate.attempts where outcome <> 'ok'").await;
-    let [Some(error)] = &errors[..] else { panic!("{errors:?}") };
-    assert!(error.starts_with("422") && error.contains("wanted") && !error.contains("evt_private"), "{error}");
+    let sent =
+        futures_util::future::join_all(["evt_1", "evt_private", "evt_2"].map(|id| stage.send(id)))
+            .await;
+    eventually("each was tried", 3, async || {
+        attempts(&stage.pool).await.len()
+    })
+    .await;
+    let errors = texts(
+        &stage.pool,
+        "select status || ' ' || error from hookgate.attempts where outcome <> 'ok'",
+    )
+    .await;
+    let [Some(error)] = &errors[..] else {
+        panic!("{errors:?}")
+    };
+    assert!(
+        error.starts_with("422") && error.contains("wanted") && !error.contains("evt_private"),
+        "{error}"
+    );
 
     execute(
         &stage.server.pool,
@@ -225,7 +339,11 @@ async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row()
     stage.force_replay(&sent[0]).await;
     let_time_pass(&stage.pool).await;
     stage.settle().await;
-    let rows = texts(&stage.server.pool, "select concat(payload->>'id', '/', note) from events").await;
+    let rows = texts(
+        &stage.server.pool,
+        "select concat(payload->>'id', '/', note) from events",
+    )
+    .await;
     let mut rows: Vec<String> = rows.into_iter().flatten().collect();
     rows.sort();
     assert_eq!(rows, ["/read", "evt_1/read", "evt_private/"]);
@@ -235,22 +353,44 @@ async fn a_table_keeps_its_own_columns_and_rules_and_a_replay_rewrites_the_row()
 #[test]
 fn a_forward_that_cannot_work_is_refused_without_its_password() {
     for (lines, expected) in [
-        ("to = 'postgres://me:hunter2@db/app'", "`forward.app.table` is missing"),
-        ("to = 'postgres://me:hunter2@db/app'\ntable = 'web-hooks'", "double quotes"),
-        ("to = 'postgres://me:hunter2@db/app'\ntable = 'hookgate.jobs'", "the gateway's own tables"),
-        ("to = 'postgres://me:hunter2@db/app?sslmod=require'\ntable = 'a'", "`sslmod`"),
+        (
+            "to = 'postgres://me:hunter2@db/app'",
+            "`forward.app.table` is missing",
+        ),
+        (
+            "to = 'postgres://me:hunter2@db/app'\ntable = 'web-hooks'",
+            "double quotes",
+        ),
+        (
+            "to = 'postgres://me:hunter2@db/app'\ntable = 'hookgate.jobs'",
+            "the gateway's own tables",
+        ),
+        (
+            "to = 'postgres://me:hunter2@db/app?sslmod=require'\ntable = 'a'",
+            "`sslmod`",
+        ),
         ("to = 'postgres://me:1/hunter2@db/app'\ntable = 'a'", "%2F"),
-        ("to = 'http://app'\nsign = 'none'\ntable = 'a'", "is for a Postgres table"),
+        (
+            "to = 'http://app'\nsign = 'none'\ntable = 'a'",
+            "is for a Postgres table",
+        ),
     ] {
         let text = format!("[[forward]]\nname = 'app'\nfrom = '@outbox'\n{lines}");
-        let refused = Settings::from_toml(&text, &BTreeMap::new(), Mode::Serve).unwrap_err().to_string();
-        assert!(refused.contains(expected) && !refused.contains("hunter2"), "{refused}");
+        let refused = Settings::from_toml(&text, &BTreeMap::new(), Mode::Serve)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refused.contains(expected) && !refused.contains("hunter2"),
+            "{refused}"
+        );
     }
 }
 
 #[tokio::test]
 async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
-    let stage = Stage::<Table>::with(Fault::None, &format!("{PATIENT}\nconcurrency = 1")).await.unwrap();
+    let stage = Stage::<Table>::with(Fault::None, &format!("{PATIENT}\nconcurrency = 1"))
+        .await
+        .unwrap();
     let changes = [
         "create table public.events (webhook_id text primary key, payload jsonb, tenant text)",
         "alter table events add event_id text",
@@ -261,9 +401,19 @@ async fn the_next_write_heeds_a_column_that_was_added_dropped_or_retyped() {
     for (n, change) in changes.into_iter().enumerate() {
         execute(&stage.server.pool, change).await;
         stage.send(&format!("evt_{n}")).await;
-        eventually(change, vec![(1, "ok".to_owned()); n + 1], async || attempts(&stage.pool).await).await;
+        eventually(change, vec![(1, "ok".to_owned()); n + 1], async || {
+            attempts(&stage.pool).await
+        })
+        .await;
     }
-    let filled = texts(&stage.server.pool, "select event_id from events order by payload->>'id'").await;
-    assert_eq!(filled.iter().map(Option::is_some).collect::<Vec<_>>(), [false, true, true, true, true]);
+    let filled = texts(
+        &stage.server.pool,
+        "select event_id from events order by payload->>'id'",
+    )
+    .await;
+    assert_eq!(
+        filled.iter().map(Option::is_some).collect::<Vec<_>>(),
+        [false, true, true, true, true]
+    );
     stage.gateway.shutdown().await;
 }

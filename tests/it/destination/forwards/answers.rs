@@ -20,14 +20,22 @@ async fn rules_and_defaults_read_the_body_and_its_start_is_kept() {
         api.addr
     );
     let gateway = OneForward::start(&lines, &[]).await;
-    let wanted = [("permanent", false, "no_channel"), ("failed", true, "not all successes"), ("failed", false, "503")];
+    let wanted = [
+        ("permanent", false, "no_channel"),
+        ("failed", true, "not all successes"),
+        ("failed", false, "503"),
+    ];
     for (n, (outcome, may_have_acted, said)) in wanted.into_iter().enumerate() {
         let attempt = gateway.attempt(event(n)).await;
-        assert!(attempt.outcome == outcome && attempt.error.contains(said), "{attempt:?}");
+        assert!(
+            attempt.outcome == outcome && attempt.error.contains(said),
+            "{attempt:?}"
+        );
         assert_eq!(attempt.called, Some(may_have_acted), "{attempt:?}");
     }
     assert_eq!(gateway.attempt(event(9)).await.outcome, "ok");
-    let kept = sqlx::query_scalar("select output from hookgate.attempts where outcome = 'ok'").fetch_one(&gateway.pool);
+    let kept = sqlx::query_scalar("select output from hookgate.attempts where outcome = 'ok'")
+        .fetch_one(&gateway.pool);
     let kept: String = kept.await.unwrap();
     assert_eq!(kept, "Answer: {\"ok\":true,\"for\":\"***\"}\n");
     gateway.running.shutdown().await;
@@ -38,17 +46,36 @@ async fn a_success_that_looks_like_a_failure_is_reported() {
     let api = Wire::doing(&[
         Does::AnswerAndClose("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"ok\":false}"),
         Does::AnswerAndClose("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"ok\":true}"),
-        Does::AnswerAndClose("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n<html>Blocked by policy</html>"),
+        Does::AnswerAndClose(
+            "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n<html>Blocked by policy</html>",
+        ),
     ])
     .await;
-    let gateway = OneForward::start(&format!("to = 'http://{}'\nsign = 'none'", api.addr), &[]).await;
+    let gateway =
+        OneForward::start(&format!("to = 'http://{}'\nsign = 'none'", api.addr), &[]).await;
     for n in 0..3 {
         assert_eq!(gateway.attempt(event(n)).await.outcome, "ok");
     }
-    let url = format!("http://{}/api/v1/attention", gateway.running.operator_addr().unwrap());
-    let said = async || client().get(&url).send().await.unwrap().text().await.unwrap();
-    eventually("it is reported", true, async || said().await.contains("got 2 responses with status 2xx but an error"))
-        .await;
+    let url = format!(
+        "http://{}/api/v1/attention",
+        gateway.running.operator_addr().unwrap()
+    );
+    let said = async || {
+        client()
+            .get(&url)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
+    };
+    eventually("it is reported", true, async || {
+        said()
+            .await
+            .contains("got 2 responses with status 2xx but an error")
+    })
+    .await;
     gateway.running.shutdown().await;
 }
 
@@ -62,28 +89,54 @@ async fn a_conflict_that_counts_as_done_is_so_only_for_one_event_of_a_batch() {
         api.url()
     );
     let file = gateway::toml(&database, &forward);
-    let settings = hookgate::config::Settings::from_toml(&file, &Default::default(), hookgate::config::Mode::Dev);
-    let running = gateway_builder().settings(settings.unwrap()).start().await.unwrap();
+    let settings = hookgate::config::Settings::from_toml(
+        &file,
+        &Default::default(),
+        hookgate::config::Mode::Dev,
+    );
+    let running = gateway_builder()
+        .settings(settings.unwrap())
+        .start()
+        .await
+        .unwrap();
     for id in ["1", "2"] {
-        gateway::Signed::github(id, "push", format!("{{\"n\":{id}}}")).send(running.ingest_addr().unwrap()).await;
+        gateway::Signed::github(id, "push", format!("{{\"n\":{id}}}"))
+            .send(running.ingest_addr().unwrap())
+            .await;
     }
     for events in [2, 1, 1] {
-        assert_eq!(serde_json::from_slice::<Vec<serde_json::Value>>(&api.next().await.body).unwrap().len(), events);
+        assert_eq!(
+            serde_json::from_slice::<Vec<serde_json::Value>>(&api.next().await.body)
+                .unwrap()
+                .len(),
+            events
+        );
     }
 }
 
 #[tokio::test]
 async fn a_permanent_status_ends_the_job_whatever_the_body_is() {
     let api = Wire::doing(&[
-        Does::AnswerAndClose("HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n<html><h1>Not Found</h1>"),
-        Does::AnswerAndClose("HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{\"error\":\"no such app\"}"),
+        Does::AnswerAndClose(
+            "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n<html><h1>Not Found</h1>",
+        ),
+        Does::AnswerAndClose(
+            "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{\"error\":\"no such app\"}",
+        ),
         Does::AnswerAndClose("HTTP/1.1 404 Not Found\r\ncontent-length: 99\r\n\r\ncut off"),
     ])
     .await;
-    let options = format!("to = 'http://{}'\nsign = 'none'\npermanent = [404]", api.addr);
+    let options = format!(
+        "to = 'http://{}'\nsign = 'none'\npermanent = [404]",
+        api.addr
+    );
     let gateway = OneForward::start(&options, &[]).await;
     for n in 0..3 {
-        assert_eq!(gateway.attempt(event(n)).await.outcome, "permanent", "response {n}");
+        assert_eq!(
+            gateway.attempt(event(n)).await.outcome,
+            "permanent",
+            "response {n}"
+        );
     }
     gateway.running.shutdown().await;
 }

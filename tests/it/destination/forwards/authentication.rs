@@ -25,6 +25,15 @@ async fn authorization(auth: &str) -> Option<String> {
 async fn a_token_or_a_password_goes_out_in_place_of_what_the_sender_said() {
     let bearer = authorization("auth = { bearer = { literal = 't0ken' } }").await;
     assert_eq!(bearer.as_deref(), Some("Bearer t0ken"));
-    let basic = authorization("auth = { basic = { user = 'gate', password = { literal = 'open:sesame' } } }").await;
-    assert_eq!(basic, Some(format!("Basic {}", BASE64_STANDARD.encode("gate:open:sesame"))));
+    let basic = authorization(
+        "auth = { basic = { user = 'gate', password = { literal = 'open:sesame' } } }",
+    )
+    .await;
+    assert_eq!(
+        basic,
+        Some(format!(
+            "Basic {}",
+            BASE64_STANDARD.encode("gate:open:sesame")
+        ))
+    );
 }

@@ -33,7 +33,11 @@ struct Application {
     requests: Vec<HeaderMap>,
 }
 
-async fn respond(State(application): State<Arc<Mutex<Application>>>, headers: HeaderMap, body: String) -> Response {
+async fn respond(
+    State(application): State<Arc<Mutex<Application>>>,
+    headers: HeaderMap,
+    body: String,
+) -> Response {
     let mut application = application.lock().unwrap();
     application.requests.push(headers);
 
@@ -43,13 +47,20 @@ async fn respond(State(application): State<Arc<Mutex<Application>>>, headers: He
     };
     if !application.handles_all && events.iter().any(|event| event["type"] == VOIDED) {
         let report = format!("{CAUSE}\n{DETAILS}");
-        return (StatusCode::INTERNAL_SERVER_ERROR, [("hookgate-failure", "handler")], report).into_response();
+        return (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            [("hookgate-failure", "handler")],
+            report,
+        )
+            .into_response();
     }
 
     let mut unhandled = 0_u64;
     for (position, event) in events.iter().enumerate() {
         if application.handles_all || event["type"] == PAID {
-            application.handled.push(event["id"].as_str().unwrap().to_owned());
+            application
+                .handled
+                .push(event["id"].as_str().unwrap().to_owned());
         } else {
             unhandled |= 1 << position;
         }
@@ -67,12 +78,19 @@ impl Fixture {
         let application = Arc::<Mutex<Application>>::default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let router = axum::Router::new().fallback(respond).with_state(Arc::clone(&application));
+        let router = axum::Router::new()
+            .fallback(respond)
+            .with_state(Arc::clone(&application));
         tokio::spawn(async move { axum::serve(listener, router).await });
 
         let retries = "attempts = 2\nretry = ['10ms']";
-        let lines = format!("to = 'http://{address}/'\nsecret = {{ env = 'APP_SECRET' }}\n{retries}\n{options}");
-        Self { forward: OneForward::start(&lines, &[("APP_SECRET", SECRET)]).await, application }
+        let lines = format!(
+            "to = 'http://{address}/'\nsecret = {{ env = 'APP_SECRET' }}\n{retries}\n{options}"
+        );
+        Self {
+            forward: OneForward::start(&lines, &[("APP_SECRET", SECRET)]).await,
+            application,
+        }
     }
 
     /// Queues events of one invoice, each with its id, type and version, and then lets them all run.
@@ -80,8 +98,7 @@ impl Fixture {
         post(&self.forward.running, "pause", json!({"all": true})).await;
         for (id, kind, version) in events {
             let data = json!({"object": {"id": "in_1", "object": "invoice"}});
-            let event =
-                json!({"id": id, "object": "event", "type": kind, "created": 1_700_000_000 + version, "data": data});
+            let event = json!({"id": id, "object": "event", "type": kind, "created": 1_700_000_000 + version, "data": data});
             self.forward.send(Signed::stripe(event.to_string())).await;
         }
         post(&self.forward.running, "resume", json!({"all": true})).await;
@@ -89,8 +106,18 @@ impl Fixture {
     }
 
     async fn wait_until_idle(&self) {
-        eventually("no job is left", 0, async || unfinished(&self.forward.pool).await).await;
-        assert_eq!(number(&self.forward.pool, "select count(*) from hookgate.lanes where pending <> 0").await, 0);
+        eventually("no job is left", 0, async || {
+            unfinished(&self.forward.pool).await
+        })
+        .await;
+        assert_eq!(
+            number(
+                &self.forward.pool,
+                "select count(*) from hookgate.lanes where pending <> 0"
+            )
+            .await,
+            0
+        );
     }
 
     async fn path_of(&self, event: &str) -> String {
@@ -103,7 +130,12 @@ impl Fixture {
     }
 
     async fn replay(&self, event: &str, options: Value) -> StatusCode {
-        let (status, _) = post(&self.forward.running, &format!("{}/replay", self.path_of(event).await), options).await;
+        let (status, _) = post(
+            &self.forward.running,
+            &format!("{}/replay", self.path_of(event).await),
+            options,
+        )
+        .await;
         self.wait_until_idle().await;
         status
     }
@@ -111,7 +143,9 @@ impl Fixture {
     async fn events_matching(&self, query: &str) -> Vec<String> {
         let found = get(&self.forward.running, &format!("deliveries?{query}")).await;
         let oldest_first = found["items"].as_array().unwrap().iter().rev();
-        oldest_first.map(|delivery| delivery["provider_id"].as_str().unwrap().to_owned()).collect()
+        oldest_first
+            .map(|delivery| delivery["provider_id"].as_str().unwrap().to_owned())
+            .collect()
     }
 
     fn deploy_all_handlers(&self) {
@@ -123,7 +157,17 @@ impl Fixture {
     }
 
     fn last_header(&self, name: &str) -> Option<String> {
-        Some(self.application.lock().unwrap().requests.last()?.get(name)?.to_str().unwrap().to_owned())
+        Some(
+            self.application
+                .lock()
+                .unwrap()
+                .requests
+                .last()?
+                .get(name)?
+                .to_str()
+                .unwrap()
+                .to_owned(),
+        )
     }
 }
 
@@ -141,10 +185,18 @@ async fn an_unhandled_event_is_listed_and_a_plain_replay_runs_it_with_the_same_k
 
     app.deploy_all_handlers();
     let mut replay = json!({"filter": {"handler": "app"}, "only": "unhandled", "plan": true});
-    assert_eq!(post(&app.forward.running, "replays", replay.clone()).await.1["deliveries"], 1);
+    assert_eq!(
+        post(&app.forward.running, "replays", replay.clone())
+            .await
+            .1["deliveries"],
+        1
+    );
     replay["plan"] = json!(false);
     post(&app.forward.running, "replays", replay).await;
-    eventually("both are done", 2, async || app.events_matching("state=done").await.len()).await;
+    eventually("both are done", 2, async || {
+        app.events_matching("state=done").await.len()
+    })
+    .await;
     assert_eq!(app.last_header("webhook-id").unwrap(), key);
     assert_eq!(app.last_header("hookgate-attempt").unwrap(), "3");
     assert_eq!(app.last_header("hookgate-run"), None);
@@ -157,9 +209,18 @@ async fn an_unhandled_event_is_listed_and_a_plain_replay_runs_it_with_the_same_k
 #[tokio::test]
 async fn with_latest_an_unhandled_event_neither_replaces_older_events_nor_overwrites_newer_ones() {
     let app = Fixture::start("order = 'latest'").await;
-    app.deliver(&[("evt_1", PAID, 1), ("evt_2", PAID, 2), ("evt_3", UPDATED, 3), ("evt_9", UPDATED, 9)]).await;
+    app.deliver(&[
+        ("evt_1", PAID, 1),
+        ("evt_2", PAID, 2),
+        ("evt_3", UPDATED, 3),
+        ("evt_9", UPDATED, 9),
+    ])
+    .await;
     assert_eq!(app.handled(), ["evt_2"]);
-    assert_eq!(app.delivery("evt_1").await["jobs"][0]["state"], "superseded");
+    assert_eq!(
+        app.delivery("evt_1").await["jobs"][0]["state"],
+        "superseded"
+    );
 
     app.deliver(&[("evt_4", PAID, 4)]).await;
     assert_eq!(app.handled(), ["evt_2", "evt_4"]);
@@ -169,7 +230,14 @@ async fn with_latest_an_unhandled_event_neither_replaces_older_events_nor_overwr
     app.replay("evt_9", json!({})).await;
     assert_eq!(app.handled(), ["evt_2", "evt_4", "evt_9"]);
     assert_eq!(app.delivery("evt_3").await["jobs"][0]["state"], "stale");
-    assert_eq!(number(&app.forward.pool, "select count(*) from hookgate.attempts where out_of_order").await, 0);
+    assert_eq!(
+        number(
+            &app.forward.pool,
+            "select count(*) from hookgate.attempts where out_of_order"
+        )
+        .await,
+        0
+    );
     app.forward.running.shutdown().await;
 }
 
@@ -177,35 +245,72 @@ async fn with_latest_an_unhandled_event_neither_replaces_older_events_nor_overwr
 async fn each_event_of_a_batch_gets_its_own_outcome() {
     for order in ["none", "lane"] {
         let app = Fixture::start(&format!("order = '{order}'\nbatch = {{ wait = '50ms' }}")).await;
-        app.deliver(&[("evt_1", UPDATED, 1), ("evt_2", PAID, 2), ("evt_3", UPDATED, 3)]).await;
-        app.deliver(&[("evt_4", PAID, 4), ("evt_5", VOIDED, 5)]).await;
+        app.deliver(&[
+            ("evt_1", UPDATED, 1),
+            ("evt_2", PAID, 2),
+            ("evt_3", UPDATED, 3),
+        ])
+        .await;
+        app.deliver(&[("evt_4", PAID, 4), ("evt_5", VOIDED, 5)])
+            .await;
 
-        assert_eq!(app.events_matching("state=unhandled").await, ["evt_1", "evt_3"], "{order}");
-        assert_eq!(app.events_matching("state=done").await, ["evt_2", "evt_4"], "{order}");
-        assert_eq!(app.delivery("evt_5").await["attempts"][0]["output"], DETAILS, "{order}");
-        assert!(!app.delivery("evt_4").await.to_string().contains("tell-crm"), "{order}");
+        assert_eq!(
+            app.events_matching("state=unhandled").await,
+            ["evt_1", "evt_3"],
+            "{order}"
+        );
+        assert_eq!(
+            app.events_matching("state=done").await,
+            ["evt_2", "evt_4"],
+            "{order}"
+        );
+        assert_eq!(
+            app.delivery("evt_5").await["attempts"][0]["output"],
+            DETAILS,
+            "{order}"
+        );
+        assert!(
+            !app.delivery("evt_4").await.to_string().contains("tell-crm"),
+            "{order}"
+        );
 
         app.deploy_all_handlers();
         app.replay("evt_1", json!({})).await;
-        assert_eq!(app.last_header("hookgate-out-of-order").is_some(), order == "lane");
+        assert_eq!(
+            app.last_header("hookgate-out-of-order").is_some(),
+            order == "lane"
+        );
         app.forward.running.shutdown().await;
     }
 }
 
 #[tokio::test]
 async fn the_details_of_a_failure_are_shown_encrypted_and_erased() {
-    let app = Fixture::start(&format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{KEY}' }}")).await;
+    let app = Fixture::start(&format!(
+        "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = '{KEY}' }}"
+    ))
+    .await;
     app.deliver(&[("evt_1", VOIDED, 1)]).await;
 
     let (_, shown) = command(&app.forward.running, "deliveries show evt_1").await;
-    let expected = format!("Cause: {CAUSE}\n  | Failed step: tell-crm\n  | Stack:\n  |   at tellCrm (app.ts:12)");
+    let expected = format!(
+        "Cause: {CAUSE}\n  | Failed step: tell-crm\n  | Stack:\n  |   at tellCrm (app.ts:12)"
+    );
     assert!(shown.contains(&expected), "{shown}");
     for text in [CAUSE, "tell-crm"] {
-        assert_eq!(tables_with(&app.forward.pool, text).await, Vec::<String>::new());
+        assert_eq!(
+            tables_with(&app.forward.pool, text).await,
+            Vec::<String>::new()
+        );
     }
 
-    erase(&app.forward.running, json!({"filter": {"source": "stripe"}, "unfinished": true})).await;
-    let kept = "select count(*) from hookgate.attempts where error is not null or output is not null";
+    erase(
+        &app.forward.running,
+        json!({"filter": {"source": "stripe"}, "unfinished": true}),
+    )
+    .await;
+    let kept =
+        "select count(*) from hookgate.attempts where error is not null or output is not null";
     assert_eq!(number(&app.forward.pool, kept).await, 0);
     app.forward.running.shutdown().await;
 }
@@ -214,23 +319,41 @@ async fn the_details_of_a_failure_are_shown_encrypted_and_erased() {
 async fn a_discarded_step_is_named_in_every_later_attempt_of_its_job() {
     let app = Fixture::start("order = 'lane'\nordering_key = ['json:/type']").await;
     let token = || {
-        let steps: Value = serde_json::from_str(&app.last_header("hookgate-discarded-steps")?).unwrap();
+        let steps: Value =
+            serde_json::from_str(&app.last_header("hookgate-discarded-steps")?).unwrap();
         steps["reçu"].as_str().map(str::to_owned)
     };
     app.deliver(&[("evt_1", VOIDED, 1)]).await;
     assert_eq!(token(), None);
 
-    assert_eq!(app.replay("evt_1", json!({"discard_steps": ["a\0"]})).await, 400);
-    assert_eq!(app.replay("evt_1", json!({"discard_steps": ["reçu"]})).await, 202);
+    assert_eq!(
+        app.replay("evt_1", json!({"discard_steps": ["a\0"]})).await,
+        400
+    );
+    assert_eq!(
+        app.replay("evt_1", json!({"discard_steps": ["reçu"]}))
+            .await,
+        202
+    );
     let first = token().unwrap();
 
     app.deploy_all_handlers();
     app.replay("evt_1", json!({})).await;
     assert_eq!(token().unwrap(), first);
-    assert_eq!(app.delivery("evt_1").await["jobs"][0]["lane"], VOIDED, "a finished job shows its handler's own key");
+    assert_eq!(
+        app.delivery("evt_1").await["jobs"][0]["lane"],
+        VOIDED,
+        "a finished job shows its handler's own key"
+    );
 
-    assert_eq!(app.replay("evt_1", json!({"discard_steps": ["reçu"]})).await, 400, "a finished job needs `force`");
-    app.replay("evt_1", json!({"discard_steps": ["reçu"], "force": true})).await;
+    assert_eq!(
+        app.replay("evt_1", json!({"discard_steps": ["reçu"]}))
+            .await,
+        400,
+        "a finished job needs `force`"
+    );
+    app.replay("evt_1", json!({"discard_steps": ["reçu"], "force": true}))
+        .await;
     assert_ne!(token().unwrap(), first);
     app.forward.running.shutdown().await;
 }

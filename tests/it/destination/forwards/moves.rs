@@ -28,16 +28,29 @@ impl Servers {
     async fn start() -> Self {
         let listeners = on_both().await;
         let port = listeners[0].local_addr().unwrap().port();
-        let servers =
-            Self { port, seen: Arc::default(), connections: Arc::default(), release: watch::Sender::new(false) };
-        listeners.into_iter().for_each(|listener| servers.serve(listener));
+        let servers = Self {
+            port,
+            seen: Arc::default(),
+            connections: Arc::default(),
+            release: watch::Sender::new(false),
+        };
+        listeners
+            .into_iter()
+            .for_each(|listener| servers.serve(listener));
         servers
     }
 
     fn serve(&self, listener: TcpListener) {
-        let (at, seen, released) = (listener.local_addr().unwrap().ip(), self.seen.clone(), self.release.subscribe());
+        let (at, seen, released) = (
+            listener.local_addr().unwrap().ip(),
+            self.seen.clone(),
+            self.release.subscribe(),
+        );
         let router = axum::Router::new().fallback(move |body: Bytes| {
-            let (is_slow, mut released) = (String::from_utf8_lossy(&body).contains("evt_slow"), released.clone());
+            let (is_slow, mut released) = (
+                String::from_utf8_lossy(&body).contains("evt_slow"),
+                released.clone(),
+            );
             seen.lock().unwrap().push((at, body));
             async move { drop(released.wait_for(|released| *released || !is_slow).await) }
         });
@@ -54,7 +67,8 @@ impl Servers {
 
     /// Sends a new event through the gateway, and returns the address at which it arrived.
     async fn reached(&self, ingest: SocketAddr) -> IpAddr {
-        self.reached_by(&format!("evt_{}", self.count()), ingest).await
+        self.reached_by(&format!("evt_{}", self.count()), ingest)
+            .await
     }
 
     async fn reached_by(&self, id: &str, ingest: SocketAddr) -> IpAddr {
@@ -67,13 +81,20 @@ impl Servers {
 
 /// `settings` makes the forward's URL and its other options from the servers' port.
 async fn follows(settings: impl Fn(u16) -> (String, String)) {
-    let ((database, pool), servers, name) = (database_with_effects().await, Servers::start().await, MovingName::new());
+    let ((database, pool), servers, name) = (
+        database_with_effects().await,
+        Servers::start().await,
+        MovingName::new(),
+    );
     let (to, more) = settings(servers.port);
     let gateway = name.gateway(&database, &forward(&to, &more)).await;
     let ingest = gateway.ingest_addr().unwrap();
     let reached = async || {
         let at = servers.reached(ingest).await;
-        eventually("only the slow one is left", 1, async || unfinished(&pool).await).await;
+        eventually("only the slow one is left", 1, async || {
+            unfinished(&pool).await
+        })
+        .await;
         at
     };
     assert_eq!(servers.reached_by("evt_slow", ingest).await, OLD);
@@ -82,14 +103,27 @@ async fn follows(settings: impl Fn(u16) -> (String, String)) {
     name.lead_to(&[]);
     // A check may have been under way.
     let lookups = name.lookups();
-    eventually("checks fail", true, async || reached().await == OLD && name.lookups() > lookups + 2).await;
+    eventually("checks fail", true, async || {
+        reached().await == OLD && name.lookups() > lookups + 2
+    })
+    .await;
 
     name.lead_to(&[NEW]);
     eventually("it has moved", NEW, reached).await;
     servers.release.send_replace(true);
     eventually("all are done", 0, async || unfinished(&pool).await).await;
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where outcome <> 'ok'").await, 0);
-    assert_eq!(number(&pool, "select count(*) from hookgate.deliveries").await, servers.count() as i64);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where outcome <> 'ok'"
+        )
+        .await,
+        0
+    );
+    assert_eq!(
+        number(&pool, "select count(*) from hookgate.deliveries").await,
+        servers.count() as i64
+    );
     gateway.shutdown().await;
 }
 
@@ -100,20 +134,39 @@ async fn http1_follows_a_name_and_outlasts_a_failure_of_dns() {
 
 #[tokio::test]
 async fn http2_follows_a_name_and_outlasts_a_failure_of_dns() {
-    follows(|port| (format!("http://app.test:{port}/"), "http2 = 'prior-knowledge'".to_owned())).await;
+    follows(|port| {
+        (
+            format!("http://app.test:{port}/"),
+            "http2 = 'prior-knowledge'".to_owned(),
+        )
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_proxys_own_name_is_followed() {
-    follows(|port| ("http://127.0.0.1:9/".to_owned(), format!("proxy = 'http://app.test:{port}'"))).await;
+    follows(|port| {
+        (
+            "http://127.0.0.1:9/".to_owned(),
+            format!("proxy = 'http://app.test:{port}'"),
+        )
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_connection_is_kept_while_its_name_stays_unless_only_a_proxy_resolves_it() {
     for is_proxied in [false, true] {
         let ((database, pool), servers) = (database_with_effects().await, Servers::start().await);
-        let (name, at) = (MovingName::new(), format!("http://app.test:{}", servers.port));
-        let toml = if is_proxied { forward("http://far.test/", &format!("proxy = '{at}'")) } else { forward(&at, "") };
+        let (name, at) = (
+            MovingName::new(),
+            format!("http://app.test:{}", servers.port),
+        );
+        let toml = if is_proxied {
+            forward("http://far.test/", &format!("proxy = '{at}'"))
+        } else {
+            forward(&at, "")
+        };
         let gateway = name.gateway(&database, &toml).await;
         eventually("some checks", true, async || {
             servers.reached(gateway.ingest_addr().unwrap()).await;
@@ -129,10 +182,21 @@ async fn a_connection_is_kept_while_its_name_stays_unless_only_a_proxy_resolves_
 
 #[tokio::test]
 async fn traces_follow_their_collectors_name() {
-    let ((database, _pool), servers, name) = (database_with_effects().await, Servers::start().await, MovingName::new());
-    let gateway = name.gateway(&database, &format!("[traces]\notlp = 'http://app.test:{}'", servers.port)).await;
+    let ((database, _pool), servers, name) = (
+        database_with_effects().await,
+        Servers::start().await,
+        MovingName::new(),
+    );
+    let gateway = name
+        .gateway(
+            &database,
+            &format!("[traces]\notlp = 'http://app.test:{}'", servers.port),
+        )
+        .await;
     let last_reached = async || {
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         servers.seen.lock().unwrap().last().map(|(at, _)| *at)
     };
     eventually("spans arrive", Some(OLD), &last_reached).await;

@@ -8,21 +8,34 @@ use crate::support::destination::Destination;
 use crate::support::gateway::{Signed, gateway_builder, toml};
 use crate::support::postgres::database;
 
-const SENT: [&str; 7] =
-    ["x-forwarded-for", "x-forwarded-host", "cf-ray", "cf-webhook-auth", "x-request-id", "x-team", "cookie"];
+const SENT: [&str; 7] = [
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "cf-ray",
+    "cf-webhook-auth",
+    "x-request-id",
+    "x-team",
+    "cookie",
+];
 
 /// Sends `event` with the headers [`SENT`] through a forward with the TOML in `more`. Returns those that arrive.
 async fn passed(event: Signed, more: &str) -> Vec<&'static str> {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let forward = forward(&destination.url(), more).replace("from = 'stripe'", "from = '*'");
-    let settings = Settings::from_toml(&toml(&database, &forward), &Default::default(), Mode::Dev).unwrap();
+    let settings =
+        Settings::from_toml(&toml(&database, &forward), &Default::default(), Mode::Dev).unwrap();
     let gateway = gateway_builder().settings(settings).start().await.unwrap();
-    let answer =
-        SENT.iter().fold(event, |event, name| event.with(name, "1")).send(gateway.ingest_addr().unwrap()).await;
+    let answer = SENT
+        .iter()
+        .fold(event, |event, name| event.with(name, "1"))
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 202, "{}", answer.text);
     let arrived = destination.next().await;
     gateway.shutdown().await;
-    SENT.into_iter().filter(|name| arrived.header(name).is_some()).collect()
+    SENT.into_iter()
+        .filter(|name| arrived.header(name).is_some())
+        .collect()
 }
 
 fn event() -> Signed {
@@ -31,12 +44,22 @@ fn event() -> Signed {
 
 #[tokio::test]
 async fn what_a_proxy_wrote_is_left_out_unless_the_forward_keeps_it() {
-    assert_eq!(passed(event(), "").await, ["cf-webhook-auth", "x-request-id", "x-team", "cookie"]);
+    assert_eq!(
+        passed(event(), "").await,
+        ["cf-webhook-auth", "x-request-id", "x-team", "cookie"]
+    );
     let chosen = "keep_headers = ['X-Forwarded-For', 'x-team']\n[forward_defaults]\ndrop_headers = ['x-*', 'Cookie']";
-    assert_eq!(passed(event(), chosen).await, ["x-forwarded-for", "cf-webhook-auth", "x-team"]);
+    assert_eq!(
+        passed(event(), chosen).await,
+        ["x-forwarded-for", "cf-webhook-auth", "x-team"]
+    );
     assert_eq!(passed(event(), "keep_headers = ['*']").await, SENT);
     assert_eq!(
-        passed(event(), "drop_headers = ['*']\nheaders = { x-forwarded-host = 'a' }").await,
+        passed(
+            event(),
+            "drop_headers = ['*']\nheaders = { x-forwarded-host = 'a' }"
+        )
+        .await,
         ["x-forwarded-host"]
     );
 }
@@ -45,10 +68,27 @@ async fn what_a_proxy_wrote_is_left_out_unless_the_forward_keeps_it() {
 async fn what_a_sources_own_signature_covers_is_passed_on() {
     let source = "[source.own]\nprovider = 'hmac'\nsecrets = ['key']\n\
                   hmac = { header = 'x-signature', signs = ['header:cf-ray', 'body'] }";
-    let signature = Hmac::<sha2::Sha256>::new_from_slice(b"key").unwrap().chain_update("1{}").finalize().into_bytes();
-    let event = Signed { source: "own", headers: hookgate_providers::Headers::new(), body: b"{}".to_vec() };
+    let signature = Hmac::<sha2::Sha256>::new_from_slice(b"key")
+        .unwrap()
+        .chain_update("1{}")
+        .finalize()
+        .into_bytes();
+    let event = Signed {
+        source: "own",
+        headers: hookgate_providers::Headers::new(),
+        body: b"{}".to_vec(),
+    };
     let passed = passed(event.with("x-signature", &hex::encode(signature)), source).await;
-    assert_eq!(passed, ["cf-ray", "cf-webhook-auth", "x-request-id", "x-team", "cookie"]);
+    assert_eq!(
+        passed,
+        [
+            "cf-ray",
+            "cf-webhook-auth",
+            "x-request-id",
+            "x-team",
+            "cookie"
+        ]
+    );
 }
 
 #[tokio::test]
@@ -56,12 +96,21 @@ async fn a_name_that_can_have_no_effect_is_refused() {
     let database = database().await;
     for (line, said) in [
         ("drop_headers = ['a b']", "is not a header name"),
-        ("drop_headers = ['hookgate-hops']", "has `hookgate-hops`, which hookgate or HTTP sets itself"),
+        (
+            "drop_headers = ['hookgate-hops']",
+            "has `hookgate-hops`, which hookgate or HTTP sets itself",
+        ),
         ("keep_headers = ['Host']", "has `host`"),
     ] {
         let text = toml(&database, &forward("http://127.0.0.1:9/", line));
         let why = match Settings::from_toml(&text, &Default::default(), Mode::Dev) {
-            Ok(settings) => gateway_builder().settings(settings).start().await.map(drop).unwrap_err().to_string(),
+            Ok(settings) => gateway_builder()
+                .settings(settings)
+                .start()
+                .await
+                .map(drop)
+                .unwrap_err()
+                .to_string(),
             Err(error) => error.to_string(),
         };
         assert!(why.contains(said), "{why}");

@@ -19,43 +19,71 @@ use crate::support::work::{attempts, database_with_effects, number, tried, unfin
 async fn events(script: &'static [Does], count: usize, padding: usize) -> (PgPool, Vec<Seen>) {
     let (database, pool) = database_with_effects().await;
     let wire = Wire::doing(script).await;
-    let gateway = start(&database, &forward(&format!("http://{}/", wire.addr), ""), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("http://{}/", wire.addr), ""),
+        vec![],
+    )
+    .await;
     for event in 1..=count {
         let padding = "x".repeat(padding);
         let body = format!(
             "{{\"id\": \"evt_{event}\", \"type\": \"a.b\", \"created\": 1700000000, \"data\": {{\"object\": {{\"id\": \"in_{event}\"}}}}, \"padding\": \"{padding}\"}}"
         );
-        let answer = Signed::stripe(body).send(gateway.ingest_addr().unwrap()).await;
+        let answer = Signed::stripe(body)
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(answer.status, 202, "{}", answer.text);
         let done = "select count(*) from hookgate.attempts where outcome = 'ok'";
-        eventually("it is done", event as i64, async || number(&pool, done).await).await;
+        eventually("it is done", event as i64, async || {
+            number(&pool, done).await
+        })
+        .await;
     }
     assert_eq!(unfinished(&pool).await, 0);
     let seen = wire.seen();
     // No attempt may send more than one request, however the server behaved.
     let labels: BTreeSet<_> = seen.iter().map(Seen::label).collect();
-    assert_eq!(labels.len(), seen.len(), "a request was sent twice in one attempt: {seen:#?}");
+    assert_eq!(
+        labels.len(),
+        seen.len(),
+        "a request was sent twice in one attempt: {seen:#?}"
+    );
     gateway.shutdown().await;
     (pool, seen)
 }
 
 #[tokio::test]
 async fn a_connection_that_was_closed_after_an_answer_costs_nobody_a_doubled_request() {
-    let (pool, seen) = events(&[Does::AnswerAndClose("HTTP/1.1 204 No Content\r\n\r\n")], 3, 0).await;
+    let (pool, seen) = events(
+        &[Does::AnswerAndClose("HTTP/1.1 204 No Content\r\n\r\n")],
+        3,
+        0,
+    )
+    .await;
     // Each request that the server saw must belong to its own attempt. If an attempt finds its pooled connection
     // closed, it may switch to a new connection only if it has sent nothing yet.
     assert_eq!(
         seen.len() as i64,
-        number(&pool, "select count(*) from hookgate.attempts where status is not null").await
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where status is not null"
+        )
+        .await
     );
 }
 
 /// If a reused connection closes after the request headers were sent, the retry must be recorded as a new attempt
 /// (S05 in docs/CASES.md).
 #[tokio::test]
-async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_attempt_and_no_hidden_one() {
+async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_attempt_and_no_hidden_one()
+ {
     let (pool, seen) = events(&[NO_CONTENT, Does::Vanish], 2, 0).await;
-    assert_eq!(seen.iter().map(|seen| seen.connection).collect::<Vec<_>>(), [0, 0, 1], "it was not kept");
+    assert_eq!(
+        seen.iter().map(|seen| seen.connection).collect::<Vec<_>>(),
+        [0, 0, 1],
+        "it was not kept"
+    );
     let numbers: Vec<String> = seen.iter().map(|seen| seen.label().1).collect();
     assert_eq!(numbers, ["1", "1", "2"]);
     let told = "select count(*) from hookgate.attempts where outcome = 'failed' and status is null
@@ -64,7 +92,8 @@ async fn a_kept_connection_that_is_closed_on_a_requests_head_makes_a_second_atte
 }
 
 #[tokio::test]
-async fn a_connection_that_is_reset_amid_a_requests_body_makes_a_second_attempt_and_no_hidden_one() {
+async fn a_connection_that_is_reset_amid_a_requests_body_makes_a_second_attempt_and_no_hidden_one()
+{
     let (_, seen) = events(&[NO_CONTENT, Does::Vanish, Does::Vanish], 2, 600_000).await;
     let numbers: Vec<String> = seen.iter().map(|seen| seen.label().1).collect();
     assert_eq!(numbers, ["1", "1", "2", "3"]);
@@ -72,10 +101,18 @@ async fn a_connection_that_is_reset_amid_a_requests_body_makes_a_second_attempt_
 
 #[tokio::test]
 async fn an_answer_that_is_cut_off_is_what_its_status_says_and_is_not_asked_for_again() {
-    const CUT: Does = Does::AnswerAndClose("HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nhalf of it");
+    const CUT: Does =
+        Does::AnswerAndClose("HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nhalf of it");
     let (pool, seen) = events(&[CUT], 2, 0).await;
     assert_eq!(seen.len(), 2);
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where status = 200").await, 1);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where status = 200"
+        )
+        .await,
+        1
+    );
 }
 
 /// How an HTTP/2 server refuses a request that it has seen.
@@ -127,9 +164,17 @@ async fn speak(mut stream: TcpStream, refusal: Refusal, seen: &AtomicUsize) -> s
         match refusal {
             _ if !is_whole => {}
             Refusal::GoAway if number == 0 => stream.write_all(&GO_AWAY).await?,
-            Refusal::Stream if number == 0 => stream.write_all(&[0, 0, 4, 3, 0, s0, s1, s2, s3, 0, 0, 0, 7]).await?,
+            Refusal::Stream if number == 0 => {
+                stream
+                    .write_all(&[0, 0, 4, 3, 0, s0, s1, s2, s3, 0, 0, 0, 7])
+                    .await?
+            }
             // A HEADERS frame that ends the stream. 0x89 is `:status: 204` in the static table of RFC 7541.
-            _ => stream.write_all(&[0, 0, 1, 1, 5, s0, s1, s2, s3, 0x89]).await?,
+            _ => {
+                stream
+                    .write_all(&[0, 0, 1, 1, 5, s0, s1, s2, s3, 0x89])
+                    .await?
+            }
         }
     }
 }
@@ -141,8 +186,13 @@ async fn what_an_http2_destination_turns_away_is_a_failed_attempt_and_no_hidden_
         let (addr, seen) = http2(refusal).await;
         let forward = forward(&format!("http://{addr}/"), "http2 = 'prior-knowledge'");
         let gateway = start(&database, &forward, vec![]).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-        eventually("its end", tried(&["failed", "ok"]), async || attempts(&pool).await).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
+        eventually("its end", tried(&["failed", "ok"]), async || {
+            attempts(&pool).await
+        })
+        .await;
         assert_eq!(seen.load(Ordering::SeqCst), 2, "{refusal:?}");
         gateway.shutdown().await;
     }

@@ -32,17 +32,34 @@ impl Scripted {
     async fn start(script: &str, lines: &str, statuses: &[u16]) -> Self {
         let (database, to) = (database().await, Destination::answering(statuses).await);
         let lines = lines.replace("URL", &to.url());
-        let text = toml(&database, &format!("[[forward]]\nname = 'app'\nfrom = '*'\nretry = ['1h']\nSCRIPT\n{lines}"));
+        let text = toml(
+            &database,
+            &format!("[[forward]]\nname = 'app'\nfrom = '*'\nretry = ['1h']\nSCRIPT\n{lines}"),
+        );
         let script = Arc::new(Mutex::new(script.to_owned()));
         let current = Arc::clone(&script);
         let read = move || {
             let script = current.lock().unwrap();
-            let line = if script.is_empty() { String::new() } else { format!("transform = '''{script}'''") };
+            let line = if script.is_empty() {
+                String::new()
+            } else {
+                format!("transform = '''{script}'''")
+            };
             Settings::from_toml(&text.replace("SCRIPT", &line), &BTreeMap::new(), Mode::Dev)
         };
         let settings = read().unwrap_or_else(|error| panic!("{error}"));
-        let running = gateway_builder().settings(settings).reload_settings_with(read).start().await.unwrap();
-        Self { running, pool: database.pool().await, to, script }
+        let running = gateway_builder()
+            .settings(settings)
+            .reload_settings_with(read)
+            .start()
+            .await
+            .unwrap();
+        Self {
+            running,
+            pool: database.pool().await,
+            to,
+            script,
+        }
     }
 
     async fn reload(&self, script: &str) {
@@ -52,17 +69,28 @@ impl Scripted {
 
     /// Returns the delivery's id.
     async fn send(&self, request: Signed) -> String {
-        request.insist(self.running.ingest_addr().unwrap()).await.id().to_owned()
+        request
+            .insist(self.running.ingest_addr().unwrap())
+            .await
+            .id()
+            .to_owned()
     }
 
     async fn replay(&self, id: &str, request: Value) -> Value {
-        post(&self.running, &format!("deliveries/{id}/replay"), request).await.1
+        post(&self.running, &format!("deliveries/{id}/replay"), request)
+            .await
+            .1
     }
 
     /// Waits until the attempts have these outcomes, in the order in which they began.
     async fn has_outcomes(&self, expected: &str) {
         eventually("the attempts", expected.to_owned(), async || {
-            attempts(&self.pool).await.into_iter().map(|(_, outcome)| outcome).collect::<Vec<_>>().join(" ")
+            attempts(&self.pool)
+                .await
+                .into_iter()
+                .map(|(_, outcome)| outcome)
+                .collect::<Vec<_>>()
+                .join(" ")
         })
         .await;
     }
@@ -84,35 +112,68 @@ fn body(arrived: &Arrived) -> Value {
 }
 
 fn is_signed(arrived: &Arrived, provider: &str, url: &str) -> bool {
-    let request = Request { method: &arrived.method, url, headers: &arrived.headers, body: &arrived.body };
+    let request = Request {
+        method: &arrived.method,
+        url,
+        headers: &arrived.headers,
+        body: &arrived.body,
+    };
     let secrets = [Secret::new(STANDARD_SECRET).unwrap()];
     matches!(
-        verify(find(provider).unwrap(), &request, &secrets, chrono::Utc::now().timestamp()),
+        verify(
+            find(provider).unwrap(),
+            &request,
+            &secrets,
+            chrono::Utc::now().timestamp()
+        ),
         Ok(Verdict::Delivery(_))
     )
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_body_is_signed_goes_without_what_the_sender_wrote_and_is_the_same_in_a_retry() {
-    let script = "e => ({ body: { saw: Object.keys(e.headers), at: Date.now(), luck: Math.random() },
+    let script =
+        "e => ({ body: { saw: Object.keys(e.headers), at: Date.now(), luck: Math.random() },
                           headers: { 'x-own': '1', 'x-asked': e.headers['x-asked'] } })";
-    let lines = format!("to = 'URL'\nsecret = '{STANDARD_SECRET}'\norder = 'lane'\nkeep_headers = ['x-kept']");
+    let lines = format!(
+        "to = 'URL'\nsecret = '{STANDARD_SECRET}'\norder = 'lane'\nkeep_headers = ['x-kept']"
+    );
     let mut app = Scripted::start(script, &lines, &[500]).await;
-    let headers = [("x-name", "alice"), ("x-asked", "1"), ("x-kept", "1"), ("digest", "sha-256=alice")];
-    let request = headers.iter().fold(event(1), |request, (name, value)| request.with(name, value));
+    let headers = [
+        ("x-name", "alice"),
+        ("x-asked", "1"),
+        ("x-kept", "1"),
+        ("digest", "sha-256=alice"),
+    ];
+    let request = headers
+        .iter()
+        .fold(event(1), |request, (name, value)| request.with(name, value));
     app.send(request.with("authorization", "Basic alice")).await;
     let first = app.to.next().await;
     assert!(is_signed(&first, "standard-webhooks", "/"));
-    assert!(!first.headers.iter().any(|(_, value)| String::from_utf8_lossy(value).contains("alice")), "{first:?}");
-    let found = ["x-own", "x-asked", "x-kept", "stripe-signature"].map(|name| first.header(name).is_some());
+    assert!(
+        !first
+            .headers
+            .iter()
+            .any(|(_, value)| String::from_utf8_lossy(value).contains("alice")),
+        "{first:?}"
+    );
+    let found =
+        ["x-own", "x-asked", "x-kept", "stripe-signature"].map(|name| first.header(name).is_some());
     assert_eq!(found, [true, true, true, false]);
     let saw = body(&first)["saw"].to_string();
-    assert!(saw.contains("x-name") && !saw.contains("authorization") && !saw.contains("signature"), "{saw}");
+    assert!(
+        saw.contains("x-name") && !saw.contains("authorization") && !saw.contains("signature"),
+        "{saw}"
+    );
 
     app.has_outcomes("failed").await;
     let_time_pass(&app.pool).await;
     let again = app.to.next().await;
-    assert_eq!((&again.body, again.header("webhook-id")), (&first.body, first.header("webhook-id")));
+    assert_eq!(
+        (&again.body, again.header("webhook-id")),
+        (&first.body, first.header("webhook-id"))
+    );
     app.send(event(2)).await;
     assert_ne!(body(&app.to.next().await)["luck"], body(&first)["luck"]);
 }
@@ -120,12 +181,18 @@ async fn a_new_body_is_signed_goes_without_what_the_sender_wrote_and_is_the_same
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_is_returned_unchanged_is_sent_as_without_a_script() {
     let mut app = Scripted::start("e => e", &format!("{PLAIN}\norder = 'lane'"), &[]).await;
-    let request = Signed::stripe(r#"{ "id": "evt_1",  "type": "a.b", "data": {"object": {"id": "alice"}} }"#);
+    let request =
+        Signed::stripe(r#"{ "id": "evt_1",  "type": "a.b", "data": {"object": {"id": "alice"}} }"#);
     let digest = request.sha256();
     app.send(request).await;
     let arrived = app.to.next().await;
-    assert_eq!((arrived.sha256(), arrived.path.as_str()), (digest, "/hooks"));
-    assert!(arrived.header("stripe-signature").is_some() && arrived.header("hookgate-lane").is_some());
+    assert_eq!(
+        (arrived.sha256(), arrived.path.as_str()),
+        (digest, "/hooks")
+    );
+    assert!(
+        arrived.header("stripe-signature").is_some() && arrived.header("hookgate-lane").is_some()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +200,10 @@ async fn a_providers_signature_is_made_anew_for_the_new_body() {
     let lines = format!("to = 'URL'\nsign = 'provider'\nsecret = '{STANDARD_SECRET}'");
     let (database, mut to) = (database().await, Destination::answering(&[]).await);
     let forward = "[[forward]]\nname = 'app'\nfrom = 'github'\ntransform = 'e => ({ body: { n: e.body.n + 1 } })'";
-    let text = toml(&database, &format!("{forward}\n{}", lines.replace("URL", &to.url())));
+    let text = toml(
+        &database,
+        &format!("{forward}\n{}", lines.replace("URL", &to.url())),
+    );
     let settings = Settings::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap();
     let running = gateway_builder().settings(settings).start().await.unwrap();
     let request = Signed::github("1", "push", r#"{"n": 1}"#).with("x-hub-signature", "sha1=stale");
@@ -141,34 +211,61 @@ async fn a_providers_signature_is_made_anew_for_the_new_body() {
     let arrived = to.next().await;
     assert!(is_signed(&arrived, "github", "/"), "{arrived:?}");
     assert_eq!(body(&arrived), json!({"n": 2}));
-    assert_eq!((arrived.header("x-github-event").as_deref(), arrived.header("x-hub-signature")), (Some("push"), None));
+    assert_eq!(
+        (
+            arrived.header("x-github-event").as_deref(),
+            arrived.header("x-hub-signature")
+        ),
+        (Some("push"), None)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_chooses_only_within_its_destination() {
     let lines = "to = 'URL?token=own'\nsign = 'none'\nheaders = { 'x-team' = 'a' }";
     let mut app = Scripted::start("e => e.body.result", lines, &[]).await;
-    let returning =
-        |n: usize, result: &Value| Signed::stripe(json!({"id": n.to_string(), "result": result}).to_string());
+    let returning = |n: usize, result: &Value| {
+        Signed::stripe(json!({"id": n.to_string(), "result": result}).to_string())
+    };
     for (n, method) in ["GET", "DELETE"].into_iter().enumerate() {
-        let result = json!({"method": method, "path": "users/a b", "query": {"token": "other", "n": "1&2"}});
+        let result =
+            json!({"method": method, "path": "users/a b", "query": {"token": "other", "n": "1&2"}});
         app.send(returning(n, &result)).await;
-        let Arrived { method: used, path, query, headers, body } = app.to.next().await;
-        assert_eq!([used.as_str(), &path, &query], [method, "/hooks/users/a%20b", "token=own&n=1%262"]);
-        assert!(body.is_empty() && !headers.iter().any(|(name, _)| name.starts_with("content-")), "{headers:?}");
+        let Arrived {
+            method: used,
+            path,
+            query,
+            headers,
+            body,
+        } = app.to.next().await;
+        assert_eq!(
+            [used.as_str(), &path, &query],
+            [method, "/hooks/users/a%20b", "token=own&n=1%262"]
+        );
+        assert!(
+            body.is_empty() && !headers.iter().any(|(name, _)| name.starts_with("content-")),
+            "{headers:?}"
+        );
     }
     let refused = [
         (json!({"path": "/a/%2e%2e/%2e%2e/admin"}), "`..`"),
         (json!({"path": "//localhost"}), "names a host"),
         (json!({"method": "TRACE"}), "`method`"),
         (json!({"headers": {"Host": "localhost"}}), "`host`"),
-        (json!({"headers": {"idempotency_key": "1"}}), "`idempotency_key`"),
+        (
+            json!({"headers": {"idempotency_key": "1"}}),
+            "`idempotency_key`",
+        ),
         (json!({"headers": {"x-team": "b"}}), "`x-team`"),
         (json!({"subject": "a"}), "`subject`"),
     ];
     for ((result, named), dead) in refused.iter().zip(1..) {
-        app.send(returning(10 + usize::try_from(dead).unwrap(), result)).await;
-        eventually("the job is dead", dead, async || count(&app.pool, "dead").await).await;
+        app.send(returning(10 + usize::try_from(dead).unwrap(), result))
+            .await;
+        eventually("the job is dead", dead, async || {
+            count(&app.pool, "dead").await
+        })
+        .await;
         let error = last_error(&app.pool).await;
         assert!(error.contains(named), "{error}");
     }
@@ -177,37 +274,71 @@ async fn a_script_chooses_only_within_its_destination() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_skip_frees_its_lane_is_shown_as_such_and_is_replayed_by_name() {
-    let mut app = Scripted::start("e => e.id == 'evt_1' ? null : e", &format!("{PLAIN}\norder = 'lane'"), &[]).await;
+    let mut app = Scripted::start(
+        "e => e.id == 'evt_1' ? null : e",
+        &format!("{PLAIN}\norder = 'lane'"),
+        &[],
+    )
+    .await;
     let (skipped, sent) = (app.send(event(1)).await, app.send(event(2)).await);
     assert_eq!(body(&app.to.next().await)["id"], "evt_2");
     app.has_outcomes("skipped ok").await;
-    assert_eq!(get(&app.running, &format!("deliveries/{skipped}/jobs")).await["items"][0]["state"], "skipped");
+    assert_eq!(
+        get(&app.running, &format!("deliveries/{skipped}/jobs")).await["items"][0]["state"],
+        "skipped"
+    );
 
     app.reload("e => e").await;
     assert_eq!(app.replay(&skipped, json!({})).await["queued"], json!([]));
-    assert_eq!(app.replay(&sent, json!({"handlers": ["app"]})).await["queued"], json!([]));
-    let all = |plan: bool| json!({"filter": {"source": "stripe"}, "handlers": ["app"], "plan": plan});
-    assert_eq!(post(&app.running, "replays", all(true)).await.1["deliveries"], 1);
+    assert_eq!(
+        app.replay(&sent, json!({"handlers": ["app"]})).await["queued"],
+        json!([])
+    );
+    let all =
+        |plan: bool| json!({"filter": {"source": "stripe"}, "handlers": ["app"], "plan": plan});
+    assert_eq!(
+        post(&app.running, "replays", all(true)).await.1["deliveries"],
+        1
+    );
     post(&app.running, "replays", all(false)).await;
     assert_eq!(body(&app.to.next().await)["id"], "evt_1");
     app.has_outcomes("skipped ok ok").await;
-    assert_eq!(app.replay(&skipped, json!({"handlers": ["app"]})).await["queued"], json!([]), "it is delivered now");
+    assert_eq!(
+        app.replay(&skipped, json!({"handlers": ["app"]})).await["queued"],
+        json!([]),
+        "it is delivered now"
+    );
     app.is_done().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failure_names_its_line_spares_the_breaker_and_is_mended_by_a_reload() {
     let lines = format!("{PLAIN}\n[breaker]\nfailures = 2");
-    let mut app = Scripted::start("e => {\n  return { body: e.body.nothing.id }\n}", &lines, &[]).await;
+    let mut app = Scripted::start(
+        "e => {\n  return { body: e.body.nothing.id }\n}",
+        &lines,
+        &[],
+    )
+    .await;
     let mut ids = Vec::new();
     for n in 0..3 {
         ids.push(app.send(event(n)).await);
     }
     app.has_outcomes("permanent permanent permanent").await;
     let error = last_error(&app.pool).await;
-    assert!(error.contains("line 2") && !error.contains("earlier attempt"), "{error}");
+    assert!(
+        error.contains("line 2") && !error.contains("earlier attempt"),
+        "{error}"
+    );
     assert_eq!(count(&app.pool, "attempts where called is false").await, 3);
-    assert_eq!(count(&app.pool, "breakers where state <> 'closed' or failures > 0").await, 0);
+    assert_eq!(
+        count(
+            &app.pool,
+            "breakers where state <> 'closed' or failures > 0"
+        )
+        .await,
+        0
+    );
 
     app.reload("e => ({ body: e.id })").await;
     app.replay(&ids[1], json!({})).await;
@@ -221,7 +352,10 @@ async fn a_loop_that_outlasts_its_attempt_is_still_dead_with_its_line() {
     let app = Scripted::start("e => {\n  for (;;) {}\n}", &lines, &[]).await;
     app.send(event(1)).await;
     let named = "attempts where outcome = 'permanent' and error like '%line 2: %time limit%'";
-    eventually("an attempt names the loop", 1, async || count(&app.pool, named).await).await;
+    eventually("an attempt names the loop", 1, async || {
+        count(&app.pool, named).await
+    })
+    .await;
     app.running.shutdown().await;
 }
 
@@ -229,19 +363,30 @@ async fn a_loop_that_outlasts_its_attempt_is_still_dead_with_its_line() {
 async fn a_script_gives_a_silent_destination_no_more_time() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let to = format!("http://{}", silent.local_addr().unwrap());
-    let lines = format!("timeout = '400ms'\ntransform_limits = {{ time = '200ms' }}\n{}", PLAIN.replace("URL", &to));
+    let lines = format!(
+        "timeout = '400ms'\ntransform_limits = {{ time = '200ms' }}\n{}",
+        PLAIN.replace("URL", &to)
+    );
     let app = Scripted::start("e => ({})", &lines, &[]).await;
     app.send(event(1)).await;
-    eventually("it has failed", 1, async || count(&app.pool, "attempts where outcome <> 'snoozed'").await).await;
+    eventually("it has failed", 1, async || {
+        count(&app.pool, "attempts where outcome <> 'snoozed'").await
+    })
+    .await;
     assert_eq!(count(&app.pool, "attempts where sent is not null").await, 1);
     app.running.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_that_only_waits_behind_loops_uses_up_no_retry() {
-    let lines = format!("timeout = '400ms'\nattempts = 1\ntransform_limits = {{ time = '300ms' }}\n{PLAIN}");
+    let lines = format!(
+        "timeout = '400ms'\nattempts = 1\ntransform_limits = {{ time = '300ms' }}\n{PLAIN}"
+    );
     let app = Scripted::start("e => { for (;;) {} }", &lines, &[]).await;
-    let (postponed, sent) = ("attempts where outcome = 'snoozed' and error like '%busy with other%'", Mutex::new(0..));
+    let (postponed, sent) = (
+        "attempts where outcome = 'snoozed' and error like '%busy with other%'",
+        Mutex::new(0..),
+    );
     eventually("a job is postponed", true, async || {
         let numbers: Vec<_> = sent.lock().unwrap().by_ref().take(5).collect();
         futures_util::future::join_all(numbers.into_iter().map(|n| app.send(event(n)))).await;
@@ -259,42 +404,79 @@ async fn a_skip_after_an_unclear_attempt_says_that_the_event_may_have_arrived() 
     app.reload("e => null").await;
     let_time_pass(&app.pool).await;
     app.has_outcomes("failed skipped").await;
-    assert!(last_error(&app.pool).await.contains("an earlier attempt may have been delivered"));
+    assert!(
+        last_error(&app.pool)
+            .await
+            .contains("an earlier attempt may have been delivered")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_was_not_sent_has_failed_and_needs_no_approval_once_its_script_is_mended() {
-    let source =
-        "[source.pay]\nprovider = 'api'\nsecrets = [{ name = 'shop', literal = 'a-token-of-the-shop-0123456789' }]";
+    let source = "[source.pay]\nprovider = 'api'\nsecrets = [{ name = 'shop', literal = 'a-token-of-the-shop-0123456789' }]";
     let script = "e => { if (e.id.includes('broken')) throw new Error('no'); return null }";
-    let mut app = Scripted::start(script, &format!("{PLAIN}\nhold = true\nevents = ['charge']\n{source}"), &[]).await;
+    let mut app = Scripted::start(
+        script,
+        &format!("{PLAIN}\nhold = true\nevents = ['charge']\n{source}"),
+        &[],
+    )
+    .await;
     let mut last = Value::Null;
     for (key, state) in [("skipped", "skipped"), ("broken", "failed")] {
-        let url = format!("http://{}/in/pay/charge?dry_run=1", app.running.ingest_addr().unwrap());
+        let url = format!(
+            "http://{}/in/pay/charge?dry_run=1",
+            app.running.ingest_addr().unwrap()
+        );
         let ask = async || -> Value {
-            let request = client().post(&url).bearer_auth("a-token-of-the-shop-0123456789").json(&json!({}));
-            let request = request.header("idempotency-key", key).header("prefer", "wait=10");
+            let request = client()
+                .post(&url)
+                .bearer_auth("a-token-of-the-shop-0123456789")
+                .json(&json!({}));
+            let request = request
+                .header("idempotency-key", key)
+                .header("prefer", "wait=10");
             request.send().await.unwrap().json().await.unwrap()
         };
-        eventually("the command has ended", json!(["failed", state]), async || {
-            let command = ask().await;
-            json!([command["state"], command["results"][0]["state"]])
-        })
+        eventually(
+            "the command has ended",
+            json!(["failed", state]),
+            async || {
+                let command = ask().await;
+                json!([command["state"], command["results"][0]["state"]])
+            },
+        )
         .await;
         last = ask().await;
     }
     app.reload("e => ({ body: { mended: true } })").await;
     app.replay(last["id"].as_str().unwrap(), json!({})).await;
-    assert_eq!(app.to.next().await.header("hookgate-query").as_deref(), Some("dry_run=1"));
+    assert_eq!(
+        app.to.next().await.header("hookgate-query").as_deref(),
+        Some("dry_run=1")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edited_event_keeps_the_headers_that_only_sound_like_credentials() {
-    let script = "e => { e.body.saw = [e.headers['x-event-key'], e.headers['x-shop-key']]; return e }";
-    let mut app = Scripted::start(script, &format!("{PLAIN}\nkeep_headers = ['x-shop-key']"), &[]).await;
+    let script =
+        "e => { e.body.saw = [e.headers['x-event-key'], e.headers['x-shop-key']]; return e }";
+    let mut app = Scripted::start(
+        script,
+        &format!("{PLAIN}\nkeep_headers = ['x-shop-key']"),
+        &[],
+    )
+    .await;
     let names = ["x-event-key", "x-shop-key", "x-api-key"];
-    app.send(names.iter().fold(event(1), |request, name| request.with(name, "1"))).await;
+    app.send(
+        names
+            .iter()
+            .fold(event(1), |request, name| request.with(name, "1")),
+    )
+    .await;
     let arrived = app.to.next().await;
     assert_eq!(body(&arrived)["saw"], json!(["1", null]));
-    assert_eq!(names.map(|name| arrived.header(name).is_some()), [true, true, false]);
+    assert_eq!(
+        names.map(|name| arrived.header(name).is_some()),
+        [true, true, false]
+    );
 }

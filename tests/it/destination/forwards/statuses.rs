@@ -10,9 +10,19 @@ use crate::support::work::{attempts, database_with_effects, deaths, number, trie
 async fn an_answer_listed_as_permanent_ends_the_job_and_says_why() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[422]).await;
-    let gateway = start(&database, &forward(&destination.url(), "permanent = [400, 422]"), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-    eventually("a dead job", vec!["permanent".to_owned()], async || deaths(&pool).await).await;
+    let gateway = start(
+        &database,
+        &forward(&destination.url(), "permanent = [400, 422]"),
+        vec![],
+    )
+    .await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
+    eventually("a dead job", vec!["permanent".to_owned()], async || {
+        deaths(&pool).await
+    })
+    .await;
     assert_eq!(attempts(&pool).await, tried(&["permanent"]));
     let told = "select count(*) from hookgate.dead where error like '%422 Unprocessable Entity%422 is configured as permanent%'";
     assert_eq!(number(&pool, told).await, 1);
@@ -23,8 +33,15 @@ async fn an_answer_listed_as_permanent_ends_the_job_and_says_why() {
 async fn an_answer_that_says_later_is_tried_again_though_its_class_is_permanent() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[429, 408, 425, 500, 503]).await;
-    let gateway = start(&database, &forward(&destination.url(), "permanent = ['3xx', '4xx']"), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let gateway = start(
+        &database,
+        &forward(&destination.url(), "permanent = ['3xx', '4xx']"),
+        vec![],
+    )
+    .await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     // The first response is a 429, which is recorded as `snoozed` and does not count as a failure.
     let all = tried(&["snoozed", "failed", "failed", "failed", "failed", "ok"]);
     eventually("its end", all, async || attempts(&pool).await).await;
@@ -37,7 +54,9 @@ async fn without_a_list_no_answer_is_permanent() {
     let (database, pool) = database_with_effects().await;
     let destination = Destination::answering(&[400, 404, 410, 422, 301]).await;
     let gateway = start(&database, &forward(&destination.url(), ""), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let all = tried(&["failed", "failed", "failed", "failed", "failed", "ok"]);
     eventually("its end", all, async || attempts(&pool).await).await;
     gateway.shutdown().await;

@@ -7,7 +7,10 @@ use std::sync::Mutex;
 use http::Version;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair,
+};
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -50,16 +53,21 @@ impl Authority {
 async fn destination(authority: &Authority) -> (String, Arc<Mutex<Vec<Version>>>) {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from(authority.0.der().to_vec())).expect("a root");
-    let callers = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-        .build()
-        .expect("a verifier");
+    roots
+        .add(CertificateDer::from(authority.0.der().to_vec()))
+        .expect("a root");
+    let callers =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+            .build()
+            .expect("a verifier");
     let (certificate, key) = authority.issue(ExtendedKeyUsagePurpose::ServerAuth);
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let mut tls = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .and_then(|builder| {
-            builder.with_client_cert_verifier(callers).with_single_cert(vec![certificate.der().clone()], key)
+            builder
+                .with_client_cert_verifier(callers)
+                .with_single_cert(vec![certificate.der().clone()], key)
         })
         .expect("a TLS configuration");
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -72,11 +80,19 @@ async fn destination(authority: &Authority) -> (String, Arc<Mutex<Vec<Version>>>
         while let Ok((stream, _)) = listener.accept().await {
             let (acceptor, noted) = (acceptor.clone(), Arc::clone(&noted));
             tokio::spawn(async move {
-                let Ok(stream) = acceptor.accept(stream).await else { return };
-                let service = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
-                    noted.lock().expect("no panic").push(request.version());
-                    async { Ok::<_, std::convert::Infallible>(http::Response::new(axum::body::Body::empty())) }
-                });
+                let Ok(stream) = acceptor.accept(stream).await else {
+                    return;
+                };
+                let service = hyper::service::service_fn(
+                    move |request: http::Request<hyper::body::Incoming>| {
+                        noted.lock().expect("no panic").push(request.version());
+                        async {
+                            Ok::<_, std::convert::Infallible>(http::Response::new(
+                                axum::body::Body::empty(),
+                            ))
+                        }
+                    },
+                );
                 let server = auto::Builder::new(TokioExecutor::new());
                 let _ = server.serve_connection(TokioIo::new(stream), service).await;
             });
@@ -96,7 +112,10 @@ pub(crate) fn write(folder: &Path, authority: &Authority, trusted: &Authority) -
     };
     let ca = format!("ca = {}", file("ca.pem", trusted.pem()));
     let certificate = file("client.pem", certificate.pem());
-    let caller = format!("client_cert = {certificate}, client_key = {}", file("client.key", key.serialize_pem()));
+    let caller = format!(
+        "client_cert = {certificate}, client_key = {}",
+        file("client.key", key.serialize_pem())
+    );
     (ca, caller)
 }
 
@@ -110,7 +129,9 @@ async fn a_certificate_of_its_own_opens_a_destination_and_http2_is_spoken_where_
         let (to, spoken) = destination(&authority).await;
         let options = format!("http2 = '{option}'\ntls = {{ {ca}, {caller} }}");
         let gateway = start(&database, &forward(&to, &options), vec![]).await;
-        Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         eventually("its end", tried(&["ok"]), async || attempts(&pool).await).await;
         assert_eq!(*spoken.lock().expect("no panic"), [version], "{option}");
         gateway.shutdown().await;
@@ -120,10 +141,20 @@ async fn a_certificate_of_its_own_opens_a_destination_and_http2_is_spoken_where_
 /// Forwards an event with these `tls` settings, expects a retryable failure, and returns the error.
 async fn error_with(to: &str, tls: &str) -> String {
     let (database, pool) = database_with_effects().await;
-    let gateway = start(&database, &forward(to, &format!("tls = {{ {tls} }}")), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    let gateway = start(
+        &database,
+        &forward(to, &format!("tls = {{ {tls} }}")),
+        vec![],
+    )
+    .await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let failed = "select count(*) from hookgate.attempts where outcome = 'failed'";
-    eventually("two attempts", true, async || number(&pool, failed).await >= 2).await;
+    eventually("two attempts", true, async || {
+        number(&pool, failed).await >= 2
+    })
+    .await;
     gateway.shutdown().await;
     let error = first_error(&pool).await.expect("an error");
     assert!(!error.contains("s3cret"), "{error}");
@@ -137,11 +168,17 @@ async fn a_missing_or_unknown_certificate_is_told_by_the_option_that_is_missing(
     let (to, _) = destination(&authority).await;
     let (ca, _) = write(folder.path(), &authority, &authority);
     let error = error_with(&to, &ca).await;
-    assert!(error.contains("requires a client certificate") && error.contains("`tls.client_cert`"), "{error}");
+    assert!(
+        error.contains("requires a client certificate") && error.contains("`tls.client_cert`"),
+        "{error}"
+    );
     // If `tls.ca` is set, the system's root certificates are not trusted.
     let (wrong, caller) = write(folder.path(), &authority, &other);
     let error = error_with(&to, &format!("{wrong}, {caller}")).await;
-    assert!(error.contains("signed by an unknown authority") && error.contains("`tls.ca`"), "{error}");
+    assert!(
+        error.contains("signed by an unknown authority") && error.contains("`tls.ca`"),
+        "{error}"
+    );
 }
 
 /// A self-signed server certificate is accepted if `tls.ca` names it. This must work even if the certificate is marked
@@ -165,37 +202,67 @@ async fn a_self_signed_certificate_is_accepted_where_it_is_named_and_nowhere_els
     let to = serve(own.der().clone(), &key).await;
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, &forward(&to, &ca(&own)), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     eventually("its end", tried(&["ok"]), async || attempts(&pool).await).await;
     gateway.shutdown().await;
 
-    let error = error_with(&to, ca(&stranger).trim_start_matches("tls = {").trim_end_matches('}')).await;
+    let error = error_with(
+        &to,
+        ca(&stranger)
+            .trim_start_matches("tls = {")
+            .trim_end_matches('}'),
+    )
+    .await;
     assert!(!error.is_empty());
     // The host name must match, even if the certificate is trusted.
     let (elsewhere, key) = certificate("elsewhere.test");
     let to = serve(elsewhere.der().clone(), &key).await;
-    let error = error_with(&to, ca(&elsewhere).trim_start_matches("tls = {").trim_end_matches('}')).await;
-    assert!(error.contains("not valid for name") || error.contains("TLS with"), "{error}");
+    let error = error_with(
+        &to,
+        ca(&elsewhere)
+            .trim_start_matches("tls = {")
+            .trim_end_matches('}'),
+    )
+    .await;
+    assert!(
+        error.contains("not valid for name") || error.contains("TLS with"),
+        "{error}"
+    );
 }
 
 /// A server with this certificate that answers 200.
 async fn serve(certificate: CertificateDer<'static>, key: &KeyPair) -> String {
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .and_then(|builder| builder.with_no_client_auth().with_single_cert(vec![certificate], key))
-        .expect("a TLS configuration");
-    let (acceptor, listener) =
-        (TlsAcceptor::from(Arc::new(tls)), TcpListener::bind("127.0.0.1:0").await.expect("a port"));
+    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ))
+    .with_safe_default_protocol_versions()
+    .and_then(|builder| {
+        builder
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate], key)
+    })
+    .expect("a TLS configuration");
+    let (acceptor, listener) = (
+        TlsAcceptor::from(Arc::new(tls)),
+        TcpListener::bind("127.0.0.1:0").await.expect("a port"),
+    );
     let addr = listener.local_addr().expect("an address");
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let acceptor = acceptor.clone();
             tokio::spawn(async move {
-                let Ok(stream) = acceptor.accept(stream).await else { return };
-                let service = hyper::service::service_fn(async |_: http::Request<hyper::body::Incoming>| {
-                    Ok::<_, std::convert::Infallible>(http::Response::new(axum::body::Body::empty()))
-                });
+                let Ok(stream) = acceptor.accept(stream).await else {
+                    return;
+                };
+                let service =
+                    hyper::service::service_fn(async |_: http::Request<hyper::body::Incoming>| {
+                        Ok::<_, std::convert::Infallible>(http::Response::new(
+                            axum::body::Body::empty(),
+                        ))
+                    });
                 let server = auto::Builder::new(TokioExecutor::new());
                 let _ = server.serve_connection(TokioIo::new(stream), service).await;
             });
@@ -207,7 +274,10 @@ async fn serve(certificate: CertificateDer<'static>, key: &KeyPair) -> String {
 #[tokio::test]
 async fn a_token_endpoint_is_called_with_the_forwards_certificates_unless_it_has_its_own() {
     let (authority, other) = (Authority::new("ours"), Authority::new("another"));
-    let (folder, other_folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let (folder, other_folder) = (
+        tempfile::tempdir().expect("a folder"),
+        tempfile::tempdir().expect("a folder"),
+    );
     let (ca, caller) = write(folder.path(), &authority, &authority);
     let (other_ca, _) = write(other_folder.path(), &other, &other);
     let (url, _) = destination(&authority).await;
@@ -215,7 +285,10 @@ async fn a_token_endpoint_is_called_with_the_forwards_certificates_unless_it_has
         "to = '{url}'\nsign = 'none'\ntls = {{ {ca}, {caller} }}\n\
          oauth2.token_url = '{url}'\noauth2.client_id = 'a'\noauth2.client_secret = 'b'"
     );
-    for (own, cause) in [(String::new(), "answered 200"), (format!("oauth2.tls.{other_ca}"), "in `oauth2.tls.ca`")] {
+    for (own, cause) in [
+        (String::new(), "answered 200"),
+        (format!("oauth2.tls.{other_ca}"), "in `oauth2.tls.ca`"),
+    ] {
         let gateway = OneForward::start(&format!("{both}\n{own}"), &[]).await;
         let error = gateway.attempt(event(0)).await.error;
         assert!(error.contains(cause), "{error}");

@@ -9,9 +9,14 @@ use crate::support::work::{database_with_effects, number};
 async fn error_of(to: &str) -> String {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, &forward(to, ""), vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let failed = "select count(*) from hookgate.attempts where outcome = 'failed'";
-    eventually("two attempts", true, async || number(&pool, failed).await >= 2).await;
+    eventually("two attempts", true, async || {
+        number(&pool, failed).await >= 2
+    })
+    .await;
     gateway.shutdown().await;
     first_error(&pool).await.expect("an error")
 }
@@ -19,6 +24,12 @@ async fn error_of(to: &str) -> String {
 #[tokio::test]
 async fn a_name_that_does_not_resolve_is_tried_again_and_told() {
     let error = error_of("http://nowhere.invalid/hooks?token=s3cret").await;
-    assert!(error.starts_with("the name of nowhere.invalid:80 could not be resolved"), "{error}");
-    assert!(!error.contains("s3cret") && !error.contains("/hooks"), "{error}");
+    assert!(
+        error.starts_with("the name of nowhere.invalid:80 could not be resolved"),
+        "{error}"
+    );
+    assert!(
+        !error.contains("s3cret") && !error.contains("/hooks"),
+        "{error}"
+    );
 }

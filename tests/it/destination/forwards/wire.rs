@@ -30,12 +30,18 @@ pub(super) struct Seen {
 
 impl Seen {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        self.head
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 
     /// Returns the request's delivery id and attempt number. This pair must be unique across requests.
     pub(super) fn label(&self) -> (String, String) {
-        let header = |name| self.header(name).unwrap_or_else(|| panic!("no {name} in {}", self.head)).to_owned();
+        let header = |name| {
+            self.header(name)
+                .unwrap_or_else(|| panic!("no {name} in {}", self.head))
+                .to_owned()
+        };
         (header("hookgate-delivery-id"), header("hookgate-attempt"))
     }
 }
@@ -58,7 +64,13 @@ impl Wire {
         tokio::spawn(async move {
             let mut connection = 0;
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, connection, script, Arc::clone(&begun), Arc::clone(&noted)));
+                tokio::spawn(serve(
+                    stream,
+                    connection,
+                    script,
+                    Arc::clone(&begun),
+                    Arc::clone(&noted),
+                ));
                 connection += 1;
             }
         });
@@ -90,9 +102,14 @@ async fn serve(
         };
         let head = String::from_utf8_lossy(&bytes[..end]).to_ascii_lowercase();
         let request = Seen { connection, head };
-        let length: usize = request.header("content-length").map_or(0, |length| length.parse().expect("a length"));
+        let length: usize = request
+            .header("content-length")
+            .map_or(0, |length| length.parse().expect("a length"));
         seen.lock().expect("no panic").push(request);
-        let does = script.get(begun.fetch_add(1, Ordering::SeqCst)).copied().unwrap_or(NO_CONTENT);
+        let does = script
+            .get(begun.fetch_add(1, Ordering::SeqCst))
+            .copied()
+            .unwrap_or(NO_CONTENT);
         if does == Does::Vanish {
             return;
         }
@@ -102,8 +119,12 @@ async fn serve(
             }
         }
         bytes.drain(..end + length);
-        let (Does::Answer(answer) | Does::AnswerAndClose(answer)) = does else { return };
-        if stream.write_all(answer.as_bytes()).await.is_err() || does == Does::AnswerAndClose(answer) {
+        let (Does::Answer(answer) | Does::AnswerAndClose(answer)) = does else {
+            return;
+        };
+        if stream.write_all(answer.as_bytes()).await.is_err()
+            || does == Does::AnswerAndClose(answer)
+        {
             return;
         }
     }

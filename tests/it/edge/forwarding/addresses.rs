@@ -21,7 +21,10 @@ async fn start(
     lead: impl Fn(&str) -> Vec<IpAddr> + Send + Sync + 'static,
 ) -> Running {
     let builder = gateway_builder().config(config(database, toml));
-    testing::with_names(builder, lead).start().await.expect("start the gateway")
+    testing::with_names(builder, lead)
+        .start()
+        .await
+        .expect("start the gateway")
 }
 
 #[test]
@@ -37,8 +40,14 @@ fn g01_an_address_is_refused_in_disguise_and_where_no_webhook_is_for() {
         ("１２７.0.0.1", non_standard),
         ("0", non_standard),
         ("a@127.0.0.1", "credentials"),
-        ("0.0.0.0", "leads to 0.0.0.0, which is not a valid destination address"),
-        ("[::]", "leads to ::, which is not a valid destination address"),
+        (
+            "0.0.0.0",
+            "leads to 0.0.0.0, which is not a valid destination address",
+        ),
+        (
+            "[::]",
+            "leads to ::, which is not a valid destination address",
+        ),
         ("[::ffff:127.0.0.1]", "an IPv4 address embedded in IPv6"),
         ("[::ffff:7f00:1]", "an IPv4 address embedded in IPv6"),
         ("[::127.0.0.1]", "an IPv4 address embedded in IPv6"),
@@ -48,8 +57,14 @@ fn g01_an_address_is_refused_in_disguise_and_where_no_webhook_is_for() {
             "169.254.169.254",
             "cloud metadata services expose credentials: if that is right, add \"169.254.169.254\" or its network",
         ),
-        ("100.100.100.200", "where cloud metadata services expose credentials"),
-        ("[fd00:ec2::254]", "where cloud metadata services expose credentials"),
+        (
+            "100.100.100.200",
+            "where cloud metadata services expose credentials",
+        ),
+        (
+            "[fd00:ec2::254]",
+            "where cloud metadata services expose credentials",
+        ),
         ("224.0.0.1", "reserved"),
         ("192.0.2.1", "reserved"),
     ];
@@ -57,22 +72,46 @@ fn g01_an_address_is_refused_in_disguise_and_where_no_webhook_is_for() {
         for setting in ["to", "proxy"] {
             let (to, more) = match setting {
                 "to" => (format!("http://{host}:3000/"), String::new()),
-                _ => ("http://example.com/".to_owned(), format!("proxy = 'http://{host}:3000/'")),
+                _ => (
+                    "http://example.com/".to_owned(),
+                    format!("proxy = 'http://{host}:3000/'"),
+                ),
             };
             let why = refusal(&forward("app", &to, &more));
-            assert!(why.contains(said) && why.contains(&format!("`forward.app.{setting}`")), "{setting} {host}: {why}");
+            assert!(
+                why.contains(said) && why.contains(&format!("`forward.app.{setting}`")),
+                "{setting} {host}: {why}"
+            );
         }
     }
     let listed = "outbound.allow = ['169.254.0.0/16']\n";
-    assert_eq!(refusal(&format!("{listed}{}", forward("app", "http://169.254.169.254/", ""))), "");
+    assert_eq!(
+        refusal(&format!(
+            "{listed}{}",
+            forward("app", "http://169.254.169.254/", "")
+        )),
+        ""
+    );
 }
 
 #[test]
 fn what_the_operator_wrote_out_is_his_will() {
-    for host in
-        ["127.0.0.1", "localhost", "10.1.2.3", "192.168.0.7", "100.64.0.1", "[::1]", "[fd12::1]", "1.1.1.1", "app"]
-    {
-        assert_eq!(refusal(&forward("app", &format!("http://{host}:3000/hooks"), "")), "", "{host}");
+    for host in [
+        "127.0.0.1",
+        "localhost",
+        "10.1.2.3",
+        "192.168.0.7",
+        "100.64.0.1",
+        "[::1]",
+        "[fd12::1]",
+        "1.1.1.1",
+        "app",
+    ] {
+        assert_eq!(
+            refusal(&forward("app", &format!("http://{host}:3000/hooks"), "")),
+            "",
+            "{host}"
+        );
     }
 }
 
@@ -81,7 +120,13 @@ async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to
     let (database, pool) = database_with_effects().await;
     let inner = Rogue::saying(Says::once(OK)).await;
     let port = inner.addr.port();
-    let to = |name, host| forward(name, &format!("http://{host}:{port}/{name}?token=s3cret"), "");
+    let to = |name, host| {
+        forward(
+            name,
+            &format!("http://{host}:{port}/{name}?token=s3cret"),
+            "",
+        )
+    };
     let forwards = [
         to("strangers", "partner.example.com"),
         to("metadata", "metadata.internal"),
@@ -94,7 +139,9 @@ async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to
         _ => vec![],
     };
     let gateway = start(&database, &forwards.concat(), lead).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let expected = [
         (
             "strangers",
@@ -123,9 +170,17 @@ async fn g01_a_name_that_leads_inward_is_not_called_and_its_attempt_says_what_to
     for (handler, told) in expected {
         eventually(handler, vec![told], async || attempts(&pool, handler).await).await;
     }
-    let called: Vec<_> = inner.heads().iter().map(|head| head.lines().next().unwrap().to_owned()).collect();
+    let called: Vec<_> = inner
+        .heads()
+        .iter()
+        .map(|head| head.lines().next().unwrap().to_owned())
+        .collect();
     assert_eq!(called, ["POST /own?token=s3cret HTTP/1.1"]);
-    assert_eq!(unfinished(&pool).await, 3, "what was not called is tried again");
+    assert_eq!(
+        unfinished(&pool).await,
+        3,
+        "what was not called is tried again"
+    );
     gateway.shutdown().await;
 }
 
@@ -134,20 +189,38 @@ async fn g01_a_name_that_was_right_and_leads_inward_afterwards_is_not_followed()
     let (database, pool) = database_with_effects().await;
     let inner = Rogue::saying(Says::once(OK)).await;
     let partner = Rogue::at(&format!("127.0.0.2:{}", inner.addr.port()), Says::once(OK)).await;
-    let forward = forward("app", &format!("http://partner.example.com:{}/", inner.addr.port()), "")
-        .replace("retry = ['1h']", "retry = ['1ms']");
+    let forward = forward(
+        "app",
+        &format!("http://partner.example.com:{}/", inner.addr.port()),
+        "",
+    )
+    .replace("retry = ['1h']", "retry = ['1ms']");
     let asked = AtomicUsize::new(0);
     let lead = move |_: &str| {
         let rebound = asked.fetch_add(1, Ordering::SeqCst) == 1;
-        vec![if rebound { "127.0.0.1" } else { "127.0.0.2" }.parse().unwrap()]
+        vec![
+            if rebound { "127.0.0.1" } else { "127.0.0.2" }
+                .parse()
+                .unwrap(),
+        ]
     };
-    let gateway = start(&database, &format!("outbound.allow = ['127.0.0.2']\n{forward}"), lead).await;
+    let gateway = start(
+        &database,
+        &format!("outbound.allow = ['127.0.0.2']\n{forward}"),
+        lead,
+    )
+    .await;
     for (event, done) in [("evt_1", 1), ("evt_2", 3)] {
-        Signed::stripe_event(event, "a.b", event).send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(event, "a.b", event)
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         eventually(event, done, async || attempts(&pool, "app").await.len()).await;
     }
     let told = attempts(&pool, "app").await;
-    assert!(told[0] == "ok" && told[1].contains("leads to 127.0.0.1") && told[2] == "ok", "{told:?}");
+    assert!(
+        told[0] == "ok" && told[1].contains("leads to 127.0.0.1") && told[2] == "ok",
+        "{told:?}"
+    );
     assert_eq!((inner.heads().len(), partner.heads().len()), (0, 2));
     gateway.shutdown().await;
 }

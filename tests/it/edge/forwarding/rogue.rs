@@ -20,11 +20,18 @@ pub(super) struct Says {
 
 impl Says {
     pub(super) fn once(first: impl Into<Vec<u8>>) -> Self {
-        Self { first: first.into(), ..Self::default() }
+        Self {
+            first: first.into(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn endless(first: &str, then: &str, pause: Duration) -> Self {
-        Self { first: first.into(), then: Some((then.into(), pause)), is_hasty: false }
+        Self {
+            first: first.into(),
+            then: Some((then.into(), pause)),
+            is_hasty: false,
+        }
     }
 }
 
@@ -62,7 +69,11 @@ impl Rogue {
     }
 }
 
-async fn speak(mut stream: TcpStream, says: Says, heads: Arc<Mutex<Vec<String>>>) -> std::io::Result<()> {
+async fn speak(
+    mut stream: TcpStream,
+    says: Says,
+    heads: Arc<Mutex<Vec<String>>>,
+) -> std::io::Result<()> {
     let mut request = Vec::new();
     let head = loop {
         if let Some(end) = request.windows(4).position(|four| four == b"\r\n\r\n") {
@@ -73,7 +84,10 @@ async fn speak(mut stream: TcpStream, says: Says, heads: Arc<Mutex<Vec<String>>>
         }
     };
     // Reads the whole body, because closing the connection earlier would reset it.
-    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+    let length = head
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+        .unwrap_or(0);
     while !says.is_hasty && request.len() < head.len() + 4 + length {
         stream.read_buf(&mut request).await?;
     }

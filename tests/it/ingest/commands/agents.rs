@@ -47,8 +47,14 @@ async fn losing_the_first_answer(gateway: SocketAddr) -> SocketAddr {
 async fn run(program: &[&str], gateway: SocketAddr, arguments: [&str; 4]) -> Output {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/agents");
     let mut command = Command::new(program[0]);
-    command.current_dir(folder).args(&program[1..]).args(arguments).kill_on_drop(true);
-    command.env("HOOKGATE_URL", format!("http://{gateway}/in/payments")).env("HOOKGATE_TOKEN", ACME);
+    command
+        .current_dir(folder)
+        .args(&program[1..])
+        .args(arguments)
+        .kill_on_drop(true);
+    command
+        .env("HOOKGATE_URL", format!("http://{gateway}/in/payments"))
+        .env("HOOKGATE_TOKEN", ACME);
     command.output().await.expect("run the wrapper")
 }
 
@@ -58,9 +64,19 @@ async fn an_agents_tool_looks_after_a_lost_answer_and_has_one_effect() {
     let (handler, mut calls) = puppet(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
-    for (n, program) in [["python3", "-B", "commands.py"].as_slice(), &["node", "commands.mjs"]].into_iter().enumerate()
+    for (n, program) in [
+        ["python3", "-B", "commands.py"].as_slice(),
+        &["node", "commands.mjs"],
+    ]
+    .into_iter()
+    .enumerate()
     {
-        if Command::new(program[0]).arg("--version").output().await.is_err() {
+        if Command::new(program[0])
+            .arg("--version")
+            .output()
+            .await
+            .is_err()
+        {
             return skipped(&format!("{} is not installed", program[0]));
         }
         let task = format!("refund {n}");
@@ -81,25 +97,50 @@ async fn an_agents_tool_looks_after_a_lost_answer_and_has_one_effect() {
             (1, 1),
             "one effect, and one POST that compares the arguments"
         );
-        let other = run(program, losing_the_first_answer(to).await, [&task, "charge it", "charge", "{}"]).await;
-        assert!(other.stdout.is_empty(), "the result belongs to other arguments");
+        let other = run(
+            program,
+            losing_the_first_answer(to).await,
+            [&task, "charge it", "charge", "{}"],
+        )
+        .await;
+        assert!(
+            other.stdout.is_empty(),
+            "the result belongs to other arguments"
+        );
         assert!(String::from_utf8_lossy(&other.stderr).contains("Refused"));
         // A restarted task finds the result of its earlier run.
         let again = run(program, to, [&task, "charge it", "charge", &body]).await;
-        assert_eq!(serde_json::from_slice::<Value>(&again.stdout).unwrap()["id"], answer["id"]);
+        assert_eq!(
+            serde_json::from_slice::<Value>(&again.stdout).unwrap()["id"],
+            answer["id"]
+        );
         // Reusing a step name with a different body is an error, and so is an empty step name.
         for (step, body) in [("charge it", "{}"), ("", &*body)] {
             let refused = run(program, to, [&task, step, "charge", body]).await;
-            assert!(!refused.status.success() && refused.stdout.is_empty(), "{step}");
+            assert!(
+                !refused.status.success() && refused.stdout.is_empty(),
+                "{step}"
+            );
         }
-        sqlx::query("delete from hookgate.copies").execute(&pool).await.unwrap();
-        let same = run(&["python3", "-B", "commands.py"], to, [&task, "charge it", "charge", &body]).await;
+        sqlx::query("delete from hookgate.copies")
+            .execute(&pool)
+            .await
+            .unwrap();
+        let same = run(
+            &["python3", "-B", "commands.py"],
+            to,
+            [&task, "charge it", "charge", &body],
+        )
+        .await;
         assert_eq!(
             serde_json::from_slice::<Value>(&same.stdout).unwrap()["id"],
             answer["id"],
             "one key in both languages"
         );
-        sqlx::query("delete from hookgate.copies").execute(&pool).await.unwrap();
+        sqlx::query("delete from hookgate.copies")
+            .execute(&pool)
+            .await
+            .unwrap();
     }
     assert!(!calls.has_more());
     gateway.shutdown().await;

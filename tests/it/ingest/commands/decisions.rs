@@ -21,17 +21,34 @@ use crate::support::work::{deaths, execute, lanes, number, unfinished};
 pub(super) async fn run(gateway: &Running, arguments: &[&str]) -> (bool, String) {
     let api = format!("http://{}", gateway.operator_addr().unwrap());
     let mut command = tokio::process::Command::new(crate::support::built::hookgate());
-    let output = command.args(arguments).args(["--api", &api]).env_remove("HOOKGATE_TOKEN").output().await.unwrap();
-    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+    let output = command
+        .args(arguments)
+        .args(["--api", &api])
+        .env_remove("HOOKGATE_TOKEN")
+        .output()
+        .await
+        .unwrap();
+    (
+        output.status.success(),
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+    )
 }
 
 async fn confirm(gateway: &Running, result: Value) {
     let path = format!("held/{}/confirm", hold(gateway).await["id"]);
-    operate(gateway, &path, json!({"reason": "the bank has it", "result": result})).await;
+    operate(
+        gateway,
+        &path,
+        json!({"reason": "the bank has it", "result": result}),
+    )
+    .await;
 }
 
 async fn result(gateway: &Running, key: &str) -> Value {
-    let mut seen = Ask::of(gateway.ingest_addr().unwrap(), ACME).get(&format!("/in/payments/charge/{key}")).await.json;
+    let mut seen = Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        .get(&format!("/in/payments/charge/{key}"))
+        .await
+        .json;
     seen["results"][0]["body"].take()
 }
 
@@ -39,11 +56,20 @@ async fn result(gateway: &Running, key: &str) -> Value {
 async fn no_replay_approves_an_uncertain_call() {
     let (database, mut api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{}'\nhold = true", api.url())), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{}'\nhold = true", api.url())),
+        vec![],
+    )
+    .await;
     let id = charge(&gateway, "k").await;
     api.next().await;
     let asked = hold(&gateway).await["id"].take();
-    for options in [json!({}), json!({"force": true}), json!({"handlers": ["pay"]})] {
+    for options in [
+        json!({}),
+        json!({"force": true}),
+        json!({"handlers": ["pay"]}),
+    ] {
         let done = operate(&gateway, &format!("deliveries/{id}/replay"), options).await;
         assert_eq!(done["hastened"], json!([]), "{done}");
     }
@@ -52,9 +78,19 @@ async fn no_replay_approves_an_uncertain_call() {
     assert_eq!(hold(&gateway).await["id"], asked);
 
     // A forced replay is a new job, which must know what the earlier job may have done.
-    operate(&gateway, &format!("held/{asked}/reject"), json!({"reason": "later"})).await;
+    operate(
+        &gateway,
+        &format!("held/{asked}/reject"),
+        json!({"reason": "later"}),
+    )
+    .await;
     execute(&pool, "delete from hookgate.dead").await;
-    let forced = operate(&gateway, &format!("deliveries/{id}/replay"), json!({"force": true})).await;
+    let forced = operate(
+        &gateway,
+        &format!("deliveries/{id}/replay"),
+        json!({"force": true}),
+    )
+    .await;
     assert_eq!(hold(&gateway).await["run"], forced["run"]);
     assert!(!api.has_more());
     gateway.shutdown().await;
@@ -64,19 +100,37 @@ async fn no_replay_approves_an_uncertain_call() {
 async fn a_person_says_that_the_call_of_a_forward_did_happen() {
     let (database, mut api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
-    let options = format!("to = '{}'\nhold = true\norder = 'lane'\nordering_key = 'json:/customer'", api.url());
+    let options = format!(
+        "to = '{}'\nhold = true\norder = 'lane'\nordering_key = 'json:/customer'",
+        api.url()
+    );
     let gateway = start(&database, &forward(&options), vec![]).await;
     let id = charge(&gateway, "k").await;
     let key = api.next().await.header("idempotency-key").unwrap();
     let asked = hold(&gateway).await;
-    assert!(asked["why"].as_str().unwrap().contains(&key), "the person is shown the call: {asked}");
+    assert!(
+        asked["why"].as_str().unwrap().contains(&key),
+        "the person is shown the call: {asked}"
+    );
     charge(&gateway, "behind").await;
 
     let asked = asked["id"].to_string();
-    let (is_done, said) = run(&gateway, &["held", "confirm", &asked, "--reason", "seen", "--result", "ch_1"]).await;
+    let (is_done, said) = run(
+        &gateway,
+        &[
+            "held", "confirm", &asked, "--reason", "seen", "--result", "ch_1",
+        ],
+    )
+    .await;
     assert!(!is_done && said.contains("JSON"), "{said}");
     let found = r#"{"id": "ch_1"}"#;
-    let (is_done, said) = run(&gateway, &["held", "confirm", &asked, "--reason", "seen", "--result", found]).await;
+    let (is_done, said) = run(
+        &gateway,
+        &[
+            "held", "confirm", &asked, "--reason", "seen", "--result", found,
+        ],
+    )
+    .await;
     assert!(is_done, "{said}");
     becomes(&gateway, "k", "completed").await;
     assert_eq!(result(&gateway, "k").await, json!({"id": "ch_1"}));
@@ -84,25 +138,45 @@ async fn a_person_says_that_the_call_of_a_forward_did_happen() {
     assert_ne!(api.next().await.header("idempotency-key"), Some(key));
 
     let (is_done, said) = run(&gateway, &["held", "approve", &asked, "--reason", "late"]).await;
-    assert!(!is_done && said.contains("already confirmed by local"), "{said}");
+    assert!(
+        !is_done && said.contains("already confirmed by local"),
+        "{said}"
+    );
     assert_eq!(replay(&gateway, &id).await["skipped"][0]["why"], "done");
     assert!(!api.has_more() && deaths(&pool).await.is_empty());
     assert_eq!(lanes(&pool).await[0].2, 0);
-    let audited = format!("select count(*) from hookgate.audit where action = 'job.confirm' and object = '{id}'");
+    let audited = format!(
+        "select count(*) from hookgate.audit where action = 'job.confirm' and object = '{id}'"
+    );
     assert_eq!(number(&pool, &audited).await, 1);
-    assert!(run(&gateway, &["held", "list", "--state", "confirmed"]).await.1.contains("seen"));
+    assert!(
+        run(&gateway, &["held", "list", "--state", "confirmed"])
+            .await
+            .1
+            .contains("seen")
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_forced_replay_of_a_confirmed_command_needs_its_own_approval() {
     let (database, mut api) = (database().await, Destination::answering(&[500]).await);
-    let gateway = start(&database, &forward(&format!("to = '{}'\nhold = true", api.url())), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{}'\nhold = true", api.url())),
+        vec![],
+    )
+    .await;
     let id = charge(&gateway, "k").await;
     api.next().await;
     confirm(&gateway, Value::Null).await;
     becomes(&gateway, "k", "completed").await;
-    let forced = operate(&gateway, &format!("deliveries/{id}/replay"), json!({"force": true})).await;
+    let forced = operate(
+        &gateway,
+        &format!("deliveries/{id}/replay"),
+        json!({"force": true}),
+    )
+    .await;
     assert_eq!(hold(&gateway).await["run"], forced["run"]);
     assert!(!api.has_more());
     approve(&gateway).await;
@@ -113,14 +187,26 @@ async fn a_forced_replay_of_a_confirmed_command_needs_its_own_approval() {
 #[tokio::test]
 async fn a_job_that_never_ran_can_not_be_confirmed() {
     let (database, api) = (database().await, Destination::answering(&[]).await);
-    let config =
-        format!("[[forward]]\nname = 'pay'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\nhold = true", api.url());
+    let config = format!(
+        "[[forward]]\nname = 'pay'\nfrom = 'stripe'\nto = '{}'\nsign = 'none'\nhold = true",
+        api.url()
+    );
     let gateway = start(&database, &config, vec![]).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let asked = hold(&gateway).await["id"].take();
     for (verb, status) in [("confirm", 409), ("approve", 400)] {
-        let url = format!("http://{}/api/v1/held/{asked}/{verb}", gateway.operator_addr().unwrap());
-        let answer = client().post(url).json(&json!({"reason": "seen", "result": 1})).send().await.unwrap();
+        let url = format!(
+            "http://{}/api/v1/held/{asked}/{verb}",
+            gateway.operator_addr().unwrap()
+        );
+        let answer = client()
+            .post(url)
+            .json(&json!({"reason": "seen", "result": 1}))
+            .send()
+            .await
+            .unwrap();
         assert_eq!(answer.status(), status, "{verb}");
     }
     assert_eq!(hold(&gateway).await["id"], asked);
@@ -158,10 +244,17 @@ async fn a_person_says_that_the_call_of_a_step_did_happen() {
     let why = hold(&gateway).await["why"].to_string();
     assert!(why.contains("does not fit"), "{why}");
     // The holds of earlier releases name their step only in their text.
-    execute(&pool, "update hookgate.holds set step = null where decision is null").await;
+    execute(
+        &pool,
+        "update hookgate.holds set step = null where decision is null",
+    )
+    .await;
     confirm(&gateway, json!(7)).await;
     becomes(&gateway, "k", "completed").await;
-    assert_eq!((result(&gateway, "k").await, CALLS.load(Ordering::SeqCst)), (json!(7), 1));
+    assert_eq!(
+        (result(&gateway, "k").await, CALLS.load(Ordering::SeqCst)),
+        (json!(7), 1)
+    );
     gateway.shutdown().await;
 }
 
@@ -177,16 +270,27 @@ async fn an_approval_to_start_does_not_cover_an_uncertain_step() {
     let id = charge(&gateway, "k").await;
     approve(&gateway).await;
     until_tried(&pool, &["failed", "held"]).await;
-    operate(&gateway, &format!("held/{}/reject", hold(&gateway).await["id"]), json!({"reason": "it was charged"}))
-        .await;
+    operate(
+        &gateway,
+        &format!("held/{}/reject", hold(&gateway).await["id"]),
+        json!({"reason": "it was charged"}),
+    )
+    .await;
     replay(&gateway, &id).await;
-    assert_eq!(hold(&gateway).await["why"], Value::Null, "this person is not told of the call");
+    assert_eq!(
+        hold(&gateway).await["why"],
+        Value::Null,
+        "this person is not told of the call"
+    );
     approve(&gateway).await;
     assert!(hold(&gateway).await["why"].is_string());
     assert_eq!(CALLS.load(Ordering::SeqCst), 1);
     confirm(&gateway, json!(7)).await;
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!((deaths(&pool).await.len(), CALLS.load(Ordering::SeqCst)), (0, 1));
+    assert_eq!(
+        (deaths(&pool).await.len(), CALLS.load(Ordering::SeqCst)),
+        (0, 1)
+    );
     gateway.shutdown().await;
 }
 
@@ -195,17 +299,28 @@ async fn an_approval_of_one_step_does_not_cover_another() {
     static CHARGES: AtomicU32 = AtomicU32::new(0);
     static PAYOUTS: AtomicU32 = AtomicU32::new(0);
     async fn pay(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let (charge, payout) = tokio::join!(lost(cx, "charge", &CHARGES), lost(cx, "payout", &PAYOUTS));
+        let (charge, payout) =
+            tokio::join!(lost(cx, "charge", &CHARGES), lost(cx, "payout", &PAYOUTS));
         charge.and(payout).map(drop)
     }
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, SOURCE, vec![quick().run(pay)]).await;
     charge(&gateway, "k").await;
-    assert!(hold(&gateway).await["why"].to_string().contains("step `charge`"));
+    assert!(
+        hold(&gateway).await["why"]
+            .to_string()
+            .contains("step `charge`")
+    );
     approve(&gateway).await;
     until_tried(&pool, &["failed", "held", "failed", "held"]).await;
-    assert_eq!((CHARGES.load(Ordering::SeqCst), PAYOUTS.load(Ordering::SeqCst)), (2, 1));
+    assert_eq!(
+        (
+            CHARGES.load(Ordering::SeqCst),
+            PAYOUTS.load(Ordering::SeqCst)
+        ),
+        (2, 1)
+    );
     gateway.shutdown().await;
 }
 
@@ -217,11 +332,15 @@ async fn a_confirmed_result_is_sealed_and_erased() {
         cx.result(&charge)
     }
     const CHARGE: i64 = 471_108_154_711;
-    let sealing =
-        "[secrets]\nseal_payloads = true\nsealing_key = { literal = 'MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=' }";
+    let sealing = "[secrets]\nseal_payloads = true\nsealing_key = { literal = 'MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=' }";
     let database = database().await;
     let pool = database.pool().await;
-    let gateway = start(&database, &format!("{SOURCE}{sealing}"), vec![quick().run(pay)]).await;
+    let gateway = start(
+        &database,
+        &format!("{SOURCE}{sealing}"),
+        vec![quick().run(pay)],
+    )
+    .await;
     let id = charge(&gateway, "k").await;
     confirm(&gateway, json!(CHARGE)).await;
     becomes(&gateway, "k", "completed").await;
@@ -238,16 +357,26 @@ async fn no_older_version_runs_after_a_confirmed_one() {
     let (database, mut api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
     let order = "order = 'latest'\nordering_key = 'json:/customer'\nversion = 'json:/version'";
-    let gateway = start(&database, &forward(&format!("to = '{}'\nhold = true\n{order}", api.url())), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{}'\nhold = true\n{order}", api.url())),
+        vec![],
+    )
+    .await;
     let send = async |key: &str, version: u32| {
         let body = json!({"customer": "c", "version": version}).to_string();
-        Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/charge", key, body).await
+        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+            .post("/in/payments/charge", key, body)
+            .await
     };
     send("newer", 2).await;
     api.next().await;
     confirm(&gateway, Value::Null).await;
     send("older", 1).await;
-    eventually("it is left out", 1, async || count(&pool, "attempts where outcome = 'stale'").await).await;
+    eventually("it is left out", 1, async || {
+        count(&pool, "attempts where outcome = 'stale'").await
+    })
+    .await;
     assert!(!api.has_more());
     gateway.shutdown().await;
 }

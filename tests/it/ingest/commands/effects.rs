@@ -16,15 +16,29 @@ use crate::support::work::{deaths, execute, unfinished};
 
 #[tokio::test]
 async fn a_command_has_not_failed_if_one_of_its_handlers_completed() {
-    let (database, bank, mail) =
-        (database().await, Destination::answering(&[201, 402]).await, Destination::answering(&[422, 422]).await);
+    let (database, bank, mail) = (
+        database().await,
+        Destination::answering(&[201, 402]).await,
+        Destination::answering(&[422, 422]).await,
+    );
     let receipt = "[[forward]]\nname = 'receipt'\nfrom = 'payments'\nsign = 'none'";
     let to = |api: &Destination| format!("to = '{}'\nidempotent = true\nattempts = 1", api.url());
-    let gateway = start(&database, &format!("{}{receipt}\n{}", forward(&to(&bank)), to(&mail)), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{}{receipt}\n{}", forward(&to(&bank)), to(&mail)),
+        vec![],
+    )
+    .await;
     charge(&gateway, "charged").await;
     becomes(&gateway, "charged", "uncertain").await;
-    let seen = Ask::of(gateway.ingest_addr().unwrap(), ACME).get("/in/payments/charge/charged").await.json;
-    assert_eq!([0, 1].map(|n| state(&seen["results"][n])), ["completed", "failed"]);
+    let seen = Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        .get("/in/payments/charge/charged")
+        .await
+        .json;
+    assert_eq!(
+        [0, 1].map(|n| state(&seen["results"][n])),
+        ["completed", "failed"]
+    );
     charge(&gateway, "declined").await;
     becomes(&gateway, "declined", "failed").await;
     gateway.shutdown().await;
@@ -33,7 +47,8 @@ async fn a_command_has_not_failed_if_one_of_its_handlers_completed() {
 #[tokio::test]
 async fn a_pull_worker_refuses_a_command_only_with_a_permanent_failure() {
     let database = database().await;
-    let pull = format!("{SOURCE}[[pull]]\nname = 'pay'\nfrom = 'payments'\nattempts = 2\nretry = ['1ms']");
+    let pull =
+        format!("{SOURCE}[[pull]]\nname = 'pay'\nfrom = 'payments'\nattempts = 2\nretry = ['1ms']");
     let gateway = start(&database, &pull, vec![]).await;
     let cases = [
         ("crashed", &[false, false][..], "uncertain"),
@@ -44,11 +59,17 @@ async fn a_pull_worker_refuses_a_command_only_with_a_permanent_failure() {
         charge(&gateway, key).await;
         for (n, permanent) in failures.iter().enumerate() {
             let claim = format!("{key}-{n}");
-            let job =
-                async || operate(&gateway, "pull/pay/claim", json!({"claim": claim})).await["jobs"][0]["job"].take();
+            let job = async || {
+                operate(&gateway, "pull/pay/claim", json!({"claim": claim})).await["jobs"][0]["job"]
+                    .take()
+            };
             eventually("a job is given", true, async || job().await != Value::Null).await;
-            operate(&gateway, "pull/pay/nack", json!({"claim": claim, "job": job().await, "permanent": permanent}))
-                .await;
+            operate(
+                &gateway,
+                "pull/pay/nack",
+                json!({"claim": claim, "job": job().await, "permanent": permanent}),
+            )
+            .await;
         }
         becomes(&gateway, key, expected).await;
     }
@@ -61,7 +82,10 @@ async fn a_handler_that_fails_after_it_took_its_downstream_key_may_have_called()
     let (handler, mut calls) = puppet(pays().attempts(1));
     let gateway = start(&database, SOURCE, vec![handler]).await;
     charge(&gateway, "k").await;
-    calls.next().await.end(HandlerError::because("the bank does not answer"));
+    calls
+        .next()
+        .await
+        .end(HandlerError::because("the bank does not answer"));
     becomes(&gateway, "k", "uncertain").await;
     gateway.shutdown().await;
 }
@@ -69,20 +93,34 @@ async fn a_handler_that_fails_after_it_took_its_downstream_key_may_have_called()
 #[tokio::test]
 async fn a_step_counts_even_if_it_is_shared_or_its_compensation_was_asked_for() {
     async fn shares(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let _: i64 = cx.step("charge", async |_| Ok(7)).for_key("order", "7").await?;
+        let _: i64 = cx
+            .step("charge", async |_| Ok(7))
+            .for_key("order", "7")
+            .await?;
         Err(HandlerError::because("sold out").permanent())
     }
     async fn undoes(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        let _: i64 = cx.step("charge", async |_| Ok(7)).compensate("refund", "7").await?;
+        let _: i64 = cx
+            .step("charge", async |_| Ok(7))
+            .compensate("refund", "7")
+            .await?;
         Err(HandlerError::because("sold out").permanent())
     }
     async fn refund(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
         Err(HandlerError::because("the bank refuses the refund").permanent())
     }
-    for (pay, dead) in [(pays().run(shares), 2), (on("payments", &["*"]).name("pay").run(undoes), 4)] {
+    for (pay, dead) in [
+        (pays().run(shares), 2),
+        (on("payments", &["*"]).name("pay").run(undoes), 4),
+    ] {
         let database = database().await;
         let pool = database.pool().await;
-        let gateway = start(&database, SOURCE, vec![pay, compensation("refund").run(refund)]).await;
+        let gateway = start(
+            &database,
+            SOURCE,
+            vec![pay, compensation("refund").run(refund)],
+        )
+        .await;
         charge(&gateway, "first").await;
         charge(&gateway, "second").await;
         eventually("all are dead", dead, async || deaths(&pool).await.len()).await;
@@ -96,7 +134,10 @@ async fn a_step_counts_even_if_it_is_shared_or_its_compensation_was_asked_for() 
 async fn an_attempt_without_a_record_may_have_had_an_effect() {
     let (database, api) = (database().await, Destination::answering(&[400, 400]).await);
     let pool = database.pool().await;
-    let options = format!("to = '{}'\nidempotent = true\nattempts = 2\nretry = ['1ms']", api.url());
+    let options = format!(
+        "to = '{}'\nidempotent = true\nattempts = 2\nretry = ['1ms']",
+        api.url()
+    );
     let gateway = start(&database, &forward(&options), vec![]).await;
     charge(&gateway, "k").await;
     becomes(&gateway, "k", "failed").await;
@@ -112,7 +153,10 @@ async fn a_command_that_was_never_sent_has_failed() {
     // The socket is bound but does not listen. So connections are refused, and no other program can get the port.
     let refusing = TcpSocket::new_v4().unwrap();
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let options = format!("to = 'http://{}/'\nidempotent = true\nattempts = 1", refusing.local_addr().unwrap());
+    let options = format!(
+        "to = 'http://{}/'\nidempotent = true\nattempts = 1",
+        refusing.local_addr().unwrap()
+    );
     let gateway = start(&database, &forward(&options), vec![]).await;
     charge(&gateway, "k").await;
     becomes(&gateway, "k", "failed").await;

@@ -21,12 +21,20 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
     .await;
     let database = database().await;
     let pool = database.pool().await;
-    let options = format!("to = 'http://{0}/charges'\nlookup = 'http://{0}/orders/{{json:/order}}/charge'", shop.addr);
+    let options = format!(
+        "to = 'http://{0}/charges'\nlookup = 'http://{0}/orders/{{json:/order}}/charge'",
+        shop.addr
+    );
     let gateway = start(&database, &forward(&options), vec![]).await;
     let settled = async |key: &str, body: &str, state: &str| -> Value {
-        let ask =
-            async || Ask::of(gateway.ingest_addr().unwrap(), ACME).get(&format!("/in/payments/charge/{key}")).await;
-        Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/charge", key, body).await;
+        let ask = async || {
+            Ask::of(gateway.ingest_addr().unwrap(), ACME)
+                .get(&format!("/in/payments/charge/{key}"))
+                .await
+        };
+        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+            .post("/in/payments/charge", key, body)
+            .await;
         eventually("it ends", json!(state), async || {
             let_time_pass(&pool).await;
             ask().await.json["state"].clone()
@@ -34,9 +42,15 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
         .await;
         ask().await.json["results"][0].clone()
     };
-    assert_eq!(settled("a", r#"{"order":"2026/7?x"}"#, "completed").await["body"], json!({"id": "ch_1"}));
+    assert_eq!(
+        settled("a", r#"{"order":"2026/7?x"}"#, "completed").await["body"],
+        json!({"id": "ch_1"})
+    );
     let error = settled("b", "{}", "failed").await["error"].to_string();
-    assert!(error.contains("the request has no `json:/order`"), "{error}");
+    assert!(
+        error.contains("the request has no `json:/order`"),
+        "{error}"
+    );
     let targets: Vec<String> = shop.asked().into_iter().map(|asked| asked.target).collect();
     assert_eq!(targets, ["/charges", "/orders/2026%2F7%3Fx/charge"]);
     gateway.shutdown().await;
@@ -45,26 +59,52 @@ async fn a_lookup_asks_for_the_order_and_a_request_without_one_is_not_sent() {
 #[tokio::test]
 async fn a_request_that_was_clearly_refused_is_not_taken_for_another_of_its_order() {
     let (database, mut shop) = (database().await, Destination::answering(&[400]).await);
-    let options = format!("to = '{0}'\nlookup = '{0}/{{json:/order}}'\nretry = ['10ms']", shop.url());
+    let options = format!(
+        "to = '{0}'\nlookup = '{0}/{{json:/order}}'\nretry = ['10ms']",
+        shop.url()
+    );
     let gateway = start(&database, &forward(&options), vec![]).await;
-    Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/refund", "second", r#"{"order":7}"#).await;
-    assert_eq!([shop.next().await.method, shop.next().await.method], ["POST", "POST"]);
+    Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        .post("/in/payments/refund", "second", r#"{"order":7}"#)
+        .await;
+    assert_eq!(
+        [shop.next().await.method, shop.next().await.method],
+        ["POST", "POST"]
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn each_event_of_a_batch_is_put_to_its_own_url() {
     let (database, mut app) = (database().await, Destination::answering(&[]).await);
-    let bank =
-        Batching { provider: "gocardless", secret: "endpoint-secret", around: (r#"{"events":["#, "]}"), query: "" };
-    let put = format!("name = 'app'\nfrom = 'batch'\nsign = 'none'\nmethod = 'PUT'\nto = '{}/{{json:/id}}'", app.url());
-    let gateway = start(&database, &format!("{}[[forward]]\n{put}", bank.source("")), vec![]).await;
-    let events =
-        ["EV1", "EV2"].map(|id| json!({"id": id, "resource_type": "refunds", "action": "created"}).to_string());
+    let bank = Batching {
+        provider: "gocardless",
+        secret: "endpoint-secret",
+        around: (r#"{"events":["#, "]}"),
+        query: "",
+    };
+    let put = format!(
+        "name = 'app'\nfrom = 'batch'\nsign = 'none'\nmethod = 'PUT'\nto = '{}/{{json:/id}}'",
+        app.url()
+    );
+    let gateway = start(
+        &database,
+        &format!("{}[[forward]]\n{put}", bank.source("")),
+        vec![],
+    )
+    .await;
+    let events = ["EV1", "EV2"]
+        .map(|id| json!({"id": id, "resource_type": "refunds", "action": "created"}).to_string());
     bank.send(&gateway, &events).await;
     let mut seen = [app.next().await, app.next().await].map(|it| (it.method, it.path, it.body));
     seen.sort();
-    let expected = |n: usize| ("PUT".to_owned(), format!("/hooks/EV{}", n + 1), events[n].clone().into());
+    let expected = |n: usize| {
+        (
+            "PUT".to_owned(),
+            format!("/hooks/EV{}", n + 1),
+            events[n].clone().into(),
+        )
+    };
     assert_eq!(seen, [expected(0), expected(1)]);
     gateway.shutdown().await;
 }

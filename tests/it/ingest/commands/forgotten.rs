@@ -29,9 +29,17 @@ async fn pass(pool: &PgPool, hours: u32) {
 
 #[tokio::test]
 async fn an_uncertain_call_is_repeated_for_a_day_and_then_waits_for_a_person() {
-    let (database, api) = (database().await, Destination::answering(&[500, 400, 500]).await);
+    let (database, api) = (
+        database().await,
+        Destination::answering(&[500, 400, 500]).await,
+    );
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{}'\n{RETRIES}", api.url())), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{}'\n{RETRIES}", api.url())),
+        vec![],
+    )
+    .await;
     charge(&gateway, "k").await;
     until_tried(&pool, &["failed"]).await;
     pass(&pool, 23).await;
@@ -53,10 +61,18 @@ async fn a_call_that_had_no_effect_is_repeated_for_as_long_as_it_takes() {
     let refusing = TcpSocket::new_v4().unwrap();
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let api = Destination::answering(&[401, 401]).await;
-    for url in [format!("http://{}/", refusing.local_addr().unwrap()), api.url()] {
+    for url in [
+        format!("http://{}/", refusing.local_addr().unwrap()),
+        api.url(),
+    ] {
         let database = database().await;
         let pool = database.pool().await;
-        let gateway = start(&database, &forward(&format!("to = '{url}'\n{RETRIES}")), vec![]).await;
+        let gateway = start(
+            &database,
+            &forward(&format!("to = '{url}'\n{RETRIES}")),
+            vec![],
+        )
+        .await;
         charge(&gateway, "k").await;
         until_tried(&pool, &["failed"]).await;
         pass(&pool, 48).await;
@@ -67,20 +83,34 @@ async fn a_call_that_had_no_effect_is_repeated_for_as_long_as_it_takes() {
 
 #[tokio::test]
 async fn neither_a_resend_nor_a_replay_repeats_a_call_whose_key_is_forgotten() {
-    for (status, outcome, force) in [(500, "failed", None), (500, "failed", Some(false)), (201, "ok", Some(true))] {
+    for (status, outcome, force) in [
+        (500, "failed", None),
+        (500, "failed", Some(false)),
+        (201, "ok", Some(true)),
+    ] {
         let (database, mut api) = (database().await, Destination::answering(&[status]).await);
         let pool = database.pool().await;
         let config = "[[forward]]\nname = 'pay'\nfrom = 'stripe'\nsign = 'none'\nidempotent = true\nattempts = 1";
-        let gateway = start(&database, &format!("{config}\nto = '{}'", api.url()), vec![]).await;
+        let gateway = start(
+            &database,
+            &format!("{config}\nto = '{}'", api.url()),
+            vec![],
+        )
+        .await;
         let event = Signed::stripe_event("evt_1", "a.b", "in_1");
         let sent = event.send(gateway.ingest_addr().unwrap()).await;
         until_tried(&pool, &[outcome]).await;
         api.next().await;
         pass(&pool, 24).await;
         match force {
-            Some(force) => {
-                drop(operate(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"force": force})).await)
-            }
+            Some(force) => drop(
+                operate(
+                    &gateway,
+                    &format!("deliveries/{}/replay", sent.id()),
+                    json!({"force": force}),
+                )
+                .await,
+            ),
             None => drop(event.send(gateway.ingest_addr().unwrap()).await),
         }
         assert!(hold(&gateway).await["why"].to_string().contains("key_ttl"));
@@ -93,9 +123,15 @@ async fn neither_a_resend_nor_a_replay_repeats_a_call_whose_key_is_forgotten() {
 
 #[tokio::test]
 async fn a_call_whose_key_is_forgotten_is_looked_up() {
-    let (database, mut api) = (database().await, Destination::answering(&[500, 500, 404]).await);
+    let (database, mut api) = (
+        database().await,
+        Destination::answering(&[500, 500, 404]).await,
+    );
     let pool = database.pool().await;
-    let options = format!("to = '{0}'\nlookup = '{0}/{{key}}'\nkey_ttl = '2h'\n{RETRIES}", api.url());
+    let options = format!(
+        "to = '{0}'\nlookup = '{0}/{{key}}'\nkey_ttl = '2h'\n{RETRIES}",
+        api.url()
+    );
     let gateway = start(&database, &forward(&options), vec![]).await;
     charge(&gateway, "k").await;
     for tries in 1..=2 {
@@ -112,6 +148,11 @@ async fn a_call_whose_key_is_forgotten_is_looked_up() {
 #[test]
 fn key_ttl_needs_idempotent() {
     let text = forward("to = 'https://a.example/charges'\nhold = true\nkey_ttl = '7d'");
-    let refused = Config::from_toml(&text, &BTreeMap::new(), Mode::Dev).unwrap_err().to_string();
-    assert!(refused.contains("`forward.pay.key_ttl`") && refused.contains("`idempotent = true`"), "{refused}");
+    let refused = Config::from_toml(&text, &BTreeMap::new(), Mode::Dev)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.contains("`forward.pay.key_ttl`") && refused.contains("`idempotent = true`"),
+        "{refused}"
+    );
 }

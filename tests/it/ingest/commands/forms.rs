@@ -14,20 +14,39 @@ use crate::support::work::execute;
 type Form = (&'static str, String, String);
 
 fn fields(query: &'static str, body: &str) -> Form {
-    (query, "application/x-www-form-urlencoded".to_owned(), body.to_owned())
+    (
+        query,
+        "application/x-www-form-urlencoded".to_owned(),
+        body.to_owned(),
+    )
 }
 
 fn parts(boundary: &str, parts: &[(&str, &str)]) -> Form {
     let part = |(name, value): &(&str, &str)| {
-        format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
+        format!(
+            "--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n"
+        )
     };
-    let body = format!("{}--{boundary}--\r\n", parts.iter().map(part).collect::<String>());
-    ("", format!("multipart/form-data; boundary={boundary}"), body)
+    let body = format!(
+        "{}--{boundary}--\r\n",
+        parts.iter().map(part).collect::<String>()
+    );
+    (
+        "",
+        format!("multipart/form-data; boundary={boundary}"),
+        body,
+    )
 }
 
 async fn post(gateway: &Running, key: &str, (query, content_type, body): &Form) -> (u16, String) {
-    let request = client().post(format!("http://{}/in/payments/import{query}", gateway.ingest_addr().unwrap()));
-    let request = request.bearer_auth(ACME).header("idempotency-key", key).header("content-type", content_type);
+    let request = client().post(format!(
+        "http://{}/in/payments/import{query}",
+        gateway.ingest_addr().unwrap()
+    ));
+    let request = request
+        .bearer_auth(ACME)
+        .header("idempotency-key", key)
+        .header("content-type", content_type);
     let answer = request.body(body.clone()).send().await.unwrap();
     (answer.status().as_u16(), answer.text().await.unwrap())
 }
@@ -35,9 +54,21 @@ async fn post(gateway: &Running, key: &str, (query, content_type, body): &Form) 
 #[tokio::test]
 async fn a_retry_with_another_boundary_or_order_of_fields_is_the_same_command() {
     let cases = [
-        [parts("x1", &[("b", "1"), ("a", "2")]), parts("y2", &[("a", "2"), ("b", "1")]), parts("x1", &[("a", "3")])],
-        [fields("", "b=x+y&a=2"), fields("", "a=2&b=x%20y"), fields("", "a=3&b=x+y")],
-        [fields("?b=1&a=2", ""), fields("?a=2&b=1", ""), fields("?a=1&b=2", "")],
+        [
+            parts("x1", &[("b", "1"), ("a", "2")]),
+            parts("y2", &[("a", "2"), ("b", "1")]),
+            parts("x1", &[("a", "3")]),
+        ],
+        [
+            fields("", "b=x+y&a=2"),
+            fields("", "a=2&b=x%20y"),
+            fields("", "a=3&b=x+y"),
+        ],
+        [
+            fields("?b=1&a=2", ""),
+            fields("?a=2&b=1", ""),
+            fields("?a=1&b=2", ""),
+        ],
     ];
     // Earlier releases recorded no row in `once`. Later on, the stored request expires before its key.
     for gone in ["once", "deliveries"] {
@@ -65,7 +96,12 @@ async fn a_form_that_is_sent_again_after_a_restored_backup_keeps_its_downstream_
     let mut keys = Vec::new();
     for boundary in ["x1", "y2"] {
         let database = database().await;
-        let gateway = start(&database, &forward(&format!("to = '{}'\nidempotent = true", api.url())), vec![]).await;
+        let gateway = start(
+            &database,
+            &forward(&format!("to = '{}'\nidempotent = true", api.url())),
+            vec![],
+        )
+        .await;
         post(&gateway, "k", &parts(boundary, &[("a", "1")])).await;
         keys.push(api.next().await.header("idempotency-key").unwrap());
         gateway.shutdown().await;

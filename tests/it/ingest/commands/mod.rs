@@ -53,7 +53,11 @@ struct Ask<'a> {
 
 impl<'a> Ask<'a> {
     fn of(to: SocketAddr, token: &'a str) -> Self {
-        Self { to, token, headers: Vec::new() }
+        Self {
+            to,
+            token,
+            headers: Vec::new(),
+        }
     }
 
     fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
@@ -62,7 +66,9 @@ impl<'a> Ask<'a> {
     }
 
     async fn post(self, path: &str, key: &str, body: impl Into<String>) -> Answer {
-        self.with("idempotency-key", key).send("POST", path, body).await
+        self.with("idempotency-key", key)
+            .send("POST", path, body)
+            .await
     }
 
     async fn get(self, path: &str) -> Answer {
@@ -70,14 +76,25 @@ impl<'a> Ask<'a> {
     }
 
     async fn send(self, method: &str, path: &str, body: impl Into<String>) -> Answer {
-        let request = client().request(method.parse().unwrap(), format!("http://{}{path}", self.to));
-        let request = request.bearer_auth(self.token).header("content-type", "application/json").body(body.into());
+        let request =
+            client().request(method.parse().unwrap(), format!("http://{}{path}", self.to));
+        let request = request
+            .bearer_auth(self.token)
+            .header("content-type", "application/json")
+            .body(body.into());
         let value = |text: &str| http::HeaderValue::from_bytes(text.as_bytes()).expect("a header");
-        let request = self.headers.iter().fold(request, |request, (name, text)| request.header(*name, value(text)));
+        let request = self.headers.iter().fold(request, |request, (name, text)| {
+            request.header(*name, value(text))
+        });
         let response = request.send().await.expect("an answer");
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let text = response.text().await.expect("a body");
-        Answer { status, headers, json: serde_json::from_str(&text).unwrap_or_default(), text }
+        Answer {
+            status,
+            headers,
+            json: serde_json::from_str(&text).unwrap_or_default(),
+            text,
+        }
     }
 }
 
@@ -87,7 +104,13 @@ fn location(answer: &Answer) -> &str {
 
 /// Returns the status of an `application/problem+json` response, and its `type` without the URN prefix.
 fn problem(answer: &Answer) -> (u16, &str) {
-    assert_eq!(answer.headers["content-type"], "application/problem+json", "{}", answer.text);
-    let kind = answer.json["type"].as_str().and_then(|kind| kind.strip_prefix("urn:hookgate:idempotency:"));
+    assert_eq!(
+        answer.headers["content-type"], "application/problem+json",
+        "{}",
+        answer.text
+    );
+    let kind = answer.json["type"]
+        .as_str()
+        .and_then(|kind| kind.strip_prefix("urn:hookgate:idempotency:"));
     (answer.status, kind.unwrap_or(&answer.text))
 }

@@ -21,10 +21,18 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
     let to = gateway.ingest_addr().unwrap();
     for round in 0..20 {
         let id = format!("order-{round}");
-        let post = async || Ask::of(to, ACME).post("/in/payments/charge", &id, order(&id)).await;
+        let post = async || {
+            Ask::of(to, ACME)
+                .post("/in/payments/charge", &id, order(&id))
+                .await
+        };
         let (one, other) = tokio::join!(post(), post());
-        assert_eq!((one.status, &one.text, location(&one)), (other.status, &other.text, location(&other)));
-        let replayed = [&one, &other].map(|answer| answer.headers.contains_key("idempotent-replayed"));
+        assert_eq!(
+            (one.status, &one.text, location(&one)),
+            (other.status, &other.text, location(&other))
+        );
+        let replayed =
+            [&one, &other].map(|answer| answer.headers.contains_key("idempotent-replayed"));
         assert_ne!(replayed[0], replayed[1], "one of them was the first");
         let call = calls.next().await;
         call.book().await;
@@ -42,7 +50,10 @@ async fn two_identical_requests_that_race_have_one_effect_and_one_answer() {
 async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave_the_pool_free() {
     let (database, pool) = database_with_effects().await;
     let (handler, mut calls) = puppet(pays());
-    let gateways = [start(&database, SOURCE, vec![handler]).await, start_receiving(&database, SOURCE).await];
+    let gateways = [
+        start(&database, SOURCE, vec![handler]).await,
+        start_receiving(&database, SOURCE).await,
+    ];
     let addresses = [0, 1].map(|n: usize| gateways[n].ingest_addr().unwrap());
     let together = Arc::new(Barrier::new(100));
     let agents = (0..100).map(|n| {
@@ -52,8 +63,12 @@ async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave
             let mut answers = Vec::new();
             // A busy machine can cause 503, after which an agent tries again.
             for _ in 0..100 {
-                let ask = Ask::of(addresses[n % 2], ACME).with("prefer", "wait=1").with("hookgate-task", "drill");
-                let answer = ask.post("/in/payments/charge", "order-7", order("order-7")).await;
+                let ask = Ask::of(addresses[n % 2], ACME)
+                    .with("prefer", "wait=1")
+                    .with("hookgate-task", "drill");
+                let answer = ask
+                    .post("/in/payments/charge", "order-7", order("order-7"))
+                    .await;
                 answers.extend(Some(answer).filter(|answer| answer.status != 503));
                 if answers.len() == 3 {
                     break;
@@ -65,16 +80,32 @@ async fn a_hundred_agents_with_one_key_at_two_gateways_have_one_effect_and_leave
     let agents: Vec<_> = agents.collect();
     let call = calls.next().await;
     // Callers that wait for this command must not delay the caller of a different command.
-    let other = Ask::of(addresses[0], ACME).post("/in/payments/other", "k", "{}").await;
+    let other = Ask::of(addresses[0], ACME)
+        .post("/in/payments/other", "k", "{}")
+        .await;
     assert_eq!(other.status, 202, "{}", other.text);
     call.book().await;
     call.succeed();
-    let answers: Vec<_> = join_all(agents).await.into_iter().flat_map(Result::unwrap).collect();
-    let told: BTreeSet<_> = answers.iter().map(|answer| (answer.json["id"].to_string(), location(answer))).collect();
+    let answers: Vec<_> = join_all(agents)
+        .await
+        .into_iter()
+        .flat_map(Result::unwrap)
+        .collect();
+    let told: BTreeSet<_> = answers
+        .iter()
+        .map(|answer| (answer.json["id"].to_string(), location(answer)))
+        .collect();
     assert_eq!((answers.len(), told.len()), (300, 1), "{told:?}");
-    assert!(answers.iter().all(|answer| matches!(answer.status, 200 | 202)));
+    assert!(
+        answers
+            .iter()
+            .all(|answer| matches!(answer.status, 200 | 202))
+    );
     assert_eq!(effects(&pool, "order-7").await, 1);
-    eventually("every call is kept", true, async || count(&pool, "calls").await >= 300).await;
+    eventually("every call is kept", true, async || {
+        count(&pool, "calls").await >= 300
+    })
+    .await;
     for gateway in gateways {
         gateway.shutdown().await;
     }

@@ -18,28 +18,63 @@ async fn a_released_command_is_recorded_once_under_its_idempotency_key() {
     let gateway = start(&database, &SOURCE.replace(ACME, "token-of-acme-00"), vec![]).await;
     let to = gateway.ingest_addr().unwrap();
     for key in ["retried", "reused", "released", ""] {
-        assert_eq!(Ask::of(to, ACME).post(PATH, key, order(key)).await.status, 401);
+        assert_eq!(
+            Ask::of(to, ACME).post(PATH, key, order(key)).await.status,
+            401
+        );
     }
     eventually("they are kept", 4, async || count(&pool, "refusals").await).await;
     gateway.shutdown().await;
 
     let gateway = start(&database, SOURCE, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
-    let retried = Ask::of(to, ACME).post(PATH, "retried", order("retried")).await;
-    let reused = Ask::of(to, ACME).post(PATH, "reused", order("another")).await;
+    let retried = Ask::of(to, ACME)
+        .post(PATH, "retried", order("retried"))
+        .await;
+    let reused = Ask::of(to, ACME)
+        .post(PATH, "reused", order("another"))
+        .await;
     assert_eq!((retried.status, reused.status), (202, 202));
 
-    let (status, done) = post(&gateway, "refusals/release", json!({"filter": {"source": "payments"}})).await;
-    assert_eq!((status, &done["released"], &done["refused"]), (StatusCode::OK, &json!(2), &json!(2)), "{done}");
+    let (status, done) = post(
+        &gateway,
+        "refusals/release",
+        json!({"filter": {"source": "payments"}}),
+    )
+    .await;
+    assert_eq!(
+        (status, &done["released"], &done["refused"]),
+        (StatusCode::OK, &json!(2), &json!(2)),
+        "{done}"
+    );
     let items = &done["items"];
-    assert_eq!((&items[0]["status"], &items[0]["delivery"]), (&json!("duplicate"), &json!(retried.id())), "{done}");
-    assert_eq!((&items[1]["reason"], &items[3]["reason"]), (&json!("key_reused"), &json!("key_invalid")), "{done}");
+    assert_eq!(
+        (&items[0]["status"], &items[0]["delivery"]),
+        (&json!("duplicate"), &json!(retried.id())),
+        "{done}"
+    );
+    assert_eq!(
+        (&items[1]["reason"], &items[3]["reason"]),
+        (&json!("key_reused"), &json!("key_invalid")),
+        "{done}"
+    );
     assert_eq!(count(&pool, "refusals").await, 2);
 
     // A retry after the release finds the released command.
-    let late = Ask::of(to, ACME).post(PATH, "released", order("released")).await;
-    assert_eq!((late.status, &json!(late.id())), (202, &items[2]["delivery"]), "{}", late.text);
-    let types: Vec<_> = deliveries(&pool).await.into_iter().map(|delivery| delivery.event_type).collect();
+    let late = Ask::of(to, ACME)
+        .post(PATH, "released", order("released"))
+        .await;
+    assert_eq!(
+        (late.status, &json!(late.id())),
+        (202, &items[2]["delivery"]),
+        "{}",
+        late.text
+    );
+    let types: Vec<_> = deliveries(&pool)
+        .await
+        .into_iter()
+        .map(|delivery| delivery.event_type)
+        .collect();
     assert_eq!(types, vec![Some("charge".to_owned()); 3]);
     gateway.shutdown().await;
 }

@@ -33,24 +33,42 @@ async fn api() -> (String, Charges) {
     (url, charges)
 }
 
-fn made(charges: &mut BTreeMap<String, String>, id: String, reference: String) -> (StatusCode, Json<Value>) {
+fn made(
+    charges: &mut BTreeMap<String, String>,
+    id: String,
+    reference: String,
+) -> (StatusCode, Json<Value>) {
     let is_first = charges.is_empty();
     charges.insert(id.clone(), reference);
-    let status = if is_first { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::CREATED };
+    let status = if is_first {
+        StatusCode::INTERNAL_SERVER_ERROR
+    } else {
+        StatusCode::CREATED
+    };
     (status, Json(json!({ "charge": id })))
 }
 
 async fn create(State(charges): State<Charges>, headers: HeaderMap) -> (StatusCode, Json<Value>) {
     let mut charges = charges.lock().unwrap();
     let id = format!("ch_{}", charges.len() + 1);
-    made(&mut charges, id, headers["idempotency-key"].to_str().unwrap().to_owned())
+    made(
+        &mut charges,
+        id,
+        headers["idempotency-key"].to_str().unwrap().to_owned(),
+    )
 }
 
-async fn replace(State(charges): State<Charges>, Path(id): Path<String>) -> (StatusCode, Json<Value>) {
+async fn replace(
+    State(charges): State<Charges>,
+    Path(id): Path<String>,
+) -> (StatusCode, Json<Value>) {
     made(&mut charges.lock().unwrap(), id.clone(), id)
 }
 
-async fn find(State(charges): State<Charges>, Path(reference): Path<String>) -> (StatusCode, Json<Value>) {
+async fn find(
+    State(charges): State<Charges>,
+    Path(reference): Path<String>,
+) -> (StatusCode, Json<Value>) {
     let charges = charges.lock().unwrap();
     match charges.iter().find(|(_, of)| **of == reference) {
         Some((id, _)) => (StatusCode::OK, Json(json!({ "charge": id }))),
@@ -66,18 +84,31 @@ pub(super) fn forward(options: &str) -> String {
 async fn a_put_with_the_key_in_its_url_replaces_what_the_lost_one_made() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{url}/{{key}}'\nmethod = 'PUT'")), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{url}/{{key}}'\nmethod = 'PUT'")),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    let made = Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
+    let made = Ask::of(to, ACME)
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
     eventually("it is tried again", "completed", async || {
         let_time_pass(&pool).await;
         state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json)
     })
     .await;
     let seen = Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
-    assert_eq!((seen["id"].as_str(), &seen["results"][0]["status"]), (Some(made.id()), &json!(201)));
+    assert_eq!(
+        (seen["id"].as_str(), &seen["results"][0]["status"]),
+        (Some(made.id()), &json!(201))
+    );
     let charges: Vec<String> = charges.lock().unwrap().keys().cloned().collect();
-    assert_eq!(json!(charges), json!([seen["results"][0]["body"]["charge"]]));
+    assert_eq!(
+        json!(charges),
+        json!([seen["results"][0]["body"]["charge"]])
+    );
     gateway.shutdown().await;
 }
 
@@ -85,28 +116,52 @@ async fn a_put_with_the_key_in_its_url_replaces_what_the_lost_one_made() {
 async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
-    let gateway =
-        start(&database, &forward(&format!("to = '{url}'\nlookup = '{url}/{{key}}'\nlookup_wait = '1ms'")), vec![])
-            .await;
+    let gateway = start(
+        &database,
+        &forward(&format!(
+            "to = '{url}'\nlookup = '{url}/{{key}}'\nlookup_wait = '1ms'"
+        )),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
+    Ask::of(to, ACME)
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
     let until = async |key: &str| {
         eventually("it is tried again", "completed", async || {
             let_time_pass(&pool).await;
-            state(&Ask::of(to, ACME).get(&format!("/in/payments/charge/{key}")).await.json)
+            state(
+                &Ask::of(to, ACME)
+                    .get(&format!("/in/payments/charge/{key}"))
+                    .await
+                    .json,
+            )
         })
         .await;
     };
     until("k").await;
     let seen = Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
-    assert_eq!(seen["results"][0]["body"], json!({"charge": "ch_1"}), "the lookup's answer is the result");
+    assert_eq!(
+        seen["results"][0]["body"],
+        json!({"charge": "ch_1"}),
+        "the lookup's answer is the result"
+    );
     assert_eq!(charges.lock().unwrap().len(), 1);
     // If the lookup finds no matching charge at the API, the forward sends the command again.
     charges.lock().unwrap().clear();
-    Ask::of(to, ACME).post("/in/payments/charge", "other", order("order-8")).await;
-    eventually("the first try was lost", 1, async || charges.lock().unwrap().len()).await;
+    Ask::of(to, ACME)
+        .post("/in/payments/charge", "other", order("order-8"))
+        .await;
+    eventually("the first try was lost", 1, async || {
+        charges.lock().unwrap().len()
+    })
+    .await;
     charges.lock().unwrap().clear();
-    charges.lock().unwrap().insert("ch_9".to_owned(), "somebody else's".to_owned());
+    charges
+        .lock()
+        .unwrap()
+        .insert("ch_9".to_owned(), "somebody else's".to_owned());
     until("other").await;
     assert_eq!(charges.lock().unwrap().len(), 2);
     gateway.shutdown().await;
@@ -116,19 +171,38 @@ async fn a_lookup_finds_what_the_lost_try_made_and_nothing_is_sent_again() {
 async fn a_held_command_waits_for_a_person_after_a_try_that_may_have_worked() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{url}'\nhold = true")), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{url}'\nhold = true")),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    let made = Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
+    let made = Ask::of(to, ACME)
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
     let seen = async || Ask::of(to, ACME).get("/in/payments/charge/k").await.json;
     eventually("it is held", "uncertain", async || state(&seen().await)).await;
     let error = seen().await["results"][0]["error"].to_string();
     assert!(error.contains("hookgate held list"), "{error}");
     // The command is not tried again, neither later nor when its caller repeats the request.
     let_time_pass(&pool).await;
-    assert_eq!(Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await.text, made.text);
-    assert_eq!((state(&seen().await), charges.lock().unwrap().len()), ("uncertain", 1));
+    assert_eq!(
+        Ask::of(to, ACME)
+            .post("/in/payments/charge", "k", order("order-7"))
+            .await
+            .text,
+        made.text
+    );
+    assert_eq!(
+        (state(&seen().await), charges.lock().unwrap().len()),
+        ("uncertain", 1)
+    );
     super::uncertain::approve(&gateway).await;
-    eventually("a person approved it", "completed", async || state(&seen().await)).await;
+    eventually("a person approved it", "completed", async || {
+        state(&seen().await)
+    })
+    .await;
     assert_eq!(charges.lock().unwrap().len(), 2, "as the person decided");
     gateway.shutdown().await;
 }
@@ -137,25 +211,50 @@ async fn a_held_command_waits_for_a_person_after_a_try_that_may_have_worked() {
 async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{url}'\nhold = true")), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{url}'\nhold = true")),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
+    Ask::of(to, ACME)
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
     let state = async || state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json);
     let operate = async |path: String, body: Value| {
         let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
         let answer = client().post(url).json(&body).send().await.unwrap();
-        assert!(answer.status().is_success(), "{}", answer.text().await.unwrap());
+        assert!(
+            answer.status().is_success(),
+            "{}",
+            answer.text().await.unwrap()
+        );
     };
     let held = "select count(*) from hookgate.jobs where state = 'held'";
-    let last_hold = async || number(&pool, "select max(id) from hookgate.holds where decision is null").await;
+    let last_hold = async || {
+        number(
+            &pool,
+            "select max(id) from hookgate.holds where decision is null",
+        )
+        .await
+    };
     eventually("it is held", "uncertain", state).await;
-    operate(format!("held/{}/reject", last_hold().await), json!({"reason": "it was charged"})).await;
+    operate(
+        format!("held/{}/reject", last_hold().await),
+        json!({"reason": "it was charged"}),
+    )
+    .await;
     assert_eq!(deaths(&pool).await, ["cancelled"]);
 
     operate("replays".to_owned(), json!({"filter": {"state": "dead"}})).await;
     eventually("it is held again", 1, async || number(&pool, held).await).await;
     assert_eq!(charges.lock().unwrap().len(), 1);
-    operate(format!("held/{}/approve", last_hold().await), json!({"reason": "it was refunded"})).await;
+    operate(
+        format!("held/{}/approve", last_hold().await),
+        json!({"reason": "it was refunded"}),
+    )
+    .await;
     eventually("a person approved it", "completed", state).await;
     assert_eq!(charges.lock().unwrap().len(), 2);
     gateway.shutdown().await;
@@ -165,9 +264,17 @@ async fn a_bulk_replay_does_not_send_a_rejected_command_again() {
 async fn a_command_whose_result_the_database_refuses_waits_for_a_person() {
     let (database, (url, charges)) = (database().await, api().await);
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{url}'\nhold = true")), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{url}'\nhold = true")),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    charges.lock().unwrap().insert("ch_0".to_owned(), "somebody else's".to_owned());
+    charges
+        .lock()
+        .unwrap()
+        .insert("ch_0".to_owned(), "somebody else's".to_owned());
     execute(
         &pool,
         "create function hookgate.poison() returns trigger language plpgsql as $$
@@ -175,11 +282,16 @@ async fn a_command_whose_result_the_database_refuses_waits_for_a_person() {
          create trigger poison before delete on hookgate.jobs for each row execute function hookgate.poison()",
     )
     .await;
-    Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
+    Ask::of(to, ACME)
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
     let state = async || state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json);
     eventually("it is held", "uncertain", state).await;
     let_time_pass(&pool).await;
-    assert_eq!((state().await, charges.lock().unwrap().len()), ("uncertain", 2));
+    assert_eq!(
+        (state().await, charges.lock().unwrap().len()),
+        ("uncertain", 2)
+    );
     gateway.shutdown().await;
 }
 
@@ -191,21 +303,34 @@ async fn a_held_command_that_was_never_sent_is_tried_again() {
     let refusing = TcpSocket::new_v4().unwrap();
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = refusing.local_addr().unwrap();
-    let gateway = start(&database, &forward(&format!("to = 'http://{address}/charges'\nhold = true")), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = 'http://{address}/charges'\nhold = true")),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    Ask::of(to, ACME).post("/in/payments/charge", "k", order("order-7")).await;
+    Ask::of(to, ACME)
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
     let attempts = "select count(*) from hookgate.attempts where outcome = 'failed'";
     eventually("nobody listened twice", true, async || {
         let_time_pass(&pool).await;
         number(&pool, attempts).await >= 2
     })
     .await;
-    assert_eq!(state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json), "pending");
+    assert_eq!(
+        state(&Ask::of(to, ACME).get("/in/payments/charge/k").await.json),
+        "pending"
+    );
     gateway.shutdown().await;
 }
 
 /// Returns the command's state, or `"none"` if the state is not a documented value.
 pub(super) fn state(command: &Value) -> &'static str {
     let words = ["pending", "held", "uncertain", "completed", "failed"];
-    words.into_iter().find(|word| command["state"] == *word).unwrap_or("none")
+    words
+        .into_iter()
+        .find(|word| command["state"] == *word)
+        .unwrap_or("none")
 }

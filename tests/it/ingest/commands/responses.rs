@@ -11,22 +11,50 @@ use crate::support::scripted::Scripted;
 
 #[tokio::test]
 async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state() {
-    let bank = Scripted::start(async |_| (http::StatusCode::CREATED, axum::Json(json!({"id": "ch_1"})))).await;
+    let bank =
+        Scripted::start(async |_| (http::StatusCode::CREATED, axum::Json(json!({"id": "ch_1"}))))
+            .await;
     let database = database().await;
-    let options =
-        format!("to = 'http://{}/'\nidempotent = true\nrespond = true\nhold_when = {{ event = 'refund' }}", bank.addr);
-    let gateway = gateway_builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
+    let options = format!(
+        "to = 'http://{}/'\nidempotent = true\nrespond = true\nhold_when = {{ event = 'refund' }}",
+        bank.addr
+    );
+    let gateway = gateway_builder()
+        .settings(settings(&database, &forward(&options)))
+        .start()
+        .await
+        .unwrap();
     let ask = || Ask::of(gateway.ingest_addr().unwrap(), ACME);
     for is_repeat in [false, true] {
         let answer = ask().post("/in/payments/charge", "k", "{}").await;
         assert_eq!((answer.status, &answer.json), (201, &json!({"id": "ch_1"})));
         assert_eq!(location(&answer), "/in/payments/charge/k");
-        assert_eq!(answer.headers.contains_key("idempotent-replayed"), is_repeat);
+        assert_eq!(
+            answer.headers.contains_key("idempotent-replayed"),
+            is_repeat
+        );
     }
-    let state = ask().with("prefer", "wait=20").post("/in/payments/charge", "k", "{}").await;
-    assert_eq!((state.status, &state.json["state"]), (200, &json!("completed")));
-    assert_eq!(ask().with("prefer", "respond-async").post("/in/payments/charge", "k", "{}").await.status, 202);
-    assert_eq!(ask().post("/in/payments/refund", "k", "{}").await.status, 202, "it waits for a person");
+    let state = ask()
+        .with("prefer", "wait=20")
+        .post("/in/payments/charge", "k", "{}")
+        .await;
+    assert_eq!(
+        (state.status, &state.json["state"]),
+        (200, &json!("completed"))
+    );
+    assert_eq!(
+        ask()
+            .with("prefer", "respond-async")
+            .post("/in/payments/charge", "k", "{}")
+            .await
+            .status,
+        202
+    );
+    assert_eq!(
+        ask().post("/in/payments/refund", "k", "{}").await.status,
+        202,
+        "it waits for a person"
+    );
     assert_eq!(bank.asked().len(), 1);
     gateway.shutdown().await;
 }
@@ -34,18 +62,34 @@ async fn the_caller_gets_the_destinations_response_unless_it_prefers_the_state()
 #[tokio::test]
 async fn a_declined_card_is_an_error_and_an_unclear_answer_is_not_called_one() {
     let bank = Scripted::start(async |asked| match asked.index {
-        0 => (http::StatusCode::PAYMENT_REQUIRED, axum::Json(json!({"error": "card_declined"}))),
+        0 => (
+            http::StatusCode::PAYMENT_REQUIRED,
+            axum::Json(json!({"error": "card_declined"})),
+        ),
         _ => (http::StatusCode::CONFLICT, axum::Json(json!({}))),
     })
     .await;
     let database = database().await;
-    let options = format!("to = 'http://{}/'\nidempotent = true\nrespond = true\npermanent = [402, 409]", bank.addr);
-    let gateway = gateway_builder().settings(settings(&database, &forward(&options))).start().await.unwrap();
-    let charge =
-        async |key: &str| Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/charge", key, "{}").await;
+    let options = format!(
+        "to = 'http://{}/'\nidempotent = true\nrespond = true\npermanent = [402, 409]",
+        bank.addr
+    );
+    let gateway = gateway_builder()
+        .settings(settings(&database, &forward(&options)))
+        .start()
+        .await
+        .unwrap();
+    let charge = async |key: &str| {
+        Ask::of(gateway.ingest_addr().unwrap(), ACME)
+            .post("/in/payments/charge", key, "{}")
+            .await
+    };
     for _ in 0..2 {
         let answer = charge("k").await;
-        assert_eq!((answer.status, &answer.json["error"]["code"]), (424, &json!("failed")));
+        assert_eq!(
+            (answer.status, &answer.json["error"]["code"]),
+            (424, &json!("failed"))
+        );
         assert!(answer.text.contains("card_declined"), "{}", answer.text);
         assert_eq!(location(&answer), "/in/payments/charge/k");
     }

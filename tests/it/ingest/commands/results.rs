@@ -22,8 +22,15 @@ async fn a_caller_that_prefers_to_wait_gets_the_result_with_the_first_answer() {
     let to = gateway.ingest_addr().unwrap();
     for round in 0..2 {
         let ask = Ask::of(to, ACME).with("prefer", "wait=15");
-        let done = ask.post("/in/payments/charge", "order-7", order("order-7")).await;
-        assert_eq!((done.status, &done.json["state"]), (200, &json!("completed")), "{round}: {}", done.text);
+        let done = ask
+            .post("/in/payments/charge", "order-7", order("order-7"))
+            .await;
+        assert_eq!(
+            (done.status, &done.json["state"]),
+            (200, &json!("completed")),
+            "{round}: {}",
+            done.text
+        );
         assert_eq!(
             done.json["results"],
             json!([{"handler": "pay", "state": "completed", "status": 200, "content_type": "application/json",
@@ -41,11 +48,23 @@ async fn a_wait_ends_with_the_result_or_with_its_time() {
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let begun = Instant::now();
-    let made = Ask::of(to, ACME).with("prefer", "wait=1").post("/in/payments/charge", "k", order("order-7")).await;
-    assert_eq!((made.status, made.json["state"].as_str()), (202, None), "{}", made.text);
+    let made = Ask::of(to, ACME)
+        .with("prefer", "wait=1")
+        .post("/in/payments/charge", "k", order("order-7"))
+        .await;
+    assert_eq!(
+        (made.status, made.json["state"].as_str()),
+        (202, None),
+        "{}",
+        made.text
+    );
     assert!(begun.elapsed() >= Duration::from_secs(1));
     let call = calls.next().await;
-    let waiting = tokio::spawn(Ask::of(to, ACME).with("prefer", "wait=15").get("/in/payments/charge/k"));
+    let waiting = tokio::spawn(
+        Ask::of(to, ACME)
+            .with("prefer", "wait=15")
+            .get("/in/payments/charge/k"),
+    );
     call.succeed();
     assert_eq!(waiting.await.unwrap().json["state"], "completed");
     gateway.shutdown().await;
@@ -63,14 +82,37 @@ async fn a_forward_gets_the_callers_key_and_not_its_token_and_its_answer_is_the_
     for (key, state, status) in [("one", "completed", 204), ("two", "failed", 422)] {
         let ask = Ask::of(to, ACME).with("prefer", "wait=15");
         let done = ask.post("/in/payments/charge", key, order("order-7")).await;
-        assert_eq!((&done.json["state"], &done.json["results"][0]["status"]), (&json!(state), &json!(status)));
+        assert_eq!(
+            (&done.json["state"], &done.json["results"][0]["status"]),
+            (&json!(state), &json!(status))
+        );
         let arrived = destination.next().await;
-        assert_eq!(arrived.header("hookgate-operation-id").as_deref(), Some(key));
-        assert_eq!((arrived.header("authorization"), arrived.header("prefer")), (None, None));
-        assert_eq!(arrived.header("idempotency-key").map(|key| key.len()), Some(36), "one for each forward");
+        assert_eq!(
+            arrived.header("hookgate-operation-id").as_deref(),
+            Some(key)
+        );
+        assert_eq!(
+            (arrived.header("authorization"), arrived.header("prefer")),
+            (None, None)
+        );
+        assert_eq!(
+            arrived.header("idempotency-key").map(|key| key.len()),
+            Some(36),
+            "one for each forward"
+        );
     }
-    let shown = format!("http://{}/api/v1/deliveries?source=payments", gateway.operator_addr().unwrap());
-    let shown: serde_json::Value = client().get(shown).send().await.unwrap().json().await.unwrap();
+    let shown = format!(
+        "http://{}/api/v1/deliveries?source=payments",
+        gateway.operator_addr().unwrap()
+    );
+    let shown: serde_json::Value = client()
+        .get(shown)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
     assert_eq!(shown["items"][0]["provider_id"], "two");
     gateway.shutdown().await;
 }

@@ -36,21 +36,33 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let state = async |operation: &str, key: &str| {
-        let seen = Ask::of(to, ACME).get(&format!("/in/payments/{operation}/{key}")).await;
+        let seen = Ask::of(to, ACME)
+            .get(&format!("/in/payments/{operation}/{key}"))
+            .await;
         seen.json["state"].as_str().unwrap_or("unknown").to_owned()
     };
     let becomes = async |key: &str, expected: &str| {
-        eventually(key, expected.to_owned(), async || state("charge", key).await).await;
+        eventually(key, expected.to_owned(), async || {
+            state("charge", key).await
+        })
+        .await;
     };
 
-    assert_eq!(state("charge", "order-1").await, "unknown", "it never arrived, so it may be sent");
+    assert_eq!(
+        state("charge", "order-1").await,
+        "unknown",
+        "it never arrived, so it may be sent"
+    );
     post_and_hear_nothing(to, "charge", "order-1").await;
     becomes("order-1", "pending").await;
     calls.next().await.succeed();
     becomes("order-1", "completed").await;
 
     post_and_hear_nothing(to, "charge", "order-2").await;
-    calls.next().await.end(HandlerError::because("the card is stolen").permanent());
+    calls
+        .next()
+        .await
+        .end(HandlerError::because("the card is stolen").permanent());
     becomes("order-2", "failed").await;
     let failed = Ask::of(to, ACME).get("/in/payments/charge/order-2").await;
     assert_eq!(failed.json["results"][0]["error"], "the card is stolen");
@@ -60,17 +72,37 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
     becomes("order-3", "uncertain").await;
 
     let pause = format!("http://{}/api/v1/pause", gateway.operator_addr().unwrap());
-    let answer = client().post(pause).json(&json!({"source": "payments"})).send().await.unwrap();
+    let answer = client()
+        .post(pause)
+        .json(&json!({"source": "payments"}))
+        .send()
+        .await
+        .unwrap();
     assert!(answer.status().is_success());
     post_and_hear_nothing(to, "charge", "order-4").await;
     becomes("order-4", "held").await;
 
-    assert_eq!((count(&pool, "deliveries").await, count(&pool, "copies").await), (4, 0));
+    assert_eq!(
+        (
+            count(&pool, "deliveries").await,
+            count(&pool, "copies").await
+        ),
+        (4, 0)
+    );
     // If a caller resends the command anyway, dead jobs stay dead and paused jobs stay paused.
     for key in ["order-1", "order-2", "order-3", "order-4"] {
-        assert_eq!(Ask::of(to, ACME).post("/in/payments/charge", key, order(key)).await.status, 202);
+        assert_eq!(
+            Ask::of(to, ACME)
+                .post("/in/payments/charge", key, order(key))
+                .await
+                .status,
+            202
+        );
     }
-    assert_eq!((count(&pool, "deliveries").await, count(&pool, "dead").await), (4, 2));
+    assert_eq!(
+        (count(&pool, "deliveries").await, count(&pool, "dead").await),
+        (4, 2)
+    );
     assert!(!calls.has_more());
     gateway.shutdown().await;
 }
@@ -78,12 +110,22 @@ async fn after_a_lost_answer_every_state_can_be_seen_and_nothing_is_sent_twice()
 #[tokio::test]
 async fn a_command_that_no_handler_takes_is_held_for_a_person() {
     let database = database().await;
-    let gateway = start(&database, SOURCE, vec![puppet(hookgate::on("payments", &["charge"]).name("pay")).0]).await;
+    let gateway = start(
+        &database,
+        SOURCE,
+        vec![puppet(hookgate::on("payments", &["charge"]).name("pay")).0],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
-    let made = Ask::of(to, ACME).post("/in/payments/chrage", "k", "{}").await;
+    let made = Ask::of(to, ACME)
+        .post("/in/payments/chrage", "k", "{}")
+        .await;
     assert_eq!((made.status, made.outcome()), (202, "accepted"));
     let seen = Ask::of(to, ACME).get(location(&made)).await.json;
-    assert_eq!((&seen["state"], &seen["results"]), (&json!("held"), &json!([])));
+    assert_eq!(
+        (&seen["state"], &seen["results"]),
+        (&json!("held"), &json!([]))
+    );
     gateway.shutdown().await;
 }
 
@@ -95,7 +137,11 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     let (handler, mut calls) = puppet(pays());
     let gateway = start(&database, SOURCE, vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
-    let post = async || Ask::of(to, ACME).post("/in/payments/charge", "order-7", order("order-7")).await;
+    let post = async || {
+        Ask::of(to, ACME)
+            .post("/in/payments/charge", "order-7", order("order-7"))
+            .await
+    };
     let first = post().await;
     calls.next().await.succeed();
     eventually("it is done", 1, async || count(&pool, "attempts").await).await;
@@ -104,16 +150,27 @@ async fn a_late_retry_gets_its_pointer_while_there_is_a_record_and_runs_anew_aft
     execute(&pool, "delete from hookgate.deliveries; delete from hookgate.attempts; delete from hookgate.answers")
         .await;
     let gone = Ask::of(to, ACME).get(location(&first)).await;
-    assert_eq!((problem(&gone), location(&gone)), ((410, "answer-gone"), location(&first)));
+    assert_eq!(
+        (problem(&gone), location(&gone)),
+        ((410, "answer-gone"), location(&first))
+    );
     let late = post().await;
-    assert_eq!((late.status, &late.text, location(&late)), (202, &first.text, location(&first)));
-    let other = Ask::of(to, ACME).post("/in/payments/charge", "order-7", "{}").await;
+    assert_eq!(
+        (late.status, &late.text, location(&late)),
+        (202, &first.text, location(&first))
+    );
+    let other = Ask::of(to, ACME)
+        .post("/in/payments/charge", "order-7", "{}")
+        .await;
     assert_eq!(problem(&other), (422, "key-reused"));
     assert!(!calls.has_more());
 
     // Simulate the end of `retention.receipts` by deleting the deduplication records.
     execute(&pool, "delete from hookgate.receipts").await;
-    assert_eq!(problem(&Ask::of(to, ACME).get(location(&first)).await), (404, "key-unknown"));
+    assert_eq!(
+        problem(&Ask::of(to, ACME).get(location(&first)).await),
+        (404, "key-unknown")
+    );
     let anew = post().await;
     assert_ne!(anew.id(), first.id());
     calls.next().await.succeed();

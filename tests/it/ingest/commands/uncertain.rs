@@ -12,22 +12,38 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, enable_housekeeping, gateway_builder, start};
 use crate::support::postgres::{database, use_fresh_databases};
 use crate::support::puppet::puppet;
-use crate::support::work::{SIMULATE_RESTORE, attempts, deaths, execute, let_time_pass, number, tried};
+use crate::support::work::{
+    SIMULATE_RESTORE, attempts, deaths, execute, let_time_pass, number, tried,
+};
 
 /// Posts a command, and returns its delivery's id.
 pub(super) async fn charge(gateway: &Running, key: &str) -> String {
-    Ask::of(gateway.ingest_addr().unwrap(), ACME).post("/in/payments/charge", key, order(key)).await.id().to_owned()
+    Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        .post("/in/payments/charge", key, order(key))
+        .await
+        .id()
+        .to_owned()
 }
 
 pub(super) async fn becomes(gateway: &Running, key: &str, expected: &'static str) {
-    let (to, path) = (gateway.ingest_addr().unwrap(), format!("/in/payments/charge/{key}"));
-    eventually(key, expected, async || state(&Ask::of(to, ACME).get(&path).await.json)).await;
+    let (to, path) = (
+        gateway.ingest_addr().unwrap(),
+        format!("/in/payments/charge/{key}"),
+    );
+    eventually(key, expected, async || {
+        state(&Ask::of(to, ACME).get(&path).await.json)
+    })
+    .await;
 }
 
 pub(super) async fn operate(gateway: &Running, path: &str, body: Value) -> Value {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
     let answer = client().post(url).json(&body).send().await.unwrap();
-    assert!(answer.status().is_success(), "{}", answer.text().await.unwrap());
+    assert!(
+        answer.status().is_success(),
+        "{}",
+        answer.text().await.unwrap()
+    );
     answer.json().await.unwrap()
 }
 
@@ -38,8 +54,21 @@ pub(super) async fn replay(gateway: &Running, id: &str) -> Value {
 /// Waits until exactly one job is held, and returns its hold.
 pub(super) async fn hold(gateway: &Running) -> Value {
     let url = format!("http://{}/api/v1/held", gateway.operator_addr().unwrap());
-    let list = async || client().get(&url).send().await.unwrap().json::<Value>().await.unwrap()["items"].take();
-    eventually("one job is held", Some(1), async || list().await.as_array().map(Vec::len)).await;
+    let list = async || {
+        client()
+            .get(&url)
+            .send()
+            .await
+            .unwrap()
+            .json::<Value>()
+            .await
+            .unwrap()["items"]
+            .take()
+    };
+    eventually("one job is held", Some(1), async || {
+        list().await.as_array().map(Vec::len)
+    })
+    .await;
     list().await[0].take()
 }
 
@@ -49,7 +78,10 @@ pub(super) async fn approve(gateway: &Running) {
 }
 
 pub(super) async fn until_tried(pool: &PgPool, outcomes: &[&str]) {
-    eventually("the attempts", tried(outcomes), async || attempts(pool).await).await;
+    eventually("the attempts", tried(outcomes), async || {
+        attempts(pool).await
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -58,9 +90,15 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
     for later in ["snoozed", "failed"] {
         let (database, mut api) = (database().await, Destination::answering(&[400]).await);
         let pool = database.pool().await;
-        let gateway =
-            start(&database, &forward(&format!("to = '{}'\nhold = true\nretry = ['1h', '1h']", api.url())), vec![])
-                .await;
+        let gateway = start(
+            &database,
+            &forward(&format!(
+                "to = '{}'\nhold = true\nretry = ['1h', '1h']",
+                api.url()
+            )),
+            vec![],
+        )
+        .await;
         operate(&gateway, "pause", json!({"all": true})).await;
         charge(&gateway, "k").await;
         let history = format!(
@@ -85,9 +123,17 @@ async fn a_later_attempt_that_sent_nothing_does_not_hide_a_lost_one() {
 
 #[tokio::test]
 async fn each_status_that_can_follow_an_effect_needs_its_own_approval() {
-    let (database, api) = (database().await, Destination::answering(&[302, 303, 408]).await);
+    let (database, api) = (
+        database().await,
+        Destination::answering(&[302, 303, 408]).await,
+    );
     let pool = database.pool().await;
-    let gateway = start(&database, &forward(&format!("to = '{}'\nhold = true", api.url())), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{}'\nhold = true", api.url())),
+        vec![],
+    )
+    .await;
     charge(&gateway, "k").await;
     for tries in 1..=3 {
         until_tried(&pool, &["held"; 3][..tries]).await;
@@ -99,10 +145,26 @@ async fn each_status_that_can_follow_an_effect_needs_its_own_approval() {
 
 #[tokio::test]
 async fn a_command_has_failed_only_after_a_clear_refusal() {
-    let cases = [(302, "uncertain"), (303, "uncertain"), (400, "failed"), (408, "uncertain"), (307, "failed")];
-    let (database, api) = (database().await, Destination::answering(&cases.map(|(status, _)| status)).await);
-    let gateway =
-        start(&database, &forward(&format!("to = '{}'\nidempotent = true\nattempts = 1", api.url())), vec![]).await;
+    let cases = [
+        (302, "uncertain"),
+        (303, "uncertain"),
+        (400, "failed"),
+        (408, "uncertain"),
+        (307, "failed"),
+    ];
+    let (database, api) = (
+        database().await,
+        Destination::answering(&cases.map(|(status, _)| status)).await,
+    );
+    let gateway = start(
+        &database,
+        &forward(&format!(
+            "to = '{}'\nidempotent = true\nattempts = 1",
+            api.url()
+        )),
+        vec![],
+    )
+    .await;
     for (status, expected) in cases {
         charge(&gateway, &status.to_string()).await;
         becomes(&gateway, &status.to_string(), expected).await;
@@ -113,8 +175,14 @@ async fn a_command_has_failed_only_after_a_clear_refusal() {
 #[tokio::test]
 async fn a_key_that_the_destination_already_knows_makes_a_command_uncertain() {
     let cases = [(409, "uncertain"), (410, "uncertain"), (402, "failed")];
-    let (database, api) = (database().await, Destination::answering(&cases.map(|(status, _)| status)).await);
-    let config = forward(&format!("to = '{}'\nidempotent = true\npermanent = '4xx'", api.url()));
+    let (database, api) = (
+        database().await,
+        Destination::answering(&cases.map(|(status, _)| status)).await,
+    );
+    let config = forward(&format!(
+        "to = '{}'\nidempotent = true\npermanent = '4xx'",
+        api.url()
+    ));
     let gateway = start(&database, &config, vec![]).await;
     for (status, expected) in cases {
         charge(&gateway, &status.to_string()).await;
@@ -128,14 +196,30 @@ async fn a_cancelled_command_is_uncertain_only_if_it_was_running() {
     for (order, lanes) in [(Order::None, 0), (Order::Lane, 1)] {
         let database = database().await;
         let (handler, mut calls) = puppet(pays().order(order));
-        let gateway =
-            start(&database, &format!("{SOURCE}ordering_key = ['json:/data/object/id']"), vec![handler]).await;
+        let gateway = start(
+            &database,
+            &format!("{SOURCE}ordering_key = ['json:/data/object/id']"),
+            vec![handler],
+        )
+        .await;
         charge(&gateway, "running").await;
         let call = calls.next().await;
-        assert_eq!(number(&database.pool().await, "select count(*) from hookgate.lanes").await, lanes);
+        assert_eq!(
+            number(
+                &database.pool().await,
+                "select count(*) from hookgate.lanes"
+            )
+            .await,
+            lanes
+        );
         operate(&gateway, "pause", json!({"all": true})).await;
         charge(&gateway, "queued").await;
-        operate(&gateway, "jobs/cancel", json!({"handler": "pay", "running": true})).await;
+        operate(
+            &gateway,
+            "jobs/cancel",
+            json!({"handler": "pay", "running": true}),
+        )
+        .await;
         becomes(&gateway, "running", "uncertain").await;
         becomes(&gateway, "queued", "failed").await;
         drop(call);
@@ -147,7 +231,10 @@ async fn a_cancelled_command_is_uncertain_only_if_it_was_running() {
 /// step.
 fn dying(source: &str) -> Vec<Handler> {
     async fn calls(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-        cx.step("charge", async |_| Err(HandlerError::because("the bank does not answer"))).await
+        cx.step("charge", async |_| {
+            Err(HandlerError::because("the bank does not answer"))
+        })
+        .await
     }
     async fn refuses(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
         Err(HandlerError::because("no such order"))
@@ -160,16 +247,30 @@ fn dying(source: &str) -> Vec<Handler> {
 async fn a_command_that_a_newer_one_replaces_has_not_completed() {
     let (database, api) = (database().await, Destination::answering(&[]).await);
     let options = "idempotent = true\norder = 'latest'\nordering_key = 'json:/customer'";
-    let gateway = start(&database, &forward(&format!("to = '{}'\n{options}", api.url())), vec![]).await;
+    let gateway = start(
+        &database,
+        &forward(&format!("to = '{}'\n{options}", api.url())),
+        vec![],
+    )
+    .await;
     let to = gateway.ingest_addr().unwrap();
     operate(&gateway, "pause", json!({"all": true})).await;
     for key in ["older", "newer"] {
-        Ask::of(to, ACME).post("/in/payments/charge", key, json!({"customer": "c"}).to_string()).await;
+        Ask::of(to, ACME)
+            .post(
+                "/in/payments/charge",
+                key,
+                json!({"customer": "c"}).to_string(),
+            )
+            .await;
     }
     operate(&gateway, "resume", json!({"all": true})).await;
     becomes(&gateway, "newer", "completed").await;
     becomes(&gateway, "older", "failed").await;
-    let seen = Ask::of(to, ACME).get("/in/payments/charge/older").await.json;
+    let seen = Ask::of(to, ACME)
+        .get("/in/payments/charge/older")
+        .await
+        .json;
     assert_eq!(seen["results"][0]["reason"], "superseded", "{seen}");
     gateway.shutdown().await;
 }
@@ -180,15 +281,24 @@ async fn a_dead_job_with_an_unfinished_step_is_uncertain() {
     let gateway = start(&database, SOURCE, dying("payments")).await;
     charge(&gateway, "k").await;
     becomes(&gateway, "k", "uncertain").await;
-    let seen = Ask::of(gateway.ingest_addr().unwrap(), ACME).get("/in/payments/charge/k").await.json;
-    assert_eq!([0, 1].map(|n| state(&seen["results"][n])), ["uncertain", "failed"]);
+    let seen = Ask::of(gateway.ingest_addr().unwrap(), ACME)
+        .get("/in/payments/charge/k")
+        .await
+        .json;
+    assert_eq!(
+        [0, 1].map(|n| state(&seen["results"][n])),
+        ["uncertain", "failed"]
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
     let (database, api) = (database().await, Destination::answering(&[500, 400]).await);
-    let config = forward(&format!("to = '{}'\nidempotent = true\nattempts = 1", api.url()));
+    let config = forward(&format!(
+        "to = '{}'\nidempotent = true\nattempts = 1",
+        api.url()
+    ));
     let before = start(&database, &config, vec![]).await;
     let mut ids = Vec::new();
     for state in ["uncertain", "failed", "completed"] {
@@ -199,7 +309,11 @@ async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
 
     let gateway = start(&database, &config.replace("'pay'", "'new'"), vec![]).await;
     let done = operate(&gateway, "handlers/pay/redrive", json!({"to": "new"})).await;
-    assert_eq!((&done["made"], &done["left"]), (&json!(1), &json!(1)), "{done}");
+    assert_eq!(
+        (&done["made"], &done["left"]),
+        (&json!(1), &json!(1)),
+        "{done}"
+    );
     becomes(&gateway, "failed", "completed").await;
     for (handlers, deliveries) in [(json!(null), 0), (json!(["new"]), 2)] {
         let asked = json!({"filter": {"source": "payments"}, "only": "unhandled", "handlers": handlers, "plan": true});
@@ -209,7 +323,12 @@ async fn a_renamed_forward_repeats_a_command_only_if_it_is_named() {
     for id in &ids {
         assert_eq!(replay(&gateway, id).await["queued"], json!([]));
     }
-    let named = operate(&gateway, &format!("deliveries/{}/replay", ids[0]), json!({"handlers": ["new"]})).await;
+    let named = operate(
+        &gateway,
+        &format!("deliveries/{}/replay", ids[0]),
+        json!({"handlers": ["new"]}),
+    )
+    .await;
     assert_eq!(named["queued"], json!(["new"]));
     gateway.shutdown().await;
 }
@@ -219,22 +338,51 @@ async fn a_renamed_forward_repeats_an_undecided_call_only_if_it_is_named() {
     enable_housekeeping();
     let (database, api) = (database().await, Destination::answering(&[500]).await);
     let pool = database.pool().await;
-    let options = format!("from = 'stripe'\nto = '{}'\nsign = 'none'\nidempotent = true\nretry = ['1h']", api.url());
-    let before = start(&database, &format!("[[forward]]\nname = 'old'\n{options}"), vec![]).await;
-    let sent = Signed::stripe_event("evt_1", "a.b", "in_1").send(before.ingest_addr().unwrap()).await;
+    let options = format!(
+        "from = 'stripe'\nto = '{}'\nsign = 'none'\nidempotent = true\nretry = ['1h']",
+        api.url()
+    );
+    let before = start(
+        &database,
+        &format!("[[forward]]\nname = 'old'\n{options}"),
+        vec![],
+    )
+    .await;
+    let sent = Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(before.ingest_addr().unwrap())
+        .await;
     until_tried(&pool, &["failed"]).await;
-    execute(&pool, "update hookgate.attempts set started_at = started_at - interval '2 days'").await;
+    execute(
+        &pool,
+        "update hookgate.attempts set started_at = started_at - interval '2 days'",
+    )
+    .await;
     let_time_pass(&pool).await;
     hold(&before).await;
     before.shutdown().await;
 
-    let gateway = start(&database, &format!("[[forward]]\nname = 'new'\n{options}"), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("[[forward]]\nname = 'new'\n{options}"),
+        vec![],
+    )
+    .await;
     let plain = replay(&gateway, sent.id()).await;
     assert_eq!(plain["queued"], json!([]), "{plain}");
-    assert!(plain["skipped"].to_string().contains("may have taken effect"), "{plain}");
+    assert!(
+        plain["skipped"]
+            .to_string()
+            .contains("may have taken effect"),
+        "{plain}"
+    );
     let asked = json!({"filter": {"source": "stripe"}, "only": "unhandled", "plan": true});
     assert_eq!(operate(&gateway, "replays", asked).await["deliveries"], 0);
-    let named = operate(&gateway, &format!("deliveries/{}/replay", sent.id()), json!({"handlers": ["new"]})).await;
+    let named = operate(
+        &gateway,
+        &format!("deliveries/{}/replay", sent.id()),
+        json!({"handlers": ["new"]}),
+    )
+    .await;
     assert_eq!(named["queued"], json!(["new"]));
     gateway.shutdown().await;
 }
@@ -244,34 +392,58 @@ async fn a_job_with_a_step_is_not_handed_over() {
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start(&database, "", dying("stripe")).await;
-    Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     eventually("both are dead", 2, async || deaths(&pool).await.len()).await;
-    assert_eq!(operate(&gateway, "handlers/calls/redrive", json!({"to": "refuses"})).await["moved"], 0);
-    assert_eq!(operate(&gateway, "handlers/refuses/redrive", json!({"to": "calls"})).await["moved"], 1);
+    assert_eq!(
+        operate(&gateway, "handlers/calls/redrive", json!({"to": "refuses"})).await["moved"],
+        0
+    );
+    assert_eq!(
+        operate(&gateway, "handlers/refuses/redrive", json!({"to": "calls"})).await["moved"],
+        1
+    );
     gateway.shutdown().await;
 }
 
 fn looking_up(url: &str) -> String {
-    forward(&format!("to = '{url}'\nlookup = '{url}/{{key}}'\nretry = ['1h', '1h']"))
+    forward(&format!(
+        "to = '{url}'\nlookup = '{url}/{{key}}'\nretry = ['1h', '1h']"
+    ))
 }
 
 #[tokio::test]
 #[ignore = "system: waits for real timeouts"]
 async fn a_404_of_a_lookup_counts_only_after_the_earlier_try_had_time_to_end() {
     for outcome in ["failed", "timeout", "lost"] {
-        let (database, mut api) = (database().await, Destination::answering(&[504, 404, 404]).await);
+        let (database, mut api) = (
+            database().await,
+            Destination::answering(&[504, 404, 404]).await,
+        );
         let pool = database.pool().await;
         let gateway = start(&database, &looking_up(&api.url()), vec![]).await;
         charge(&gateway, "k").await;
         until_tried(&pool, &["failed"]).await;
-        execute(&pool, &format!("update hookgate.attempts set outcome = '{outcome}', status = null")).await;
+        execute(
+            &pool,
+            &format!("update hookgate.attempts set outcome = '{outcome}', status = null"),
+        )
+        .await;
         let_time_pass(&pool).await;
         until_tried(&pool, &[outcome, "snoozed"]).await;
         execute(&pool, "update hookgate.attempts set ended_at = ended_at - interval '1 minute' where attempt = 1")
             .await;
         let_time_pass(&pool).await;
         becomes(&gateway, "k", "completed").await;
-        assert_eq!(number(&pool, "select count(*) from hookgate.notices where kind = 'lookup.resent'").await, 1);
+        assert_eq!(
+            number(
+                &pool,
+                "select count(*) from hookgate.notices where kind = 'lookup.resent'"
+            )
+            .await,
+            1
+        );
         for method in ["POST", "GET", "GET", "POST"] {
             assert_eq!(api.next().await.method, method);
         }
@@ -281,15 +453,24 @@ async fn a_404_of_a_lookup_counts_only_after_the_earlier_try_had_time_to_end() {
 
 #[tokio::test]
 async fn an_empty_result_of_a_lookup_waits_for_a_person() {
-    let empty = ["", "[]", "{}", "null", r#"{"data": null}"#, r#"{"object": "list", "data": []}"#];
+    let empty = [
+        "",
+        "[]",
+        "{}",
+        "null",
+        r#"{"data": null}"#,
+        r#"{"object": "list", "data": []}"#,
+    ];
     let found = [
         r#"{"id": "ch_1", "refunds": []}"#,
         r#"{"data": {"id": "ch_1"}, "errors": []}"#,
         r#"{"data": [{"id": "ch_1"}], "errors": []}"#,
     ];
     for body in empty.into_iter().chain(found) {
-        let api = axum::Router::new()
-            .fallback(axum::routing::get(move || async move { body }).post(async || http::StatusCode::BAD_GATEWAY));
+        let api = axum::Router::new().fallback(
+            axum::routing::get(move || async move { body })
+                .post(async || http::StatusCode::BAD_GATEWAY),
+        );
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/charges", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, api).await });
@@ -314,8 +495,15 @@ async fn an_empty_result_of_a_lookup_waits_for_a_person() {
 async fn a_command_that_may_have_run_before_a_restore_has_not_failed_when_it_is_rejected() {
     use_fresh_databases();
     let (database, api) = (database().await, Destination::answering(&[]).await);
-    let config = forward(&format!("to = '{}'\nhold = true\nhold_when = 'always'", api.url()));
-    let gateway = gateway_builder().settings(super::approval::settings(&database, &config)).start().await.unwrap();
+    let config = forward(&format!(
+        "to = '{}'\nhold = true\nhold_when = 'always'",
+        api.url()
+    ));
+    let gateway = gateway_builder()
+        .settings(super::approval::settings(&database, &config))
+        .start()
+        .await
+        .unwrap();
     for (expected, meanwhile) in [("failed", "select"), ("uncertain", SIMULATE_RESTORE)] {
         charge(&gateway, expected).await;
         let path = format!("held/{}/reject", hold(&gateway).await["id"]);

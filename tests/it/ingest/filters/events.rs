@@ -26,9 +26,18 @@ async fn a_forward_gets_what_its_conditions_say_and_nothing_else() {
     let table = [
         (r#"{ json = "/data/object/amount", equals = 1500 }"#, true),
         (r#"{ json = "/data/object/amount", in = [1, 2] }"#, false),
-        (r#"{ json = "/data/object/currency", in = ["usd", "eur"] }"#, true),
-        (r#"{ json = "/data/object/lines/0/sku", prefix = "A-" }"#, true),
-        (r#"{ json = "/data/object/lines/1/sku", exists = true }"#, false),
+        (
+            r#"{ json = "/data/object/currency", in = ["usd", "eur"] }"#,
+            true,
+        ),
+        (
+            r#"{ json = "/data/object/lines/0/sku", prefix = "A-" }"#,
+            true,
+        ),
+        (
+            r#"{ json = "/data/object/lines/1/sku", exists = true }"#,
+            false,
+        ),
         (r#"{ json = "/test", exists = true }"#, true),
         (r#"{ json = "/test", null = false }"#, false),
         (r#"{ not = { json = "/test", equals = true } }"#, true),
@@ -36,8 +45,14 @@ async fn a_forward_gets_what_its_conditions_say_and_nothing_else() {
         (r#"{ header = "x-shop", prefix = "rome" }"#, false),
         (r#"{ event = "invoice.paid" }"#, true),
         (r#"{ event = ["charge.*", "invoice.voided"] }"#, false),
-        (r#"[{ event = "invoice.*" }, { json = "/data/object/id", equals = "in_2" }]"#, false),
-        (r#"{ any = [{ json = "/data/object/id", equals = "in_2" }, { header = "x-shop", exists = true }] }"#, true),
+        (
+            r#"[{ event = "invoice.*" }, { json = "/data/object/id", equals = "in_2" }]"#,
+            false,
+        ),
+        (
+            r#"{ any = [{ json = "/data/object/id", equals = "in_2" }, { header = "x-shop", exists = true }] }"#,
+            true,
+        ),
     ];
     let database = database().await;
     let pool = database.pool().await;
@@ -50,15 +65,22 @@ async fn a_forward_gets_what_its_conditions_say_and_nothing_else() {
         })
         .collect();
     let gateway = start(&database, &forwards.concat(), vec![]).await;
-    assert_eq!(paid().send(gateway.ingest_addr().unwrap()).await.outcome(), "accepted");
+    assert_eq!(
+        paid().send(gateway.ingest_addr().unwrap()).await.outcome(),
+        "accepted"
+    );
     eventually("all ran", 0, async || unfinished(&pool).await).await;
     let mut got = Vec::new();
     while to.has_more() {
         got.push(to.next().await.header("x-name").unwrap());
     }
     got.sort_by_key(|name| name[1..].parse::<usize>().unwrap());
-    let wanted: Vec<String> =
-        table.iter().enumerate().filter(|(_, (_, wanted))| *wanted).map(|(n, _)| format!("f{n}")).collect();
+    let wanted: Vec<String> = table
+        .iter()
+        .enumerate()
+        .filter(|(_, (_, wanted))| *wanted)
+        .map(|(n, _)| format!("f{n}"))
+        .collect();
     assert_eq!(got, wanted);
     gateway.shutdown().await;
 }
@@ -74,9 +96,23 @@ async fn a_gateway_that_only_receives_filters_too() {
     };
     start(&database, "", vec![euros().0]).await.shutdown().await;
     let receiving = start_receiving(&database, "").await;
-    assert_eq!(paid().send(receiving.ingest_addr().unwrap()).await.outcome(), "accepted");
-    let dollars = Signed::stripe(r#"{"id":"evt_2","type":"invoice.paid","data":{"object":{"currency":"usd"}}}"#);
-    assert_eq!(dollars.send(receiving.ingest_addr().unwrap()).await.outcome(), "filtered");
+    assert_eq!(
+        paid()
+            .send(receiving.ingest_addr().unwrap())
+            .await
+            .outcome(),
+        "accepted"
+    );
+    let dollars = Signed::stripe(
+        r#"{"id":"evt_2","type":"invoice.paid","data":{"object":{"currency":"usd"}}}"#,
+    );
+    assert_eq!(
+        dollars
+            .send(receiving.ingest_addr().unwrap())
+            .await
+            .outcome(),
+        "filtered"
+    );
     assert_eq!(count(&pool, "jobs").await, 1);
     receiving.shutdown().await;
     let (handler, mut runs) = euros();
@@ -96,12 +132,20 @@ async fn a_condition_changed_later_is_about_what_comes_later() {
         witness(on("stripe", &["*"]).name("one").when(condition))
     };
     let before = start(&database, "", vec![wanting("usd").0]).await;
-    assert_eq!(paid().send(before.ingest_addr().unwrap()).await.outcome(), "filtered");
+    assert_eq!(
+        paid().send(before.ingest_addr().unwrap()).await.outcome(),
+        "filtered"
+    );
     before.shutdown().await;
     let (handler, mut runs) = wanting("eur");
     let after = start(&database, "", vec![handler]).await;
-    assert_eq!(paid().send(after.ingest_addr().unwrap()).await.outcome(), "duplicate");
-    let next = Signed::stripe(r#"{"id":"evt_2","type":"invoice.paid","data":{"object":{"currency":"eur"}}}"#);
+    assert_eq!(
+        paid().send(after.ingest_addr().unwrap()).await.outcome(),
+        "duplicate"
+    );
+    let next = Signed::stripe(
+        r#"{"id":"evt_2","type":"invoice.paid","data":{"object":{"currency":"eur"}}}"#,
+    );
     let answer = next.send(after.ingest_addr().unwrap()).await;
     assert_eq!(answer.outcome(), "accepted");
     assert_eq!(runs.next().await, answer.id());
@@ -121,23 +165,40 @@ async fn the_json_of_a_form_is_where_its_provider_puts_it() {
     let gateway = start(&database, "", vec![handler]).await;
     let form = |id: &str, body: &str| {
         let mut signed = Signed::github(id, "issues", body);
-        signed.headers = signed.headers.iter().filter(|(name, _)| *name != "content-type").collect();
-        signed.headers.push("content-type", "application/x-www-form-urlencoded");
+        signed.headers = signed
+            .headers
+            .iter()
+            .filter(|(name, _)| *name != "content-type")
+            .collect();
+        signed
+            .headers
+            .push("content-type", "application/x-www-form-urlencoded");
         signed
     };
     let to = gateway.ingest_addr().unwrap();
-    let wanted = form("1", "payload=%7B%22action%22%3A%22opened%22%7D").send(to).await;
-    let closed = form("2", "payload=%7B%22action%22%3A%22closed%22%7D").send(to).await;
+    let wanted = form("1", "payload=%7B%22action%22%3A%22opened%22%7D")
+        .send(to)
+        .await;
+    let closed = form("2", "payload=%7B%22action%22%3A%22closed%22%7D")
+        .send(to)
+        .await;
     let plain = form("3", "action=opened").send(to).await;
-    assert_eq!((wanted.outcome(), closed.outcome(), plain.outcome()), ("accepted", "filtered", "filtered"));
+    assert_eq!(
+        (wanted.outcome(), closed.outcome(), plain.outcome()),
+        ("accepted", "filtered", "filtered")
+    );
     assert_eq!(runs.next().await, wanted.id());
     eventually("all ran", 0, async || unfinished(&pool).await).await;
     assert_eq!(runs.another(), None);
     gateway.shutdown().await;
 }
 
-const GOCARDLESS: Batching =
-    Batching { provider: "gocardless", secret: "endpoint-secret", around: (r#"{"events":["#, "]}"), query: "" };
+const GOCARDLESS: Batching = Batching {
+    provider: "gocardless",
+    secret: "endpoint-secret",
+    around: (r#"{"events":["#, "]}"),
+    query: "",
+};
 
 fn payment(n: u32, currency: &str) -> String {
     format!(
@@ -159,11 +220,23 @@ async fn of_a_batch_a_handler_gets_the_events_that_fulfil_its_conditions() {
     );
     let gateway: Running = start(&database, &GOCARDLESS.source(&forward), vec![handler]).await;
     let elements = [payment(0, "eur"), payment(1, "usd"), payment(2, "eur")];
-    assert_eq!(GOCARDLESS.send(&gateway, &elements).await.outcome(), "accepted");
+    assert_eq!(
+        GOCARDLESS.send(&gateway, &elements).await.outcome(),
+        "accepted"
+    );
     let ran: Vec<u32> = seen.next(2).await.iter().map(|seen| seen.event).collect();
     assert_eq!(ran, [0, 2]);
-    assert_eq!(to.next().await.header("hookgate-event-indexes").as_deref(), Some("0,2"));
-    assert_eq!(GOCARDLESS.send(&gateway, &[payment(3, "usd")]).await.outcome(), "filtered");
+    assert_eq!(
+        to.next().await.header("hookgate-event-indexes").as_deref(),
+        Some("0,2")
+    );
+    assert_eq!(
+        GOCARDLESS
+            .send(&gateway, &[payment(3, "usd")])
+            .await
+            .outcome(),
+        "filtered"
+    );
     eventually("all ran", 0, async || unfinished(&pool).await).await;
     assert!(!seen.has_more() && !to.has_more());
     gateway.shutdown().await;
@@ -185,9 +258,14 @@ async fn filters_never_decide_what_is_a_duplicate() {
         let again = paid().with("x-never", "1").send(to).await;
         assert_eq!((again.outcome(), again.id()), ("duplicate", first.id()));
     }
-    let other_body = Signed::stripe(r#"{"id":"evt_1","type":"invoice.paid"}"#).send(to).await;
+    let other_body = Signed::stripe(r#"{"id":"evt_1","type":"invoice.paid"}"#)
+        .send(to)
+        .await;
     assert_eq!(other_body.outcome(), "conflict");
-    assert_eq!((count(&pool, "receipts").await, count(&pool, "jobs").await), (1, 0));
+    assert_eq!(
+        (count(&pool, "receipts").await, count(&pool, "jobs").await),
+        (1, 0)
+    );
     assert_eq!(runs.another(), None);
     gateway.shutdown().await;
 }

@@ -15,14 +15,27 @@ async fn the_name_in_the_providers_own_header_takes_all_actions_of_the_event() {
     let database = database().await;
     let pool = database.pool().await;
     let (by_event, mut first) = witness(on("github", &["pull_request"]).name("by-event"));
-    let (by_condition, mut second) =
-        witness(on("github", &["*"]).name("by-condition").when(Condition::event("pull_request")));
+    let (by_condition, mut second) = witness(
+        on("github", &["*"])
+            .name("by-condition")
+            .when(Condition::event("pull_request")),
+    );
     let gateway = start(&database, "", vec![by_event, by_condition]).await;
     let to = gateway.ingest_addr().unwrap();
-    let opened = Signed::github("1", "pull_request", r#"{"action":"opened"}"#).send(to).await;
-    let other = Signed::github("2", "pull_request_review", r#"{"action":"submitted"}"#).send(to).await;
-    assert_eq!((opened.outcome(), other.outcome()), ("accepted", "filtered"));
-    assert_eq!((first.next().await, second.next().await), (opened.id().to_owned(), opened.id().to_owned()));
+    let opened = Signed::github("1", "pull_request", r#"{"action":"opened"}"#)
+        .send(to)
+        .await;
+    let other = Signed::github("2", "pull_request_review", r#"{"action":"submitted"}"#)
+        .send(to)
+        .await;
+    assert_eq!(
+        (opened.outcome(), other.outcome()),
+        ("accepted", "filtered")
+    );
+    assert_eq!(
+        (first.next().await, second.next().await),
+        (opened.id().to_owned(), opened.id().to_owned())
+    );
     eventually("all ran", 0, async || unfinished(&pool).await).await;
     assert_eq!((first.another(), second.another()), (None, None));
     gateway.shutdown().await;

@@ -19,18 +19,39 @@ fn refused(when: &str) -> String {
 fn what_is_wrong_with_a_condition_is_said_by_name() {
     let table = [
         ("[]", "`forward.billing.when` is an empty list"),
-        ("[{ json = '/a', equal = 1 }]", "unknown key `equal`; did you mean `equals`?"),
+        (
+            "[{ json = '/a', equal = 1 }]",
+            "unknown key `equal`; did you mean `equals`?",
+        ),
         (
             "[{ header = 'x-a', exists = true }, { json = 'a', exists = true }]",
             "`forward.billing.when[1].json` is not a JSON pointer",
         ),
-        ("[{ json = '/a' }]", "`forward.billing.when[0]` names a field but no condition for it"),
-        ("[{ json = '/a', equals = 1, in = [2] }]", "has both `equals` and `in`"),
-        ("{ json = '/a', equals = [1] }", "expected a string, a number, true or false, but found"),
-        ("{ json = '/a', equals = 2026-01-01 }", "expected a string, a number, true or false, but found"),
-        ("{ event = 1 }", "expected an event pattern or a list of them, but found"),
+        (
+            "[{ json = '/a' }]",
+            "`forward.billing.when[0]` names a field but no condition for it",
+        ),
+        (
+            "[{ json = '/a', equals = 1, in = [2] }]",
+            "has both `equals` and `in`",
+        ),
+        (
+            "{ json = '/a', equals = [1] }",
+            "expected a string, a number, true or false, but found",
+        ),
+        (
+            "{ json = '/a', equals = 2026-01-01 }",
+            "expected a string, a number, true or false, but found",
+        ),
+        (
+            "{ event = 1 }",
+            "expected an event pattern or a list of them, but found",
+        ),
         ("'invoice.paid'", "expected a list of conditions such as"),
-        ("[{ any = [] }]", "`forward.billing.when[0].any` is an empty list"),
+        (
+            "[{ any = [] }]",
+            "`forward.billing.when[0].any` is an empty list",
+        ),
     ];
     for (when, expected) in table {
         let refused = refused(when);

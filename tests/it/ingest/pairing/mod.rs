@@ -51,7 +51,9 @@ fn pairable() -> Vec<Pairable> {
             event: r#"{"id":"n1","type":"page.created","entity":{"id":"p1"}}"#,
         },
     ];
-    let there = all.into_iter().filter(|case| find(case.provider).is_some_and(|p| p.offers_secrets()));
+    let there = all
+        .into_iter()
+        .filter(|case| find(case.provider).is_some_and(|p| p.offers_secrets()));
     there.collect()
 }
 
@@ -59,22 +61,29 @@ impl Pairable {
     /// Returns TOML for the source `paired`, which has no secret yet. `keys` holds the settings for the keys that
     /// encrypt stored secrets.
     fn source(&self, keys: &str) -> String {
-        format!("[secrets]\n{keys}\n[source.paired]\nprovider = {:?}\nsecrets = []\n", self.provider)
+        format!(
+            "[secrets]\n{keys}\n[source.paired]\nprovider = {:?}\nsecrets = []\n",
+            self.provider
+        )
     }
 
     /// Sends the handshake with this secret.
     async fn offer(&self, to: SocketAddr, secret: &str) -> Answer {
         let (headers, body) = match self.header {
             Some(name) => (vec![(name, secret)], "{}".to_owned()),
-            None => (Vec::new(), json!({ "verification_token": secret }).to_string()),
+            None => (
+                Vec::new(),
+                json!({ "verification_token": secret }).to_string(),
+            ),
         };
         post(to, &headers, body).await
     }
 
     /// Whether the handshake was answered exactly as the provider wants it.
     fn is_answered(&self, answer: &Answer, secret: &str) -> bool {
-        let header =
-            self.header.map(|name| answer.headers.get(name).map(|value| value.as_bytes()) == Some(secret.as_bytes()));
+        let header = self.header.map(|name| {
+            answer.headers.get(name).map(|value| value.as_bytes()) == Some(secret.as_bytes())
+        });
         answer.status == 200 && answer.text.is_empty() && header.unwrap_or(true)
     }
 
@@ -89,20 +98,36 @@ impl Pairable {
             id: "",
             now: chrono::Utc::now().timestamp(),
         };
-        let signed = sign(find(self.provider).unwrap(), &unsigned, &Secret::new(secret).unwrap()).unwrap();
-        let headers: Vec<(&str, &str)> =
-            signed.iter().map(|(name, value)| (name, std::str::from_utf8(value).unwrap())).collect();
+        let signed = sign(
+            find(self.provider).unwrap(),
+            &unsigned,
+            &Secret::new(secret).unwrap(),
+        )
+        .unwrap();
+        let headers: Vec<(&str, &str)> = signed
+            .iter()
+            .map(|(name, value)| (name, std::str::from_utf8(value).unwrap()))
+            .collect();
         post(to, &headers, self.event.to_owned()).await
     }
 }
 
 async fn post(to: SocketAddr, headers: &[(&str, &str)], body: String) -> Answer {
-    let request = client().post(format!("http://{to}/in/paired")).header("content-type", "application/json");
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+    let request = client()
+        .post(format!("http://{to}/in/paired"))
+        .header("content-type", "application/json");
+    let request = headers.iter().fold(request, |request, (name, value)| {
+        request.header(*name, *value)
+    });
     let response = request.body(body).send().await.expect("an answer");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let text = response.text().await.expect("a body");
-    Answer { status, headers, json: serde_json::from_str(&text).unwrap_or(Value::Null), text }
+    Answer {
+        status,
+        headers,
+        json: serde_json::from_str(&text).unwrap_or(Value::Null),
+        text,
+    }
 }
 
 fn current(key: &str) -> String {
@@ -119,14 +144,32 @@ fn ingest(gateway: &Running) -> SocketAddr {
 
 /// Calls the operator API. Returns the status and the answer.
 async fn operate(gateway: &Running, path: &str, body: Value) -> (u16, Value) {
-    let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().expect("operators are answered"));
-    let answer = client().post(url).json(&body).send().await.expect("an answer");
+    let url = format!(
+        "http://{}/api/v1/{path}",
+        gateway.operator_addr().expect("operators are answered")
+    );
+    let answer = client()
+        .post(url)
+        .json(&body)
+        .send()
+        .await
+        .expect("an answer");
     (answer.status().as_u16(), answer.json().await.expect("JSON"))
 }
 
 async fn see(gateway: &Running, path: &str) -> Value {
-    let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().expect("operators are answered"));
-    client().get(url).send().await.expect("an answer").json().await.expect("JSON")
+    let url = format!(
+        "http://{}/api/v1/{path}",
+        gateway.operator_addr().expect("operators are answered")
+    );
+    client()
+        .get(url)
+        .send()
+        .await
+        .expect("an answer")
+        .json()
+        .await
+        .expect("JSON")
 }
 
 async fn open(gateway: &Running) {
@@ -136,5 +179,8 @@ async fn open(gateway: &Running) {
 
 /// The reason of this process's last refusal.
 async fn last_refusal(gateway: &Running) -> String {
-    see(gateway, "refusals").await["items"][0]["reason"].as_str().unwrap_or_default().to_owned()
+    see(gateway, "refusals").await["items"][0]["reason"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned()
 }

@@ -17,15 +17,32 @@ async fn its_bytes_are_nowhere_in_the_database_and_in_no_answer() {
         open(&gateway).await;
         case.offer(ingest(&gateway), OFFERED).await;
         case.deliver(ingest(&gateway), OFFERED).await;
-        case.offer(ingest(&gateway), "refused-in-the-same-window").await;
-        assert_eq!(tables_with(&pool, OFFERED).await, [] as [&str; 0], "{case:?}");
-        assert_eq!(tables_with(&pool, "refused-in-the-same-window").await, [] as [&str; 0], "{case:?}");
+        case.offer(ingest(&gateway), "refused-in-the-same-window")
+            .await;
+        assert_eq!(
+            tables_with(&pool, OFFERED).await,
+            [] as [&str; 0],
+            "{case:?}"
+        );
+        assert_eq!(
+            tables_with(&pool, "refused-in-the-same-window").await,
+            [] as [&str; 0],
+            "{case:?}"
+        );
         for path in ["sources", "sources/paired", "refusals", "deliveries"] {
-            assert!(!see(&gateway, path).await.to_string().contains(OFFERED), "{path}");
+            assert!(
+                !see(&gateway, path).await.to_string().contains(OFFERED),
+                "{path}"
+            );
         }
         // Insert the secret in plaintext, to prove that `tables_with` would detect a leak.
-        execute(&pool, &format!("insert into hookgate.audit (actor, action, object) values ('', '', '{OFFERED}')"))
-            .await;
+        execute(
+            &pool,
+            &format!(
+                "insert into hookgate.audit (actor, action, object) values ('', '', '{OFFERED}')"
+            ),
+        )
+        .await;
         assert_eq!(tables_with(&pool, OFFERED).await, ["audit"]);
         gateway.shutdown().await;
     }
@@ -42,15 +59,25 @@ async fn with_another_key_the_source_waits_and_says_so_and_the_old_key_opens_it_
 
     for keys in [current(OTHER_KEY), String::new()] {
         let wrong = start(&database, &case.source(&keys), vec![]).await;
-        assert_eq!(case.deliver(ingest(&wrong), OFFERED).await.status, 401, "{keys}");
+        assert_eq!(
+            case.deliver(ingest(&wrong), OFFERED).await.status,
+            401,
+            "{keys}"
+        );
         let shown = see(&wrong, "sources/paired").await;
         assert_eq!(shown["secrets"][0]["sealed_with"], "unknown", "{shown}");
         wrong.shutdown().await;
     }
-    let rolled = format!("{}\nsealing_key_old = [{{ literal = {KEY:?} }}]", current(OTHER_KEY));
+    let rolled = format!(
+        "{}\nsealing_key_old = [{{ literal = {KEY:?} }}]",
+        current(OTHER_KEY)
+    );
     let rolled = start(&database, &case.source(&rolled), vec![]).await;
     assert_eq!(case.deliver(ingest(&rolled), OFFERED).await.status, 200);
-    assert_eq!(see(&rolled, "sources/paired").await["secrets"][0]["sealed_with"], "old");
+    assert_eq!(
+        see(&rolled, "sources/paired").await["secrets"][0]["sealed_with"],
+        "old"
+    );
     open(&rolled).await;
     case.offer(ingest(&rolled), "sealed-with-the-new-key").await;
     let shown = see(&rolled, "sources/paired").await;
@@ -67,10 +94,21 @@ async fn a_row_that_was_altered_or_moved_to_another_number_does_not_open() {
     open(&paired).await;
     case.offer(ingest(&paired), OFFERED).await;
     paired.shutdown().await;
-    for spoil in ["number = 105", "number = 100, sealed = set_byte(sealed, 30, get_byte(sealed, 30) # 1)"] {
-        execute(&pool, &format!("update hookgate.paired_secrets set {spoil}")).await;
+    for spoil in [
+        "number = 105",
+        "number = 100, sealed = set_byte(sealed, 30, get_byte(sealed, 30) # 1)",
+    ] {
+        execute(
+            &pool,
+            &format!("update hookgate.paired_secrets set {spoil}"),
+        )
+        .await;
         let gateway = gateway(&database, case).await;
-        assert_eq!(case.deliver(ingest(&gateway), OFFERED).await.status, 401, "{spoil}");
+        assert_eq!(
+            case.deliver(ingest(&gateway), OFFERED).await.status,
+            401,
+            "{spoil}"
+        );
         gateway.shutdown().await;
     }
 }
@@ -83,7 +121,13 @@ async fn without_a_key_nothing_is_paired_and_the_operator_is_told_how_to_make_on
     let keyless = start(&database, &case.source(""), vec![]).await;
     let (status, problem) = operate(&keyless, "sources/paired/pair", json!({})).await;
     assert_eq!(status, 400);
-    assert!(problem["detail"].as_str().unwrap().contains("openssl rand -base64 32"), "{problem}");
+    assert!(
+        problem["detail"]
+            .as_str()
+            .unwrap()
+            .contains("openssl rand -base64 32"),
+        "{problem}"
+    );
 
     // A gateway with a sealing key opens the pairing window. The gateway without a key must refuse the handshake,
     // because it can't encrypt the secret.
@@ -91,8 +135,14 @@ async fn without_a_key_nothing_is_paired_and_the_operator_is_told_how_to_make_on
     open(&keyed).await;
     assert_eq!(case.offer(ingest(&keyless), OFFERED).await.status, 401);
     assert_eq!(super::last_refusal(&keyless).await, "pairing_no_key");
-    assert!(case.is_answered(&case.offer(ingest(&keyed), OFFERED).await, OFFERED), "the window was not used up");
-    assert_eq!(crate::support::rows::count(&pool, "paired_secrets").await, 1);
+    assert!(
+        case.is_answered(&case.offer(ingest(&keyed), OFFERED).await, OFFERED),
+        "the window was not used up"
+    );
+    assert_eq!(
+        crate::support::rows::count(&pool, "paired_secrets").await,
+        1
+    );
     keyless.shutdown().await;
     keyed.shutdown().await;
 }

@@ -12,7 +12,10 @@ use crate::support::proxy::Proxy;
 async fn a_request_with_a_paired_secret_gets_503_until_the_secret_is_read() {
     let (database, case) = (database().await, pairable()[0]);
     let first = gateway(&database, case).await;
-    assert_eq!(operate(&first, "sources/paired/pair", json!({})).await.0, 200);
+    assert_eq!(
+        operate(&first, "sources/paired/pair", json!({})).await.0,
+        200
+    );
     assert!(case.is_answered(&case.offer(ingest(&first), OFFERED).await, OFFERED));
     first.shutdown().await;
 
@@ -25,7 +28,13 @@ async fn a_request_with_a_paired_secret_gets_503_until_the_secret_is_read() {
 
     proxy.open();
     second.started().await.unwrap();
-    assert_eq!(case.deliver(ingest(&second), OFFERED).await.outcome(), "unhandled");
-    assert_eq!(case.deliver(ingest(&second), "another secret").await.status, 401);
+    assert_eq!(
+        case.deliver(ingest(&second), OFFERED).await.outcome(),
+        "unhandled"
+    );
+    assert_eq!(
+        case.deliver(ingest(&second), "another secret").await.status,
+        401
+    );
     second.shutdown().await;
 }

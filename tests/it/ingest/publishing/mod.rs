@@ -24,17 +24,29 @@ fn forward(destination: &Destination) -> String {
 
 async fn connect(database: &TestDatabase) -> PgConnection {
     // PgBouncer refuses `extra_float_digits`.
-    PgConnection::connect_with(&database.options().extra_float_digits(None)).await.expect("connect")
+    PgConnection::connect_with(&database.options().extra_float_digits(None))
+        .await
+        .expect("connect")
 }
 
 async fn run(conn: &mut PgConnection, sql: &str) {
-    sqlx::raw_sql(AssertSqlSafe(sql)).execute(conn).await.expect(sql);
+    sqlx::raw_sql(AssertSqlSafe(sql))
+        .execute(conn)
+        .await
+        .expect(sql);
 }
 
 /// Publishes `word` as a JSON string.
 async fn publish(conn: impl PgExecutor<'_>, word: &str, key: &str, id: Option<&str>) -> Uuid {
     let sql = "select hookgate.publish('order.paid', to_jsonb($1::text), key => $2, id => $3)";
-    sqlx::query_scalar(sql).bind(word).bind(key).bind(id).persistent(false).fetch_one(conn).await.expect("publish")
+    sqlx::query_scalar(sql)
+        .bind(word)
+        .bind(key)
+        .bind(id)
+        .persistent(false)
+        .fetch_one(conn)
+        .await
+        .expect("publish")
 }
 
 async fn next_word(destination: &mut Destination) -> String {
@@ -42,7 +54,10 @@ async fn next_word(destination: &mut Destination) -> String {
 }
 
 async fn all_done(pool: &PgPool) {
-    eventually("the outbox is empty", 0, async || count(pool, "outbox").await).await;
+    eventually("the outbox is empty", 0, async || {
+        count(pool, "outbox").await
+    })
+    .await;
     eventually("all is done", 0, async || unfinished(pool).await).await;
 }
 
@@ -66,12 +81,30 @@ async fn only_what_commits_is_delivered_in_order_and_with_retries() {
     run(&mut app, "commit").await;
 
     let (failed, retried) = (destination.next().await, destination.next().await);
-    assert_eq!((&retried.body[..], retried.header("webhook-id")), (&b"\"one\""[..], failed.header("webhook-id")));
-    assert_eq!(retried.header("hookgate-event").as_deref(), Some("order.paid"));
-    assert_eq!(retried.header("hookgate-operation-id"), Some(first.to_string()));
-    assert_eq!([next_word(&mut destination).await, next_word(&mut destination).await], ["two", "one"]);
+    assert_eq!(
+        (&retried.body[..], retried.header("webhook-id")),
+        (&b"\"one\""[..], failed.header("webhook-id"))
+    );
+    assert_eq!(
+        retried.header("hookgate-event").as_deref(),
+        Some("order.paid")
+    );
+    assert_eq!(
+        retried.header("hookgate-operation-id"),
+        Some(first.to_string())
+    );
+    assert_eq!(
+        [
+            next_word(&mut destination).await,
+            next_word(&mut destination).await
+        ],
+        ["two", "one"]
+    );
     all_done(&pool).await;
-    assert_eq!((count(&pool, "deliveries").await, destination.has_more()), (3, false));
+    assert_eq!(
+        (count(&pool, "deliveries").await, destination.has_more()),
+        (3, false)
+    );
     gateway.shutdown().await;
 }
 
@@ -90,7 +123,13 @@ async fn an_open_transaction_holds_up_nobody_and_its_messages_follow_when_it_com
     publish(&mut quick, "quick", "a", None).await;
     for (app, word) in [(&mut quick, "quick"), (&mut slow, "slow")] {
         run(app, "commit").await;
-        assert_eq!([next_word(&mut destination).await, next_word(&mut destination).await], [word, word]);
+        assert_eq!(
+            [
+                next_word(&mut destination).await,
+                next_word(&mut destination).await
+            ],
+            [word, word]
+        );
     }
     gateway.shutdown().await;
 }
@@ -118,9 +157,16 @@ async fn messages_that_wait_together_have_the_order_of_their_commits() {
 async fn rivals_for_one_row_are_delivered_in_the_order_of_their_changes_by_two_gateways() {
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[]).await);
-    execute(&pool, "create table tally (n int); insert into tally values (0)").await;
+    execute(
+        &pool,
+        "create table tally (n int); insert into tally values (0)",
+    )
+    .await;
     let settings = forward(&destination);
-    let gateways = [start(&database, &settings, Vec::new()).await, start(&database, &settings, Vec::new()).await];
+    let gateways = [
+        start(&database, &settings, Vec::new()).await,
+        start(&database, &settings, Vec::new()).await,
+    ];
     let change = "with changed as (update tally set n = n + 1 returning n)
                   select hookgate.publish('counted', to_jsonb(n::text), key => 'a') from changed";
     futures_util::future::join_all((0..60).map(|_| execute(&pool, change))).await;
@@ -140,11 +186,21 @@ async fn a_repeated_transaction_with_an_id_publishes_once() {
     assert_eq!(publish(&pool, "while it waits", "a", Some("17")).await, id);
     let gateway = start(&database, &forward(&destination), Vec::new()).await;
     assert_eq!(next_word(&mut destination).await, "first");
-    assert_eq!(publish(&pool, "after it was sent", "b", Some("17")).await, id);
-    execute(&pool, "select hookgate.publish('order.shipped', '\"another topic\"', id => '17')").await;
+    assert_eq!(
+        publish(&pool, "after it was sent", "b", Some("17")).await,
+        id
+    );
+    execute(
+        &pool,
+        "select hookgate.publish('order.shipped', '\"another topic\"', id => '17')",
+    )
+    .await;
     assert_eq!(next_word(&mut destination).await, "another topic");
     all_done(&pool).await;
-    assert_eq!((count(&pool, "deliveries").await, destination.has_more()), (2, false));
+    assert_eq!(
+        (count(&pool, "deliveries").await, destination.has_more()),
+        (2, false)
+    );
     assert_eq!(
         id.to_string(),
         "8dc8e147-f826-8e8c-9171-c5a2e67cc8a3",
@@ -156,7 +212,11 @@ async fn a_repeated_transaction_with_an_id_publishes_once() {
 #[tokio::test]
 async fn serializable_transactions_that_publish_do_not_conflict() {
     let database = database().await;
-    let mut apps = [connect(&database).await, connect(&database).await, connect(&database).await];
+    let mut apps = [
+        connect(&database).await,
+        connect(&database).await,
+        connect(&database).await,
+    ];
     for step in [
         "begin isolation level serializable",
         "select hookgate.publish('a', '1', 'k', pg_backend_pid()::text)",
@@ -166,5 +226,12 @@ async fn serializable_transactions_that_publish_do_not_conflict() {
             run(app, step).await;
         }
     }
-    assert_eq!(number(&database.pool().await, "select count(*) from hookgate.outbox").await, 3);
+    assert_eq!(
+        number(
+            &database.pool().await,
+            "select count(*) from hookgate.outbox"
+        )
+        .await,
+        3
+    );
 }

@@ -18,16 +18,31 @@ fn url(gateway: &Running, path: &str) -> String {
 
 /// The findings about the outbox, as `KIND SEVERITY COUNT`.
 async fn findings(gateway: &Running) -> Vec<String> {
-    let shown: Value = client().get(url(gateway, "attention")).send().await.unwrap().json().await.unwrap();
-    let found = shown["findings"].as_array().unwrap_or_else(|| panic!("{shown}")).iter();
+    let shown: Value = client()
+        .get(url(gateway, "attention"))
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
+    let found = shown["findings"]
+        .as_array()
+        .unwrap_or_else(|| panic!("{shown}"))
+        .iter();
     let found = found.filter(|it| it["about"] == "@outbox" || it["kind"] == "check.failing");
-    found.map(|it| format!("{} {} {}", it["kind"], it["severity"], it["count"]).replace('"', "")).collect()
+    found
+        .map(|it| format!("{} {} {}", it["kind"], it["severity"], it["count"]).replace('"', ""))
+        .collect()
 }
 
 /// Keeps every relay from working until the transaction ends.
 async fn stop_relays(pool: &PgPool) -> Transaction<'static, Postgres> {
     let mut held = pool.begin().await.unwrap();
-    sqlx::raw_sql("select pg_advisory_xact_lock(hashtext('hookgate.outbox'))").execute(&mut *held).await.unwrap();
+    sqlx::raw_sql("select pg_advisory_xact_lock(hashtext('hookgate.outbox'))")
+        .execute(&mut *held)
+        .await
+        .unwrap();
     held
 }
 
@@ -39,10 +54,24 @@ async fn status_names_messages_that_wait_and_those_that_nobody_takes() {
     let held = stop_relays(&pool).await;
     publish(&pool, "one", "a", None).await;
     assert_eq!(findings(&gateway).await, [""; 0]);
-    execute(&pool, "update hookgate.outbox set at = at - interval '1 hour'").await;
-    eventually("it waits", vec!["outbox.old error 1".to_owned()], async || findings(&gateway).await).await;
+    execute(
+        &pool,
+        "update hookgate.outbox set at = at - interval '1 hour'",
+    )
+    .await;
+    eventually(
+        "it waits",
+        vec!["outbox.old error 1".to_owned()],
+        async || findings(&gateway).await,
+    )
+    .await;
     held.rollback().await.unwrap();
-    eventually("nobody took it", vec!["outbox.unhandled notice 1".to_owned()], async || findings(&gateway).await).await;
+    eventually(
+        "nobody took it",
+        vec!["outbox.unhandled notice 1".to_owned()],
+        async || findings(&gateway).await,
+    )
+    .await;
     gateway.shutdown().await;
 
     let gateway = start(&database, &forward(&destination), Vec::new()).await;
@@ -51,7 +80,11 @@ async fn status_names_messages_that_wait_and_those_that_nobody_takes() {
     all_done(&pool).await;
     // A message that an application received and had no handler for does have a subscriber.
     let newest = "(select delivery from hookgate.attempts order by delivery desc limit 1)";
-    execute(&pool, &format!("update hookgate.attempts set outcome = 'unhandled' where delivery = {newest}")).await;
+    execute(
+        &pool,
+        &format!("update hookgate.attempts set outcome = 'unhandled' where delivery = {newest}"),
+    )
+    .await;
     assert_eq!(findings(&gateway).await, ["outbox.unhandled info 1"]);
     gateway.shutdown().await;
 }
@@ -60,13 +93,26 @@ async fn status_names_messages_that_wait_and_those_that_nobody_takes() {
 async fn a_waiting_message_is_erased_by_its_key_and_a_recorded_one_is_sealed() {
     let database = database().await;
     let (pool, mut destination) = (database.pool().await, Destination::answering(&[]).await);
-    let seal = format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n", "A".repeat(43));
-    let gateway = start(&database, &format!("{seal}{}", forward(&destination)), Vec::new()).await;
+    let seal = format!(
+        "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
+        "A".repeat(43)
+    );
+    let gateway = start(
+        &database,
+        &format!("{seal}{}", forward(&destination)),
+        Vec::new(),
+    )
+    .await;
     let held = stop_relays(&pool).await;
     publish(&pool, "a private word of Ann", "ann", None).await;
     publish(&pool, "a private word of Bob", "bob", None).await;
     let erasure = json!({ "filter": { "ordering_key": "ann" }, "unfinished": true });
-    let answer = client().post(url(&gateway, "erasures")).json(&erasure).send().await.unwrap();
+    let answer = client()
+        .post(url(&gateway, "erasures"))
+        .json(&erasure)
+        .send()
+        .await
+        .unwrap();
     assert_eq!(answer.status(), 202, "{}", answer.text().await.unwrap());
     eventually("one is erased", 1, async || count(&pool, "outbox").await).await;
     held.rollback().await.unwrap();
@@ -88,7 +134,13 @@ async fn a_batch_that_always_fails_is_recorded_in_smaller_ones() {
     publish(&pool, "one", "a", None).await;
     publish(&pool, "two", "a", None).await;
     let gateway = start(&database, &forward(&destination), Vec::new()).await;
-    assert_eq!([next_word(&mut destination).await, next_word(&mut destination).await], ["one", "two"]);
+    assert_eq!(
+        [
+            next_word(&mut destination).await,
+            next_word(&mut destination).await
+        ],
+        ["one", "two"]
+    );
     gateway.shutdown().await;
 }
 
@@ -102,7 +154,27 @@ async fn the_previous_releases_relay_reads_the_message() {
            from (select *, sum(size) over (order by at, id) - size as before
                    from (select *, pg_column_size(payload)::bigint as size from hookgate.outbox order by at, id limit 9) o) o
           where before < 9 order by at, id";
-    let read: (uuid::Uuid, String, String, String, Option<i32>, String, i32, i32) =
-        sqlx::query_as(former).fetch_one(&pool).await.unwrap();
-    assert_eq!(read, (id, "order.paid".into(), "a".into(), "\"one\"".into(), None, id.to_string(), 0, 1));
+    let read: (
+        uuid::Uuid,
+        String,
+        String,
+        String,
+        Option<i32>,
+        String,
+        i32,
+        i32,
+    ) = sqlx::query_as(former).fetch_one(&pool).await.unwrap();
+    assert_eq!(
+        read,
+        (
+            id,
+            "order.paid".into(),
+            "a".into(),
+            "\"one\"".into(),
+            None,
+            id.to_string(),
+            0,
+            1
+        )
+    );
 }

@@ -12,13 +12,26 @@ use crate::support::work::execute;
 /// Connects as a new role that may only use the schema. Also returns the role's name.
 async fn stranger(database: &TestDatabase, pool: &PgPool) -> (PgConnection, String) {
     let role = format!("app_{}", database.name());
-    execute(pool, &format!("create role {role} login; grant usage on schema hookgate to {role}")).await;
-    (connect(&TestDatabase::at(database.name(), database.options().username(&role))).await, role)
+    execute(
+        pool,
+        &format!("create role {role} login; grant usage on schema hookgate to {role}"),
+    )
+    .await;
+    (
+        connect(&TestDatabase::at(
+            database.name(),
+            database.options().username(&role),
+        ))
+        .await,
+        role,
+    )
 }
 
 async fn is_denied(conn: &mut PgConnection, sql: &str) -> bool {
     let error = sqlx::raw_sql(AssertSqlSafe(sql)).execute(conn).await.err();
-    error.and_then(sqlx::Error::into_database_error).is_some_and(|error| error.code().as_deref() == Some("42501"))
+    error
+        .and_then(sqlx::Error::into_database_error)
+        .is_some_and(|error| error.code().as_deref() == Some("42501"))
 }
 
 const PUBLISH: &str = "select hookgate.publish('a', '1')";
@@ -31,7 +44,11 @@ async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
     let pool = database.pool().await;
     let (mut app, role) = stranger(&database, &pool).await;
     assert!(is_denied(&mut app, PUBLISH).await);
-    execute(&pool, &format!("grant execute on function hookgate.publish to {role}")).await;
+    execute(
+        &pool,
+        &format!("grant execute on function hookgate.publish to {role}"),
+    )
+    .await;
     publish(&mut app, "one", "a", None).await;
 
     let rights = "\
@@ -43,8 +60,18 @@ async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
           union all
          select proname::text from pg_proc
           where pronamespace = 'hookgate'::regnamespace and prosecdef and has_function_privilege(oid, 'execute')";
-    assert_eq!(sqlx::query_scalar::<_, String>(rights).fetch_all(&mut app).await.unwrap(), ["publish"]);
-    for sql in ["table hookgate.outbox", "delete from hookgate.outbox", "create table hookgate.own ()"] {
+    assert_eq!(
+        sqlx::query_scalar::<_, String>(rights)
+            .fetch_all(&mut app)
+            .await
+            .unwrap(),
+        ["publish"]
+    );
+    for sql in [
+        "table hookgate.outbox",
+        "delete from hookgate.outbox",
+        "create table hookgate.own ()",
+    ] {
         assert!(is_denied(&mut app, sql).await, "{sql}");
     }
 
@@ -56,8 +83,14 @@ async fn a_publisher_can_neither_read_nor_change_anything_in_the_schema() {
                set search_path = own, pg_catalog";
     run(&mut app, own).await;
     run(&mut app, PUBLISH).await;
-    let refused = sqlx::raw_sql("select hookgate.publish('a', '1'::own.word)").execute(&mut app).await.unwrap_err();
-    assert!(refused.to_string().contains("has the type own.word"), "{refused}");
+    let refused = sqlx::raw_sql("select hookgate.publish('a', '1'::own.word)")
+        .execute(&mut app)
+        .await
+        .unwrap_err();
+    assert!(
+        refused.to_string().contains("has the type own.word"),
+        "{refused}"
+    );
     assert_eq!(count(&pool, "outbox").await, 2);
 }
 
@@ -68,9 +101,17 @@ async fn migrate_closes_the_function_after_a_restore_without_privileges() {
     let database = database().await;
     let pool = database.pool().await;
     let (mut app, _) = stranger(&database, &pool).await;
-    execute(&pool, "update pg_proc set proacl = null where pronamespace = 'hookgate'::regnamespace").await;
+    execute(
+        &pool,
+        "update pg_proc set proacl = null where pronamespace = 'hookgate'::regnamespace",
+    )
+    .await;
     run(&mut app, PUBLISH).await;
-    Gateway::builder().config(config(&database, "")).migrate().await.expect("migrate");
+    Gateway::builder()
+        .config(config(&database, ""))
+        .migrate()
+        .await
+        .expect("migrate");
     assert!(is_denied(&mut app, PUBLISH).await);
 }
 
@@ -84,9 +125,21 @@ async fn a_grant_outlasts_the_migration_that_adds_the_operation() {
     let earlier = "drop function hookgate.publish; delete from hookgate.migrations where version = 75;
         create function hookgate.publish(text, text) returns uuid language sql as 'select null::uuid';
         revoke all on function hookgate.publish from public";
-    execute(&pool, &format!("{earlier}; grant execute on function hookgate.publish to {role}")).await;
-    Gateway::builder().config(config(&database, "")).migrate().await.expect("migrate");
-    run(&mut app, "select hookgate.publish('a', '1', operation => 'op-7')").await;
+    execute(
+        &pool,
+        &format!("{earlier}; grant execute on function hookgate.publish to {role}"),
+    )
+    .await;
+    Gateway::builder()
+        .config(config(&database, ""))
+        .migrate()
+        .await
+        .expect("migrate");
+    run(
+        &mut app,
+        "select hookgate.publish('a', '1', operation => 'op-7')",
+    )
+    .await;
     assert_eq!(count(&pool, "outbox where operation = 'op-7'").await, 1);
     assert!(is_denied(&mut app, "table hookgate.outbox").await);
 }

@@ -35,17 +35,29 @@ async fn start(database: &TestDatabase, more: &str, host: &KeyHost) -> Running {
     config.server.roles = [ProcessRole::Ingest].into();
     config.server.public_url = Some(BASE.to_owned());
     let builder = gateway_builder().config(config);
-    testing::with_key_hosts(builder, host.addr, &host.root_pem).start().await.expect("start the gateway")
+    testing::with_key_hosts(builder, host.addr, &host.root_pem)
+        .start()
+        .await
+        .expect("start the gateway")
 }
 
 fn google(name: &str) -> String {
-    source_with(name, "google-pubsub", &format!("[{{ literal = {EMAIL:?} }}]"), "")
+    source_with(
+        name,
+        "google-pubsub",
+        &format!("[{{ literal = {EMAIL:?} }}]"),
+        "",
+    )
 }
 
 /// Builds a Google Pub/Sub push request for the service account `by`, signed with the key whose id is `hookgate`.
 fn pushed(source: &str, id: u32, by: &str) -> Call {
     let body = json!({"message": {"data": "", "messageId": id.to_string(), "publishTime": "2026-01-01T00:00:00Z"}});
-    Call::post(&format!("/in/{source}"), body.to_string()).signed_by("google-pubsub", &format!("{by}\n{RSA}"), BASE)
+    Call::post(&format!("/in/{source}"), body.to_string()).signed_by(
+        "google-pubsub",
+        &format!("{by}\n{RSA}"),
+        BASE,
+    )
 }
 
 fn rsa() -> RsaKeyPair {
@@ -57,7 +69,8 @@ fn rsa() -> RsaKeyPair {
 fn key_set(kid: &str) -> String {
     let key = PublicKeyComponents::<Vec<u8>>::from(rsa().public());
     let [n, e] = [key.n, key.e].map(|number| BASE64_URL_SAFE_NO_PAD.encode(number));
-    json!({"keys": [{"kty": "RSA", "kid": kid, "alg": "RS256", "use": "sig", "n": n, "e": e}]}).to_string()
+    json!({"keys": [{"kty": "RSA", "kid": kid, "alg": "RS256", "use": "sig", "n": n, "e": e}]})
+        .to_string()
 }
 
 /// Advances Tokio's clock in this test. Signed tokens don't expire as a result, because the gateway checks their times
@@ -75,7 +88,8 @@ async fn a_key_is_fetched_once_for_all_who_wait_and_then_kept() {
     let to = gateway.ingest_addr().unwrap();
     host.publish(GOOGLE, key_set("hookgate"));
     host.close();
-    let calls = (0..8).map(|n| tokio::spawn(async move { pushed("g", n, EMAIL).send(to).await.status }));
+    let calls =
+        (0..8).map(|n| tokio::spawn(async move { pushed("g", n, EMAIL).send(to).await.status }));
     let calls: Vec<_> = calls.collect();
     host.until_asked(1).await;
     assert_eq!(count(&database.pool().await, "deliveries").await, 0);
@@ -91,7 +105,11 @@ async fn a_key_is_fetched_once_for_all_who_wait_and_then_kept() {
 #[tokio::test]
 async fn a_key_fetch_a_forward_and_traces_share_the_proxy_and_the_authority_of_outbound() {
     let (database, host) = (database().await, KeyHost::start().await);
-    let targets = ["api.ebay.com:443", "api.paypal.com:443", "www.googleapis.com:443"];
+    let targets = [
+        "api.ebay.com:443",
+        "api.paypal.com:443",
+        "www.googleapis.com:443",
+    ];
     let tunnel = Tunnel::start(&targets.map(|target| (target, host.addr))).await;
     let more = format!(
         "{}tls.ca = '''{}'''\n[traces]\notlp = 'https://api.paypal.com'\n\
@@ -100,19 +118,42 @@ async fn a_key_fetch_a_forward_and_traces_share_the_proxy_and_the_authority_of_o
         String::from_utf8_lossy(&host.root_pem),
         google("g")
     );
-    let text = toml(&database, &more).replace("[server]", &format!("[server]\npublic_url = '{BASE}'"));
-    let builder = gateway_builder().settings(Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap());
+    let text =
+        toml(&database, &more).replace("[server]", &format!("[server]\npublic_url = '{BASE}'"));
+    let builder = gateway_builder()
+        .settings(Settings::from_toml(&text, &Default::default(), Mode::Dev).unwrap());
     // Even without the proxy, no name leads away from this machine.
-    let builder = testing::with_key_hosts(testing::with_names(builder, |_| Vec::new()), host.addr, &host.root_pem);
+    let builder = testing::with_key_hosts(
+        testing::with_names(builder, |_| Vec::new()),
+        host.addr,
+        &host.root_pem,
+    );
     let gateway = builder.start().await.unwrap();
-    for (path, body) in [(GOOGLE, key_set("hookgate")), ("/hooks", String::new()), ("/v1/traces", String::new())] {
+    for (path, body) in [
+        (GOOGLE, key_set("hookgate")),
+        ("/hooks", String::new()),
+        ("/v1/traces", String::new()),
+    ] {
         host.publish(path, body);
     }
-    assert_eq!(pushed("g", 1, EMAIL).send(gateway.ingest_addr().unwrap()).await.status, 202);
+    assert_eq!(
+        pushed("g", 1, EMAIL)
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status,
+        202
+    );
     let has_seen = |request: &str| host.asked().iter().any(|asked| asked == request);
-    eventually("the forward", true, async || has_seen("POST api.ebay.com /hooks")).await;
+    eventually("the forward", true, async || {
+        has_seen("POST api.ebay.com /hooks")
+    })
+    .await;
     gateway.shutdown().await;
-    assert!(has_seen("POST api.paypal.com /v1/traces"), "{:?}", host.asked());
+    assert!(
+        has_seen("POST api.paypal.com /v1/traces"),
+        "{:?}",
+        host.asked()
+    );
     assert_eq!(tunnel.asked(), targets);
 }
 
@@ -125,21 +166,42 @@ async fn nothing_is_fetched_for_a_request_that_is_wrong_without_it() {
     let before = every_count(&database.pool().await).await;
     let honest = pushed("g", 1, EMAIL);
     let refused = [
-        Call { headers: Headers::new(), ..honest.clone() },
+        Call {
+            headers: Headers::new(),
+            ..honest.clone()
+        },
         pushed("g", 1, "somebody@else.iam.gserviceaccount.com"),
         // The added query string makes the URL differ from the token's audience.
-        Call { target: "/in/g?x".to_owned(), ..honest.clone() },
-        Call { method: "GET", body: Vec::new(), ..honest.clone() },
-        Call { headers: [("authorization", "Bearer a.b.c")].into_iter().collect(), ..honest },
+        Call {
+            target: "/in/g?x".to_owned(),
+            ..honest.clone()
+        },
+        Call {
+            method: "GET",
+            body: Vec::new(),
+            ..honest.clone()
+        },
+        Call {
+            headers: [("authorization", "Bearer a.b.c")].into_iter().collect(),
+            ..honest
+        },
         notification(&json!({"TopicArn": "arn:aws:sns:eu-central-1:123456789012:others"})),
         notification(
             &json!({"SigningCertURL": "https://sns.eu-central-1.amazonaws.com.evil.test/SimpleNotificationService-1.pem"}),
         ),
-        notification(&json!({"SigningCertURL": "https://127.0.0.1/SimpleNotificationService-1.pem"})),
+        notification(
+            &json!({"SigningCertURL": "https://127.0.0.1/SimpleNotificationService-1.pem"}),
+        ),
     ];
     for call in refused {
         let answer = call.send(to).await;
-        assert!(matches!(answer.status, 401 | 405), "{} {}: {}", call.method, call.target, answer.status);
+        assert!(
+            matches!(answer.status, 401 | 405),
+            "{} {}: {}",
+            call.method,
+            call.target,
+            answer.status
+        );
     }
     assert_eq!(host.asked(), Vec::<String>::new());
     assert_eq!(every_count(&database.pool().await).await, before);
@@ -156,7 +218,11 @@ async fn while_a_key_cannot_be_had_the_sender_is_told_to_come_again() {
     let answers: [(u16, &[_], Vec<u8>); 4] = [
         (500, &[], vec![]),
         // The redirect must not be followed, even though its target serves the correct key.
-        (302, &[("location", "https://www.googleapis.com/moved")], vec![]),
+        (
+            302,
+            &[("location", "https://www.googleapis.com/moved")],
+            vec![],
+        ),
         (404, &[], key_set("hookgate").into()),
         (200, &[], vec![b' '; 256 * 1024 + 1]),
     ];
@@ -165,13 +231,18 @@ async fn while_a_key_cannot_be_had_the_sender_is_told_to_come_again() {
         host.answer(GOOGLE, status, headers, body);
         for _ in 0..3 {
             let answer = pushed("later", 1, EMAIL).send(to).await;
-            assert_eq!((answer.status, answer.header("retry-after")), (503, Some("5")), "{status}");
+            assert_eq!(
+                (answer.status, answer.header("retry-after")),
+                (503, Some("5")),
+                "{status}"
+            );
         }
         assert_eq!(host.asked().len(), n + 1, "a failure stands for a while");
         pass(Duration::from_secs(11)).await;
     }
     assert_eq!(every_count(&database.pool().await).await, before);
-    let noted = metric::counter("hookgate_refusals_total{source=\"later\",reason=\"key_unavailable\"}");
+    let noted =
+        metric::counter("hookgate_refusals_total{source=\"later\",reason=\"key_unavailable\"}");
     assert_eq!(noted, 12);
     host.publish(GOOGLE, key_set("hookgate"));
     assert_eq!(pushed("later", 1, EMAIL).send(to).await.status, 202);
@@ -183,7 +254,12 @@ async fn a_host_that_fails_later_takes_ingestion_down_only_after_hours() {
     let (database, host) = (database().await, KeyHost::start().await);
     let gateway = start(&database, &google("g"), &host).await;
     let to = gateway.ingest_addr().unwrap();
-    host.answer(GOOGLE, 200, &[("cache-control", "max-age=600")], key_set("hookgate"));
+    host.answer(
+        GOOGLE,
+        200,
+        &[("cache-control", "max-age=600")],
+        key_set("hookgate"),
+    );
     assert_eq!(pushed("g", 1, EMAIL).send(to).await.status, 202);
     host.answer(GOOGLE, 503, &[], "");
     pass(Duration::from_secs(599)).await;
@@ -193,9 +269,17 @@ async fn a_host_that_fails_later_takes_ingestion_down_only_after_hours() {
     assert_eq!(pushed("g", 3, EMAIL).send(to).await.status, 202);
     host.until_asked(2).await;
     pass(Duration::from_secs(5 * 3600)).await;
-    assert_eq!(pushed("g", 4, EMAIL).send(to).await.status, 202, "what was fetched still serves");
+    assert_eq!(
+        pushed("g", 4, EMAIL).send(to).await.status,
+        202,
+        "what was fetched still serves"
+    );
     pass(Duration::from_secs(3600)).await;
-    assert_eq!(pushed("g", 5, EMAIL).send(to).await.status, 503, "not for ever");
+    assert_eq!(
+        pushed("g", 5, EMAIL).send(to).await.status,
+        503,
+        "not for ever"
+    );
     gateway.shutdown().await;
 }
 
@@ -205,11 +289,19 @@ async fn a_new_key_is_found_and_a_made_up_one_costs_a_fetch_a_minute_at_most() {
     let gateway = start(&database, &google("g"), &host).await;
     let to = gateway.ingest_addr().unwrap();
     host.publish(GOOGLE, key_set("older"));
-    assert_eq!(pushed("g", 0, EMAIL).send(to).await.status, 401, "no such key");
+    assert_eq!(
+        pushed("g", 0, EMAIL).send(to).await.status,
+        401,
+        "no such key"
+    );
     host.publish(GOOGLE, key_set("hookgate"));
     for n in 1..6 {
         let answer = pushed("g", n, EMAIL).send(to).await;
-        assert_eq!((answer.status, answer.header("retry-after")), (503, Some("5")), "the minute is not over");
+        assert_eq!(
+            (answer.status, answer.header("retry-after")),
+            (503, Some("5")),
+            "the minute is not over"
+        );
     }
     assert_eq!(host.asked().len(), 1);
     pass(Duration::from_secs(61)).await;
@@ -230,8 +322,9 @@ async fn all_who_come_with_a_new_key_wait_for_it() {
     host.close();
     let first = tokio::spawn(async move { pushed("g", 1, EMAIL).send(to).await.status });
     host.until_asked(2).await;
-    let others =
-        futures_util::future::join_all((2..8).map(|n| async move { pushed("g", n, EMAIL).send(to).await.status }));
+    let others = futures_util::future::join_all(
+        (2..8).map(|n| async move { pushed("g", n, EMAIL).send(to).await.status }),
+    );
     tokio::pin!(others);
     let early = tokio::time::timeout(Duration::from_millis(300), &mut others).await;
     assert!(early.is_err(), "answered without the key: {early:?}");
@@ -248,19 +341,33 @@ async fn a_key_behind_a_token_takes_two_fetches_and_shows_no_credential() {
     let gateway = start(&database, &more, &host).await;
     let to = gateway.ingest_addr().unwrap();
     let key = json!({"key": P256.replace('\n', ""), "algorithm": "ECDSA", "digest": "SHA1"});
-    host.publish("/identity/v1/oauth2/token", json!({"access_token": "a-token", "expires_in": 7200}).to_string());
-    host.publish("/commerce/notification/v1/public_key/kid-1", key.to_string());
+    host.publish(
+        "/identity/v1/oauth2/token",
+        json!({"access_token": "a-token", "expires_in": 7200}).to_string(),
+    );
+    host.publish(
+        "/commerce/notification/v1/public_key/kid-1",
+        key.to_string(),
+    );
     let event = |id: &str| {
         let body = json!({"metadata": {"topic": "t"}, "notification": {"notificationId": id}});
         Call::post("/in/shop", body.to_string()).signed_by("ebay", &format!("kid-1\n{P256}"), BASE)
     };
     for id in ["a", "b"] {
         let answer = event(id).send(to).await;
-        assert_eq!((answer.status, answer.header("content-type")), (204, None), "{}", answer.body);
+        assert_eq!(
+            (answer.status, answer.header("content-type")),
+            (204, None),
+            "{}",
+            answer.body
+        );
     }
     let asked = host.asked();
     assert_eq!(asked.len(), 2, "{asked:?}");
-    assert!(asked[0].starts_with("POST api.ebay.com ") && asked[1].starts_with("GET api.ebay.com "), "{asked:?}");
+    assert!(
+        asked[0].starts_with("POST api.ebay.com ") && asked[1].starts_with("GET api.ebay.com "),
+        "{asked:?}"
+    );
     assert!(!asked.concat().contains("secret"), "{asked:?}");
     gateway.shutdown().await;
 }
@@ -270,12 +377,21 @@ const CERTIFICATE: &str = "/SimpleNotificationService-1.pem";
 const CONFIRM: &str = "/?Action=ConfirmSubscription&Token=t";
 
 fn sns_source() -> String {
-    source_with("topic", "aws-sns", &format!("[{{ literal = {TOPIC:?} }}]"), "")
+    source_with(
+        "topic",
+        "aws-sns",
+        &format!("[{{ literal = {TOPIC:?} }}]"),
+        "",
+    )
 }
 
 fn certificate() -> String {
     let key = KeyPair::from_pem_and_sign_algo(RSA, &PKCS_RSA_SHA256).unwrap();
-    CertificateParams::new(vec!["sns.amazonaws.com".to_owned()]).unwrap().self_signed(&key).unwrap().pem()
+    CertificateParams::new(vec!["sns.amazonaws.com".to_owned()])
+        .unwrap()
+        .self_signed(&key)
+        .unwrap()
+        .pem()
 }
 
 /// Builds a correctly signed SNS notification. Fields in `other` override the defaults.
@@ -287,12 +403,33 @@ fn notification(other: &Value) -> Call {
     });
     let fields = message.as_object_mut().unwrap();
     fields.extend(other.as_object().unwrap().clone());
-    let names = ["Message", "MessageId", "SubscribeURL", "Subject", "Timestamp", "Token", "TopicArn", "Type"];
-    let signed: String =
-        names.iter().filter_map(|name| Some(format!("{name}\n{}\n", fields.get(*name)?.as_str()?))).collect();
+    let names = [
+        "Message",
+        "MessageId",
+        "SubscribeURL",
+        "Subject",
+        "Timestamp",
+        "Token",
+        "TopicArn",
+        "Type",
+    ];
+    let signed: String = names
+        .iter()
+        .filter_map(|name| Some(format!("{name}\n{}\n", fields.get(*name)?.as_str()?)))
+        .collect();
     let mut signature = vec![0; 256];
-    rsa().sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature).unwrap();
-    fields.insert("Signature".to_owned(), BASE64_STANDARD.encode(signature).into());
+    rsa()
+        .sign(
+            &RSA_PKCS1_SHA256,
+            &SystemRandom::new(),
+            signed.as_bytes(),
+            &mut signature,
+        )
+        .unwrap();
+    fields.insert(
+        "Signature".to_owned(),
+        BASE64_STANDARD.encode(signature).into(),
+    );
     Call::post("/in/topic", message.to_string()).with("content-type", "text/plain; charset=UTF-8")
 }
 
@@ -309,26 +446,49 @@ async fn a_subscription_is_confirmed_by_a_visit_and_is_no_delivery() {
     let gateway = start(&database, &sns_source(), &host).await;
     let to = gateway.ingest_addr().unwrap();
     host.publish(CERTIFICATE, certificate());
-    let visits = || host.asked().iter().filter(|asked| asked.ends_with(CONFIRM)).count();
+    let visits = || {
+        host.asked()
+            .iter()
+            .filter(|asked| asked.ends_with(CONFIRM))
+            .count()
+    };
 
     host.answer(CONFIRM, 500, &[], "");
     let answer = confirmation().send(to).await;
-    assert_eq!((answer.status, answer.header("retry-after")), (503, Some("5")), "SNS sends it again");
+    assert_eq!(
+        (answer.status, answer.header("retry-after")),
+        (503, Some("5")),
+        "SNS sends it again"
+    );
     host.publish(CONFIRM, "<ConfirmSubscriptionResponse/>");
     let answer = confirmation().send(to).await;
-    assert_eq!((answer.status, answer.header("content-type"), answer.body.as_str()), (200, None, ""));
+    assert_eq!(
+        (
+            answer.status,
+            answer.header("content-type"),
+            answer.body.as_str()
+        ),
+        (200, None, "")
+    );
     assert_eq!(visits(), 2);
     assert_eq!(count(&database.pool().await, "deliveries").await, 0);
 
     let forged = Call {
-        body: String::from_utf8(confirmation().body).unwrap().replace("Token=t", "Token=u").into(),
+        body: String::from_utf8(confirmation().body)
+            .unwrap()
+            .replace("Token=t", "Token=u")
+            .into(),
         ..confirmation()
     };
     assert_eq!(forged.send(to).await.status, 401);
     let elsewhere = notification(&json!({
         "Type": "SubscriptionConfirmation", "Token": "t", "SubscribeURL": format!("https://evil.test{CONFIRM}"),
     }));
-    assert_eq!(elsewhere.send(to).await.status, 401, "signed, and still not SNS's");
+    assert_eq!(
+        elsewhere.send(to).await.status,
+        401,
+        "signed, and still not SNS's"
+    );
     assert_eq!(visits(), 2);
 
     assert_eq!(notification(&json!({})).send(to).await.status, 200);

@@ -20,21 +20,35 @@ async fn a_source_answers_its_providers_methods_and_says_which() {
         ("gitea", "post, get"),
         ("sanity", "post, put, patch, delete, get"),
     ];
-    let sources: String = table.iter().map(|(provider, _)| source(provider, provider, "")).collect();
+    let sources: String = table
+        .iter()
+        .map(|(provider, _)| source(provider, provider, ""))
+        .collect();
     let gateway = start_receiving(&database, &sources).await;
     let to = gateway.ingest_addr().unwrap();
     let before = every_count(&database.pool().await).await;
     for (provider, allowed) in table {
         for method in ["GET", "HEAD", "PUT", "DELETE", "PATCH", "OPTIONS", "FROB"] {
             let answer = Call::new(method, &format!("/in/{provider}")).send(to).await;
-            if allowed.split(", ").any(|name| name.eq_ignore_ascii_case(method)) {
+            if allowed
+                .split(", ")
+                .any(|name| name.eq_ignore_ascii_case(method))
+            {
                 assert_ne!(answer.status, 405, "{provider} {method}");
             } else {
-                assert_eq!((answer.status, answer.header("allow")), (405, Some(allowed)), "{provider} {method}");
+                assert_eq!(
+                    (answer.status, answer.header("allow")),
+                    (405, Some(allowed)),
+                    "{provider} {method}"
+                );
             }
         }
         let unknown = Call::new("GET", "/in/nobody").send(to).await;
-        assert_eq!((unknown.status, unknown.header("allow")), (404, None), "no source, no methods");
+        assert_eq!(
+            (unknown.status, unknown.header("allow")),
+            (404, None),
+            "no source, no methods"
+        );
     }
     assert_eq!(every_count(&database.pool().await).await, before);
     gateway.shutdown().await;
@@ -53,8 +67,15 @@ async fn an_event_by_get_is_a_delivery_with_its_target_and_no_body() {
     let signed = call(DOCUMENT).signed("gitea", "http://gate.test");
     let answer = signed.send(to).await;
     assert_eq!(answer.status, 202, "{}", answer.body);
-    let forged = Call { target: signed.target.replace("7%7D", "8%7D"), ..signed.clone() };
-    assert_eq!(forged.send(to).await.status, 401, "the document is what is signed");
+    let forged = Call {
+        target: signed.target.replace("7%7D", "8%7D"),
+        ..signed.clone()
+    };
+    assert_eq!(
+        forged.send(to).await.status,
+        401,
+        "the document is what is signed"
+    );
     let kept: (String, String, i32, Option<String>) =
         sqlx::query_as("select method, target, length(body), event_type from hookgate.deliveries")
             .fetch_one(&database.pool().await)
@@ -63,7 +84,11 @@ async fn an_event_by_get_is_a_delivery_with_its_target_and_no_body() {
     let target = format!("/in/forge?payload={DOCUMENT}");
     assert_eq!(kept, ("GET".to_owned(), target, 0, Some("push".to_owned())));
     assert_eq!(signed.send(to).await.status, 202);
-    assert_eq!(count(&database.pool().await, "deliveries").await, 1, "the second is a copy");
+    assert_eq!(
+        count(&database.pool().await, "deliveries").await,
+        1,
+        "the second is a copy"
+    );
     gateway.shutdown().await;
 }
 
@@ -72,10 +97,19 @@ async fn an_event_by_put_is_a_delivery_where_the_provider_sends_them() {
     let database = database().await;
     let gateway = start_receiving(&database, &source("content", "sanity", "")).await;
     let body = r#"{"_id":"a","_type":"post"}"#;
-    let put = Call { method: "PUT", ..Call::post("/in/content", body) };
-    let answer = put.signed("sanity", "http://gate.test").send(gateway.ingest_addr().unwrap()).await;
+    let put = Call {
+        method: "PUT",
+        ..Call::post("/in/content", body)
+    };
+    let answer = put
+        .signed("sanity", "http://gate.test")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(answer.status, 200, "{}", answer.body);
-    assert_eq!(count(&database.pool().await, "deliveries where method = 'PUT'").await, 1);
+    assert_eq!(
+        count(&database.pool().await, "deliveries where method = 'PUT'").await,
+        1
+    );
     gateway.shutdown().await;
 }
 

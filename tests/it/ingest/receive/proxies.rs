@@ -24,14 +24,17 @@ fn behind_proxy(call: Call) -> Call {
 #[tokio::test]
 async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
     let database = database().await;
-    let more = source("sms", "twilio", "") + &source("other", "twilio", "public_url = \"https://other.test\"");
+    let more = source("sms", "twilio", "")
+        + &source("other", "twilio", "public_url = \"https://other.test\"");
     let mut config = config(&database, &more);
     config.server.public_url = Some("https://hooks.test/".to_owned());
     config.server.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
     let gateway = start_with(config, vec![]).await;
     let to = gateway.ingest_addr().unwrap();
     assert_eq!(sms("https://hooks.test").send(to).await.status, 200);
-    let lying = sms("https://evil.test").with("x-forwarded-host", "evil.test").with("x-forwarded-proto", "https");
+    let lying = sms("https://evil.test")
+        .with("x-forwarded-host", "evil.test")
+        .with("x-forwarded-proto", "https");
     assert_eq!(lying.send(to).await.status, 401);
     // A source's own `public_url` overrides the server-wide setting.
     let other = |base| Call::post("/in/other", "").signed("twilio", base);
@@ -43,7 +46,10 @@ async fn a_configured_url_is_the_one_that_was_signed_whatever_headers_say() {
 /// Forwarding headers are honoured only on connections from a trusted proxy (A13 in docs/CASES.md).
 #[tokio::test]
 async fn forwarding_headers_count_from_trusted_peers_only() {
-    for (trusted, status, peer) in [("127.0.0.0/8", 200, "203.0.113.9"), ("10.0.0.0/8", 401, "127.0.0.1")] {
+    for (trusted, status, peer) in [
+        ("127.0.0.0/8", 200, "203.0.113.9"),
+        ("10.0.0.0/8", 401, "127.0.0.1"),
+    ] {
         let database = database().await;
         let mut config = config(&database, &source("sms", "twilio", ""));
         config.server.trusted_proxies = vec![trusted.parse().unwrap()];
@@ -54,8 +60,18 @@ async fn forwarding_headers_count_from_trusted_peers_only() {
         // The sender's forged `X-Forwarded-For` entry comes before the proxy's entry, and must be ignored.
         let lying = behind_proxy(sms("https://evil.test").with("x-forwarded-for", "198.51.100.1"));
         assert_eq!(lying.send(to).await.status, 401, "{trusted}");
-        let url = format!("http://{}/api/v1/refusals?limit=1", gateway.operator_addr().unwrap());
-        let refusals = client().get(url).send().await.unwrap().text().await.unwrap();
+        let url = format!(
+            "http://{}/api/v1/refusals?limit=1",
+            gateway.operator_addr().unwrap()
+        );
+        let refusals = client()
+            .get(url)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap();
         let refusals: serde_json::Value = serde_json::from_str(&refusals).unwrap();
         assert_eq!(refusals["items"][0]["peer"], peer, "{trusted}: {refusals}");
         gateway.shutdown().await;

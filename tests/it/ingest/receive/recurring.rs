@@ -9,11 +9,21 @@ use crate::support::rows::count;
 
 /// Sends what a Zendesk trigger sends. Returns the status in the answer, and the delivery's id.
 async fn ticket(to: SocketAddr, invocation: &str, status: &str) -> (String, String) {
-    let call = Call::post("/in/desk", format!(r#"{{"id":"4711","status":"{status}"}}"#));
-    let answer = call.with("x-zendesk-webhook-invocation-id", invocation).signed("zendesk", "").send(to).await;
+    let call = Call::post(
+        "/in/desk",
+        format!(r#"{{"id":"4711","status":"{status}"}}"#),
+    );
+    let answer = call
+        .with("x-zendesk-webhook-invocation-id", invocation)
+        .signed("zendesk", "")
+        .send(to)
+        .await;
     assert_eq!(answer.status, 200, "{}", answer.body);
     let answer: serde_json::Value = serde_json::from_str(&answer.body).unwrap();
-    (answer["status"].as_str().unwrap().to_owned(), answer["id"].as_str().unwrap().to_owned())
+    (
+        answer["status"].as_str().unwrap().to_owned(),
+        answer["id"].as_str().unwrap().to_owned(),
+    )
 }
 
 #[tokio::test]
@@ -27,8 +37,14 @@ async fn a_ticket_that_is_opened_again_is_a_new_event_and_a_retry_is_not() {
         assert_eq!(outcome, "unhandled", "invocation {invocation}");
         ids.push(id);
     }
-    assert_eq!(ticket(to, "1", "open").await, ("duplicate".to_owned(), ids[0].clone()));
-    assert_eq!(ticket(to, "3", "open").await, ("duplicate".to_owned(), ids[2].clone()));
+    assert_eq!(
+        ticket(to, "1", "open").await,
+        ("duplicate".to_owned(), ids[0].clone())
+    );
+    assert_eq!(
+        ticket(to, "3", "open").await,
+        ("duplicate".to_owned(), ids[2].clone())
+    );
     gateway.shutdown().await;
 }
 
@@ -44,11 +60,25 @@ async fn a_receipt_under_the_id_of_the_ticket_recognises_its_own_retry_and_no_ot
         let to = gateway.ingest_addr().unwrap();
         let (_, first) = ticket(to, "11", "open").await;
         let rekey = format!("update hookgate.receipts set key = substr(sha256({former}), 1, 16)");
-        assert_eq!(sqlx::query(sqlx::AssertSqlSafe(rekey)).execute(&pool).await.unwrap().rows_affected(), 1);
+        assert_eq!(
+            sqlx::query(sqlx::AssertSqlSafe(rekey))
+                .execute(&pool)
+                .await
+                .unwrap()
+                .rows_affected(),
+            1
+        );
 
         assert_eq!(ticket(to, "1", "open").await.0, "unhandled");
-        assert_eq!(ticket(to, "11", "open").await, ("duplicate".to_owned(), first));
-        assert_eq!(count(&pool, "receipts").await, 3, "older gateways still find the original");
+        assert_eq!(
+            ticket(to, "11", "open").await,
+            ("duplicate".to_owned(), first)
+        );
+        assert_eq!(
+            count(&pool, "receipts").await,
+            3,
+            "older gateways still find the original"
+        );
         gateway.shutdown().await;
     }
 }

@@ -11,10 +11,22 @@ async fn the_verification_key_of_marketing_cloud_is_kept_for_the_operator_and_is
     let database = database().await;
     let pool = database.pool().await;
     let gateway = start_receiving(&database, &source("ens", "salesforce-mc-ens", "")).await;
-    let verification = Call::post("/in/ens", r#"{"callbackId":"65b885ab","verificationKey":"the-key"}"#);
-    assert_eq!(verification.send(gateway.ingest_addr().unwrap()).await.status, 200);
+    let verification = Call::post(
+        "/in/ens",
+        r#"{"callbackId":"65b885ab","verificationKey":"the-key"}"#,
+    );
+    assert_eq!(
+        verification
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status,
+        200
+    );
     let kept = "refusals where reason = 'handshake_kept' and position('the-key' in body) > 0";
-    eventually("the request is in the quarantine", 1, async || count(&pool, kept).await).await;
+    eventually("the request is in the quarantine", 1, async || {
+        count(&pool, kept).await
+    })
+    .await;
     assert_eq!(count(&pool, "deliveries").await, 0);
     gateway.shutdown().await;
 }

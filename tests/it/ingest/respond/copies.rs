@@ -15,14 +15,22 @@ async fn a_copy_that_comes_while_the_first_runs_waits_for_the_same_answer() {
     let to = gateway.ingest_addr().unwrap();
     let first = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;
-    let copies: Vec<_> = (0..3).map(|_| tokio::spawn(async move { request("evt_1").send(to).await })).collect();
-    eventually("the copies were noted", 3, async || count(&pool, "copies").await).await;
+    let copies: Vec<_> = (0..3)
+        .map(|_| tokio::spawn(async move { request("evt_1").send(to).await }))
+        .collect();
+    eventually("the copies were noted", 3, async || {
+        count(&pool, "copies").await
+    })
+    .await;
     call.respond(200, "text/plain", "one for all");
     call.succeed();
     for sent in copies.into_iter().chain([first]) {
         assert_eq!(status_and_body(&sent.await.unwrap()), (200, "one for all"));
     }
-    assert_eq!((attempts(&pool).await, calls.has_more()), (tried(&["ok"]), false));
+    assert_eq!(
+        (attempts(&pool).await, calls.has_more()),
+        (tried(&["ok"]), false)
+    );
     gateway.shutdown().await;
 }
 
@@ -38,10 +46,14 @@ async fn a_copy_that_comes_later_gets_the_stored_answer_from_any_gateway() {
     call.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     // Retry the request, because on a busy machine loading the stored response can exceed the source's deadline.
-    eventually("a copy gets the answer", (203, "stored".to_owned()), async || {
-        let answer = request("evt_1").send(to).await;
-        (answer.status, answer.text)
-    })
+    eventually(
+        "a copy gets the answer",
+        (203, "stored".to_owned()),
+        async || {
+            let answer = request("evt_1").send(to).await;
+            (answer.status, answer.text)
+        },
+    )
     .await;
     gateway.shutdown().await;
     let (handler, mut calls) = puppet(responder("one"));
@@ -63,7 +75,10 @@ async fn a_redelivery_of_dead_work_waits_for_its_new_run() {
     let gateway = start(&database, &source(LONG), vec![handler]).await;
     let to = gateway.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
-    calls.next().await.end(hookgate::HandlerError::because("hopeless").permanent());
+    calls
+        .next()
+        .await
+        .end(hookgate::HandlerError::because("hopeless").permanent());
     assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
     let again = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;

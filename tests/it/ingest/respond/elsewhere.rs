@@ -30,7 +30,10 @@ async fn an_answer_of_a_worker_elsewhere_is_found_and_relayed() {
     );
     assert_eq!(count(&pool, "answers").await, 1);
     let failing = tokio::spawn(async move { request("evt_2").send(to).await });
-    calls.next().await.end(hookgate::HandlerError::because("hopeless").permanent());
+    calls
+        .next()
+        .await
+        .end(hookgate::HandlerError::because("hopeless").permanent());
     assert_eq!(status_and_body(&failing.await.unwrap()), FALLBACK);
     receiving.shutdown().await;
     working.shutdown().await;
@@ -47,7 +50,10 @@ async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline()
     settings.server.roles = [ProcessRole::Worker].into();
     let working = start_with(settings, vec![handler]).await;
     let mut locked = pool.begin().await.unwrap();
-    sqlx::query("lock table hookgate.answers in access exclusive mode").execute(&mut *locked).await.unwrap();
+    sqlx::query("lock table hookgate.answers in access exclusive mode")
+        .execute(&mut *locked)
+        .await
+        .unwrap();
     let to = receiving.ingest_addr().unwrap();
     let sent = tokio::spawn(async move { request("evt_1").send(to).await });
     let call = calls.next().await;
@@ -57,10 +63,14 @@ async fn a_database_that_does_not_answer_costs_the_answer_and_not_the_deadline()
     call.succeed();
     eventually("it is kept", 1, async || count(&pool, "answers").await).await;
     // Retry the request, because on a busy machine loading the stored response can exceed the source's deadline.
-    eventually("a copy gets the answer", (200, "now".to_owned()), async || {
-        let answer = request("evt_1").send(to).await;
-        (answer.status, answer.text)
-    })
+    eventually(
+        "a copy gets the answer",
+        (200, "now".to_owned()),
+        async || {
+            let answer = request("evt_1").send(to).await;
+            (answer.status, answer.text)
+        },
+    )
     .await;
     receiving.shutdown().await;
     working.shutdown().await;

@@ -9,7 +9,9 @@ use crate::support::gateway::{Signed, client, config, gateway_builder, start};
 use crate::support::puppet::puppet;
 use crate::support::rows::count;
 use crate::support::witness::witness;
-use crate::support::work::{attempts, database_with_effects, effects, let_time_pass, tried, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, effects, let_time_pass, tried, unfinished,
+};
 
 #[tokio::test]
 async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
@@ -22,23 +24,46 @@ async fn an_answer_in_time_is_relayed_and_was_recorded_with_the_jobs_effects() {
     call.respond(201, "text/plain", "overruled");
     call.respond(200, "application/json; charset=utf-8", r#"{"type":4}"#);
     call.book().await;
-    assert_eq!(count(&pool, "deliveries").await, 1, "the request is recorded before its handler runs");
+    assert_eq!(
+        count(&pool, "deliveries").await,
+        1,
+        "the request is recorded before its handler runs"
+    );
     assert!(!sent.is_finished());
     call.succeed();
     let answer = sent.await.unwrap();
     // The answer is stored before the sender gets it.
-    assert_eq!((effects(&pool, "in_1").await, count(&pool, "answers").await), (1, 1));
+    assert_eq!(
+        (effects(&pool, "in_1").await, count(&pool, "answers").await),
+        (1, 1)
+    );
     assert_eq!(status_and_body(&answer), (200, r#"{"type":4}"#));
-    assert_eq!(answer.headers["content-type"], "application/json; charset=utf-8");
+    assert_eq!(
+        answer.headers["content-type"],
+        "application/json; charset=utf-8"
+    );
     let id = answer.headers["hookgate-delivery-id"].to_str().unwrap();
     let ask = async |path: String| {
         let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
-        client().get(url).send().await.expect("an answer").json::<serde_json::Value>().await.expect("JSON")
+        client()
+            .get(url)
+            .send()
+            .await
+            .expect("an answer")
+            .json::<serde_json::Value>()
+            .await
+            .expect("JSON")
     };
     let shown = ask(format!("deliveries/{id}")).await;
-    let (status, size) = (&shown["answers"][0]["status"], &shown["answers"][0]["body_size"]);
+    let (status, size) = (
+        &shown["answers"][0]["status"],
+        &shown["answers"][0]["body_size"],
+    );
     assert_eq!((status, size), (&200.into(), &10.into()), "{shown}");
-    assert_eq!(ask("handlers".to_owned()).await["items"][0]["respond"], true);
+    assert_eq!(
+        ask("handlers".to_owned()).await["items"][0]["respond"],
+        true
+    );
     gateway.shutdown().await;
 }
 
@@ -54,7 +79,10 @@ async fn a_handler_that_misses_the_deadline_goes_on_and_the_sender_is_told_the_f
     call.book().await;
     call.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
-    assert_eq!((effects(&pool, "in_1").await, count(&pool, "answers").await), (1, 1));
+    assert_eq!(
+        (effects(&pool, "in_1").await, count(&pool, "answers").await),
+        (1, 1)
+    );
     gateway.shutdown().await;
 }
 
@@ -71,14 +99,21 @@ async fn a_handler_that_fails_ends_the_wait_and_is_retried_as_usual() {
     call.respond(200, "text/plain", "of a failed attempt");
     call.end(HandlerError::because("not now").retry_after(std::time::Duration::from_secs(600)));
     assert_eq!(status_and_body(&sent.await.unwrap()), FALLBACK);
-    assert_eq!(count(&pool, "answers").await, 0, "what a failed attempt said is not recorded");
+    assert_eq!(
+        count(&pool, "answers").await,
+        0,
+        "what a failed attempt said is not recorded"
+    );
     let_time_pass(&pool).await;
     let retry = calls.next().await;
     retry.respond(200, "text/plain", "at last");
     retry.succeed();
     eventually("it is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(attempts(&pool).await, tried(&["failed", "ok"]));
-    assert_eq!(status_and_body(&request("evt_1").send(to).await), (200, "at last"));
+    assert_eq!(
+        status_and_body(&request("evt_1").send(to).await),
+        (200, "at last")
+    );
     gateway.shutdown().await;
 }
 
@@ -112,7 +147,12 @@ async fn those_who_wait_hold_nobody_up() {
     let mut config = config_of(&database, &more);
     config.recorder.writers = 1;
     config.database.ingest_connections = 3;
-    let gateway = gateway_builder().config(config).handler(handler).start().await.expect("start");
+    let gateway = gateway_builder()
+        .config(config)
+        .handler(handler)
+        .start()
+        .await
+        .expect("start");
     let to = gateway.ingest_addr().unwrap();
     let padded = |n: usize| {
         let body = format!(
@@ -142,10 +182,18 @@ async fn those_who_wait_hold_nobody_up() {
 
 /// Builds a test configuration from `more`. The `[server]` table at the start of `more` overrides `max_body` and
 /// `bytes_in_flight` of the base configuration.
-fn config_of(database: &crate::support::postgres::TestDatabase, more: &str) -> hookgate::config::Config {
+fn config_of(
+    database: &crate::support::postgres::TestDatabase,
+    more: &str,
+) -> hookgate::config::Config {
     let (server, rest) = more.split_once("[source").unwrap();
     let mut config = config(database, &format!("[source{rest}"));
-    let tight = hookgate::config::Config::from_toml(server, &Default::default(), hookgate::config::Mode::Dev).unwrap();
+    let tight = hookgate::config::Config::from_toml(
+        server,
+        &Default::default(),
+        hookgate::config::Mode::Dev,
+    )
+    .unwrap();
     config.server.max_body = tight.server.max_body;
     config.server.bytes_in_flight = tight.server.bytes_in_flight;
     config
@@ -164,7 +212,10 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
     call.respond(200, "text/plain", "while it stops");
     call.succeed();
     stopping.await.unwrap();
-    assert_eq!((unfinished(&pool).await, count(&pool, "answers").await), (0, 1));
+    assert_eq!(
+        (unfinished(&pool).await, count(&pool, "answers").await),
+        (0, 1)
+    );
 }
 
 /// If two handlers would respond to the same event, startup fails with an error that names both. A handler does not
@@ -172,19 +223,42 @@ async fn a_stop_answers_those_who_wait_with_the_fallback() {
 #[tokio::test]
 async fn at_most_one_handler_answers_and_only_one_that_gets_the_event() {
     let (database, _) = database_with_effects().await;
-    let two = [witness(responder("first")).0, witness(on("*", &["a.*"]).name("second").respond()).0];
+    let two = [
+        witness(responder("first")).0,
+        witness(on("*", &["a.*"]).name("second").respond()).0,
+    ];
     let builder = gateway_builder().config(config(&database, &source(LONG)));
-    let refused = two.into_iter().fold(builder, |builder, handler| builder.handler(handler)).start().await;
+    let refused = two
+        .into_iter()
+        .fold(builder, |builder, handler| builder.handler(handler))
+        .start()
+        .await;
     let refused = refused.expect_err("two answers").to_string();
-    assert!(refused.contains("`first`") && refused.contains("`second`"), "{refused}");
+    assert!(
+        refused.contains("`first`") && refused.contains("`second`"),
+        "{refused}"
+    );
 
     let ordered = witness(responder("ordered").order(Order::Lane)).0;
     let builder = gateway_builder().config(config(&database, &source(LONG)));
-    let refused = builder.handler(ordered).start().await.expect_err("an order").to_string();
+    let refused = builder
+        .handler(ordered)
+        .start()
+        .await
+        .expect_err("an order")
+        .to_string();
     assert!(refused.contains("`ordered`"), "{refused}");
 
     let never = hookgate::Condition::header("x-never").exists();
-    let gateway = start(&database, &source(LONG), vec![witness(responder("shut").when(never)).0]).await;
-    assert_eq!(status_and_body(&request("evt_1").send(gateway.ingest_addr().unwrap()).await), FALLBACK);
+    let gateway = start(
+        &database,
+        &source(LONG),
+        vec![witness(responder("shut").when(never)).0],
+    )
+    .await;
+    assert_eq!(
+        status_and_body(&request("evt_1").send(gateway.ingest_addr().unwrap()).await),
+        FALLBACK
+    );
     gateway.shutdown().await;
 }

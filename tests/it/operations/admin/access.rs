@@ -19,12 +19,17 @@ struct Guarded {
 
 /// Lists every route that requires a token, according to the OpenAPI document.
 fn guarded(delivery: Uuid) -> Vec<Guarded> {
-    let paths = hookgate::admin::openapi()["paths"].as_object().expect("paths");
+    let paths = hookgate::admin::openapi()["paths"]
+        .as_object()
+        .expect("paths");
     let routes = paths.iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().expect("methods");
-        methods.iter().map(move |(method, route)| (method.to_uppercase(), path, &route["x-hookgate-role"]))
+        methods
+            .iter()
+            .map(move |(method, route)| (method.to_uppercase(), path, &route["x-hookgate-role"]))
     });
-    let routes = routes.filter_map(|(method, path, role)| Some((method, path, role.as_str()?.to_owned())));
+    let routes =
+        routes.filter_map(|(method, path, role)| Some((method, path, role.as_str()?.to_owned())));
     let granted = |method: &str, path: &str| match (method, path) {
         // These routes refer to something that the test does not create: a lane, a handler, a refused request, an
         // endpoint or an intake log.
@@ -63,19 +68,37 @@ fn guarded(delivery: Uuid) -> Vec<Guarded> {
         _ => StatusCode::BAD_REQUEST,
     };
     let filled = |path: &str| {
-        let id = if path.contains("/lanes/") { "0".repeat(32) } else { delivery.to_string() };
-        let name = if path.contains("/endpoints/") { "shop.acme" } else { "stripe" };
-        path.replace("{id}", &id).replace("{name}", name).replace("{act}", "pause")
+        let id = if path.contains("/lanes/") {
+            "0".repeat(32)
+        } else {
+            delivery.to_string()
+        };
+        let name = if path.contains("/endpoints/") {
+            "shop.acme"
+        } else {
+            "stripe"
+        };
+        path.replace("{id}", &id)
+            .replace("{name}", name)
+            .replace("{act}", "pause")
     };
     let each = routes.map(|(method, path, role)| {
         let granted = granted(&method, path);
-        Guarded { method, path: filled(path), role, granted }
+        Guarded {
+            method,
+            path: filled(path),
+            role,
+            granted,
+        }
     });
     each.collect()
 }
 
 fn with(method: &str, path: &str, authorization: &str) -> Request<Body> {
-    local(method, path).header("authorization", authorization).body(Body::empty()).expect("a request")
+    local(method, path)
+        .header("authorization", authorization)
+        .body(Body::empty())
+        .expect("a request")
 }
 
 /// Each route refuses callers who have no token or too low a role (F04 in docs/CASES.md).
@@ -93,24 +116,59 @@ async fn every_route_needs_a_token_of_a_high_enough_role() {
 
     let guarded = guarded(id);
     assert!(guarded.len() >= 30, "{guarded:?}");
-    for Guarded { method, path, role, granted } in guarded {
+    for Guarded {
+        method,
+        path,
+        role,
+        granted,
+    } in guarded
+    {
         let method = method.as_str();
-        assert!(method == "GET" || role != "read", "{path} changes something, so it needs a higher role than read");
-        let without = api.send(local(method, &path).body(Body::empty()).unwrap()).await;
-        assert_eq!((without.status, without.problem().as_str()), (StatusCode::UNAUTHORIZED, "unauthorized"), "{path}");
-        assert!(without.header("www-authenticate").starts_with("Bearer"), "{path}");
+        assert!(
+            method == "GET" || role != "read",
+            "{path} changes something, so it needs a higher role than read"
+        );
+        let without = api
+            .send(local(method, &path).body(Body::empty()).unwrap())
+            .await;
+        assert_eq!(
+            (without.status, without.problem().as_str()),
+            (StatusCode::UNAUTHORIZED, "unauthorized"),
+            "{path}"
+        );
+        assert!(
+            without.header("www-authenticate").starts_with("Bearer"),
+            "{path}"
+        );
 
-        for wrong in ["Bearer wrong", "Bearer ", "Basic reader-secret", "reader-secret", "Bearer reader-secre"] {
+        for wrong in [
+            "Bearer wrong",
+            "Bearer ",
+            "Basic reader-secret",
+            "reader-secret",
+            "Bearer reader-secre",
+        ] {
             let refused = api.send(with(method, &path, wrong)).await;
-            assert_eq!(refused.status, StatusCode::UNAUTHORIZED, "{path} with {wrong}");
+            assert_eq!(
+                refused.status,
+                StatusCode::UNAUTHORIZED,
+                "{path} with {wrong}"
+            );
         }
 
         let roles = ["read", "work", "operate", "admin"];
-        let needed = roles.iter().position(|known| *known == role).expect("a role");
-        for (rank, bearer) in
-            ["Bearer reader-secret", "Bearer worker-secret", "bearer operator-secret", "Bearer root-secret"]
-                .iter()
-                .enumerate()
+        let needed = roles
+            .iter()
+            .position(|known| *known == role)
+            .expect("a role");
+        for (rank, bearer) in [
+            "Bearer reader-secret",
+            "Bearer worker-secret",
+            "bearer operator-secret",
+            "Bearer root-secret",
+        ]
+        .iter()
+        .enumerate()
         {
             let answer = api.send(with(method, &path, bearer)).await;
             if rank < needed {
@@ -130,9 +188,17 @@ async fn every_route_needs_a_token_of_a_high_enough_role() {
 #[tokio::test]
 async fn an_unknown_path_of_the_api_says_nothing_without_a_token() {
     let api = Api::with_tokens(vec![token("reader", Role::Read)]).await;
-    assert_eq!(api.get("/api/v1/nothing").await.status, StatusCode::UNAUTHORIZED);
-    let known = api.send(with("GET", "/api/v1/nothing", "Bearer reader-secret")).await;
-    assert_eq!((known.status, known.problem().as_str()), (StatusCode::NOT_FOUND, "not-found"));
+    assert_eq!(
+        api.get("/api/v1/nothing").await.status,
+        StatusCode::UNAUTHORIZED
+    );
+    let known = api
+        .send(with("GET", "/api/v1/nothing", "Bearer reader-secret"))
+        .await;
+    assert_eq!(
+        (known.status, known.problem().as_str()),
+        (StatusCode::NOT_FOUND, "not-found")
+    );
 }
 
 #[tokio::test]
@@ -160,14 +226,28 @@ async fn without_tokens_another_site_gets_nothing_through_the_operators_browser(
     let opaque = json().header("origin", "null");
     for request in [rebound, no_host, form, bare, cross, origin, opaque] {
         let answer = api.send(request.body(Body::from("{}")).unwrap()).await;
-        assert_eq!((answer.status, answer.problem().as_str()), (StatusCode::FORBIDDEN, "other-site"));
+        assert_eq!(
+            (answer.status, answer.problem().as_str()),
+            (StatusCode::FORBIDDEN, "other-site")
+        );
     }
-    let replays: i64 = sqlx::query_scalar("select count(*) from hookgate.audit").fetch_one(&api.pool).await.unwrap();
+    let replays: i64 = sqlx::query_scalar("select count(*) from hookgate.audit")
+        .fetch_one(&api.pool)
+        .await
+        .unwrap();
     assert_eq!(replays, 0, "nothing was done");
 
-    let own = json().header("origin", "http://localhost:8081").header("sec-fetch-site", "same-origin");
-    assert_eq!(api.send(own.body(Body::from("{}")).unwrap()).await.status, StatusCode::ACCEPTED);
-    let actor: String = sqlx::query_scalar("select actor from hookgate.audit").fetch_one(&api.pool).await.unwrap();
+    let own = json()
+        .header("origin", "http://localhost:8081")
+        .header("sec-fetch-site", "same-origin");
+    assert_eq!(
+        api.send(own.body(Body::from("{}")).unwrap()).await.status,
+        StatusCode::ACCEPTED
+    );
+    let actor: String = sqlx::query_scalar("select actor from hookgate.audit")
+        .fetch_one(&api.pool)
+        .await
+        .unwrap();
     assert_eq!(actor, "local");
 }
 
@@ -184,15 +264,27 @@ async fn a_replay_says_what_is_wrong_with_what_it_was_asked() {
         api.send(request.unwrap()).await
     };
     let id = id.to_string();
-    for (body, part) in
-        [(r#"{"handlers": ["shipping"]}"#, "shipping"), (r#"{"forced": true}"#, "forced"), ("not json", "JSON")]
-    {
+    for (body, part) in [
+        (r#"{"handlers": ["shipping"]}"#, "shipping"),
+        (r#"{"forced": true}"#, "forced"),
+        ("not json", "JSON"),
+    ] {
         let answer = ask(id.clone(), body).await;
         assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{body}");
-        assert!(answer.json()["detail"].as_str().unwrap().contains(part), "{}", answer.text());
+        assert!(
+            answer.json()["detail"].as_str().unwrap().contains(part),
+            "{}",
+            answer.text()
+        );
     }
-    assert_eq!(ask(Uuid::now_v7().to_string(), "{}").await.status, StatusCode::NOT_FOUND);
-    assert_eq!(ask("x".to_owned(), "{}").await.status, StatusCode::BAD_REQUEST);
+    assert_eq!(
+        ask(Uuid::now_v7().to_string(), "{}").await.status,
+        StatusCode::NOT_FOUND
+    );
+    assert_eq!(
+        ask("x".to_owned(), "{}").await.status,
+        StatusCode::BAD_REQUEST
+    );
 
     let answer = ask(id, r#"{"handlers": ["billing"], "force": true}"#).await;
     assert_eq!(answer.status, StatusCode::ACCEPTED, "{}", answer.text());

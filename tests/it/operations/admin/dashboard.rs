@@ -8,10 +8,10 @@ use http::{Request, StatusCode};
 use super::{Answer, Api, local, token};
 
 async fn page(api: &Api, more: &[(&str, &str)]) -> Answer {
-    let request =
-        more.iter().fold(local("GET", "/").header("accept", "text/html,*/*;q=0.8"), |request, (name, value)| {
-            request.header(*name, *value)
-        });
+    let request = more.iter().fold(
+        local("GET", "/").header("accept", "text/html,*/*;q=0.8"),
+        |request, (name, value)| request.header(*name, *value),
+    );
     api.send(request.body(Body::empty()).unwrap()).await
 }
 
@@ -19,14 +19,30 @@ async fn page(api: &Api, more: &[(&str, &str)]) -> Answer {
 async fn browsers_get_the_dashboard_and_programs_the_list_of_paths() {
     let api = Api::open().await;
     let listed = api.get("/").await;
-    assert!(listed.text().contains("GET  /api/v1/deliveries"), "{}", listed.text());
+    assert!(
+        listed.text().contains("GET  /api/v1/deliveries"),
+        "{}",
+        listed.text()
+    );
     assert_eq!(listed.header("vary"), "accept");
 
     let plain = page(&api, &[]).await;
-    assert!(plain.text().starts_with("<!doctype html>"), "{}", plain.text());
+    assert!(
+        plain.text().starts_with("<!doctype html>"),
+        "{}",
+        plain.text()
+    );
     let policy = plain.header("content-security-policy");
-    assert!(policy.contains("script-src 'self'") && !policy.contains("unsafe"), "{policy}");
-    assert_eq!(page(&api, &[("if-none-match", plain.header("etag"))]).await.status, StatusCode::NOT_MODIFIED);
+    assert!(
+        policy.contains("script-src 'self'") && !policy.contains("unsafe"),
+        "{policy}"
+    );
+    assert_eq!(
+        page(&api, &[("if-none-match", plain.header("etag"))])
+            .await
+            .status,
+        StatusCode::NOT_MODIFIED
+    );
 
     let packed = page(&api, &[("accept-encoding", "br, gzip")]).await;
     assert_eq!(packed.header("content-encoding"), "gzip");
@@ -34,9 +50,20 @@ async fn browsers_get_the_dashboard_and_programs_the_list_of_paths() {
     assert_eq!(unpacked, plain.text());
 
     let script = api.get("/dashboard/main.js").await;
-    assert_eq!((script.status, script.header("content-type")), (StatusCode::OK, "text/javascript; charset=utf-8"));
-    for missing in ["/dashboard/nothing.js", "/dashboard/../Cargo.toml", "/dashboard/%2e%2e/Cargo.toml"] {
-        assert_eq!(api.get(missing).await.status, StatusCode::NOT_FOUND, "{missing}");
+    assert_eq!(
+        (script.status, script.header("content-type")),
+        (StatusCode::OK, "text/javascript; charset=utf-8")
+    );
+    for missing in [
+        "/dashboard/nothing.js",
+        "/dashboard/../Cargo.toml",
+        "/dashboard/%2e%2e/Cargo.toml",
+    ] {
+        assert_eq!(
+            api.get(missing).await.status,
+            StatusCode::NOT_FOUND,
+            "{missing}"
+        );
     }
 }
 
@@ -44,24 +71,45 @@ async fn browsers_get_the_dashboard_and_programs_the_list_of_paths() {
 async fn answers_are_compressed_on_request_and_have_an_id() {
     let api = Api::open().await;
     let (plain, missing) = (api.get("/api/v1/session").await, api.get("/nothing").await);
-    let id = |answer: &Answer| answer.header("x-request-id").parse::<uuid::Uuid>().expect("a UUID");
+    let id = |answer: &Answer| {
+        answer
+            .header("x-request-id")
+            .parse::<uuid::Uuid>()
+            .expect("a UUID")
+    };
     assert_ne!(id(&plain), id(&missing));
 
-    let request = local("GET", "/api/v1/session").header("accept-encoding", "gzip").header("x-request-id", "mine");
+    let request = local("GET", "/api/v1/session")
+        .header("accept-encoding", "gzip")
+        .header("x-request-id", "mine");
     let packed = api.send(request.body(Body::empty()).unwrap()).await;
     assert_eq!(packed.header("x-request-id"), "mine");
-    assert_eq!(std::io::read_to_string(GzDecoder::new(&packed.body[..])).unwrap(), plain.text());
+    assert_eq!(
+        std::io::read_to_string(GzDecoder::new(&packed.body[..])).unwrap(),
+        plain.text()
+    );
 }
 
 async fn login(api: &Api, secret: &str, more: &[(&str, &str)]) -> Answer {
-    let request = more.iter().fold(local("POST", "/login"), |request, (name, value)| request.header(*name, *value));
-    api.send(request.body(Body::from(format!(r#"{{"token": "{secret}"}}"#))).unwrap()).await
+    let request = more
+        .iter()
+        .fold(local("POST", "/login"), |request, (name, value)| {
+            request.header(*name, *value)
+        });
+    api.send(
+        request
+            .body(Body::from(format!(r#"{{"token": "{secret}"}}"#)))
+            .unwrap(),
+    )
+    .await
 }
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
 fn in_session(method: &str, path: &str, cookie: &str, csrf: &str) -> Request<Body> {
-    let request = local(method, path).header("cookie", format!("theme=dark; {cookie}")).header("hookgate-csrf", csrf);
+    let request = local(method, path)
+        .header("cookie", format!("theme=dark; {cookie}"))
+        .header("hookgate-csrf", csrf);
     request.body(Body::from(r#"{"all": true}"#)).unwrap()
 }
 
@@ -69,7 +117,10 @@ fn in_session(method: &str, path: &str, cookie: &str, csrf: &str) -> Request<Bod
 async fn a_session_has_its_tokens_role_and_changes_nothing_without_its_csrf_token() {
     let tokens = vec![token("reader", Role::Read), token("anna", Role::Operate)];
     let api = Api::with_tokens(tokens).await;
-    assert_eq!(login(&api, "wrong", &[JSON]).await.problem(), "unauthorized");
+    assert_eq!(
+        login(&api, "wrong", &[JSON]).await.problem(),
+        "unauthorized"
+    );
     assert_eq!(
         login(&api, "anna-secret", &[]).await.problem(),
         "invalid-request",
@@ -78,37 +129,90 @@ async fn a_session_has_its_tokens_role_and_changes_nothing_without_its_csrf_toke
 
     let anna = login(&api, "anna-secret", &[JSON]).await;
     let attributes = anna.header("set-cookie").to_owned();
-    assert_eq!(attributes.split_once("; ").unwrap().1, "Max-Age=43200; HttpOnly; SameSite=Strict");
+    assert_eq!(
+        attributes.split_once("; ").unwrap().1,
+        "Max-Age=43200; HttpOnly; SameSite=Strict"
+    );
     let cookie = attributes.split(';').next().unwrap();
     let csrf = anna.json()["csrf"].as_str().unwrap().to_owned();
 
-    let shown = api.send(in_session("GET", "/api/v1/session", cookie, "")).await.json();
-    assert_eq!(shown, serde_json::json!({"name": "anna", "role": "operate", "csrf": csrf, "tenant": null}));
+    let shown = api
+        .send(in_session("GET", "/api/v1/session", cookie, ""))
+        .await
+        .json();
+    assert_eq!(
+        shown,
+        serde_json::json!({"name": "anna", "role": "operate", "csrf": csrf, "tenant": null})
+    );
     for wrong in ["", "0", &csrf.to_uppercase()] {
-        let refused = api.send(in_session("POST", "/api/v1/pause", cookie, wrong)).await;
-        assert_eq!((refused.status, refused.problem().as_str()), (StatusCode::FORBIDDEN, "csrf-token-missing"));
+        let refused = api
+            .send(in_session("POST", "/api/v1/pause", cookie, wrong))
+            .await;
+        assert_eq!(
+            (refused.status, refused.problem().as_str()),
+            (StatusCode::FORBIDDEN, "csrf-token-missing")
+        );
     }
-    assert_eq!(api.send(in_session("POST", "/api/v1/pause", cookie, &csrf)).await.status, StatusCode::OK);
-    let actor: String = sqlx::query_scalar("select actor from hookgate.audit").fetch_one(&api.pool).await.unwrap();
+    assert_eq!(
+        api.send(in_session("POST", "/api/v1/pause", cookie, &csrf))
+            .await
+            .status,
+        StatusCode::OK
+    );
+    let actor: String = sqlx::query_scalar("select actor from hookgate.audit")
+        .fetch_one(&api.pool)
+        .await
+        .unwrap();
     assert_eq!(actor, "anna");
 
     let forged = cookie.replace('.', "0.");
-    assert_eq!(api.send(in_session("GET", "/api/v1/session", &forged, "")).await.status, StatusCode::UNAUTHORIZED);
+    assert_eq!(
+        api.send(in_session("GET", "/api/v1/session", &forged, ""))
+            .await
+            .status,
+        StatusCode::UNAUTHORIZED
+    );
 
-    let reader = login(&api, "reader-secret", &[JSON, ("origin", "https://hooks.acme.example")]).await;
-    assert!(reader.header("set-cookie").ends_with("; Secure"), "a page that came over TLS");
+    let reader = login(
+        &api,
+        "reader-secret",
+        &[JSON, ("origin", "https://hooks.acme.example")],
+    )
+    .await;
+    assert!(
+        reader.header("set-cookie").ends_with("; Secure"),
+        "a page that came over TLS"
+    );
     let cookie = reader.header("set-cookie").split(';').next().unwrap();
     let csrf = reader.json()["csrf"].as_str().unwrap().to_owned();
-    assert_eq!(api.send(in_session("POST", "/api/v1/pause", cookie, &csrf)).await.problem(), "role-too-low");
+    assert_eq!(
+        api.send(in_session("POST", "/api/v1/pause", cookie, &csrf))
+            .await
+            .problem(),
+        "role-too-low"
+    );
 
-    let out = api.send(local("POST", "/logout").body(Body::empty()).unwrap()).await;
-    assert!(out.header("set-cookie").contains("hookgate_session=; Max-Age=0;"), "{}", out.header("set-cookie"));
+    let out = api
+        .send(local("POST", "/logout").body(Body::empty()).unwrap())
+        .await;
+    assert!(
+        out.header("set-cookie")
+            .contains("hookgate_session=; Max-Age=0;"),
+        "{}",
+        out.header("set-cookie")
+    );
 }
 
 #[tokio::test]
 async fn without_tokens_nobody_logs_in() {
     let api = Api::open().await;
     let session = api.read("/api/v1/session").await;
-    assert_eq!(session, serde_json::json!({"name": "local", "role": "admin", "csrf": null, "tenant": null}));
-    assert_eq!(login(&api, "any", &[JSON]).await.problem(), "invalid-request");
+    assert_eq!(
+        session,
+        serde_json::json!({"name": "local", "role": "admin", "csrf": null, "tenant": null})
+    );
+    assert_eq!(
+        login(&api, "any", &[JSON]).await.problem(),
+        "invalid-request"
+    );
 }

@@ -16,27 +16,52 @@ use crate::support::work::execute;
 async fn each_filter_keeps_what_it_names() {
     let api = Api::open().await;
     let pool = &api.pool;
-    let (stripe, github) = (rows::source(pool, "stripe").await, rows::source(pool, "github").await);
+    let (stripe, github) = (
+        rows::source(pool, "stripe").await,
+        rows::source(pool, "github").await,
+    );
     let billing = rows::handler(pool, "billing", stripe).await;
 
     let unhandled = rows::delivery(pool, github).await;
-    let done = Delivery { event_type: "invoice.voided", retention: "long", ..Delivery::default() };
+    let done = Delivery {
+        event_type: "invoice.voided",
+        retention: "long",
+        ..Delivery::default()
+    };
     let done = done.insert(pool, stripe).await;
     rows::attempt(pool, done, billing, 1, "ok").await;
-    let pending = Delivery { event_type: "customer_x", retention: "short", ..Delivery::default() };
+    let pending = Delivery {
+        event_type: "customer_x",
+        retention: "short",
+        ..Delivery::default()
+    };
     let pending = pending.insert(pool, stripe).await;
     rows::job(pool, pending, billing, 0, "waiting").await;
     rows::attempt(pool, pending, billing, 1, "failed").await;
     execute(pool, "update hookgate.jobs set failures = 1").await;
     let dead = rows::delivery(pool, stripe).await;
     rows::dead(pool, dead, billing).await;
-    let conflict = Delivery { conflict_with: Some(done), ..Delivery::default() }.insert(pool, stripe).await;
-    let released = Delivery { conflict_with: Some(done), ..Delivery::default() }.insert(pool, stripe).await;
+    let conflict = Delivery {
+        conflict_with: Some(done),
+        ..Delivery::default()
+    }
+    .insert(pool, stripe)
+    .await;
+    let released = Delivery {
+        conflict_with: Some(done),
+        ..Delivery::default()
+    }
+    .insert(pool, stripe)
+    .await;
     rows::job(pool, released, billing, 0, "ready").await;
 
     let expect = async |query: &str, wanted: &[Uuid]| {
         let wanted: Vec<String> = wanted.iter().map(Uuid::to_string).collect();
-        assert_eq!(api.ids(&format!("/api/v1/deliveries?{query}")).await, wanted, "{query}");
+        assert_eq!(
+            api.ids(&format!("/api/v1/deliveries?{query}")).await,
+            wanted,
+            "{query}"
+        );
     };
     expect("", &[released, conflict, dead, pending, done, unhandled]).await;
     expect("state=unhandled", &[unhandled]).await;
@@ -49,26 +74,47 @@ async fn each_filter_keeps_what_it_names() {
     expect("source=github", &[unhandled]).await;
     expect("source=nowhere", &[]).await;
     expect("event=invoice.voided", &[done]).await;
-    expect("event=invoice.*&source=stripe", &[released, conflict, dead, done]).await;
+    expect(
+        "event=invoice.*&source=stripe",
+        &[released, conflict, dead, done],
+    )
+    .await;
     expect("event=customer_*", &[pending]).await;
     expect("event=custome__x", &[]).await;
     expect("event=invoice", &[]).await;
     expect("event=invoice.*&state=done", &[done]).await;
     let both = [released, conflict].map(|id| id.to_string());
     assert_eq!(api.ids("/api/v1/conflicts").await, both);
-    assert_eq!(api.read("/api/v1/dead").await["items"][0]["delivery"], dead.to_string());
+    assert_eq!(
+        api.read("/api/v1/dead").await["items"][0]["delivery"],
+        dead.to_string()
+    );
 }
 
 #[tokio::test]
 async fn a_delivery_is_found_by_our_id_and_by_the_providers() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
-    let first = Delivery { provider_id: Some("evt_1"), ..Delivery::default() }.insert(&api.pool, source).await;
-    let other = Delivery { provider_id: Some("evt_1"), conflict_with: Some(first), ..Delivery::default() };
+    let first = Delivery {
+        provider_id: Some("evt_1"),
+        ..Delivery::default()
+    }
+    .insert(&api.pool, source)
+    .await;
+    let other = Delivery {
+        provider_id: Some("evt_1"),
+        conflict_with: Some(first),
+        ..Delivery::default()
+    };
     let other = other.insert(&api.pool, source).await;
     rows::receipt(&api.pool, source, "evt_1", first).await;
     rows::conflict(&api.pool, source, "evt_1", other).await;
-    let no_receipt = Delivery { provider_id: Some("evt_2"), ..Delivery::default() }.insert(&api.pool, source).await;
+    let no_receipt = Delivery {
+        provider_id: Some("evt_2"),
+        ..Delivery::default()
+    }
+    .insert(&api.pool, source)
+    .await;
 
     let find = async |id: &str| api.ids(&format!("/api/v1/deliveries?id={id}")).await;
     assert_eq!(find(&first.to_string()).await, [first.to_string()]);
@@ -88,14 +134,34 @@ async fn times_and_ids_bound_a_search() {
     let mut made = Vec::new();
     for minutes in [30, 20, 10] {
         let id = Uuid::from_u128(rows::first_id(at(minutes)).as_u128() | 7);
-        made.push(Delivery { id, ..Delivery::default() }.insert(&api.pool, source).await.to_string());
+        made.push(
+            Delivery {
+                id,
+                ..Delivery::default()
+            }
+            .insert(&api.pool, source)
+            .await
+            .to_string(),
+        );
     }
     let time = |minutes| at(minutes).to_rfc3339_opts(chrono::SecondsFormat::Millis, true);
     let search = async |query: String| api.ids(&format!("/api/v1/deliveries?{query}")).await;
-    assert_eq!(search(format!("after={}", time(15))).await, [made[2].clone()]);
-    assert_eq!(search(format!("before={}", time(25))).await, [made[0].clone()]);
-    assert_eq!(search(format!("after={}&before={}", time(25), time(15))).await, [made[1].clone()]);
-    assert_eq!(search(format!("after={}&before={}", made[1], made[2])).await, [made[1].clone()]);
+    assert_eq!(
+        search(format!("after={}", time(15))).await,
+        [made[2].clone()]
+    );
+    assert_eq!(
+        search(format!("before={}", time(25))).await,
+        [made[0].clone()]
+    );
+    assert_eq!(
+        search(format!("after={}&before={}", time(25), time(15))).await,
+        [made[1].clone()]
+    );
+    assert_eq!(
+        search(format!("after={}&before={}", made[1], made[2])).await,
+        [made[1].clone()]
+    );
 }
 
 #[tokio::test]
@@ -105,14 +171,25 @@ async fn pages_show_every_delivery_once_while_new_ones_arrive() {
     let mut old = HashSet::new();
     for n in 0..23 {
         let retention = ["short", "standard", "long"][n % 3];
-        let id = Delivery { retention, ..Delivery::default() }.insert(&api.pool, source).await;
+        let id = Delivery {
+            retention,
+            ..Delivery::default()
+        }
+        .insert(&api.pool, source)
+        .await;
         old.insert(id.to_string());
     }
-    for query in ["limit=5", "limit=5&source=stripe", "limit=5&state=unhandled"] {
+    for query in [
+        "limit=5",
+        "limit=5&source=stripe",
+        "limit=5&state=unhandled",
+    ] {
         let mut seen = Vec::new();
         let mut next = String::new();
         loop {
-            let page = api.read(&format!("/api/v1/deliveries?{query}&cursor={next}")).await;
+            let page = api
+                .read(&format!("/api/v1/deliveries?{query}&cursor={next}"))
+                .await;
             seen.extend(ids(&page));
             rows::delivery(&api.pool, source).await;
             match page["next"].as_str() {
@@ -133,7 +210,12 @@ async fn a_rare_state_is_found_over_short_pages_that_each_examine_a_bounded_numb
     let source = rows::source(&api.pool, "stripe").await;
     let billing = rows::handler(&api.pool, "billing", source).await;
     let first = rows::first_id(Utc::now() - TimeDelta::minutes(1));
-    let oldest = Delivery { id: first, ..Delivery::default() }.insert(&api.pool, source).await;
+    let oldest = Delivery {
+        id: first,
+        ..Delivery::default()
+    }
+    .insert(&api.pool, source)
+    .await;
     rows::dead(&api.pool, oldest, billing).await;
     sqlx::query(
         "insert into hookgate.deliveries
@@ -149,15 +231,24 @@ async fn a_rare_state_is_found_over_short_pages_that_each_examine_a_bounded_numb
     .unwrap();
 
     let dead = api.read("/api/v1/deliveries?state=dead").await;
-    assert_eq!((ids(&dead), dead["next"].as_str()), (vec![oldest.to_string()], None), "it starts from the dead jobs");
-    sqlx::query("delete from hookgate.dead").execute(&api.pool).await.unwrap();
+    assert_eq!(
+        (ids(&dead), dead["next"].as_str()),
+        (vec![oldest.to_string()], None),
+        "it starts from the dead jobs"
+    );
+    sqlx::query("delete from hookgate.dead")
+        .execute(&api.pool)
+        .await
+        .unwrap();
     rows::attempt(&api.pool, oldest, billing, 1, "ok").await;
 
     let mut found = Vec::new();
     let mut pages = 0;
     let mut next = String::new();
     loop {
-        let page = api.read(&format!("/api/v1/deliveries?state=done&cursor={next}")).await;
+        let page = api
+            .read(&format!("/api/v1/deliveries?state=done&cursor={next}"))
+            .await;
         found.extend(ids(&page));
         pages += 1;
         match page["next"].as_str() {
@@ -208,17 +299,29 @@ async fn a_delivery_shows_its_work_and_hides_what_is_secret() {
     }
     let shown = answer.json();
     assert_eq!(shown["target"], "/in/stripe?token=***&x=1");
-    assert_eq!(shown["headers"][0], json!({ "name": "stripe-signature", "value": "***" }));
-    assert_eq!(shown["headers"][4], json!({ "name": "user-agent", "value": "again" }));
+    assert_eq!(
+        shown["headers"][0],
+        json!({ "name": "stripe-signature", "value": "***" })
+    );
+    assert_eq!(
+        shown["headers"][4],
+        json!({ "name": "user-agent", "value": "again" })
+    );
     assert_eq!(shown["body"]["preview"], body);
     assert_eq!(shown["body"]["encoding"], "utf-8");
     assert_eq!(shown["body"]["sha256"], hex::encode(Sha256::digest(body)));
-    assert_eq!((&shown["copies"], &shown["state"]), (&json!(2), &json!("dead")));
+    assert_eq!(
+        (&shown["copies"], &shown["state"]),
+        (&json!(2), &json!("dead"))
+    );
     assert_eq!(shown["received_again"].as_array().unwrap().len(), 2);
     assert!(shown["received_at"].as_str().unwrap().ends_with('Z'));
 
     let jobs: Vec<_> = shown["jobs"].as_array().unwrap().iter().collect();
-    let brief: Vec<_> = jobs.iter().map(|j| (&j["handler"], &j["run"], &j["state"], &j["failures"])).collect();
+    let brief: Vec<_> = jobs
+        .iter()
+        .map(|j| (&j["handler"], &j["run"], &j["state"], &j["failures"]))
+        .collect();
     assert_eq!(
         brief,
         [
@@ -228,11 +331,25 @@ async fn a_delivery_shows_its_work_and_hides_what_is_secret() {
             (&json!("mail"), &json!(0), &json!("waiting"), &json!(0)),
         ]
     );
-    assert_eq!((&jobs[2]["reason"], &jobs[2]["error"]), (&json!("exhausted"), &json!("connection refused")));
-    let outcomes: Vec<_> = shown["attempts"].as_array().unwrap().iter().map(|a| &a["outcome"]).collect();
+    assert_eq!(
+        (&jobs[2]["reason"], &jobs[2]["error"]),
+        (&json!("exhausted"), &json!("connection refused"))
+    );
+    let outcomes: Vec<_> = shown["attempts"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|a| &a["outcome"])
+        .collect();
     assert_eq!(outcomes, ["ok", "failed"], "newest first");
-    assert_eq!(api.read(&format!("/api/v1/deliveries/{id}/jobs")).await["items"], shown["jobs"]);
-    assert_eq!(api.read(&format!("/api/v1/deliveries/{id}/attempts")).await["items"], shown["attempts"]);
+    assert_eq!(
+        api.read(&format!("/api/v1/deliveries/{id}/jobs")).await["items"],
+        shown["jobs"]
+    );
+    assert_eq!(
+        api.read(&format!("/api/v1/deliveries/{id}/attempts")).await["items"],
+        shown["attempts"]
+    );
 }
 
 #[tokio::test]
@@ -240,17 +357,28 @@ async fn a_body_comes_back_byte_for_byte_as_a_download() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let bytes: Vec<u8> = (0..200_000u32).map(|n| (n * 7 + n / 256) as u8).collect();
-    let id = Delivery { body: bytes.clone(), ..Delivery::default() }.insert(&api.pool, source).await;
+    let id = Delivery {
+        body: bytes.clone(),
+        ..Delivery::default()
+    }
+    .insert(&api.pool, source)
+    .await;
 
     let answer = api.get(&format!("/api/v1/deliveries/{id}/body")).await;
     assert_eq!(answer.body, bytes);
     assert_eq!(answer.header("content-type"), "application/octet-stream");
     assert_eq!(answer.header("hookgate-content-type"), "application/json");
     assert_eq!(answer.header("x-content-type-options"), "nosniff");
-    assert_eq!(answer.header("content-disposition"), format!("attachment; filename=\"{id}.bin\""));
+    assert_eq!(
+        answer.header("content-disposition"),
+        format!("attachment; filename=\"{id}.bin\"")
+    );
 
     let shown = api.read(&format!("/api/v1/deliveries/{id}")).await["body"].clone();
-    assert_eq!((&shown["size"], &shown["encoding"]), (&json!(200_000), &json!("base64")));
+    assert_eq!(
+        (&shown["size"], &shown["encoding"]),
+        (&json!(200_000), &json!("base64"))
+    );
     assert_eq!(shown["truncated"], true);
 }
 
@@ -259,11 +387,20 @@ async fn a_preview_is_not_cut_inside_a_character() {
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let text = format!("x{}", "é".repeat(40_000));
-    let id = Delivery { body: text.clone().into(), ..Delivery::default() }.insert(&api.pool, source).await;
+    let id = Delivery {
+        body: text.clone().into(),
+        ..Delivery::default()
+    }
+    .insert(&api.pool, source)
+    .await;
     let shown = api.read(&format!("/api/v1/deliveries/{id}")).await["body"].clone();
     let preview = shown["preview"].as_str().unwrap();
     assert_eq!(shown["encoding"], "utf-8");
-    assert!(text.starts_with(preview) && preview.len() == 65_535, "{}", preview.len());
+    assert!(
+        text.starts_with(preview) && preview.len() == 65_535,
+        "{}",
+        preview.len()
+    );
 }
 
 #[tokio::test]
@@ -280,9 +417,14 @@ async fn dead_jobs_are_paged_and_narrowed_to_a_handler() {
     let mut seen = HashSet::new();
     let mut next = String::new();
     loop {
-        let page = api.read(&format!("/api/v1/dead?limit=3&cursor={next}")).await;
+        let page = api
+            .read(&format!("/api/v1/dead?limit=3&cursor={next}"))
+            .await;
         for item in page["items"].as_array().unwrap() {
-            assert!(seen.insert((item["delivery"].to_string(), item["handler"].to_string())), "none twice");
+            assert!(
+                seen.insert((item["delivery"].to_string(), item["handler"].to_string())),
+                "none twice"
+            );
         }
         match page["next"].as_str() {
             Some(cursor) => next = cursor.to_owned(),
@@ -299,7 +441,10 @@ async fn a_request_that_can_t_be_understood_is_told_what_to_change() {
     let api = Api::open().await;
     for (target, part) in [
         ("/api/v1/deliveries?sate=dead", "'sate'"),
-        ("/api/v1/deliveries?state=sad", "unhandled, filtered, conflict, pending, dead, dismissed, done"),
+        (
+            "/api/v1/deliveries?state=sad",
+            "unhandled, filtered, conflict, pending, dead, dismissed, done",
+        ),
         ("/api/v1/deliveries?limit=1000", "200"),
         ("/api/v1/deliveries?after=yesterday", "RFC 3339"),
         ("/api/v1/deliveries?cursor=abc", "next"),
@@ -307,15 +452,32 @@ async fn a_request_that_can_t_be_understood_is_told_what_to_change() {
         ("/api/v1/workers?limit=3", "'limit'"),
     ] {
         let answer = api.get(target).await;
-        assert_eq!((answer.status, answer.problem().as_str()), (StatusCode::BAD_REQUEST, "invalid-request"));
-        assert!(answer.json()["detail"].as_str().unwrap().contains(part), "{target}: {}", answer.text());
+        assert_eq!(
+            (answer.status, answer.problem().as_str()),
+            (StatusCode::BAD_REQUEST, "invalid-request")
+        );
+        assert!(
+            answer.json()["detail"].as_str().unwrap().contains(part),
+            "{target}: {}",
+            answer.text()
+        );
     }
     let unknown = Uuid::now_v7();
     for part in ["", "/body", "/jobs", "/attempts"] {
-        let answer = api.get(&format!("/api/v1/deliveries/{unknown}{part}")).await;
-        assert_eq!((answer.status, answer.problem().as_str()), (StatusCode::NOT_FOUND, "not-found"));
+        let answer = api
+            .get(&format!("/api/v1/deliveries/{unknown}{part}"))
+            .await;
+        assert_eq!(
+            (answer.status, answer.problem().as_str()),
+            (StatusCode::NOT_FOUND, "not-found")
+        );
     }
-    let answer = api.get(&format!("/api/v1/deliveries/{unknown}/replay")).await;
-    assert_eq!((answer.status, answer.problem().as_str()), (StatusCode::METHOD_NOT_ALLOWED, "method-not-allowed"));
+    let answer = api
+        .get(&format!("/api/v1/deliveries/{unknown}/replay"))
+        .await;
+    assert_eq!(
+        (answer.status, answer.problem().as_str()),
+        (StatusCode::METHOD_NOT_ALLOWED, "method-not-allowed")
+    );
     assert_eq!(answer.header("allow"), "POST");
 }

@@ -34,7 +34,11 @@ impl Api {
         };
         change(&mut operator);
         let operator = Arc::new(operator);
-        Self { router: router(operator.clone()), operator, pool: self.pool.clone() }
+        Self {
+            router: router(operator.clone()),
+            operator,
+            pool: self.pool.clone(),
+        }
     }
 
     /// Returns the readiness checks that `/readyz` reports as failing. Asserts that the HTTP status matches that
@@ -51,7 +55,14 @@ impl Api {
             .collect();
         let ready = failing.is_empty();
         assert_eq!(json["ready"], ready);
-        assert_eq!(answer.status, if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE });
+        assert_eq!(
+            answer.status,
+            if ready {
+                StatusCode::OK
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+        );
         failing
     }
 }
@@ -71,14 +82,26 @@ async fn readiness_names_what_is_missing() {
         .execute(&api.pool)
         .await
         .unwrap();
-    assert_eq!(with_worker.failing().await, ["workers"], "silent for longer than its lease");
+    assert_eq!(
+        with_worker.failing().await,
+        ["workers"],
+        "silent for longer than its lease"
+    );
 
     let today = chrono::Utc::now().format("%Y%m%d");
-    let detach = format!("alter table hookgate.attempts_long detach partition hookgate.attempts_long_{today}");
-    sqlx::query(sqlx::AssertSqlSafe(detach)).execute(&api.pool).await.unwrap();
+    let detach = format!(
+        "alter table hookgate.attempts_long detach partition hookgate.attempts_long_{today}"
+    );
+    sqlx::query(sqlx::AssertSqlSafe(detach))
+        .execute(&api.pool)
+        .await
+        .unwrap();
     assert_eq!(api.failing().await, ["partitions"]);
 
-    sqlx::query("delete from hookgate.migrations").execute(&api.pool).await.unwrap();
+    sqlx::query("delete from hookgate.migrations")
+        .execute(&api.pool)
+        .await
+        .unwrap();
     assert_eq!(api.failing().await, ["migrations"]);
 }
 
@@ -89,9 +112,16 @@ async fn without_its_database_the_process_lives_but_is_not_ready() {
     assert_eq!(api.failing().await, ["database"]);
     assert_eq!(api.get("/healthz").await.status, StatusCode::OK);
     let answer = api.get("/api/v1/deliveries").await;
-    assert_eq!((answer.status, answer.problem().as_str()), (StatusCode::SERVICE_UNAVAILABLE, "database-unavailable"));
+    assert_eq!(
+        (answer.status, answer.problem().as_str()),
+        (StatusCode::SERVICE_UNAVAILABLE, "database-unavailable")
+    );
     assert_eq!(answer.header("retry-after"), "5");
-    assert!(!answer.text().contains("pool"), "inside text stays inside: {}", answer.text());
+    assert!(
+        !answer.text().contains("pool"),
+        "inside text stays inside: {}",
+        answer.text()
+    );
 }
 
 #[tokio::test]
@@ -109,7 +139,10 @@ async fn gauges_show_what_waits() {
     rows::dead(&api.pool, id, billing).await;
     rows::worker(&api.pool, &["billing"]).await;
     let mut forgotten = api.pool.begin().await.unwrap();
-    sqlx::query("select pg_current_xact_id()").execute(&mut *forgotten).await.unwrap();
+    sqlx::query("select pg_current_xact_id()")
+        .execute(&mut *forgotten)
+        .await
+        .unwrap();
 
     let stop = CancellationToken::new();
     let shown = async {
@@ -119,7 +152,9 @@ async fn gauges_show_what_waits() {
         stop.cancel();
     };
     let both = async { tokio::join!(sample_forever(api.operator.clone(), stop.clone()), shown) };
-    tokio::time::timeout(Duration::from_secs(20), both).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(20), both)
+        .await
+        .unwrap();
     let text = api.get("/metrics").await.text();
     for line in [
         r#"hookgate_jobs{handler="billing",state="ready"} 1"#,
@@ -128,8 +163,13 @@ async fn gauges_show_what_waits() {
     ] {
         assert!(text.contains(line), "{line} in {text}");
     }
-    let age = text.lines().find_map(|line| line.strip_prefix("hookgate_oldest_snapshot_seconds "));
-    assert!(age.is_some_and(|age| age.parse::<f64>().unwrap() > 0.0), "{text}");
+    let age = text
+        .lines()
+        .find_map(|line| line.strip_prefix("hookgate_oldest_snapshot_seconds "));
+    assert!(
+        age.is_some_and(|age| age.parse::<f64>().unwrap() > 0.0),
+        "{text}"
+    );
 }
 
 #[tokio::test]
@@ -141,15 +181,31 @@ async fn what_is_declared_shows_who_runs_it() {
     let worker = rows::worker(&api.pool, &["billing"]).await;
 
     let handlers = api.read("/api/v1/handlers").await;
-    let live: Vec<(&Value, &Value)> =
-        handlers["items"].as_array().unwrap().iter().map(|h| (&h["name"], &h["live_workers"])).collect();
-    assert_eq!(live, [(&json!("billing"), &json!(1)), (&json!("orphan"), &json!(0))]);
+    let live: Vec<(&Value, &Value)> = handlers["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|h| (&h["name"], &h["live_workers"]))
+        .collect();
+    assert_eq!(
+        live,
+        [
+            (&json!("billing"), &json!(1)),
+            (&json!("orphan"), &json!(0))
+        ]
+    );
     assert_eq!(handlers["items"][0]["sources"], json!(["stripe"]));
     assert_eq!(handlers["items"][0]["paused"], json!([]));
     let sources = api.read("/api/v1/sources").await;
-    assert_eq!(sources["items"][0]["handlers"], json!(["billing", "orphan"]));
+    assert_eq!(
+        sources["items"][0]["handlers"],
+        json!(["billing", "orphan"])
+    );
     let workers = api.read("/api/v1/workers").await;
-    assert_eq!((&workers["items"][0]["id"], &workers["items"][0]["alive"]), (&json!(worker.to_string()), &json!(true)));
+    assert_eq!(
+        (&workers["items"][0]["id"], &workers["items"][0]["alive"]),
+        (&json!(worker.to_string()), &json!(true))
+    );
 }
 
 #[tokio::test]
@@ -158,11 +214,24 @@ async fn the_operator_learns_why_requests_were_refused() {
     let peer = "192.0.2.7".parse().ok();
     for _ in 0..3 {
         let names = ["stripe-signature"];
-        api.operator.refusals.note(Some("stripe"), "bad_signature", peer, chrono::Utc::now(), 17, names);
+        api.operator.refusals.note(
+            Some("stripe"),
+            "bad_signature",
+            peer,
+            chrono::Utc::now(),
+            17,
+            names,
+        );
     }
     let shown = api.read("/api/v1/refusals?limit=2").await;
-    assert_eq!(shown["counts"], json!([{ "source": "stripe", "reason": "bad_signature", "refusals": 3 }]));
+    assert_eq!(
+        shown["counts"],
+        json!([{ "source": "stripe", "reason": "bad_signature", "refusals": 3 }])
+    );
     assert_eq!(shown["items"].as_array().unwrap().len(), 2);
     assert_eq!(shown["items"][0]["headers"], json!(["stripe-signature"]));
-    assert_eq!((&shown["items"][0]["peer"], &shown["items"][0]["size"]), (&json!("192.0.2.7"), &json!(17)));
+    assert_eq!(
+        (&shown["items"][0]["peer"], &shown["items"][0]["size"]),
+        (&json!("192.0.2.7"), &json!(17))
+    );
 }

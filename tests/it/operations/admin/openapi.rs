@@ -15,7 +15,9 @@ fn operations() -> impl Iterator<Item = (String, &'static str, &'static Value)> 
     let paths = openapi()["paths"].as_object().expect("paths");
     paths.iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().expect("methods");
-        methods.iter().map(move |(method, operation)| (method.to_uppercase(), path.as_str(), operation))
+        methods
+            .iter()
+            .map(move |(method, operation)| (method.to_uppercase(), path.as_str(), operation))
     })
 }
 
@@ -25,10 +27,17 @@ const PAGES: [&str; 2] = ["/", "/dashboard/{*path}"];
 #[test]
 fn every_route_of_the_listener_is_described() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/operations/src/admin");
-    let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).filter(|path| path.is_file());
+    let files = fs::read_dir(folder)
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .filter(|path| path.is_file());
     for file in files {
         let code = fs::read_to_string(&file).unwrap();
-        for path in code.split(".route(\"").skip(1).filter_map(|rest| rest.split('"').next()) {
+        for path in code
+            .split(".route(\"")
+            .skip(1)
+            .filter_map(|rest| rest.split('"').next())
+        {
             assert!(
                 PAGES.contains(&path) || operations().any(|(_, known, _)| known == path),
                 "{}: the route {path} is missing in /openapi.json. Remove the `.route(…)`, and add a line to \
@@ -44,9 +53,15 @@ fn every_route_of_the_listener_is_described() {
 /// Names in the OpenAPI document must be unique, because client generators turn them into function and type names.
 #[test]
 fn names_are_unique_and_references_lead_somewhere() {
-    let ids: Vec<&str> = operations().map(|(.., operation)| operation["operationId"].as_str().unwrap()).collect();
+    let ids: Vec<&str> = operations()
+        .map(|(.., operation)| operation["operationId"].as_str().unwrap())
+        .collect();
     assert!(ids.len() >= 45, "{ids:?}");
-    assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len(), "{ids:?}");
+    assert_eq!(
+        ids.iter().collect::<BTreeSet<_>>().len(),
+        ids.len(),
+        "{ids:?}"
+    );
     let schemas = openapi()["components"]["schemas"].as_object().unwrap();
     for name in schemas.keys() {
         assert!(
@@ -55,7 +70,11 @@ fn names_are_unique_and_references_lead_somewhere() {
         );
     }
     let text = openapi().to_string();
-    for reference in text.split("\"$ref\":\"#").skip(1).filter_map(|rest| rest.split('"').next()) {
+    for reference in text
+        .split("\"$ref\":\"#")
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next())
+    {
         assert!(openapi().pointer(reference).is_some(), "{reference}");
     }
 }
@@ -64,19 +83,36 @@ fn names_are_unique_and_references_lead_somewhere() {
 async fn the_description_needs_no_token_and_describes_what_a_route_takes() {
     let api = Api::with_tokens(vec![token("reader", Role::Read)]).await;
     let served = api.read("/openapi.json").await;
-    assert_eq!((&served, &served["openapi"]), (openapi(), &Value::from("3.1.0")));
+    assert_eq!(
+        (&served, &served["openapi"]),
+        (openapi(), &Value::from("3.1.0"))
+    );
 
     let api = Api::open().await;
     let source = rows::source(&api.pool, "stripe").await;
     let id = rows::delivery(&api.pool, source).await;
     for (method, path, operation) in operations().filter(|(_, path, _)| path.starts_with("/api/")) {
-        let path = path.replace("{id}", &id.to_string()).replace("{name}", "stripe").replace("{act}", "pause");
-        let request = local(&method, &format!("{path}?nonsense=1")).header("content-type", "application/json");
+        let path = path
+            .replace("{id}", &id.to_string())
+            .replace("{name}", "stripe")
+            .replace("{act}", "pause");
+        let request = local(&method, &format!("{path}?nonsense=1"))
+            .header("content-type", "application/json");
         let answer = api.send(request.body(Body::from("{}")).unwrap()).await;
         assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{method} {path}");
-        let all = operation["parameters"].as_array().unwrap().iter().filter(|parameter| parameter["in"] == "query");
-        let names: Vec<&str> = all.map(|parameter| parameter["name"].as_str().unwrap()).collect();
-        let known = if names.is_empty() { "there are none".to_owned() } else { names.join(", ") };
+        let all = operation["parameters"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|parameter| parameter["in"] == "query");
+        let names: Vec<&str> = all
+            .map(|parameter| parameter["name"].as_str().unwrap())
+            .collect();
+        let known = if names.is_empty() {
+            "there are none".to_owned()
+        } else {
+            names.join(", ")
+        };
         assert!(answer.text().contains(&known), "{path}: {}", answer.text());
     }
 }

@@ -13,7 +13,12 @@ const ALL: &str = r#"{"all": true}"#;
 const PAUSED: &str = "registry where paused_at is not null";
 
 async fn api() -> Api {
-    Api::with_tokens(vec![token("ci", Role::Operate), token("cron", Role::Operate), token("reader", Role::Read)]).await
+    Api::with_tokens(vec![
+        token("ci", Role::Operate),
+        token("cron", Role::Operate),
+        token("reader", Role::Read),
+    ])
+    .await
 }
 
 async fn post(api: &Api, caller: &str, path: &str, key: &str, body: &'static str) -> Answer {
@@ -21,11 +26,15 @@ async fn post(api: &Api, caller: &str, path: &str, key: &str, body: &'static str
         .header("authorization", format!("Bearer {caller}-secret"))
         .header("content-type", "application/json")
         .header("idempotency-key", key);
-    api.send(request.body(Body::from(body)).expect("a request")).await
+    api.send(request.body(Body::from(body)).expect("a request"))
+        .await
 }
 
 fn problem(answer: &Answer) -> String {
-    let kind = answer.json()["type"].as_str().expect("a type").replace("urn:hookgate:idempotency:", "");
+    let kind = answer.json()["type"]
+        .as_str()
+        .expect("a type")
+        .replace("urn:hookgate:idempotency:", "");
     format!("{} {kind}", answer.status.as_u16())
 }
 
@@ -38,29 +47,57 @@ async fn a_late_retry_gets_the_first_answer_and_changes_nothing() {
 
     let again = post(&api, "ci", "pause", "\"k\"", r#"{ "all":true }"#).await;
     assert_eq!((again.status, &again.body), (first.status, &first.body));
-    assert_eq!((again.header("idempotent-replayed"), again.header("content-type")), ("true", "application/json"));
-    assert_eq!(problem(&post(&api, "ci", "pause", "k", r#"{"handler": "x"}"#).await), "422 key-reused");
+    assert_eq!(
+        (
+            again.header("idempotent-replayed"),
+            again.header("content-type")
+        ),
+        ("true", "application/json")
+    );
+    assert_eq!(
+        problem(&post(&api, "ci", "pause", "k", r#"{"handler": "x"}"#).await),
+        "422 key-reused"
+    );
     assert_eq!(count(&api.pool, PAUSED).await, 0);
 
     post(&api, "cron", "pause", "k", ALL).await;
-    assert_eq!(count(&api.pool, PAUSED).await, 1, "another token has keys of its own");
+    assert_eq!(
+        count(&api.pool, PAUSED).await,
+        1,
+        "another token has keys of its own"
+    );
 }
 
 #[tokio::test]
 async fn of_requests_that_race_one_runs() {
     let api = api().await;
     let answers = join_all((0..8).map(|_| post(&api, "ci", "pause", "k", ALL))).await;
-    let ran = |answer: &&Answer| answer.status.is_success() && !answer.headers.contains_key("idempotent-replayed");
+    let ran = |answer: &&Answer| {
+        answer.status.is_success() && !answer.headers.contains_key("idempotent-replayed")
+    };
     assert_eq!(answers.iter().filter(ran).count(), 1);
-    assert!(answers.iter().all(|answer| answer.status.is_success() || problem(answer) == "409 running"));
+    assert!(
+        answers
+            .iter()
+            .all(|answer| answer.status.is_success() || problem(answer) == "409 running")
+    );
 }
 
 #[tokio::test]
 async fn a_refused_request_leaves_its_key_free() {
     let api = api().await;
-    assert_eq!(post(&api, "reader", "pause", "k", ALL).await.problem(), "role-too-low");
-    assert_eq!(post(&api, "ci", "pause", "k", "{").await.problem(), "invalid-request");
-    assert_eq!(problem(&post(&api, "ci", "pause", "", ALL).await), "400 key-invalid");
+    assert_eq!(
+        post(&api, "reader", "pause", "k", ALL).await.problem(),
+        "role-too-low"
+    );
+    assert_eq!(
+        post(&api, "ci", "pause", "k", "{").await.problem(),
+        "invalid-request"
+    );
+    assert_eq!(
+        problem(&post(&api, "ci", "pause", "", ALL).await),
+        "400 key-invalid"
+    );
     assert_eq!(count(&api.pool, "request_keys").await, 0);
 }
 
@@ -68,7 +105,10 @@ async fn a_refused_request_leaves_its_key_free() {
 async fn a_change_ends_although_its_caller_disconnects() {
     let api = api().await;
     let mut lock = api.pool.begin().await.unwrap();
-    sqlx::query("lock hookgate.audit").execute(&mut *lock).await.unwrap();
+    sqlx::query("lock hookgate.audit")
+        .execute(&mut *lock)
+        .await
+        .unwrap();
     tokio::select! {
         _ = post(&api, "ci", "pause", "k", ALL) => panic!("it did not wait for the lock"),
         () = eventually("it has its key", 1, async || count(&api.pool, "request_keys").await) => {}
@@ -76,7 +116,12 @@ async fn a_change_ends_although_its_caller_disconnects() {
     lock.rollback().await.unwrap();
     let finished = "select count(status) from hookgate.request_keys";
     eventually("it ends", 1, async || number(&api.pool, finished).await).await;
-    assert_eq!(post(&api, "ci", "pause", "k", ALL).await.header("idempotent-replayed"), "true");
+    assert_eq!(
+        post(&api, "ci", "pause", "k", ALL)
+            .await
+            .header("idempotent-replayed"),
+        "true"
+    );
 }
 
 #[tokio::test]
@@ -90,8 +135,16 @@ async fn a_key_without_a_stored_success_never_runs_again() {
         ("status = null, began_at = now()", "409 running"),
         ("began_at = now() - interval '1 hour'", "409 uncertain"),
     ] {
-        execute(&api.pool, &format!("update hookgate.request_keys set {change}")).await;
-        assert_eq!(problem(&post(&api, "ci", "pause", "k", ALL).await), expected, "{change}");
+        execute(
+            &api.pool,
+            &format!("update hookgate.request_keys set {change}"),
+        )
+        .await;
+        assert_eq!(
+            problem(&post(&api, "ci", "pause", "k", ALL).await),
+            expected,
+            "{change}"
+        );
     }
     assert_eq!(count(&api.pool, PAUSED).await, 0);
 }

@@ -114,7 +114,13 @@ pub(super) async fn dead(pool: &PgPool, delivery: Uuid, subscription: i32) {
     .expect("write the row");
 }
 
-pub(super) async fn attempt(pool: &PgPool, delivery: Uuid, subscription: i32, attempt: i32, outcome: &str) {
+pub(super) async fn attempt(
+    pool: &PgPool,
+    delivery: Uuid,
+    subscription: i32,
+    attempt: i32,
+    outcome: &str,
+) {
     sqlx::query(
         "insert into hookgate.attempts
                 (retention, delivery, event, subscription, run, attempt, outcome, started_at, ended_at, status)
@@ -183,5 +189,7 @@ pub(super) async fn worker(pool: &PgPool, handlers: &[&str]) -> Uuid {
 /// Headers in the format of `deliveries.headers`.
 pub(super) fn headers(lines: &[(&str, &str)]) -> Vec<u8> {
     let parts = lines.iter().flat_map(|(name, value)| [name, value]);
-    parts.flat_map(|part| [&(part.len() as u32).to_le_bytes()[..], part.as_bytes()].concat()).collect()
+    parts
+        .flat_map(|part| [&(part.len() as u32).to_le_bytes()[..], part.as_bytes()].concat())
+        .collect()
 }

@@ -27,7 +27,10 @@ const SPAN: i64 = 4_000_000;
 
 /// A handler with an ordering key of its own, in this header.
 fn keyed(name: &str, header: &str) -> Handler {
-    let named = on("stripe", &["*"]).name(name).order(Order::Lane).ordering_key(&[format!("header:{header}")]);
+    let named = on("stripe", &["*"])
+        .name(name)
+        .order(Order::Lane)
+        .ordering_key(&[format!("header:{header}")]);
     named.run(async |_: Raw, _: &mut Context| Ok::<_, HandlerError>(()))
 }
 
@@ -45,20 +48,40 @@ struct History {
 
 impl History {
     async fn on(database: TestDatabase, each_day: i64) -> Self {
-        start(&database, "", vec![keyed("book", "x-own")]).await.shutdown().await;
+        start(&database, "", vec![keyed("book", "x-own")])
+            .await
+            .shutdown()
+            .await;
         let pool = database.pool().await;
         // As in a gateway's own sessions.
         // With the usual `work_mem`, Postgres may hash all attempts of so short a history, which it can't with a long one.
-        for setting in ["jit = off", "plan_cache_mode = force_custom_plan", "work_mem = '64kB'"] {
-            execute(&pool, &format!("alter database {} set {setting}", database.name())).await;
+        for setting in [
+            "jit = off",
+            "plan_cache_mode = force_custom_plan",
+            "work_mem = '64kB'",
+        ] {
+            execute(
+                &pool,
+                &format!("alter database {} set {setting}", database.name()),
+            )
+            .await;
         }
         pool.close().await;
         let api = Api::on(database.pool().await, Vec::new());
-        let history = Self { api, database, each_day, first_day: Utc::now().date_naive() - Days::new(3) };
+        let history = Self {
+            api,
+            database,
+            each_day,
+            first_day: Utc::now().date_naive() - Days::new(3),
+        };
         for day in 0..2 {
             history.fill(day).await;
         }
-        execute(history.pool(), "vacuum analyze hookgate.deliveries_standard, hookgate.attempts_standard").await;
+        execute(
+            history.pool(),
+            "vacuum analyze hookgate.deliveries_standard, hookgate.attempts_standard",
+        )
+        .await;
         history
     }
 
@@ -75,18 +98,24 @@ impl History {
     }
 
     fn id(&self, n: i64) -> Uuid {
-        let at = self.midnight(n / self.each_day) + TimeDelta::milliseconds(n % self.each_day * (SPAN / self.each_day));
+        let at = self.midnight(n / self.each_day)
+            + TimeDelta::milliseconds(n % self.each_day * (SPAN / self.each_day));
         Uuid::from_u128(first_id(at).as_u128() + 1)
     }
 
     async fn fill(&self, day: i64) {
-        let (first, below) = (first_id(self.midnight(day)), first_id(self.midnight(day + 1)));
+        let (first, below) = (
+            first_id(self.midnight(day)),
+            first_id(self.midnight(day + 1)),
+        );
         for parent in ["deliveries", "copies", "attempts"] {
             let table = self.table(parent, day);
             let bounds = format!("for values from ('{first}') to ('{below}')");
             execute(
                 self.pool(),
-                &format!("create table hookgate.{table} partition of hookgate.{parent}_standard {bounds}"),
+                &format!(
+                    "create table hookgate.{table} partition of hookgate.{parent}_standard {bounds}"
+                ),
             )
             .await;
         }
@@ -118,7 +147,11 @@ impl History {
 
     /// A gateway's start takes the tenant away, because its file has none.
     async fn name_tenant(&self) {
-        execute(self.pool(), "update hookgate.sources set tenant = 'acme' where name = 'github'").await;
+        execute(
+            self.pool(),
+            "update hookgate.sources set tenant = 'acme' where name = 'github'",
+        )
+        .await;
     }
 
     /// Records a delivery late, just after delivery `n`, with the key `late` and without the handler's keys.
@@ -131,7 +164,10 @@ impl History {
                    from hookgate.deliveries where id = $2 returning id
              )
              insert into hookgate.late_deliveries (delivery) select id from new";
-        let late = sqlx::query(query).bind(id).bind(self.id(n)).bind(super::rows::headers(headers));
+        let late = sqlx::query(query)
+            .bind(id)
+            .bind(self.id(n))
+            .bind(super::rows::headers(headers));
         assert_eq!(late.execute(self.pool()).await.unwrap().rows_affected(), 1);
         id
     }
@@ -148,7 +184,10 @@ impl History {
         let gateway = start_receiving(&self.database, "").await;
         eventually("indexes", 4, async || self.indexes().await).await;
         let summed = "select count(*) from hookgate.summed_hours where basis <> ''";
-        eventually("hours with sums", 48, async || number(self.pool(), summed).await).await;
+        eventually("hours with sums", 48, async || {
+            number(self.pool(), summed).await
+        })
+        .await;
         gateway.shutdown().await;
         self.name_tenant().await;
     }
@@ -157,7 +196,11 @@ impl History {
     async fn pages(&self, target: &str) -> Vec<Value> {
         let mut pages = vec![self.api.read(&format!("/api/v1/{target}")).await];
         while let Some(next) = pages.last().and_then(|page| page["next"].as_str()) {
-            pages.push(self.api.read(&format!("/api/v1/{target}&cursor={next}")).await);
+            pages.push(
+                self.api
+                    .read(&format!("/api/v1/{target}&cursor={next}"))
+                    .await,
+            );
         }
         pages
     }
@@ -165,18 +208,28 @@ impl History {
     /// The deliveries on all pages of a search.
     async fn found(&self, query: &str) -> Vec<Uuid> {
         let pages = self.pages(&format!("deliveries?{query}")).await;
-        pages.iter().flat_map(super::ids).map(|id| id.parse().unwrap()).collect()
+        pages
+            .iter()
+            .flat_map(super::ids)
+            .map(|id| id.parse().unwrap())
+            .collect()
     }
 
     async fn post(&self, route: &str, body: Value) -> (StatusCode, Value) {
-        let request = local("POST", &format!("/api/v1/{route}")).header("content-type", "application/json");
-        let answer = self.api.send(request.body(body.to_string().into()).unwrap()).await;
+        let request =
+            local("POST", &format!("/api/v1/{route}")).header("content-type", "application/json");
+        let answer = self
+            .api
+            .send(request.body(body.to_string().into()).unwrap())
+            .await;
         (answer.status, answer.json())
     }
 
     /// The number of deliveries in the plan of a replay or an erasure.
     async fn planned(&self, route: &str, filter: Value) -> i64 {
-        let (status, plan) = self.post(route, json!({"filter": filter, "plan": true})).await;
+        let (status, plan) = self
+            .post(route, json!({"filter": filter, "plan": true}))
+            .await;
         assert_eq!(status, StatusCode::OK, "{plan}");
         plan["deliveries"].as_i64().unwrap()
     }

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::restoring::{archived, begin_restore, done, restore, seal, sealed, waits_for};
-use super::{ARCHIVE, Process, age, body, gateway, hold_manifests, is_asked, is_dropped, lines, stop};
+use super::{
+    ARCHIVE, Process, age, body, gateway, hold_manifests, is_asked, is_dropped, lines, stop,
+};
 use crate::support::days::{day, id};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
@@ -33,38 +35,75 @@ async fn begin_erasure(gateway: &Running, filter: Value) -> String {
 /// Erases, and checks that the plan and the erasure agree on how many deliveries go, and how many are held.
 async fn erases(gateway: &Running, filter: Value, (erased, held): (i64, i64)) {
     let plan = plan(gateway, &filter).await;
-    assert_eq!((&plan["deliveries"], &plan["held"]), (&json!(erased), &json!(held)), "{plan}");
+    assert_eq!(
+        (&plan["deliveries"], &plan["held"]),
+        (&json!(erased), &json!(held)),
+        "{plan}"
+    );
     let erasure = erase(gateway, json!({ "filter": filter })).await;
-    assert_eq!((&erasure["erased"], &erasure["left_held"]), (&json!(erased), &json!(held)), "{erasure}");
+    assert_eq!(
+        (&erasure["erased"], &erasure["left_held"]),
+        (&json!(erased), &json!(held)),
+        "{erasure}"
+    );
     assert_eq!(erasure["archived"], plan["archived"]);
 }
 
 async fn hold(gateway: &Running, filter: Value) -> Value {
-    let (status, hold) = post(gateway, "legal-holds", json!({"filter": filter, "reason": "case 12"})).await;
+    let (status, hold) = post(
+        gateway,
+        "legal-holds",
+        json!({"filter": filter, "reason": "case 12"}),
+    )
+    .await;
     assert_eq!(status, StatusCode::CREATED, "{hold}");
     hold
 }
 
 fn bodies(s3: &S3) -> Vec<String> {
-    lines(s3, "archive/").iter().map(|line| String::from_utf8(body(line)).unwrap()).collect()
+    lines(s3, "archive/")
+        .iter()
+        .map(|line| String::from_utf8(body(line)).unwrap())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_filter_reaches_the_archive_once_and_holds_keep_what_they_cover() {
     let (_database, pool, s3, gateway) = archived(3).await;
     restore(&gateway, "github", day(2)).await;
-    assert_eq!(hold(&gateway, json!({"ids": [id(day(3), 1)]})).await["deliveries"], 1);
+    assert_eq!(
+        hold(&gateway, json!({"ids": [id(day(3), 1)]})).await["deliveries"],
+        1
+    );
     erases(&gateway, json!({"ordering_key": "1"}), (2, 1)).await;
-    assert_eq!(bodies(&s3), ["", "body 2", "body 3", "", "body 2", "body 3", "body 1", "body 2", "body 3"]);
+    assert_eq!(
+        bodies(&s3),
+        [
+            "", "body 2", "body 3", "", "body 2", "body 3", "body 1", "body 2", "body 3"
+        ]
+    );
     erases(&gateway, json!({"ids": [id(day(1), 2)]}), (1, 0)).await;
     erases(&gateway, json!({"event": "push"}), (0, 0)).await;
     erases(&gateway, json!({"source": "stripe"}), (0, 0)).await;
-    erases(&gateway, json!({"after": id(day(2), 3), "before": id(day(3), 3)}), (2, 1)).await;
-    assert_eq!(bodies(&s3), ["", "", "body 3", "", "body 2", "", "body 1", "", "body 3"]);
+    erases(
+        &gateway,
+        json!({"after": id(day(2), 3), "before": id(day(3), 3)}),
+        (2, 1),
+    )
+    .await;
+    assert_eq!(
+        bodies(&s3),
+        ["", "", "body 3", "", "body 2", "", "body 1", "", "body 3"]
+    );
 
     restore(&gateway, "github", day(1)).await;
     assert_eq!(count(&pool, "deliveries where body <> ''").await, 2);
-    let replay = post(&gateway, &format!("deliveries/{}/replay", id(day(1), 1)), json!({"force": true})).await;
+    let replay = post(
+        &gateway,
+        &format!("deliveries/{}/replay", id(day(1), 1)),
+        json!({"force": true}),
+    )
+    .await;
     assert_eq!(replay.0, StatusCode::GONE);
     post(&gateway, "legal-holds/1/release", json!({})).await;
     erases(&gateway, json!({"source": "github", "event": "*"}), (4, 0)).await;
@@ -79,43 +118,79 @@ async fn the_key_of_a_later_handler_finds_sealed_deliveries() {
     let first = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     for (n, customer) in ["alice", "bob"].into_iter().enumerate() {
         let event = json!({"id": format!("evt_{n}"), "type": "a.b", "customer": customer});
-        Signed::stripe(event.to_string()).send(first.ingest_addr().unwrap()).await;
+        Signed::stripe(event.to_string())
+            .send(first.ingest_addr().unwrap())
+            .await;
     }
     stop(first, &pool).await;
     age(&pool, day(1)).await;
     seal(&pool).await;
-    let keyed = on("stripe", &["*"]).name("keyed").order(Order::Lane).ordering_key(&["json:/customer"]).run(pass_on);
+    let keyed = on("stripe", &["*"])
+        .name("keyed")
+        .order(Order::Lane)
+        .ordering_key(&["json:/customer"])
+        .run(pass_on);
     let second = gateway(&database, &s3, &sealed(), vec![keyed]).await;
     is_dropped(&pool, day(1)).await;
-    assert_eq!(hold(&second, json!({"ordering_key": "carol"})).await["deliveries"], 0);
+    assert_eq!(
+        hold(&second, json!({"ordering_key": "carol"})).await["deliveries"],
+        0
+    );
     erases(&second, json!({"ordering_key": "alice"}), (1, 0)).await;
-    assert_eq!(lines(&s3, "archive/").iter().map(|line| line["sealed"].is_null()).collect::<Vec<_>>(), [true, false]);
+    assert_eq!(
+        lines(&s3, "archive/")
+            .iter()
+            .map(|line| line["sealed"].is_null())
+            .collect::<Vec<_>>(),
+        [true, false]
+    );
     second.shutdown().await;
 }
 
 /// Publishes what it got under another key: first as `first`, and when it gets that message, as `second`.
 async fn pass_on(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let topic = if cx.delivery().event_type() == Some("first") { "second" } else { "first" };
-    cx.publish(topic, String::from_utf8_lossy(&raw.0)).key("orders").await
+    let topic = if cx.delivery().event_type() == Some("first") {
+        "second"
+    } else {
+        "first"
+    };
+    cx.publish(topic, String::from_utf8_lossy(&raw.0))
+        .key("orders")
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn archived_messages_go_and_stay_with_the_delivery_that_they_came_from() {
     let (database, s3) = (database().await, S3::start().await);
-    let (pool, long_ago) = (database.pool().await, chrono::Utc::now().date_naive() - chrono::Days::new(40));
-    let handlers =
-        vec![on("stripe", &["*"]).name("one").run(pass_on), on("@outbox", &["first"]).name("two").run(pass_on)];
+    let (pool, long_ago) = (
+        database.pool().await,
+        chrono::Utc::now().date_naive() - chrono::Days::new(40),
+    );
+    let handlers = vec![
+        on("stripe", &["*"]).name("one").run(pass_on),
+        on("@outbox", &["first"]).name("two").run(pass_on),
+    ];
     let first = gateway(&database, &s3, ARCHIVE, handlers).await;
     for (id, name) in [("evt_1", "alice"), ("evt_2", "bob"), ("evt_3", "carol")] {
-        Signed::stripe_event(id, "a.b", name).send(first.ingest_addr().unwrap()).await;
+        Signed::stripe_event(id, "a.b", name)
+            .send(first.ingest_addr().unwrap())
+            .await;
     }
-    eventually("all are recorded", 9, async || count(&pool, "deliveries").await).await;
+    eventually("all are recorded", 9, async || {
+        count(&pool, "deliveries").await
+    })
+    .await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     stop(first, &pool).await;
     age(&pool, long_ago).await;
     let second = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     is_dropped(&pool, long_ago).await;
-    let with = |name: &str| bodies(&s3).iter().filter(|body| body.contains(name)).count();
+    let with = |name: &str| {
+        bodies(&s3)
+            .iter()
+            .filter(|body| body.contains(name))
+            .count()
+    };
 
     // Postgres has a delivery, and only the archive its messages.
     restore(&second, "stripe", long_ago).await;
@@ -131,7 +206,10 @@ async fn archived_messages_go_and_stay_with_the_delivery_that_they_came_from() {
     stop(second, &pool).await;
     let third = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     is_dropped(&pool, long_ago).await;
-    assert_eq!(hold(&third, json!({"ordering_key": "carol"})).await["deliveries"], 3);
+    assert_eq!(
+        hold(&third, json!({"ordering_key": "carol"})).await["deliveries"],
+        3
+    );
     erases(&third, json!({"ordering_key": "orders"}), (0, 2)).await;
     third.shutdown().await;
 }
@@ -142,7 +220,10 @@ async fn an_erasure_waits_for_the_bucket_for_a_gateway_that_has_it_and_for_a_dam
     let (database, pool, s3, first) = archived(2).await;
     s3.stop();
     let (_, said) = command(&first, "erase --key 1 --plan").await;
-    assert!(said.contains("Whatever matches among 6 archived deliveries that could not be read"), "{said}");
+    assert!(
+        said.contains("Whatever matches among 6 archived deliveries that could not be read"),
+        "{said}"
+    );
     let path = begin_erasure(&first, json!({"ordering_key": "1"})).await;
     waits_for(&first, &path, "the archive: ").await;
     let restoring = begin_restore(&first, json!({"source": "github", "from": day(2)})).await;
@@ -158,18 +239,43 @@ async fn an_erasure_waits_for_the_bucket_for_a_gateway_that_has_it_and_for_a_dam
     s3.resume();
     let damaged = s3.names("archive/github/2025-01-01/").pop().unwrap();
     s3.put(&damaged, "body 1");
-    let (last, name) = (gateway(&database, &s3, ARCHIVE, Vec::new()).await, &damaged["archive/".len()..]);
+    let (last, name) = (
+        gateway(&database, &s3, ARCHIVE, Vec::new()).await,
+        &damaged["archive/".len()..],
+    );
     waits_for(&last, &path, name).await;
-    let is_reported = async || command(&last, "status").await.1.contains("Erasure 1 can't finish in the archive");
+    let is_reported = async || {
+        command(&last, "status")
+            .await
+            .1
+            .contains("Erasure 1 can't finish in the archive")
+    };
     eventually("status names the erasure", true, &is_reported).await;
     let sound = s3.names("archive/github/2025-01-02/").pop().unwrap();
-    assert_eq!(command(&last, &format!("archive discard {}", &sound["archive/".len()..])).await.0, Some(1));
-    assert_eq!(command(&last, &format!("archive discard {name}")).await.0, Some(0));
+    assert_eq!(
+        command(
+            &last,
+            &format!("archive discard {}", &sound["archive/".len()..])
+        )
+        .await
+        .0,
+        Some(1)
+    );
+    assert_eq!(
+        command(&last, &format!("archive discard {name}")).await.0,
+        Some(0)
+    );
     assert_eq!(done(&last, &path).await["erased"], 1);
     eventually("status names it no longer", false, &is_reported).await;
     assert_eq!(bodies(&s3), ["", "body 2", "body 3"]);
     done(&last, &restoring).await;
-    assert_eq!((count(&pool, "deliveries").await, count(&pool, "deliveries where body = ''").await), (3, 1));
+    assert_eq!(
+        (
+            count(&pool, "deliveries").await,
+            count(&pool, "deliveries where body = ''").await
+        ),
+        (3, 1)
+    );
     last.shutdown().await;
 }
 
@@ -183,13 +289,22 @@ async fn an_erasure_leaves_no_version_behind_wherever_the_gateway_is_killed() {
     s3.resume();
     let time_passes = "update hookgate.erasures set leased_until = null;
                        update hookgate.archive_objects set alive_at = now() - interval '1 hour'";
-    for (action, suffix) in [(Action::Put, ".zst"), (Action::Get, ".json"), (Action::Delete, "")] {
+    for (action, suffix) in [
+        (Action::Put, ".zst"),
+        (Action::Get, ".json"),
+        (Action::Delete, ""),
+    ] {
         execute(&pool, time_passes).await;
         let (since, never) = (s3.requests().len(), CancellationToken::new());
-        let is_it = move |it: &Request| it.action == action && it.name.ends_with(suffix) && !it.name.contains("probe");
+        let is_it = move |it: &Request| {
+            it.action == action && it.name.ends_with(suffix) && !it.name.contains("probe")
+        };
         s3.fault(move |it| is_it(it).then(|| Fault::HoldAnswer(never.clone())));
         let process = Process::start(&database, &format!("{ARCHIVE}{}", s3.section()));
-        eventually("the bucket is asked", true, async || s3.requests()[since..].iter().any(is_it)).await;
+        eventually("the bucket is asked", true, async || {
+            s3.requests()[since..].iter().any(is_it)
+        })
+        .await;
         drop(process);
         s3.heal();
         assert_eq!(count(&pool, "erasures where state = 'running'").await, 1);
@@ -202,11 +317,14 @@ async fn an_erasure_leaves_no_version_behind_wherever_the_gateway_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_that_has_read_an_object_loses_against_an_erasure_and_an_erasure_against_a_hold() {
+async fn a_restore_that_has_read_an_object_loses_against_an_erasure_and_an_erasure_against_a_hold()
+{
     let (_database, pool, s3, gateway) = archived(1).await;
     let (since, release) = (s3.requests().len(), CancellationToken::new());
     let mut once = Some(Fault::HoldAnswer(release.clone()));
-    s3.fault(move |it| once.take_if(|_| it.action == Action::Get && !it.name.contains("_hookgate-probe")));
+    s3.fault(move |it| {
+        once.take_if(|_| it.action == Action::Get && !it.name.contains("_hookgate-probe"))
+    });
     let restoring = begin_restore(&gateway, json!({"source": "github", "from": day(1)})).await;
     is_asked(&s3, since, Action::Get, ".zst").await;
     erase(&gateway, json!({"filter": {"ordering_key": "1"}})).await;

@@ -5,7 +5,10 @@ use serde_json::json;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
-use super::{ARCHIVE, Process, empty_day, end_lease, gateway, is_asked, is_dropped, numbers, settings, stop, store};
+use super::{
+    ARCHIVE, Process, empty_day, end_lease, gateway, is_asked, is_dropped, numbers, settings, stop,
+    store,
+};
 use crate::support::days::{day, tables};
 use crate::support::eventually::eventually;
 use crate::support::operator::{get, post};
@@ -16,8 +19,14 @@ use crate::support::work::{execute, number};
 
 /// Waits until a pass has failed, and returns why.
 async fn failure(pool: &PgPool) -> String {
-    eventually("a pass has failed", 1, async || count(pool, "failing_steps where step = 'archive'").await).await;
-    sqlx::query_scalar("select error from hookgate.failing_steps where step = 'archive'").fetch_one(pool).await.unwrap()
+    eventually("a pass has failed", 1, async || {
+        count(pool, "failing_steps where step = 'archive'").await
+    })
+    .await;
+    sqlx::query_scalar("select error from hookgate.failing_steps where step = 'archive'")
+        .fetch_one(pool)
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,23 +38,49 @@ async fn postgres_keeps_the_day_and_says_why_while_the_bucket_is_away_refuses_or
     store(&pool, day(1), 1..=3, "1").await;
     let faults = [
         (None, "is unavailable"),
-        (Some((Action::Put, ".zst", Fault::Refuse(403, "AccessDenied"))), "s3:PutObject"),
-        (Some((Action::Get, ".zst", Fault::Refuse(404, "NoSuchKey"))), ".ndjson.zst as it was just written"),
-        (Some((Action::Get, ".json", Fault::Refuse(404, "NoSuchKey"))), ".manifest.json as it was just written"),
+        (
+            Some((Action::Put, ".zst", Fault::Refuse(403, "AccessDenied"))),
+            "s3:PutObject",
+        ),
+        (
+            Some((Action::Get, ".zst", Fault::Refuse(404, "NoSuchKey"))),
+            ".ndjson.zst as it was just written",
+        ),
+        (
+            Some((Action::Get, ".json", Fault::Refuse(404, "NoSuchKey"))),
+            ".manifest.json as it was just written",
+        ),
     ];
     for (fault, cause) in faults {
         empty_day(&pool, day(2)).await;
         match fault {
             Some((action, suffix, fault)) => {
-                s3.fault(move |it| (it.action == action && it.name.ends_with(suffix)).then(|| fault.clone()));
+                s3.fault(move |it| {
+                    (it.action == action && it.name.ends_with(suffix)).then(|| fault.clone())
+                });
             }
             None => s3.stop(),
         }
         let gateway = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
         let error = failure(&pool).await;
-        assert!(error.contains("1 expired day stays in Postgres, from 2025-01-01") && error.contains(cause), "{error}");
-        assert!(get(&gateway, "attention").await.to_string().contains("Archiving is failing"));
-        assert_eq!((count(&pool, "deliveries").await, tables(&pool, "standard", day(2)).await), (3, 0));
+        assert!(
+            error.contains("1 expired day stays in Postgres, from 2025-01-01")
+                && error.contains(cause),
+            "{error}"
+        );
+        assert!(
+            get(&gateway, "attention")
+                .await
+                .to_string()
+                .contains("Archiving is failing")
+        );
+        assert_eq!(
+            (
+                count(&pool, "deliveries").await,
+                tables(&pool, "standard", day(2)).await
+            ),
+            (3, 0)
+        );
         stop(gateway, &pool).await;
         execute(&pool, "delete from hookgate.failing_steps").await;
         s3.resume();
@@ -54,7 +89,10 @@ async fn postgres_keeps_the_day_and_says_why_while_the_bucket_is_away_refuses_or
     execute(&pool, "insert into hookgate.failing_steps (step, error, is_timeout) values ('archive', '', false)").await;
     let gateway = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     is_dropped(&pool, day(1)).await;
-    eventually("the finding ends", 0, async || count(&pool, "failing_steps").await).await;
+    eventually("the finding ends", 0, async || {
+        count(&pool, "failing_steps").await
+    })
+    .await;
     assert_eq!(numbers(&s3, "archive/"), [1, 2, 3]);
     gateway.shutdown().await;
 }
@@ -63,10 +101,24 @@ async fn postgres_keeps_the_day_and_says_why_while_the_bucket_is_away_refuses_or
 async fn an_unfit_bucket_is_named_at_start() {
     let (database, s3) = (database().await, S3::start().await);
     s3.quirk(Quirk::Versioning);
-    for (url, cause) in [("s3://hooks/archive", "ersioning"), ("s3://other/archive", "no bucket \"other\"")] {
-        let settings = settings(&database, &format!("[archive]\nurl = '{url}'\n{}", s3.section()));
-        let error = Gateway::builder().settings(settings).start().await.unwrap_err().to_string();
-        assert!(error.starts_with("archive.url: ") && error.contains(cause), "{error}");
+    for (url, cause) in [
+        ("s3://hooks/archive", "ersioning"),
+        ("s3://other/archive", "no bucket \"other\""),
+    ] {
+        let settings = settings(
+            &database,
+            &format!("[archive]\nurl = '{url}'\n{}", s3.section()),
+        );
+        let error = Gateway::builder()
+            .settings(settings)
+            .start()
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.starts_with("archive.url: ") && error.contains(cause),
+            "{error}"
+        );
     }
 }
 
@@ -78,11 +130,17 @@ async fn no_day_is_lost_or_doubled_wherever_the_gateway_is_killed() {
     empty_day(&pool, day(1)).await;
     store(&pool, day(1), 1..=6, "1 + n % 2").await;
     // Each request is carried out, and the gateway never learns of it.
-    for (action, suffix) in
-        [(Action::Put, ".zst"), (Action::Get, ".zst"), (Action::Put, ".json"), (Action::Get, ".json")]
-    {
-        let is_struck = move |action_seen, name: &str| action_seen == action && name.ends_with(suffix);
-        s3.fault(move |it| is_struck(it.action, &it.name).then(|| Fault::HoldAnswer(CancellationToken::new())));
+    for (action, suffix) in [
+        (Action::Put, ".zst"),
+        (Action::Get, ".zst"),
+        (Action::Put, ".json"),
+        (Action::Get, ".json"),
+    ] {
+        let is_struck =
+            move |action_seen, name: &str| action_seen == action && name.ends_with(suffix);
+        s3.fault(move |it| {
+            is_struck(it.action, &it.name).then(|| Fault::HoldAnswer(CancellationToken::new()))
+        });
         let (since, process) = (s3.requests().len(), Process::start(&database, &file));
         is_asked(&s3, since, action, suffix).await;
         drop(process);
@@ -93,20 +151,38 @@ async fn no_day_is_lost_or_doubled_wherever_the_gateway_is_killed() {
 
     // The lock of a new legal hold stops the gateway between detaching the day and dropping it.
     let mut hold = pool.begin().await.unwrap();
-    sqlx::query("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))").execute(&mut *hold).await.unwrap();
+    sqlx::query("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))")
+        .execute(&mut *hold)
+        .await
+        .unwrap();
     let process = Process::start(&database, &file);
-    eventually("the day is detached", 0, async || count(&pool, "deliveries").await).await;
+    eventually("the day is detached", 0, async || {
+        count(&pool, "deliveries").await
+    })
+    .await;
     drop(process);
     hold.rollback().await.unwrap();
     end_lease(&pool).await;
     assert_eq!(numbers(&s3, "archive/"), [1, 2, 3, 4, 5, 6]);
 
     // Meanwhile the bucket loses an object, and a crash of Postgres empties the ledger.
-    s3.remove(s3.names("archive/github/").iter().find(|name| name.ends_with(".zst")).unwrap());
-    execute(&pool, "delete from hookgate.archiving_standard_20250101 where source <> 1").await;
+    s3.remove(
+        s3.names("archive/github/")
+            .iter()
+            .find(|name| name.ends_with(".zst"))
+            .unwrap(),
+    );
+    execute(
+        &pool,
+        "delete from hookgate.archiving_standard_20250101 where source <> 1",
+    )
+    .await;
     let gateway = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     is_dropped(&pool, day(1)).await;
-    assert_eq!((numbers(&s3, "archive/"), s3.names("archive/").len()), (vec![1, 2, 3, 4, 5, 6], 4));
+    assert_eq!(
+        (numbers(&s3, "archive/"), s3.names("archive/").len()),
+        (vec![1, 2, 3, 4, 5, 6], 4)
+    );
     gateway.shutdown().await;
 }
 
@@ -123,20 +199,39 @@ async fn a_file_without_the_archive_drops_no_day_until_an_operator_gives_the_arc
     store(&pool, day(1), 1..=2, "1").await;
 
     let rolled_back = gateway(&database, &s3, "", Vec::new()).await;
-    assert!(failure(&pool).await.contains("no running gateway has `[archive]`"));
+    assert!(
+        failure(&pool)
+            .await
+            .contains("no running gateway has `[archive]`")
+    );
     assert_eq!(count(&pool, "deliveries").await, 2);
     let announced = get(&rolled_back, "configuration").await["announced"].clone();
     assert_eq!(
         announced["changes"],
         json!([{"setting": "archive.url", "from": "set", "to": "not set", "due_at": null}])
     );
-    assert!(post(&rolled_back, "configuration/confirm", json!({"code": announced["code"]})).await.0.is_success());
+    assert!(
+        post(
+            &rolled_back,
+            "configuration/confirm",
+            json!({"code": announced["code"]})
+        )
+        .await
+        .0
+        .is_success()
+    );
     stop(rolled_back, &pool).await;
 
     let without = gateway(&database, &s3, "", Vec::new()).await;
     is_dropped(&pool, day(1)).await;
-    eventually("the finding ends", 0, async || count(&pool, "failing_steps").await).await;
-    assert_eq!((number(&pool, days).await, s3.names("archive/").len()), (30, 0));
+    eventually("the finding ends", 0, async || {
+        count(&pool, "failing_steps").await
+    })
+    .await;
+    assert_eq!(
+        (number(&pool, days).await, s3.names("archive/").len()),
+        (30, 0)
+    );
     without.shutdown().await;
 }
 
@@ -155,8 +250,17 @@ async fn neither_a_shared_prefix_nor_a_changed_url_loses_anything() {
     let pool = one.pool().await;
     empty_day(&pool, day(1)).await;
     store(&pool, day(1), 2..=3, "1").await;
-    let moved = gateway(&one, &s3, "[archive]\nurl = 's3://hooks/moved'\n", Vec::new()).await;
+    let moved = gateway(
+        &one,
+        &s3,
+        "[archive]\nurl = 's3://hooks/moved'\n",
+        Vec::new(),
+    )
+    .await;
     is_dropped(&pool, day(1)).await;
-    assert_eq!((numbers(&s3, "archive/"), numbers(&s3, "moved/")), (vec![1, 2, 11, 12], vec![3]));
+    assert_eq!(
+        (numbers(&s3, "archive/"), numbers(&s3, "moved/")),
+        (vec![1, 2, 11, 12], vec![3])
+    );
     moved.shutdown().await;
 }

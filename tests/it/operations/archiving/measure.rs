@@ -24,10 +24,20 @@ fn payloads() -> Vec<(String, String)> {
     let webhooks: Vec<Value> = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let examples = |webhook: &Value| {
         let event = webhook["name"].as_str().unwrap();
-        Vec::from_iter(webhook["examples"].as_array().unwrap().iter().map(|body| (event.to_owned(), body.to_string())))
+        Vec::from_iter(
+            webhook["examples"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|body| (event.to_owned(), body.to_string())),
+        )
     };
     let mut seen = BTreeSet::new();
-    let mut all: Vec<_> = webhooks.iter().flat_map(examples).filter(|(_, body)| seen.insert(body.clone())).collect();
+    let mut all: Vec<_> = webhooks
+        .iter()
+        .flat_map(examples)
+        .filter(|(_, body)| seen.insert(body.clone()))
+        .collect();
     // A ping is a handshake, which is answered and not stored.
     all.retain(|(event, _)| event != "ping");
     // The package sorts them by event, which would put similar bodies side by side.
@@ -40,21 +50,37 @@ async fn archive(database: &TestDatabase, pool: &PgPool, file: &str, of_month: u
     let (process, began) = (Process::start(database, file), Instant::now());
     while tables(pool, "standard", day(of_month)).await > 0 {
         assert_eq!(count(pool, "failing_steps").await, 0);
-        assert!(began.elapsed() < Duration::from_secs(1800), "the day is not dropped");
+        assert!(
+            began.elapsed() < Duration::from_secs(1800),
+            "the day is not dropped"
+        );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap();
-    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")).unwrap();
+    let peak = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"))
+        .unwrap();
     drop(process);
     end_lease(pool).await;
-    (peak.parse::<u64>().unwrap() / 1000, began.elapsed().as_secs_f64())
+    (
+        peak.parse::<u64>().unwrap() / 1000,
+        began.elapsed().as_secs_f64(),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes, and needs a package from npm"]
 async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow() {
-    let (database, seaweed, payloads) = (database().await, Seaweed::start().await.expect("SeaweedFS"), payloads());
-    let (pool, file) = (database.pool().await, format!("{ARCHIVE}{}", seaweed.section()));
+    let (database, seaweed, payloads) = (
+        database().await,
+        Seaweed::start().await.expect("SeaweedFS"),
+        payloads(),
+    );
+    let (pool, file) = (
+        database.pool().await,
+        format!("{ARCHIVE}{}", seaweed.section()),
+    );
     let destination = Destination::answering(&[200]).await;
     let forward = format!(
         "[[forward]]\nname = 'app'\nfrom = 'github'\nevents = ['*']\nto = '{}'\nsign = 'none'\n",
@@ -63,25 +89,59 @@ async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow()
     let gateway = start(&database, &forward, Vec::new()).await;
     for (event, body) in &payloads {
         let request = Signed::github(&uuid::Uuid::new_v4().to_string(), event, body.as_str());
-        assert_eq!(request.send(gateway.ingest_addr().unwrap()).await.status, 202);
+        assert_eq!(
+            request.send(gateway.ingest_addr().unwrap()).await.status,
+            202
+        );
     }
     eventually("all are forwarded", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
-    execute(&pool, "create table public.examples as select * from hookgate.deliveries").await;
+    execute(
+        &pool,
+        "create table public.examples as select * from hookgate.deliveries",
+    )
+    .await;
     age(&pool, day(1)).await;
 
     let of_day = "select sum(pg_total_relation_size(oid))::bigint from pg_class
                    where relkind = 'r' and relname ~ '^(deliveries|attempts)_standard_20250101$'";
     let (events, postgres) = (payloads.len() as i64, number(&pool, of_day).await);
     let rows = "select (select sum(pg_column_size(body) + pg_column_size(headers)) from hookgate.deliveries)::bigint";
-    let (received, rows) = (payloads.iter().map(|(_, body)| body.len() as i64).sum::<i64>(), number(&pool, rows).await);
+    let (received, rows) = (
+        payloads
+            .iter()
+            .map(|(_, body)| body.len() as i64)
+            .sum::<i64>(),
+        number(&pool, rows).await,
+    );
     archive(&database, &pool, &file, 1).await;
-    let mut bucket = number(&pool, "select sum(bytes)::bigint from hookgate.archive_objects").await;
-    for name in seaweed.names("archive/").await.iter().filter(|name| name.ends_with(".json")) {
-        bucket += seaweed.send(http::Method::GET, &format!("/hooks/{name}"), "").await.unwrap().len() as i64;
+    let mut bucket = number(
+        &pool,
+        "select sum(bytes)::bigint from hookgate.archive_objects",
+    )
+    .await;
+    for name in seaweed
+        .names("archive/")
+        .await
+        .iter()
+        .filter(|name| name.ends_with(".json"))
+    {
+        bucket += seaweed
+            .send(http::Method::GET, &format!("/hooks/{name}"), "")
+            .await
+            .unwrap()
+            .len() as i64;
     }
-    assert_eq!(count(&pool, &format!("archive_objects where deliveries = {events} and attempts = {events}")).await, 1);
-    let [received, of_postgres, rows, of_bucket] = [received, postgres, rows, bucket].map(|bytes| bytes / events);
+    assert_eq!(
+        count(
+            &pool,
+            &format!("archive_objects where deliveries = {events} and attempts = {events}")
+        )
+        .await,
+        1
+    );
+    let [received, of_postgres, rows, of_bucket] =
+        [received, postgres, rows, bucket].map(|bytes| bytes / events);
     println!(
         "{events} events of {received} bytes: Postgres {of_postgres} each (bodies and headers {rows}), archive {of_bucket}"
     );
@@ -100,7 +160,10 @@ async fn the_archive_takes_half_the_bytes_at_most_in_memory_that_does_not_grow()
         );
         execute(&pool, &fill).await;
         let (peak, seconds) = archive(&database, &pool, &file, of_month).await;
-        println!("a day of {} events: {peak} MB at most, {seconds:.0} s", events * times);
+        println!(
+            "a day of {} events: {peak} MB at most, {seconds:.0} s",
+            events * times
+        );
         peaks.push(peak);
     }
     assert!(peaks[1] < peaks[0] * 3 / 2, "{peaks:?}");

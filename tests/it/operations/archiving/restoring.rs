@@ -11,7 +11,9 @@ use sha2::{Digest as _, Sha256};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::{ARCHIVE, Process, age, empty_day, gateway, is_asked, is_dropped, lines, numbers, stop, store};
+use super::{
+    ARCHIVE, Process, age, empty_day, gateway, is_asked, is_dropped, lines, numbers, stop, store,
+};
 use crate::support::days::{day, id, tables};
 use crate::support::eventually::eventually;
 use crate::support::gateway::Signed;
@@ -24,7 +26,10 @@ use crate::support::s3::{Action, Fault, S3};
 use crate::support::work::{execute, unfinished};
 
 pub(super) fn sealed() -> String {
-    format!("{ARCHIVE}[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n", "A".repeat(43))
+    format!(
+        "{ARCHIVE}[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
+        "A".repeat(43)
+    )
 }
 
 /// Seals the stored requests under the key of [`sealed`], and gives their attempts a sealed output. A gateway can't,
@@ -32,27 +37,54 @@ pub(super) fn sealed() -> String {
 pub(super) async fn seal(pool: &PgPool) {
     let seal = |key: [u8; 32], msg: &[u8], row: &str| {
         let nonce = XNonce::generate();
-        let sealed = XChaCha20Poly1305::new(&key.into()).encrypt(&nonce, Payload { msg, aad: row.as_bytes() });
+        let sealed = XChaCha20Poly1305::new(&key.into()).encrypt(
+            &nonce,
+            Payload {
+                msg,
+                aad: row.as_bytes(),
+            },
+        );
         [nonce.to_vec(), sealed.unwrap()].concat()
     };
     let (sealing_key, data_key) = ([0; 32], [7; 32]);
-    let insert = "insert into hookgate.data_keys (key_id, sealed, made_at) values ($1, $2, '2025-01-01')";
+    let insert =
+        "insert into hookgate.data_keys (key_id, sealed, made_at) values ($1, $2, '2025-01-01')";
     let wrapped = seal(sealing_key, &data_key, "a data key");
-    sqlx::query(insert).bind(&Sha256::digest(sealing_key)[..8]).bind(wrapped).execute(pool).await.unwrap();
+    sqlx::query(insert)
+        .bind(&Sha256::digest(sealing_key)[..8])
+        .bind(wrapped)
+        .execute(pool)
+        .await
+        .unwrap();
     let stored: Vec<(Uuid, String, Vec<u8>, Vec<u8>)> =
-        sqlx::query_as("select id, target, headers, body from hookgate.deliveries").fetch_all(pool).await.unwrap();
-    for (id, target, headers, body) in stored {
-        let head = [&(target.len() as u32).to_le_bytes(), target.as_bytes(), &headers].concat();
-        sqlx::query("update hookgate.deliveries set data_key = 1, headers = $2, body = $3 where id = $1")
-            .bind(id)
-            .bind(seal(data_key, &head, &format!("{id}/head")))
-            .bind(seal(data_key, &body, &format!("{id}/body")))
-            .execute(pool)
+        sqlx::query_as("select id, target, headers, body from hookgate.deliveries")
+            .fetch_all(pool)
             .await
             .unwrap();
+    for (id, target, headers, body) in stored {
+        let head = [
+            &(target.len() as u32).to_le_bytes(),
+            target.as_bytes(),
+            &headers,
+        ]
+        .concat();
+        sqlx::query(
+            "update hookgate.deliveries set data_key = 1, headers = $2, body = $3 where id = $1",
+        )
+        .bind(id)
+        .bind(seal(data_key, &head, &format!("{id}/head")))
+        .bind(seal(data_key, &body, &format!("{id}/body")))
+        .execute(pool)
+        .await
+        .unwrap();
         let output = BASE64_STANDARD.encode(seal(data_key, b"printed", &format!("{id}/text")));
-        execute(pool, &format!("update hookgate.attempts set output = 'sealed:1:{output}' where delivery = '{id}'"))
-            .await;
+        execute(
+            pool,
+            &format!(
+                "update hookgate.attempts set output = 'sealed:1:{output}' where delivery = '{id}'"
+            ),
+        )
+        .await;
     }
 }
 
@@ -65,8 +97,12 @@ pub(super) async fn begin_restore(gateway: &Running, asked: Value) -> String {
 
 /// Waits until the operation at this path is done, and returns it.
 pub(super) async fn done(gateway: &Running, path: &str) -> Value {
-    let state =
-        async || get(gateway, path).await.as_object().map(|all| (all["state"].clone(), all["waits_for"].clone()));
+    let state = async || {
+        get(gateway, path)
+            .await
+            .as_object()
+            .map(|all| (all["state"].clone(), all["waits_for"].clone()))
+    };
     eventually("it is done", Some((json!("done"), Value::Null)), state).await;
     get(gateway, path).await
 }
@@ -81,17 +117,30 @@ pub(super) async fn waits_for(gateway: &Running, path: &str, what: &str) {
 }
 
 pub(crate) async fn restore(gateway: &Running, source: &str, day: chrono::NaiveDate) -> Value {
-    done(gateway, &begin_restore(gateway, json!({"source": source, "from": day})).await).await
+    done(
+        gateway,
+        &begin_restore(gateway, json!({"source": source, "from": day})).await,
+    )
+    .await
 }
 
 /// Archives three deliveries of `github` on each of the first `days` days. They have their numbers as keys.
 pub(super) async fn archived(days: u32) -> (TestDatabase, PgPool, S3, Running) {
     let (database, s3) = (database().await, S3::start().await);
     let pool = database.pool().await;
-    gateway(&database, &s3, "", Vec::new()).await.shutdown().await;
+    gateway(&database, &s3, "", Vec::new())
+        .await
+        .shutdown()
+        .await;
     for n in 1..=days {
         empty_day(&pool, day(n)).await;
-        store(&pool, day(n), 1..=3, "(select id from hookgate.sources where name = 'github')").await;
+        store(
+            &pool,
+            day(n),
+            1..=3,
+            "(select id from hookgate.sources where name = 'github')",
+        )
+        .await;
     }
     let gateway = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     is_dropped(&pool, day(days)).await;
@@ -105,7 +154,10 @@ async fn rows(pool: &PgPool, dead: &str) -> Vec<Value> {
                         union all select to_jsonb(a) from hookgate.attempts a union all select to_jsonb(c) from hookgate.copies c
                         union all select to_jsonb(x) - 'object' from hookgate.{dead} x) r order by j::text"
     );
-    sqlx::query_scalar(sqlx::AssertSqlSafe(query)).fetch_all(pool).await.unwrap()
+    sqlx::query_scalar(sqlx::AssertSqlSafe(query))
+        .fetch_all(pool)
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -115,8 +167,9 @@ async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its
     let billing = || puppet(on("stripe", &["*"]).name("billing").order(Order::Lane));
     let (handler, mut calls) = billing();
     let first = gateway(&database, &s3, ARCHIVE, vec![handler]).await;
-    let (to, event) =
-        (first.ingest_addr().unwrap(), |id: &str| Signed::stripe_event(id, "a.b", &id.replace("evt", "cus")));
+    let (to, event) = (first.ingest_addr().unwrap(), |id: &str| {
+        Signed::stripe_event(id, "a.b", &id.replace("evt", "cus"))
+    });
     event("evt_1").send(to).await;
     calls.next().await.succeed();
     event("evt_1").send(to).await;
@@ -128,52 +181,126 @@ async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its
     stop(first, &pool).await;
     age(&pool, day(1)).await;
     let before = rows(&pool, "dead").await;
-    let dead = before.iter().find(|row| row["provider_id"] == "evt_2").unwrap()["id"].as_str().unwrap().to_owned();
+    let dead = before
+        .iter()
+        .find(|row| row["provider_id"] == "evt_2")
+        .unwrap()["id"]
+        .as_str()
+        .unwrap()
+        .to_owned();
 
     let (handler, mut calls) = billing();
     let second = gateway(&database, &s3, ARCHIVE, vec![handler]).await;
     is_dropped(&pool, day(1)).await;
-    eventually("the receipts have expired", 0, async || count(&pool, "receipts").await).await;
+    eventually("the receipts have expired", 0, async || {
+        count(&pool, "receipts").await
+    })
+    .await;
     for asked in [format!("deliveries show {dead}"), "replay evt_2".to_owned()] {
         let (code, said) = command(&second, &asked).await;
-        assert!(code == Some(5) && said.contains("archive restore --source stripe --day 2025-01-01"), "{said}");
+        assert!(
+            code == Some(5) && said.contains("archive restore --source stripe --day 2025-01-01"),
+            "{said}"
+        );
     }
-    let (_, said) = command(&second, "archive restore --source stripe --day 2025-01-01 --dry-run").await;
-    assert!(said.starts_with("2 deliveries with 2 attempts on 1 day") && said.contains("--force"), "{said}");
+    let (_, said) = command(
+        &second,
+        "archive restore --source stripe --day 2025-01-01 --dry-run",
+    )
+    .await;
+    assert!(
+        said.starts_with("2 deliveries with 2 attempts on 1 day") && said.contains("--force"),
+        "{said}"
+    );
     assert_eq!(count(&pool, "restores").await, 0);
-    let (code, said) = command(&second, "archive restore --source stripe --from 2024-12-01 --to 2025-01-31").await;
-    assert!(code == Some(0) && said.contains("2 deliveries are restored"), "{said}");
+    let (code, said) = command(
+        &second,
+        "archive restore --source stripe --from 2024-12-01 --to 2025-01-31",
+    )
+    .await;
+    assert!(
+        code == Some(0) && said.contains("2 deliveries are restored"),
+        "{said}"
+    );
     let again = restore(&second, "stripe", day(1)).await;
-    assert_eq!((&again["restored"], &again["present"]), (&json!(0), &json!(2)));
+    assert_eq!(
+        (&again["restored"], &again["present"]),
+        (&json!(0), &json!(2))
+    );
     assert_eq!(rows(&pool, "restored_dead").await, before);
-    assert_eq!(count(&pool, "audit where action = 'restore.start'").await, 2);
+    assert_eq!(
+        count(&pool, "audit where action = 'restore.start'").await,
+        2
+    );
     assert!(!get(&second, "attention").await.to_string().contains("dead"));
 
     // The event's id is used again. That is a new event, and both can be found.
-    assert_eq!(event("evt_1").send(second.ingest_addr().unwrap()).await.outcome(), "accepted");
+    assert_eq!(
+        event("evt_1")
+            .send(second.ingest_addr().unwrap())
+            .await
+            .outcome(),
+        "accepted"
+    );
     calls.next().await.succeed();
-    for (search, found) in [("id=evt_1", 2), ("key=cus_2", 1), ("event=a.*", 3), ("state=dead", 1)] {
+    for (search, found) in [
+        ("id=evt_1", 2),
+        ("key=cus_2", 1),
+        ("event=a.*", 3),
+        ("state=dead", 1),
+    ] {
         assert_eq!(
-            get(&second, &format!("deliveries?{search}")).await["items"].as_array().unwrap().len(),
+            get(&second, &format!("deliveries?{search}")).await["items"]
+                .as_array()
+                .unwrap()
+                .len(),
             found,
             "{search}"
         );
     }
     let shown = get(&second, &format!("deliveries/{dead}")).await;
-    assert_eq!((&shown["jobs"][0]["state"], &shown["unguarded"]), (&json!("dead"), &json!(true)));
+    assert_eq!(
+        (&shown["jobs"][0]["state"], &shown["unguarded"]),
+        (&json!("dead"), &json!(true))
+    );
 
     let (_, replayed) = post(&second, &format!("deliveries/{dead}/replay"), json!({})).await;
-    assert!(replayed["skipped"][0]["why"].as_str().unwrap().contains("--force"), "{replayed}");
+    assert!(
+        replayed["skipped"][0]["why"]
+            .as_str()
+            .unwrap()
+            .contains("--force"),
+        "{replayed}"
+    );
     let (_, said) = command(&second, "replay --source stripe --plan").await;
-    assert!(said.contains("nothing to replay") && said.contains("guards of 1 restored delivery"), "{said}");
+    assert!(
+        said.contains("nothing to replay") && said.contains("guards of 1 restored delivery"),
+        "{said}"
+    );
     command(&second, "replay --source stripe").await;
-    assert_eq!((count(&pool, "restored_dead").await, count(&pool, "dead").await), (1, 0));
+    assert_eq!(
+        (
+            count(&pool, "restored_dead").await,
+            count(&pool, "dead").await
+        ),
+        (1, 0)
+    );
     let (_, said) = command(&second, "replay --source stripe --only failed --force").await;
-    assert!(said.contains("--count 1") && !said.contains("finished handlers"), "{said}");
-    let (code, said) = command(&second, "replay --source stripe --only failed --force --count 1").await;
+    assert!(
+        said.contains("--count 1") && !said.contains("finished handlers"),
+        "{said}"
+    );
+    let (code, said) = command(
+        &second,
+        "replay --source stripe --only failed --force --count 1",
+    )
+    .await;
     assert_eq!(code, Some(0), "{said}");
     let call = calls.next().await;
-    assert_eq!((&call.key, call.delivery.to_string(), call.attempt), (&key, dead.clone(), 2));
+    assert_eq!(
+        (&call.key, call.delivery.to_string(), call.attempt),
+        (&key, dead.clone(), 2)
+    );
     call.succeed();
     eventually("all jobs have ended", 0, async || unfinished(&pool).await).await;
     assert!(!calls.has_more());
@@ -186,12 +313,23 @@ async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its
     assert_eq!(tables(&pool, "standard", day(1)).await, 3);
     assert!(get(&third, "archive").await["items"][0]["restored_until"].is_string());
     assert_eq!(command(&third, "archive release 1").await.0, Some(0));
-    execute(&pool, "update hookgate.restores set kept_until = now() where id = 2").await;
+    execute(
+        &pool,
+        "update hookgate.restores set kept_until = now() where id = 2",
+    )
+    .await;
     stop(third, &pool).await;
     let fourth = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     is_dropped(&pool, day(1)).await;
-    let history = |line: &Value| ["attempts", "dead"].map(|list| line[list].as_array().unwrap().len());
-    assert_eq!(lines(&s3, "archive/").iter().map(history).collect::<Vec<_>>(), [[1, 0], [2, 0]]);
+    let history =
+        |line: &Value| ["attempts", "dead"].map(|list| line[list].as_array().unwrap().len());
+    assert_eq!(
+        lines(&s3, "archive/")
+            .iter()
+            .map(history)
+            .collect::<Vec<_>>(),
+        [[1, 0], [2, 0]]
+    );
     assert_eq!(count(&pool, "restored_events").await, 0);
     fourth.shutdown().await;
 }
@@ -199,27 +337,79 @@ async fn a_day_comes_back_as_it_was_replays_only_when_forced_and_leaves_with_its
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_that_are_forged_or_missing_are_named_and_the_others_restored() {
     let (_database, pool, s3, gateway) = archived(3).await;
-    let names: Vec<String> = s3.names("archive/").into_iter().filter(|name| name.ends_with(".zst")).collect();
+    let names: Vec<String> = s3
+        .names("archive/")
+        .into_iter()
+        .filter(|name| name.ends_with(".zst"))
+        .collect();
     let text = String::from_utf8(zstd::decode_all(&*s3.get(&names[0]).unwrap()).unwrap()).unwrap();
-    s3.put(&names[0], zstd::encode_all(text.replace("POST", "PUT").as_bytes(), 3).unwrap());
+    s3.put(
+        &names[0],
+        zstd::encode_all(text.replace("POST", "PUT").as_bytes(), 3).unwrap(),
+    );
     s3.remove(&names[1]);
-    let (code, said) = command(&gateway, "archive restore --source github --from 2025-01-01 --to 2025-01-03").await;
-    assert!(code == Some(1) && said.contains("6 deliveries are not restored"), "{said}");
+    let (code, said) = command(
+        &gateway,
+        "archive restore --source github --from 2025-01-01 --to 2025-01-03",
+    )
+    .await;
+    assert!(
+        code == Some(1) && said.contains("6 deliveries are not restored"),
+        "{said}"
+    );
     assert!(said.contains("hookgate archive adopt"), "{said}");
-    assert!(names[..2].iter().all(|name| said.contains(&name["archive/".len()..])), "{said}");
+    assert!(
+        names[..2]
+            .iter()
+            .all(|name| said.contains(&name["archive/".len()..])),
+        "{said}"
+    );
     assert_eq!(count(&pool, "deliveries").await, 3);
-    assert_eq!(count(&pool, &format!("deliveries where id >= '{}'", id(day(3), 0))).await, 3);
+    assert_eq!(
+        count(
+            &pool,
+            &format!("deliveries where id >= '{}'", id(day(3), 0))
+        )
+        .await,
+        3
+    );
 
-    let (_, said) = command(&gateway, "archive list --source github --from 2025-01-02 --to 2025-01-02").await;
-    assert!(said.lines().count() == 2 && said.contains("2025-01-02"), "{said}");
+    let (_, said) = command(
+        &gateway,
+        "archive list --source github --from 2025-01-02 --to 2025-01-02",
+    )
+    .await;
+    assert!(
+        said.lines().count() == 2 && said.contains("2025-01-02"),
+        "{said}"
+    );
     let page = get(&gateway, "archive?limit=2").await;
-    let rest = get(&gateway, &format!("archive?cursor={}", page["next"].as_str().unwrap())).await;
-    assert_eq!((&page["items"][1]["day"], &rest["items"][0]["day"]), (&json!("2025-01-02"), &json!("2025-01-01")));
+    let rest = get(
+        &gateway,
+        &format!("archive?cursor={}", page["next"].as_str().unwrap()),
+    )
+    .await;
+    assert_eq!(
+        (&page["items"][1]["day"], &rest["items"][0]["day"]),
+        (&json!("2025-01-02"), &json!("2025-01-01"))
+    );
     for (asked, status) in [
-        (json!({"source": "stripe", "from": "2025-01-01"}), StatusCode::NOT_FOUND),
-        (json!({"source": "github", "from": "2025-01-02", "to": "2025-01-01"}), StatusCode::BAD_REQUEST),
-        (json!({"source": "github", "from": "2025-01-01", "keep": "0s"}), StatusCode::BAD_REQUEST),
-        (json!({"source": "github", "from": "2025-02-30"}), StatusCode::BAD_REQUEST),
+        (
+            json!({"source": "stripe", "from": "2025-01-01"}),
+            StatusCode::NOT_FOUND,
+        ),
+        (
+            json!({"source": "github", "from": "2025-01-02", "to": "2025-01-01"}),
+            StatusCode::BAD_REQUEST,
+        ),
+        (
+            json!({"source": "github", "from": "2025-01-01", "keep": "0s"}),
+            StatusCode::BAD_REQUEST,
+        ),
+        (
+            json!({"source": "github", "from": "2025-02-30"}),
+            StatusCode::BAD_REQUEST,
+        ),
     ] {
         assert_eq!(post(&gateway, "archive/restores", asked).await.0, status);
     }
@@ -234,12 +424,21 @@ async fn a_restore_waits_for_the_bucket_and_goes_on_after_a_kill() {
     let asked = json!({"source": "github", "from": "2025-01-01", "to": "2025-01-02"});
     let path = begin_restore(&first, asked.clone()).await;
     waits_for(&first, &path, "the archive: ").await;
-    assert_eq!(post(&first, "archive/restores", asked).await.0, StatusCode::OK, "it is the same restore");
+    assert_eq!(
+        post(&first, "archive/restores", asked).await.0,
+        StatusCode::OK,
+        "it is the same restore"
+    );
     stop(first, &pool).await;
 
     s3.resume();
-    s3.fault(|it| (it.action == Action::Get && it.name.contains("2025-01-02")).then_some(Fault::Hang));
-    let (since, second_object) = (s3.requests().len(), s3.names("archive/github/2025-01-02/").pop().unwrap());
+    s3.fault(|it| {
+        (it.action == Action::Get && it.name.contains("2025-01-02")).then_some(Fault::Hang)
+    });
+    let (since, second_object) = (
+        s3.requests().len(),
+        s3.names("archive/github/2025-01-02/").pop().unwrap(),
+    );
     execute(&pool, "update hookgate.restores set leased_until = null").await;
     let process = Process::start(&database, &format!("{ARCHIVE}{}", s3.section()));
     is_asked(&s3, since, Action::Get, &second_object).await;
@@ -250,7 +449,11 @@ async fn a_restore_waits_for_the_bucket_and_goes_on_after_a_kill() {
     let last = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     let restore = done(&last, &path).await;
     assert_eq!(
-        (&restore["restored"], &restore["present"], count(&pool, "deliveries").await),
+        (
+            &restore["restored"],
+            &restore["present"],
+            count(&pool, "deliveries").await
+        ),
         (&json!(6), &json!(0), 6)
     );
     assert_eq!(numbers(&s3, "archive/"), [1, 2, 3, 1, 2, 3]);
@@ -285,18 +488,34 @@ async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
     let third = gateway(&new, &s3, &sealed(), Vec::new()).await;
     let flag = format!("--deployment {}", forged["deployment"].as_str().unwrap());
     let noted = async || {
-        command(&third, "status").await.1.contains("Notice: The archive has 2 objects that another database wrote")
+        command(&third, "status")
+            .await
+            .1
+            .contains("Notice: The archive has 2 objects that another database wrote")
     };
     eventually("the status has a note", true, noted).await;
     let (_, said) = command(&third, "archive adopt").await;
-    assert!(said.starts_with("Adopted 0 objects") && said.contains(&flag), "{said}");
+    assert!(
+        said.starts_with("Adopted 0 objects") && said.contains(&flag),
+        "{said}"
+    );
     let (_, said) = command(&third, &format!("archive adopt {flag}")).await;
-    assert!(said.starts_with("Adopted 1 object ") && said.contains("No sealing key vouches for 1 object"), "{said}");
+    assert!(
+        said.starts_with("Adopted 1 object ")
+            && said.contains("No sealing key vouches for 1 object"),
+        "{said}"
+    );
     assert_eq!(restore(&third, "stripe", day(1)).await["restored"], 1);
-    assert_eq!(command(&third, "deliveries body evt_1").await, (Some(0), String::from_utf8(sent.body).unwrap()));
+    assert_eq!(
+        command(&third, "deliveries body evt_1").await,
+        (Some(0), String::from_utf8(sent.body).unwrap())
+    );
     let (_, said) = command(&third, "deliveries export").await;
     let attempt = &serde_json::from_str::<Value>(&said).unwrap()["attempts"][0];
-    assert_eq!([&attempt["handler"], &attempt["output"]], ["gone", "printed"]);
+    assert_eq!(
+        [&attempt["handler"], &attempt["output"]],
+        ["gone", "printed"]
+    );
     third.shutdown().await;
 }
 
@@ -304,11 +523,19 @@ async fn a_new_database_adopts_what_the_sealing_key_vouches_for_and_opens_it() {
 async fn the_status_names_objects_that_a_backup_does_not_know_until_they_are_adopted() {
     let (database, pool, s3, first) = archived(2).await;
     stop(first, &pool).await;
-    execute(&pool, "delete from hookgate.archive_objects where day = '2025-01-02'").await;
+    execute(
+        &pool,
+        "delete from hookgate.archive_objects where day = '2025-01-02'",
+    )
+    .await;
     let second = gateway(&database, &s3, ARCHIVE, Vec::new()).await;
     let status = async || {
         let (code, said) = command(&second, "status").await;
-        (code, said.contains("1 object that this database wrote") && said.contains("`hookgate archive adopt`"))
+        (
+            code,
+            said.contains("1 object that this database wrote")
+                && said.contains("`hookgate archive adopt`"),
+        )
     };
     eventually("it needs attention", (Some(1), true), status).await;
     let (_, said) = command(&second, "archive adopt --trust-bucket").await;
@@ -327,12 +554,26 @@ async fn commands_that_select_deliveries_mention_the_archived_days_of_their_rang
         Some(rest.split_once('.')?.0.to_owned())
     };
     let both = Some("6 deliveries of 2025-01-01 to 2025-01-02");
-    for words in ["deliveries list", "deliveries export", "replay --source github --plan", "replay --source github"] {
+    for words in [
+        "deliveries list",
+        "deliveries export",
+        "replay --source github --plan",
+        "replay --source github",
+    ] {
         assert_eq!(mention(words).await.as_deref(), both, "{words}");
     }
     let first = Some("3 deliveries of 2025-01-01");
-    assert_eq!(mention("replay --before 2025-01-02T00:00:00Z --plan").await.as_deref(), first);
-    for words in ["deliveries list --since 1h", "deliveries list --source stripe", "replay --since 1h --plan"] {
+    assert_eq!(
+        mention("replay --before 2025-01-02T00:00:00Z --plan")
+            .await
+            .as_deref(),
+        first
+    );
+    for words in [
+        "deliveries list --since 1h",
+        "deliveries list --source stripe",
+        "replay --since 1h --plan",
+    ] {
         assert_eq!(mention(words).await, None, "{words}");
     }
     restore(&gateway, "github", day(2)).await;

@@ -19,14 +19,23 @@ async fn customer(gateway: &Running, name: &str, events: usize) {
     let customer = Customer::of(gateway, &format!("shop.{name}")).await;
     for n in 0..events {
         let body = json!({"n": n, "data": {"object": {"id": name}}}).to_string();
-        let answer = customer.event(&format!("{name}-{n}"), "push", body).send(gateway.ingest_addr().unwrap()).await;
+        let answer = customer
+            .event(&format!("{name}-{n}"), "push", body)
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(answer.outcome(), "accepted");
     }
 }
 
 async fn post(gateway: &Running, path: &str, body: Value) -> Value {
     let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().unwrap());
-    let answer = client().post(url).header("prefer", "wait=20").json(&body).send().await.unwrap();
+    let answer = client()
+        .post(url)
+        .header("prefer", "wait=20")
+        .json(&body)
+        .send()
+        .await
+        .unwrap();
     assert_eq!(answer.status(), 200, "{path}");
     answer.json().await.unwrap()
 }
@@ -37,7 +46,13 @@ async fn running(calls: &mut Calls, name: &str, how_many: usize) -> Vec<Call> {
     for _ in 0..how_many {
         running.push(calls.next().await);
     }
-    assert_eq!(running.iter().map(|call| call.object.as_str()).collect::<Vec<_>>(), vec![name; how_many]);
+    assert_eq!(
+        running
+            .iter()
+            .map(|call| call.object.as_str())
+            .collect::<Vec<_>>(),
+        vec![name; how_many]
+    );
     running
 }
 
@@ -70,7 +85,11 @@ async fn slow_floods_leave_a_slot_for_the_next_customer() {
     let second = running(&mut calls, "second", 1).await;
     customer(&gateway, "quiet", 1).await;
     let quiet = running(&mut calls, "quiet", 1).await;
-    first.into_iter().chain(second).chain(quiet).for_each(Call::succeed);
+    first
+        .into_iter()
+        .chain(second)
+        .chain(quiet)
+        .for_each(Call::succeed);
     for _ in 0..13 {
         calls.next().await.succeed();
     }
@@ -87,7 +106,10 @@ async fn later_customers_are_served_before_the_rest_of_a_flood() {
     for (name, events) in [("flood", 12), ("b", 1), ("c", 1)] {
         customer(&gateway, name, events).await;
     }
-    assert!(!calls.has_more(), "the template's pause holds for its endpoints");
+    assert!(
+        !calls.has_more(),
+        "the template's pause holds for its endpoints"
+    );
     post(&gateway, "resume", json!({"source": "shop"})).await;
     let mut order = Vec::new();
     for _ in 0..14 {
@@ -141,7 +163,10 @@ async fn a_retry_is_found_behind_thousands_of_paused_and_waiting_queues() {
         assert_eq!((call.object.as_str(), call.attempt), ("last", 2));
         call.succeed();
     }
-    eventually("only the others' jobs are left", 1200, async || unfinished(&pool).await).await;
+    eventually("only the others' jobs are left", 1200, async || {
+        unfinished(&pool).await
+    })
+    .await;
     assert_eq!(count(&pool, "jobs where attempt > 0").await, 0);
     gateway.shutdown().await;
 }
@@ -151,15 +176,25 @@ async fn one_customers_failures_do_not_open_the_breaker() {
     let database = database().await;
     let pool = database.pool().await;
     let app = Scripted::start(|asked: Asked| async move {
-        if is_of(&asked, "broken") { StatusCode::INTERNAL_SERVER_ERROR } else { StatusCode::OK }
+        if is_of(&asked, "broken") {
+            StatusCode::INTERNAL_SERVER_ERROR
+        } else {
+            StatusCode::OK
+        }
     })
     .await;
     let gateway = start(&database, &forward_to(&app), Vec::new()).await;
     customer(&gateway, "broken", 8).await;
-    eventually("all have failed", 8, async || count(&pool, "jobs where failures = 1").await).await;
+    eventually("all have failed", 8, async || {
+        count(&pool, "jobs where failures = 1").await
+    })
+    .await;
     assert!(!ever_opened(&pool).await);
     customer(&gateway, "sound", 1).await;
-    eventually("the other's event is delivered", 8, async || unfinished(&pool).await).await;
+    eventually("the other's event is delivered", 8, async || {
+        unfinished(&pool).await
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -168,7 +203,11 @@ async fn failures_of_several_customers_open_the_breaker_and_an_early_retry_close
     let database = database().await;
     let pool = database.pool().await;
     let app = Scripted::start(|asked: Asked| async move {
-        if asked.index < 3 { StatusCode::BAD_GATEWAY } else { StatusCode::OK }
+        if asked.index < 3 {
+            StatusCode::BAD_GATEWAY
+        } else {
+            StatusCode::OK
+        }
     })
     .await;
     let gateway = start(&database, &forward_to(&app), Vec::new()).await;
@@ -176,7 +215,10 @@ async fn failures_of_several_customers_open_the_breaker_and_an_early_retry_close
         customer(&gateway, name, 1).await;
     }
     eventually("the breaker opens", true, async || ever_opened(&pool).await).await;
-    eventually("a retry runs an hour early", 2, async || unfinished(&pool).await).await;
+    eventually("a retry runs an hour early", 2, async || {
+        unfinished(&pool).await
+    })
+    .await;
     assert_eq!(count(&pool, "breakers where state <> 'closed'").await, 0);
     gateway.shutdown().await;
 }
@@ -186,40 +228,87 @@ async fn a_429_for_one_customer_pauses_that_customer_alone() {
     let database = database().await;
     let pool = database.pool().await;
     let app = Scripted::start(|asked: Asked| async move {
-        let status = if is_of(&asked, "limited") { StatusCode::TOO_MANY_REQUESTS } else { StatusCode::OK };
+        let status = if is_of(&asked, "limited") {
+            StatusCode::TOO_MANY_REQUESTS
+        } else {
+            StatusCode::OK
+        };
         (status, [("retry-after", "600")])
     })
     .await;
     let gateway = start(&database, &forward_to(&app), Vec::new()).await;
     customer(&gateway, "limited", 4).await;
-    eventually("the first is put off", 1, async || count(&pool, "jobs where state = 'waiting'").await).await;
+    eventually("the first is put off", 1, async || {
+        count(&pool, "jobs where state = 'waiting'").await
+    })
+    .await;
     customer(&gateway, "other", 3).await;
-    eventually("the other's events are delivered", 4, async || unfinished(&pool).await).await;
-    assert_eq!(app.asked().iter().filter(|asked| is_of(asked, "limited")).count(), 1);
+    eventually("the other's events are delivered", 4, async || {
+        unfinished(&pool).await
+    })
+    .await;
+    assert_eq!(
+        app.asked()
+            .iter()
+            .filter(|asked| is_of(asked, "limited"))
+            .count(),
+        1
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_worker_gets_the_jobs_of_several_endpoints() {
     let database = database().await;
-    let gateway = start(&database, &format!("{SHOP}[[pull]]\nname = \"agent\"\nfrom = \"shop\"\n"), Vec::new()).await;
+    let gateway = start(
+        &database,
+        &format!("{SHOP}[[pull]]\nname = \"agent\"\nfrom = \"shop\"\n"),
+        Vec::new(),
+    )
+    .await;
     customer(&gateway, "flood", 8).await;
     customer(&gateway, "quiet", 1).await;
-    let claimed = post(&gateway, "pull/agent/claim", json!({"claim": "one", "max": 4})).await;
+    let claimed = post(
+        &gateway,
+        "pull/agent/claim",
+        json!({"claim": "one", "max": 4}),
+    )
+    .await;
     let is_quiet = |job: &&Value| job["body"].as_str().unwrap().contains("quiet");
-    assert_eq!(claimed["jobs"].as_array().unwrap().iter().filter(is_quiet).count(), 1, "{claimed}");
+    assert_eq!(
+        claimed["jobs"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(is_quiet)
+            .count(),
+        1,
+        "{claimed}"
+    );
     gateway.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_of_a_large_file_may_use_every_slot() {
     let database = database().await;
-    let source = |n| format!("[source.s{n}]\nprovider = \"github\"\nsecrets = [{{ literal = \"unused\" }}]\n");
+    let source = |n| {
+        format!("[source.s{n}]\nprovider = \"github\"\nsecrets = [{{ literal = \"unused\" }}]\n")
+    };
     let (handler, mut calls) = puppet(on("s*", &["*"]).name("all").concurrency(4));
-    let gateway = start(&database, &(0..40).map(source).collect::<String>(), vec![handler]).await;
+    let gateway = start(
+        &database,
+        &(0..40).map(source).collect::<String>(),
+        vec![handler],
+    )
+    .await;
     for n in 0..4 {
-        Signed::stripe_event(&format!("evt_{n}"), "invoice.paid", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        Signed::stripe_event(&format!("evt_{n}"), "invoice.paid", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
     }
-    running(&mut calls, "in_1", 4).await.into_iter().for_each(Call::succeed);
+    running(&mut calls, "in_1", 4)
+        .await
+        .into_iter()
+        .for_each(Call::succeed);
     gateway.shutdown().await;
 }

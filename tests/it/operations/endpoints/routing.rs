@@ -16,10 +16,17 @@ use crate::support::work::{execute, number, unfinished};
 /// A handler with lanes, and the source and downstream key of each event that it gets.
 fn noting(from: &str, name: &str) -> (Handler, UnboundedReceiver<(String, String)>) {
     let (seen, events) = unbounded_channel();
-    let handler = on(from, &["*"]).name(name).order(Order::Lane).run(move |_: Raw, cx: &mut Context| {
-        let _ = seen.send((cx.delivery().source().to_owned(), cx.idempotency_key().to_owned()));
-        async { Ok::<(), HandlerError>(()) }
-    });
+    let handler =
+        on(from, &["*"])
+            .name(name)
+            .order(Order::Lane)
+            .run(move |_: Raw, cx: &mut Context| {
+                let _ = seen.send((
+                    cx.delivery().source().to_owned(),
+                    cx.idempotency_key().to_owned(),
+                ));
+                async { Ok::<(), HandlerError>(()) }
+            });
     (handler, events)
 }
 
@@ -30,7 +37,10 @@ fn pull(name: &str, more: &str) -> String {
 
 /// Registers the handlers in `more`, as another process does that starts and stops.
 async fn declare(database: &TestDatabase, more: &str) {
-    start(database, &format!("{SHOP}{more}"), vec![]).await.shutdown().await;
+    start(database, &format!("{SHOP}{more}"), vec![])
+        .await
+        .shutdown()
+        .await;
 }
 
 async fn operate(gateway: &Running, path: &str, body: Value) -> Value {
@@ -55,10 +65,15 @@ async fn queued(pool: &PgPool) -> Vec<String> {
 async fn one_event_at_two_endpoints_has_two_receipts_lanes_and_keys() {
     counting();
     let (database, (handler, mut events)) = (database().await, noting("twins", "app"));
-    let (gateway, pool) =
-        (start(&database, &SHOP.replace("shop", "twins"), vec![handler]).await, database.pool().await);
+    let (gateway, pool) = (
+        start(&database, &SHOP.replace("shop", "twins"), vec![handler]).await,
+        database.pool().await,
+    );
     let generation = number(&pool, "select generation from hookgate.registry").await;
-    let (acme, bolt) = (Customer::of(&gateway, "twins.acme").await, Customer::of(&gateway, "twins.bolt").await);
+    let (acme, bolt) = (
+        Customer::of(&gateway, "twins.acme").await,
+        Customer::of(&gateway, "twins.bolt").await,
+    );
     assert_eq!(acme.send(&gateway, "1").await.outcome(), "accepted");
     let first = events.recv().await.unwrap();
     assert_eq!(bolt.send(&gateway, "1").await.outcome(), "accepted");
@@ -69,8 +84,14 @@ async fn one_event_at_two_endpoints_has_two_receipts_lanes_and_keys() {
 
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(bolt.send(&gateway, "1").await.outcome(), "duplicate");
-    assert_eq!(counter(r#"hookgate_duplicates_total{source="twins",act="noted"}"#), 1);
-    assert_eq!(number(&pool, "select generation from hookgate.registry").await, generation);
+    assert_eq!(
+        counter(r#"hookgate_duplicates_total{source="twins",act="noted"}"#),
+        1
+    );
+    assert_eq!(
+        number(&pool, "select generation from hookgate.registry").await,
+        generation
+    );
     gateway.shutdown().await;
 }
 
@@ -78,17 +99,34 @@ async fn one_event_at_two_endpoints_has_two_receipts_lanes_and_keys() {
 async fn a_handler_that_comes_after_an_endpoint_gets_its_events_and_conflicts() {
     let database = database().await;
     let template = format!("{SHOP}on_conflict = 'process'\n");
-    let (gateway, pool) = (start(&database, &template, vec![]).await, database.pool().await);
-    let (acme, bolt) = (Customer::of(&gateway, "shop.acme").await, Customer::of(&gateway, "shop.bolt").await);
+    let (gateway, pool) = (
+        start(&database, &template, vec![]).await,
+        database.pool().await,
+    );
+    let (acme, bolt) = (
+        Customer::of(&gateway, "shop.acme").await,
+        Customer::of(&gateway, "shop.bolt").await,
+    );
     assert_eq!(acme.send(&gateway, "1").await.outcome(), "unhandled");
 
-    declare(&database, &format!("on_conflict = 'process'\n{}", pull("late", ""))).await;
-    assert_eq!(count(&pool, "subscriptions where parent is not null").await, 0, "a new handler writes one row");
+    declare(
+        &database,
+        &format!("on_conflict = 'process'\n{}", pull("late", "")),
+    )
+    .await;
+    assert_eq!(
+        count(&pool, "subscriptions where parent is not null").await,
+        0,
+        "a new handler writes one row"
+    );
     let as_a_former_release = "\
         insert into hookgate.subscriptions (source, handler, patterns, ordering)
         select s.id, h.id, h.patterns, h.ordering from hookgate.sources s, hookgate.handlers h where s.name = 'shop.bolt'";
     execute(&pool, as_a_former_release).await;
-    let other_body = acme.event("1", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
+    let other_body = acme
+        .event("1", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     assert_eq!(other_body.outcome(), "conflict");
     assert_eq!(bolt.send(&gateway, "2").await.outcome(), "accepted");
     assert_eq!(queued(&pool).await, ["shop.acme late", "shop.bolt late"]);
@@ -103,13 +141,23 @@ async fn gateways_that_first_use_a_subscription_together_give_each_event_its_job
     for n in 0..10 {
         customers.push(Customer::of(&one, &format!("shop.c{n}")).await);
     }
-    let other = start(&database, &format!("{SHOP}{}{}", pull("a", ""), pull("b", "")), vec![]).await;
-    let sent = customers.iter().flat_map(|customer| [customer.send(&one, "1"), customer.send(&other, "2")]);
+    let other = start(
+        &database,
+        &format!("{SHOP}{}{}", pull("a", ""), pull("b", "")),
+        vec![],
+    )
+    .await;
+    let sent = customers
+        .iter()
+        .flat_map(|customer| [customer.send(&one, "1"), customer.send(&other, "2")]);
     for answer in futures_util::future::join_all(sent).await {
         assert_eq!(answer.outcome(), "accepted");
     }
     assert_eq!(queued(&pool).await.len(), 40);
-    assert_eq!(count(&pool, "subscriptions where parent is not null").await, 20);
+    assert_eq!(
+        count(&pool, "subscriptions where parent is not null").await,
+        20
+    );
     one.shutdown().await;
     other.shutdown().await;
 }
@@ -117,10 +165,16 @@ async fn gateways_that_first_use_a_subscription_together_give_each_event_its_job
 #[tokio::test]
 async fn ids_that_a_restored_backup_gave_to_another_endpoint_are_not_used() {
     let database = database().await;
-    let (gateway, pool) =
-        (start(&database, &format!("{SHOP}{}", pull("app", "")), vec![]).await, database.pool().await);
-    let (acme, bolt) = (Customer::of(&gateway, "shop.acme").await, Customer::of(&gateway, "shop.bolt").await);
-    let forget_events = "delete from hookgate.jobs; delete from hookgate.deliveries; delete from hookgate.receipts";
+    let (gateway, pool) = (
+        start(&database, &format!("{SHOP}{}", pull("app", "")), vec![]).await,
+        database.pool().await,
+    );
+    let (acme, bolt) = (
+        Customer::of(&gateway, "shop.acme").await,
+        Customer::of(&gateway, "shop.bolt").await,
+    );
+    let forget_events =
+        "delete from hookgate.jobs; delete from hookgate.deliveries; delete from hookgate.receipts";
     acme.send(&gateway, "1").await;
     bolt.send(&gateway, "1").await;
 
@@ -141,7 +195,10 @@ async fn ids_that_a_restored_backup_gave_to_another_endpoint_are_not_used() {
                   update hookgate.sources set name = 'shop.bolt' where name = 'shop.acme'";
     execute(&pool, rename).await;
     let refused = acme.send(&gateway, "3").await;
-    assert!(refused.status >= 500, "its sender must try again: {refused:?}");
+    assert!(
+        refused.status >= 500,
+        "its sender must try again: {refused:?}"
+    );
     assert_eq!(bolt.send(&gateway, "4").await.outcome(), "accepted");
     assert_eq!(queued(&pool).await, ["shop.bolt app"]);
     assert_eq!(count(&pool, "deliveries").await, 1);
@@ -152,8 +209,14 @@ async fn ids_that_a_restored_backup_gave_to_another_endpoint_are_not_used() {
 async fn a_replay_knows_what_was_filtered_and_reaches_a_later_handler() {
     let database = database().await;
     let picky = pull("picky", "when = [{ json = '/after', equals = 'wanted' }]");
-    let (gateway, pool) = (start(&database, &format!("{SHOP}{picky}"), vec![]).await, database.pool().await);
-    let answer = Customer::of(&gateway, "shop.acme").await.send(&gateway, "unwanted").await;
+    let (gateway, pool) = (
+        start(&database, &format!("{SHOP}{picky}"), vec![]).await,
+        database.pool().await,
+    );
+    let answer = Customer::of(&gateway, "shop.acme")
+        .await
+        .send(&gateway, "unwanted")
+        .await;
     assert_eq!(answer.outcome(), "filtered");
     declare(&database, &(picky + &pull("late", ""))).await;
 
@@ -169,9 +232,15 @@ async fn a_replay_knows_what_was_filtered_and_reaches_a_later_handler() {
 async fn jobs_of_endpoints_are_listed_moved_and_cancelled_by_template_or_handler() {
     let database = database().await;
     let old = pull("old", "order = 'lane'\nordering_key = ['json:/after']");
-    let (gateway, pool) = (start(&database, &format!("{SHOP}{old}"), vec![]).await, database.pool().await);
+    let (gateway, pool) = (
+        start(&database, &format!("{SHOP}{old}"), vec![]).await,
+        database.pool().await,
+    );
     for name in ["acme", "bolt", "cask"] {
-        Customer::of(&gateway, &format!("shop.{name}")).await.send(&gateway, name).await;
+        Customer::of(&gateway, &format!("shop.{name}"))
+            .await
+            .send(&gateway, name)
+            .await;
     }
     let listed = async |path: &str| get(&gateway, path).await["items"].as_array().map(Vec::len);
     for (path, expected) in [
@@ -184,15 +253,34 @@ async fn jobs_of_endpoints_are_listed_moved_and_cancelled_by_template_or_handler
     ] {
         assert_eq!(listed(path).await, Some(expected), "{path}");
     }
-    assert_eq!(get(&gateway, "lanes?source=shop.acme").await["items"][0]["order"], "lane");
+    assert_eq!(
+        get(&gateway, "lanes?source=shop.acme").await["items"][0]["order"],
+        "lane"
+    );
 
     declare(&database, &(old + &pull("new", ""))).await;
-    let moved = operate(&gateway, "handlers/old/redrive", json!({ "to": "new", "count": 3 })).await;
+    let moved = operate(
+        &gateway,
+        "handlers/old/redrive",
+        json!({ "to": "new", "count": 3 }),
+    )
+    .await;
     assert_eq!(moved["moved"], 3);
-    assert_eq!(queued(&pool).await, ["shop.acme new", "shop.bolt new", "shop.cask new"]);
-    operate(&gateway, "jobs/cancel", json!({ "source": "shop.bolt", "handler": "new", "count": 1 })).await;
+    assert_eq!(
+        queued(&pool).await,
+        ["shop.acme new", "shop.bolt new", "shop.cask new"]
+    );
+    operate(
+        &gateway,
+        "jobs/cancel",
+        json!({ "source": "shop.bolt", "handler": "new", "count": 1 }),
+    )
+    .await;
     assert_eq!(queued(&pool).await, ["shop.acme new", "shop.cask new"]);
-    assert_eq!(operate(&gateway, "handlers/new/retire", json!({})).await["cancelled"], 2);
+    assert_eq!(
+        operate(&gateway, "handlers/new/retire", json!({})).await["cancelled"],
+        2
+    );
     assert_eq!(unfinished(&pool).await, 0);
     gateway.shutdown().await;
 }
@@ -202,22 +290,41 @@ async fn each_endpoint_runs_its_own_newest_event() {
     let (database, (seen, mut events)) = (database().await, unbounded_channel());
     let latest = || {
         let seen = seen.clone();
-        let named = on("shop", &["*"]).name("app").order(Order::Latest).ordering_key(&["json:/object"]);
+        let named = on("shop", &["*"])
+            .name("app")
+            .order(Order::Latest)
+            .ordering_key(&["json:/object"]);
         named.run(move |body: Value, cx: &mut Context| {
             let _ = seen.send(format!("{} {}", cx.delivery().source(), body["n"]));
             async { Ok::<(), HandlerError>(()) }
         })
     };
-    start(&database, SHOP, vec![latest()]).await.shutdown().await;
+    start(&database, SHOP, vec![latest()])
+        .await
+        .shutdown()
+        .await;
     let receiving = start(&database, SHOP, vec![]).await;
-    let (acme, bolt) = (Customer::of(&receiving, "shop.acme").await, Customer::of(&receiving, "shop.bolt").await);
+    let (acme, bolt) = (
+        Customer::of(&receiving, "shop.acme").await,
+        Customer::of(&receiving, "shop.bolt").await,
+    );
     for (n, customer) in [&acme, &bolt, &acme, &bolt].into_iter().enumerate() {
-        let event = customer.event(&n.to_string(), "push", json!({ "object": "o", "n": n }).to_string());
-        assert_eq!(event.send(receiving.ingest_addr().unwrap()).await.outcome(), "accepted");
+        let event = customer.event(
+            &n.to_string(),
+            "push",
+            json!({ "object": "o", "n": n }).to_string(),
+        );
+        assert_eq!(
+            event.send(receiving.ingest_addr().unwrap()).await.outcome(),
+            "accepted"
+        );
     }
     receiving.shutdown().await;
 
-    let (gateway, pool) = (start(&database, SHOP, vec![latest()]).await, database.pool().await);
+    let (gateway, pool) = (
+        start(&database, SHOP, vec![latest()]).await,
+        database.pool().await,
+    );
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     gateway.shutdown().await;
     let mut ran: Vec<String> = std::iter::from_fn(|| events.try_recv().ok()).collect();
@@ -228,8 +335,10 @@ async fn each_endpoint_runs_its_own_newest_event() {
 #[tokio::test]
 async fn a_file_is_declared_with_a_few_statements_and_writes_no_row_of_an_endpoint() {
     let database = database().await;
-    let (gateway, pool) =
-        (start(&database, &format!("{SHOP}{}", pull("app", "")), vec![]).await, database.pool().await);
+    let (gateway, pool) = (
+        start(&database, &format!("{SHOP}{}", pull("app", "")), vec![]).await,
+        database.pool().await,
+    );
     Customer::of(&gateway, "shop.acme").await;
     gateway.shutdown().await;
     let writers = "select (select xmin::text::bigint from hookgate.sources where template is not null)
@@ -244,12 +353,26 @@ async fn a_file_is_declared_with_a_few_statements_and_writes_no_row_of_an_endpoi
         create trigger counted after insert on hookgate.subscriptions execute function public.counted()";
     execute(&pool, counted).await;
 
-    let pair =
-        |n| format!("[source.s{n}]\nprovider = 'github'\nsecrets = ['s']\n[[pull]]\nname = 'h{n}'\nfrom = 's{n}'\n");
+    let pair = |n| {
+        format!(
+            "[source.s{n}]\nprovider = 'github'\nsecrets = ['s']\n[[pull]]\nname = 'h{n}'\nfrom = 's{n}'\n"
+        )
+    };
     let many: String = (0..50).map(pair).collect();
-    declare(&database, &format!("weight = 2\n{}{many}", pull("app", "events = ['push']"))).await;
+    declare(
+        &database,
+        &format!("weight = 2\n{}{many}", pull("app", "events = ['push']")),
+    )
+    .await;
     assert_eq!(count(&pool, "subscriptions where active").await, 51);
-    assert_eq!(count(&pool, "routes where parent is not null and active and 'push' = any(patterns)").await, 1);
+    assert_eq!(
+        count(
+            &pool,
+            "routes where parent is not null and active and 'push' = any(patterns)"
+        )
+        .await,
+        1
+    );
     assert!(number(&pool, "select last_value from public.statements").await < 10);
     assert_eq!(number(&pool, writers).await, before);
 }

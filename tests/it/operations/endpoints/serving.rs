@@ -21,7 +21,10 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// The status that a new event gets.
 async fn status(customer: &Customer, gateway: &Running) -> u16 {
-    customer.send(gateway, &uuid::Uuid::new_v4().to_string()).await.status
+    customer
+        .send(gateway, &uuid::Uuid::new_v4().to_string())
+        .await
+        .status
 }
 
 fn key_of(customer: &Customer) -> &str {
@@ -32,9 +35,22 @@ fn key_of(customer: &Customer) -> &str {
 async fn an_endpoint_takes_only_its_own_url_and_secret() {
     let database = database().await;
     let gateway = start(&database, SHOP, vec![]).await;
-    let (acme, other) = (Customer::of(&gateway, "shop.acme").await, Customer::of(&gateway, "shop.other").await);
+    let (acme, other) = (
+        Customer::of(&gateway, "shop.acme").await,
+        Customer::of(&gateway, "shop.other").await,
+    );
     assert_eq!(status(&acme, &gateway).await, 202);
-    assert_eq!(status(&Customer { secret: other.secret.clone(), ..acme.clone() }, &gateway).await, 401);
+    assert_eq!(
+        status(
+            &Customer {
+                secret: other.secret.clone(),
+                ..acme.clone()
+            },
+            &gateway
+        )
+        .await,
+        401
+    );
     let (own, foreign) = (key_of(&acme), key_of(&other));
     for path in [
         format!("/in/shop.acme/{foreign}"),
@@ -46,10 +62,24 @@ async fn an_endpoint_takes_only_its_own_url_and_secret() {
         "/in/shop.acme".to_owned(),
         "/in/shop".to_owned(),
     ] {
-        assert_eq!(status(&Customer { path: path.clone(), ..acme.clone() }, &gateway).await, 404, "{path}");
+        assert_eq!(
+            status(
+                &Customer {
+                    path: path.clone(),
+                    ..acme.clone()
+                },
+                &gateway
+            )
+            .await,
+            404,
+            "{path}"
+        );
     }
     let pool = database.pool().await;
-    eventually("the forged one is kept", 1, async || count(&pool, "refusals").await).await;
+    eventually("the forged one is kept", 1, async || {
+        count(&pool, "refusals").await
+    })
+    .await;
     assert_eq!(count(&pool, "deliveries").await, 1);
     assert_eq!(tables_with(&pool, own).await, Vec::<String>::new());
     gateway.shutdown().await;
@@ -59,23 +89,62 @@ async fn an_endpoint_takes_only_its_own_url_and_secret() {
 async fn a_former_secret_and_a_former_url_work_until_their_overlap_ends() {
     let database = database().await;
     let gateway = start(&database, SHOP, vec![]).await;
-    let (endpoints, old) = (gateway.endpoints(), Customer::of(&gateway, "shop.acme").await);
+    let (endpoints, old) = (
+        gateway.endpoints(),
+        Customer::of(&gateway, "shop.acme").await,
+    );
     assert_eq!(status(&old, &gateway).await, 202);
 
-    endpoints.set_secret("shop.acme", "the-new-secret", HOUR).await.unwrap();
-    let new = Customer { secret: "the-new-secret".into(), ..old.clone() };
-    assert_eq!([status(&new, &gateway).await, status(&old, &gateway).await], [202, 202]);
-    assert_eq!(count(&database.pool().await, "deliveries where secret = 1").await, 1);
+    endpoints
+        .set_secret("shop.acme", "the-new-secret", HOUR)
+        .await
+        .unwrap();
+    let new = Customer {
+        secret: "the-new-secret".into(),
+        ..old.clone()
+    };
+    assert_eq!(
+        [status(&new, &gateway).await, status(&old, &gateway).await],
+        [202, 202]
+    );
+    assert_eq!(
+        count(&database.pool().await, "deliveries where secret = 1").await,
+        1
+    );
     // Nothing is written when the overlap ends.
-    endpoints.set_secret("shop.acme", "the-new-secret", Duration::from_secs(1)).await.unwrap();
-    eventually("the former secret expires", 401, async || status(&old, &gateway).await).await;
+    endpoints
+        .set_secret("shop.acme", "the-new-secret", Duration::from_secs(1))
+        .await
+        .unwrap();
+    eventually("the former secret expires", 401, async || {
+        status(&old, &gateway).await
+    })
+    .await;
 
-    let at = |endpoint: hookgate::Endpoint| Customer { path: endpoint.path().unwrap().into(), ..new.clone() };
+    let at = |endpoint: hookgate::Endpoint| Customer {
+        path: endpoint.path().unwrap().into(),
+        ..new.clone()
+    };
     let second = at(endpoints.rotate_url("shop.acme", HOUR).await.unwrap());
-    assert_eq!([status(&second, &gateway).await, status(&new, &gateway).await], [202, 202]);
-    let third = at(endpoints.rotate_url("shop.acme", Duration::from_secs(1)).await.unwrap());
-    eventually("the former URL expires", 404, async || status(&second, &gateway).await).await;
-    assert_eq!([status(&third, &gateway).await, status(&new, &gateway).await], [202, 404]);
+    assert_eq!(
+        [
+            status(&second, &gateway).await,
+            status(&new, &gateway).await
+        ],
+        [202, 202]
+    );
+    let third = at(endpoints
+        .rotate_url("shop.acme", Duration::from_secs(1))
+        .await
+        .unwrap());
+    eventually("the former URL expires", 404, async || {
+        status(&second, &gateway).await
+    })
+    .await;
+    assert_eq!(
+        [status(&third, &gateway).await, status(&new, &gateway).await],
+        [202, 404]
+    );
     gateway.shutdown().await;
 }
 
@@ -83,18 +152,44 @@ async fn a_former_secret_and_a_former_url_work_until_their_overlap_ends() {
 async fn what_came_before_the_secret_is_released_once_it_is_set() {
     let database = database().await;
     let (pool, gateway) = (database.pool().await, start(&database, SHOP, vec![]).await);
-    let endpoint = gateway.endpoints().put(EndpointSpec::new("shop.acme")).await.unwrap();
-    let acme = Customer { path: endpoint.path().unwrap().into(), secret: "shown-only-later".into() };
+    let endpoint = gateway
+        .endpoints()
+        .put(EndpointSpec::new("shop.acme"))
+        .await
+        .unwrap();
+    let acme = Customer {
+        path: endpoint.path().unwrap().into(),
+        secret: "shown-only-later".into(),
+    };
     assert_eq!(acme.send(&gateway, "early").await.status, 401);
-    eventually("it is kept", 1, async || count(&pool, "refusals where reason = 'no_secret'").await).await;
-    let release = async || post(&gateway, "refusals/release", json!({"filter": {"source": "shop.acme"}})).await.1;
+    eventually("it is kept", 1, async || {
+        count(&pool, "refusals where reason = 'no_secret'").await
+    })
+    .await;
+    let release = async || {
+        post(
+            &gateway,
+            "refusals/release",
+            json!({"filter": {"source": "shop.acme"}}),
+        )
+        .await
+        .1
+    };
     assert_eq!(release().await["refused"], 1);
 
-    gateway.endpoints().set_secret("shop.acme", &acme.secret, HOUR).await.unwrap();
+    gateway
+        .endpoints()
+        .set_secret("shop.acme", &acme.secret, HOUR)
+        .await
+        .unwrap();
     assert_eq!(release().await["released"], 1);
     assert_eq!(acme.send(&gateway, "early").await.outcome(), "duplicate");
-    let of_acme = "deliveries d join hookgate.sources s on s.id = d.source where s.name = 'shop.acme'";
-    assert_eq!((count(&pool, of_acme).await, count(&pool, "refusals").await), (1, 0));
+    let of_acme =
+        "deliveries d join hookgate.sources s on s.id = d.source where s.name = 'shop.acme'";
+    assert_eq!(
+        (count(&pool, of_acme).await, count(&pool, "refusals").await),
+        (1, 0)
+    );
     gateway.shutdown().await;
 }
 
@@ -108,19 +203,42 @@ async fn each_endpoint_has_its_own_limits_which_a_new_secret_does_not_reset() {
     let (pool, gateway) = (database.pool().await, start(&database, &file, vec![]).await);
     for template in ["shop", "peers"] {
         let name = format!("{template}.loud");
-        let (loud, quiet) =
-            (Customer::of(&gateway, &name).await, Customer::of(&gateway, &format!("{template}.quiet")).await);
-        assert_eq!([status(&quiet, &gateway).await, status(&quiet, &gateway).await], [202, 429]);
+        let (loud, quiet) = (
+            Customer::of(&gateway, &name).await,
+            Customer::of(&gateway, &format!("{template}.quiet")).await,
+        );
+        assert_eq!(
+            [
+                status(&quiet, &gateway).await,
+                status(&quiet, &gateway).await
+            ],
+            [202, 429]
+        );
         assert_eq!(status(&loud, &gateway).await, 202);
-        gateway.endpoints().set_secret(&name, "the-new-secret", HOUR).await.unwrap();
-        let loud = Customer { secret: "the-new-secret".into(), ..loud };
+        gateway
+            .endpoints()
+            .set_secret(&name, "the-new-secret", HOUR)
+            .await
+            .unwrap();
+        let loud = Customer {
+            secret: "the-new-secret".into(),
+            ..loud
+        };
         for _ in 0..5 {
             assert_eq!(status(&loud, &gateway).await, 429);
         }
     }
     gateway.shutdown().await;
-    let of = |name: &str| format!("refusals r join hookgate.sources s on s.id = r.source where s.name = '{name}'");
-    assert_eq!((count(&pool, &of("shop.loud")).await, count(&pool, &of("shop.quiet")).await), (2, 1));
+    let of = |name: &str| {
+        format!("refusals r join hookgate.sources s on s.id = r.source where s.name = '{name}'")
+    };
+    assert_eq!(
+        (
+            count(&pool, &of("shop.loud")).await,
+            count(&pool, &of("shop.quiet")).await
+        ),
+        (2, 1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,19 +246,50 @@ async fn metrics_and_counts_name_the_template_and_the_log_names_the_endpoint() {
     enable_housekeeping();
     counting();
     let database = database().await;
-    let gateway = start(&database, "[source.labelled]\ntemplate = true\nprovider = 'github'\n", vec![]).await;
+    let gateway = start(
+        &database,
+        "[source.labelled]\ntemplate = true\nprovider = 'github'\n",
+        vec![],
+    )
+    .await;
     for name in ["labelled.a", "labelled.b"] {
         let customer = Customer::of(&gateway, name).await;
         assert_eq!(status(&customer, &gateway).await, 202);
-        assert_eq!(status(&Customer { secret: "wrong".into(), ..customer }, &gateway).await, 401);
+        assert_eq!(
+            status(
+                &Customer {
+                    secret: "wrong".into(),
+                    ..customer
+                },
+                &gateway
+            )
+            .await,
+            401
+        );
     }
-    let stranger = Customer { path: "/in/labelled.made-up/key".into(), secret: "any".into() };
+    let stranger = Customer {
+        path: "/in/labelled.made-up/key".into(),
+        secret: "any".into(),
+    };
     assert_eq!(status(&stranger, &gateway).await, 404);
 
-    assert_eq!(counter(r#"hookgate_requests_total{source="labelled",outcome="refused"}"#), 2);
-    let metrics = client().get(format!("http://{}/metrics", gateway.operator_addr().unwrap())).send().await.unwrap();
+    assert_eq!(
+        counter(r#"hookgate_requests_total{source="labelled",outcome="refused"}"#),
+        2
+    );
+    let metrics = client()
+        .get(format!(
+            "http://{}/metrics",
+            gateway.operator_addr().unwrap()
+        ))
+        .send()
+        .await
+        .unwrap();
     let metrics = metrics.text().await.unwrap();
-    assert!(metrics.contains("labelled") && !metrics.contains("labelled."), "{metrics}");
+    assert!(
+        metrics.contains("labelled") && !metrics.contains("labelled."),
+        "{metrics}"
+    );
     let refusals = get(&gateway, "refusals").await;
     let counts = json!([
         {"source": "labelled", "reason": "signature_mismatch", "refusals": 2},
@@ -148,6 +297,9 @@ async fn metrics_and_counts_name_the_template_and_the_log_names_the_endpoint() {
     ]);
     assert_eq!(refusals["counts"], counts);
     let refusals = refusals.to_string();
-    assert!(refusals.contains("labelled.b") && !refusals.contains("made-up"), "{refusals}");
+    assert!(
+        refusals.contains("labelled.b") && !refusals.contains("made-up"),
+        "{refusals}"
+    );
     gateway.shutdown().await;
 }

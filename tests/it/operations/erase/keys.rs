@@ -19,7 +19,11 @@ async fn succeed(_: Raw, _: &mut Context) -> Result<(), HandlerError> {
 
 /// A handler that orders the events of `source` by the value at `place`.
 pub(super) fn ordering(source: &str, name: &str, place: &str) -> Handler {
-    on(source, &["*"]).name(name).order(Order::Lane).ordering_key(&[place]).run(succeed)
+    on(source, &["*"])
+        .name(name)
+        .order(Order::Lane)
+        .ordering_key(&[place])
+        .run(succeed)
 }
 
 pub(super) const CUSTOMER: &str = "json:/data/object/customer";
@@ -27,13 +31,22 @@ pub(super) const CUSTOMER: &str = "json:/data/object/customer";
 /// An invoice event, whose source key is `in_{n}`.
 pub(super) fn invoice(n: u32, customer: &str) -> Signed {
     let object = json!({"id": format!("in_{n}"), "customer": customer, "referrer": "cus_1"});
-    Signed::stripe(json!({"id": format!("evt_{n}"), "type": "invoice.paid", "data": {"object": object}}).to_string())
+    Signed::stripe(
+        json!({"id": format!("evt_{n}"), "type": "invoice.paid", "data": {"object": object}})
+            .to_string(),
+    )
 }
 
 pub(super) async fn handled(gateway: &Running, pool: &PgPool, requests: &[Signed]) -> Vec<String> {
     let mut ids = Vec::new();
     for request in requests {
-        ids.push(request.send(gateway.ingest_addr().expect("listens")).await.id().to_owned());
+        ids.push(
+            request
+                .send(gateway.ingest_addr().expect("listens"))
+                .await
+                .id()
+                .to_owned(),
+        );
     }
     eventually("all is done", 0, async || unfinished(pool).await).await;
     ids
@@ -59,19 +72,43 @@ pub(super) async fn hold(gateway: &Running, mut asked: Value) -> Value {
 
 async fn erased(pool: &PgPool) -> Vec<String> {
     let sql = "select id::text from hookgate.deliveries where erased_at is not null order by id";
-    sqlx::query_scalar(sql).fetch_all(pool).await.expect("read deliveries")
+    sqlx::query_scalar(sql)
+        .fetch_all(pool)
+        .await
+        .expect("read deliveries")
 }
 
 #[tokio::test]
 async fn a_handlers_own_key_is_erased_held_and_replayed_like_the_sources() {
-    let sealing = format!("[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n", "A".repeat(43));
+    let sealing = format!(
+        "[secrets]\nseal_payloads = true\nsealing_key = {{ literal = \"{}=\" }}\n",
+        "A".repeat(43)
+    );
     for more in ["", &sealing] {
         let (database, pool) = database_with_effects().await;
-        let gateway = start(&database, more, vec![ordering("stripe", "billing", CUSTOMER)]).await;
-        let ids = handled(&gateway, &pool, &[invoice(1, "cus_2"), invoice(2, "cus_20"), invoice(3, "cus_3")]).await;
+        let gateway = start(
+            &database,
+            more,
+            vec![ordering("stripe", "billing", CUSTOMER)],
+        )
+        .await;
+        let ids = handled(
+            &gateway,
+            &pool,
+            &[
+                invoice(1, "cus_2"),
+                invoice(2, "cus_20"),
+                invoice(3, "cus_3"),
+            ],
+        )
+        .await;
 
         let listed = get(&gateway, "deliveries?key=cus_2").await;
-        assert_eq!((listed["items"][0]["id"].as_str(), listed["items"].get(1)), (Some(&*ids[0]), None), "{listed}");
+        assert_eq!(
+            (listed["items"][0]["id"].as_str(), listed["items"].get(1)),
+            (Some(&*ids[0]), None),
+            "{listed}"
+        );
         let replay = json!({"filter": {"ordering_key": "cus_2"}, "force": true, "plan": true});
         assert_eq!(post(&gateway, "replays", replay).await.1["deliveries"], 1);
         assert_eq!(plan(&gateway, with_key("cus_2")).await["deliveries"], 1);
@@ -80,7 +117,11 @@ async fn a_handlers_own_key_is_erased_held_and_replayed_like_the_sources() {
 
         assert_eq!(hold(&gateway, with_key("cus_3")).await["deliveries"], 1);
         let erasure = erase(&gateway, json!({"filter": {"source": "stripe"}})).await;
-        assert_eq!((&erasure["erased"], &erasure["left_held"]), (&json!(1), &json!(1)), "{erasure}");
+        assert_eq!(
+            (&erasure["erased"], &erasure["left_held"]),
+            (&json!(1), &json!(1)),
+            "{erasure}"
+        );
         assert_eq!(erased(&pool).await, ids[..2]);
         assert_eq!(tables_with(&pool, "cus_20").await, Vec::<String>::new());
         gateway.shutdown().await;
@@ -90,11 +131,18 @@ async fn a_handlers_own_key_is_erased_held_and_replayed_like_the_sources() {
 #[tokio::test]
 async fn a_handlers_own_key_of_a_later_event_in_a_batch_counts() {
     let (database, pool) = database_with_effects().await;
-    let source =
-        format!("[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n");
-    let gateway = start(&database, &source, vec![ordering("gocardless", "book", "json:/customer")]).await;
+    let source = format!(
+        "[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{{ literal = {GITHUB_SECRET:?} }}]\n"
+    );
+    let gateway = start(
+        &database,
+        &source,
+        vec![ordering("gocardless", "book", "json:/customer")],
+    )
+    .await;
     let batch = |n: u32, customers: [&str; 2]| {
-        let events = customers.map(|customer| json!({"id": format!("{n}{customer}"), "customer": customer}));
+        let events =
+            customers.map(|customer| json!({"id": format!("{n}{customer}"), "customer": customer}));
         Signed::gocardless(json!({"events": events}).to_string())
     };
     for request in [batch(1, ["cus_1", "cus_2"]), batch(2, ["cus_1", "cus_20"])] {
@@ -102,7 +150,10 @@ async fn a_handlers_own_key_of_a_later_event_in_a_batch_counts() {
     }
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(erase(&gateway, with_key("cus_2")).await["erased"], 1);
-    assert_eq!(count(&pool, "deliveries where position('cus_20' in body) > 0").await, 1);
+    assert_eq!(
+        count(&pool, "deliveries where position('cus_20' in body) > 0").await,
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -115,7 +166,10 @@ async fn a_handlers_own_key_covers_what_was_stored_before_the_handler() {
     hold(&gateway, with_key("cus_3")).await;
     gateway.shutdown().await;
     let gateway = start(&database, "", vec![ordering("stripe", "billing", CUSTOMER)]).await;
-    assert_eq!(erase(&gateway, json!({"filter": {"source": "stripe"}})).await["left_held"], 1);
+    assert_eq!(
+        erase(&gateway, json!({"filter": {"source": "stripe"}})).await["left_held"],
+        1
+    );
     assert_eq!(erased(&pool).await, ids[..1]);
     gateway.shutdown().await;
 }
@@ -127,15 +181,24 @@ async fn a_handlers_former_key_covers_what_was_not_read_before_it_changed() {
     let ids = handled(&gateway, &pool, &[invoice(1, "cus_2"), invoice(2, "cus_3")]).await;
     gateway.shutdown().await;
     for place in [CUSTOMER, "json:/id"] {
-        start(&database, "", vec![ordering("stripe", "billing", place)]).await.shutdown().await;
+        start(&database, "", vec![ordering("stripe", "billing", place)])
+            .await
+            .shutdown()
+            .await;
     }
-    let keyless = on("stripe", &["*"]).name("billing").order(Order::Lane).run(succeed);
+    let keyless = on("stripe", &["*"])
+        .name("billing")
+        .order(Order::Lane)
+        .run(succeed);
     let gateway = start(&database, "", vec![keyless]).await;
     handled(&gateway, &pool, &[invoice(3, "cus_2")]).await;
     assert_eq!(erase(&gateway, with_key("cus_2")).await["erased"], 1);
     assert_eq!(erased(&pool).await, ids[..1]);
     hold(&gateway, with_key("cus_3")).await;
-    assert_eq!(erase(&gateway, json!({"filter": {"source": "stripe"}})).await["left_held"], 1);
+    assert_eq!(
+        erase(&gateway, json!({"filter": {"source": "stripe"}})).await["left_held"],
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -143,7 +206,14 @@ async fn a_handlers_former_key_covers_what_was_not_read_before_it_changed() {
 async fn a_hold_on_a_handlers_own_key_survives_retention() {
     enable_housekeeping();
     let (database, pool) = database_with_effects().await;
-    start(&database, "", vec![ordering("stripe", "billing", "json:/customer")]).await.shutdown().await;
+    start(
+        &database,
+        "",
+        vec![ordering("stripe", "billing", "json:/customer")],
+    )
+    .await
+    .shutdown()
+    .await;
     old_day(&pool, "short", day(1)).await;
     let (held, other) = (id(day(1), 98), id(day(1), 99));
     execute(
@@ -160,9 +230,14 @@ async fn a_hold_on_a_handlers_own_key_survives_retention() {
     )
     .await;
     let gateway = maintained(&database).await;
-    eventually("the other one is gone", 0, async || count(&pool, &format!("deliveries where id = '{other}'")).await)
-        .await;
-    assert_eq!(count(&pool, &format!("deliveries where id = '{held}'")).await, 1);
+    eventually("the other one is gone", 0, async || {
+        count(&pool, &format!("deliveries where id = '{other}'")).await
+    })
+    .await;
+    assert_eq!(
+        count(&pool, &format!("deliveries where id = '{held}'")).await,
+        1
+    );
     gateway.shutdown().await;
 }
 
@@ -171,7 +246,12 @@ async fn a_key_too_long_to_store_whole_is_found_and_the_lane_without_a_key_is_no
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
     let long = "k".repeat(600);
-    handled(&gateway, &pool, &[Signed::stripe_event("evt_1", "a.b", &long)]).await;
+    handled(
+        &gateway,
+        &pool,
+        &[Signed::stripe_event("evt_1", "a.b", &long)],
+    )
+    .await;
     assert_eq!(plan(&gateway, with_key(&long)).await["deliveries"], 1);
     let (status, problem) = post(&gateway, "erasures", with_key("(no key)")).await;
     assert_eq!(status, StatusCode::BAD_REQUEST, "{problem}");
@@ -182,12 +262,22 @@ async fn a_key_too_long_to_store_whole_is_found_and_the_lane_without_a_key_is_no
 async fn a_lane_that_has_outlived_its_deliveries_loses_its_key() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", vec![ordering("stripe", "billing", CUSTOMER)]).await;
-    handled(&gateway, &pool, &[invoice(1, "cus_2"), invoice(2, "cus_20")]).await;
+    handled(
+        &gateway,
+        &pool,
+        &[invoice(1, "cus_2"), invoice(2, "cus_20")],
+    )
+    .await;
     execute(&pool, "delete from hookgate.deliveries").await;
     assert_eq!(plan(&gateway, with_key("cus_2")).await["lanes"], 1);
     assert_eq!(erase(&gateway, with_key("cus_2")).await["lanes"], 1);
     let lanes = get(&gateway, "lanes?state=idle").await;
-    let mut keys: Vec<_> = lanes["items"].as_array().expect("items").iter().map(|lane| lane["key"].as_str()).collect();
+    let mut keys: Vec<_> = lanes["items"]
+        .as_array()
+        .expect("items")
+        .iter()
+        .map(|lane| lane["key"].as_str())
+        .collect();
     keys.sort_unstable();
     assert_eq!(keys, [Some(""), Some("cus_20")]);
     gateway.shutdown().await;
@@ -197,16 +287,25 @@ async fn a_lane_that_has_outlived_its_deliveries_loses_its_key() {
 async fn a_key_stays_known_when_its_handler_orders_by_something_else() {
     let (database, pool) = database_with_effects().await;
     let gateway = start(&database, "", Vec::new()).await;
-    let earlier = handled(&gateway, &pool, &[invoice(1, "cus_2")]).await.remove(0);
+    let earlier = handled(&gateway, &pool, &[invoice(1, "cus_2")])
+        .await
+        .remove(0);
     gateway.shutdown().await;
     let gateway = start(&database, "", vec![ordering("stripe", "billing", CUSTOMER)]).await;
     assert_eq!(
-        post(&gateway, &format!("deliveries/{earlier}/replay"), json!({})).await.1["queued"],
+        post(&gateway, &format!("deliveries/{earlier}/replay"), json!({}))
+            .await
+            .1["queued"],
         json!(["billing"])
     );
     handled(&gateway, &pool, &[invoice(2, "cus_2"), invoice(3, "cus_3")]).await;
     gateway.shutdown().await;
-    let gateway = start(&database, "", vec![ordering("stripe", "billing", "json:/type")]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![ordering("stripe", "billing", "json:/type")],
+    )
+    .await;
     assert_eq!(erase(&gateway, with_key("cus_2")).await["erased"], 2);
     assert_eq!(tables_with(&pool, "cus_2").await, ["erasures"]);
     gateway.shutdown().await;
@@ -220,7 +319,10 @@ async fn an_empty_value_in_a_filter_is_refused() {
         for (path, asked) in [
             ("erasures", json!({"filter": {name: ""}})),
             ("erasures", json!({"filter": {name: ""}, "plan": true})),
-            ("legal-holds", json!({"filter": {name: ""}, "reason": "case 12"})),
+            (
+                "legal-holds",
+                json!({"filter": {name: ""}, "reason": "case 12"}),
+            ),
             ("replays", json!({"filter": {name: ""}, "plan": true})),
         ] {
             let (status, problem) = post(&gateway, path, asked).await;

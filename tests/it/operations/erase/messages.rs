@@ -13,8 +13,14 @@ use crate::support::work::{database_with_effects, unfinished};
 
 /// Publishes what it got under another key: first as `first`, and when it gets that message, as `second`.
 async fn pass_on(raw: Raw, cx: &mut Context) -> Result<(), HandlerError> {
-    let topic = if cx.delivery().event_type() == Some("first") { "second" } else { "first" };
-    cx.publish(topic, String::from_utf8_lossy(&raw.0)).key("orders").await
+    let topic = if cx.delivery().event_type() == Some("first") {
+        "second"
+    } else {
+        "first"
+    };
+    cx.publish(topic, String::from_utf8_lossy(&raw.0))
+        .key("orders")
+        .await
 }
 
 #[tokio::test]
@@ -22,13 +28,19 @@ async fn messages_go_and_stay_with_the_delivery_that_they_came_from() {
     let (database, pool) = database_with_effects().await;
     let handlers = vec![
         on("stripe", &["*"]).name("one").run(pass_on),
-        on("@outbox", &["first"]).name("two").order(Order::Lane).run(pass_on),
+        on("@outbox", &["first"])
+            .name("two")
+            .order(Order::Lane)
+            .run(pass_on),
     ];
     let gateway = start(&database, "", handlers).await;
     for (id, key) in [("evt_1", MARK), ("evt_2", "bob")] {
         deliver(&gateway, id, key).await;
     }
-    eventually("all are recorded", 6, async || count(&pool, "deliveries").await).await;
+    eventually("all are recorded", 6, async || {
+        count(&pool, "deliveries").await
+    })
+    .await;
     eventually("all is done", 0, async || unfinished(&pool).await).await;
 
     assert_eq!(plan(&gateway, with_key(MARK)).await["deliveries"], 3);
@@ -37,7 +49,11 @@ async fn messages_go_and_stay_with_the_delivery_that_they_came_from() {
 
     assert_eq!(hold(&gateway, with_key("bob")).await["deliveries"], 3);
     let erasure = erase(&gateway, with_key("orders")).await;
-    assert_eq!((&erasure["erased"], &erasure["left_held"]), (&json!(0), &json!(2)), "{erasure}");
+    assert_eq!(
+        (&erasure["erased"], &erasure["left_held"]),
+        (&json!(0), &json!(2)),
+        "{erasure}"
+    );
     gateway.shutdown().await;
 }
 
@@ -45,16 +61,28 @@ async fn messages_go_and_stay_with_the_delivery_that_they_came_from() {
 async fn the_plan_counts_compensations_and_none_keeps_its_key() {
     let (database, pool) = database_with_effects().await;
     let (undo, mut compensations) = puppet(compensation("undo"));
-    let gateway = start(&database, "", vec![on("stripe", &["*"]).name("undone").run(undone), undo]).await;
+    let gateway = start(
+        &database,
+        "",
+        vec![on("stripe", &["*"]).name("undone").run(undone), undo],
+    )
+    .await;
     deliver(&gateway, "evt_1", MARK).await;
     let undoing = compensations.next().await;
     let asked = json!({"filter": {"ordering_key": MARK}, "unfinished": true});
     let planned = plan(&gateway, asked.clone()).await;
-    assert_eq!((&planned["deliveries"], &planned["left_unfinished"]), (&json!(0), &json!(2)), "{planned}");
+    assert_eq!(
+        (&planned["deliveries"], &planned["left_unfinished"]),
+        (&json!(0), &json!(2)),
+        "{planned}"
+    );
     undoing.succeed();
     eventually("all is done", 0, async || unfinished(&pool).await).await;
     assert_eq!(plan(&gateway, asked.clone()).await["deliveries"], 2);
     assert_eq!(erase(&gateway, asked).await["erased"], 2);
-    assert_eq!(count(&pool, "compensations where ordering_key <> ''").await, 0);
+    assert_eq!(
+        count(&pool, "compensations where ordering_key <> ''").await,
+        0
+    );
     gateway.shutdown().await;
 }

@@ -13,19 +13,35 @@ use crate::support::work::{database_with_effects, execute};
 
 /// Sends invoice number `n` of this customer to a source with a wrong secret, and waits until it is in the quarantine.
 async fn refuse(gateway: &Running, pool: &PgPool, n: u32, customer: &str) {
-    assert_eq!(invoice(n, customer).to("shop").send(gateway.ingest_addr().expect("listens")).await.status, 401);
-    eventually("it is kept", true, async || kept(pool).await.contains(&format!("evt_{n}"))).await;
+    assert_eq!(
+        invoice(n, customer)
+            .to("shop")
+            .send(gateway.ingest_addr().expect("listens"))
+            .await
+            .status,
+        401
+    );
+    eventually("it is kept", true, async || {
+        kept(pool).await.contains(&format!("evt_{n}"))
+    })
+    .await;
 }
 
 async fn kept(pool: &PgPool) -> Vec<String> {
     let sql = "select convert_from(body, 'UTF8')::json ->> 'id' from hookgate.refusals order by id";
-    sqlx::query_scalar(sql).fetch_all(pool).await.expect("read refusals")
+    sqlx::query_scalar(sql)
+        .fetch_all(pool)
+        .await
+        .expect("read refusals")
 }
 
 /// Every request mentions `cus_1`, but only the first has that key.
 #[tokio::test]
 async fn only_refused_requests_with_exactly_the_key_are_erased_and_the_plan_counts_them() {
-    let by_source = (shop(WRONG, &format!("ordering_key = {CUSTOMER:?}")), Vec::new());
+    let by_source = (
+        shop(WRONG, &format!("ordering_key = {CUSTOMER:?}")),
+        Vec::new(),
+    );
     let by_handler = (shop(WRONG, ""), vec![ordering("shop", "billing", CUSTOMER)]);
     for (source, handlers) in [by_source, by_handler] {
         let (database, pool) = database_with_effects().await;
@@ -36,7 +52,11 @@ async fn only_refused_requests_with_exactly_the_key_are_erased_and_the_plan_coun
         let planned = plan(&gateway, with_key("cus_1")).await;
         let erasure = erase(&gateway, with_key("cus_1")).await;
         assert_eq!(kept(&pool).await, ["evt_2", "evt_3"]);
-        assert_eq!((&planned["refusals"], &erasure["refusals"]), (&json!(1), &json!(1)), "{planned} {erasure}");
+        assert_eq!(
+            (&planned["refusals"], &erasure["refusals"]),
+            (&json!(1), &json!(1)),
+            "{planned} {erasure}"
+        );
         gateway.shutdown().await;
     }
 }
@@ -44,18 +64,31 @@ async fn only_refused_requests_with_exactly_the_key_are_erased_and_the_plan_coun
 #[tokio::test]
 async fn a_hold_by_key_or_event_protects_refused_requests() {
     let (database, pool) = database_with_effects().await;
-    let gateway = start(&database, &shop(WRONG, ""), vec![ordering("shop", "billing", CUSTOMER)]).await;
+    let gateway = start(
+        &database,
+        &shop(WRONG, ""),
+        vec![ordering("shop", "billing", CUSTOMER)],
+    )
+    .await;
     hold(&gateway, with_key("cus_2")).await;
     for (n, customer) in [(1, "cus_2"), (2, "cus_20"), (3, "cus_3")] {
         refuse(&gateway, &pool, n, customer).await;
     }
-    hold(&gateway, json!({"filter": {"ordering_key": "in_3", "event": "invoice.*"}})).await;
+    hold(
+        &gateway,
+        json!({"filter": {"ordering_key": "in_3", "event": "invoice.*"}}),
+    )
+    .await;
     let all = json!({"filter": {"source": "shop"}});
     let planned = plan(&gateway, all.clone()).await;
     let erasure = erase(&gateway, all).await;
     assert_eq!(kept(&pool).await, ["evt_1", "evt_3"]);
     for counts in [planned, erasure] {
-        assert_eq!((&counts["refusals"], &counts["held_refusals"]), (&json!(1), &json!(2)), "{counts}");
+        assert_eq!(
+            (&counts["refusals"], &counts["held_refusals"]),
+            (&json!(1), &json!(2)),
+            "{counts}"
+        );
     }
     gateway.shutdown().await;
 }
@@ -70,10 +103,22 @@ async fn a_held_refused_request_outlasts_the_others_at_the_limit_and_at_expiry()
     for n in 1..=4 {
         refuse(&gateway, &pool, n, "cus_1").await;
     }
-    eventually("the limit spares it", ["evt_1", "evt_4"].map(str::to_owned).to_vec(), async || kept(&pool).await).await;
+    eventually(
+        "the limit spares it",
+        ["evt_1", "evt_4"].map(str::to_owned).to_vec(),
+        async || kept(&pool).await,
+    )
+    .await;
     gateway.shutdown().await;
-    execute(&pool, "update hookgate.refusals set received_at = now() - interval '10 years'").await;
+    execute(
+        &pool,
+        "update hookgate.refusals set received_at = now() - interval '10 years'",
+    )
+    .await;
     let gateway = start(&database, &settings, Vec::new()).await;
-    eventually("expiry spares it", vec!["evt_1".to_owned()], async || kept(&pool).await).await;
+    eventually("expiry spares it", vec!["evt_1".to_owned()], async || {
+        kept(&pool).await
+    })
+    .await;
     gateway.shutdown().await;
 }

@@ -13,18 +13,34 @@ fn forward(name: &str, more: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_serve_refuses_check_and_reload_refuse_in_the_same_words() {
     let (database, files) = (database().await, tempfile::tempdir().unwrap());
-    let [one, other] = ["one", "other"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
+    let [one, other] =
+        ["one", "other"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
     let [cert, key] = ["cert", "key"].map(|name| files.path().join(name));
     std::fs::write(&cert, one.cert.pem()).unwrap();
     std::fs::write(&key, other.signing_key.serialize_pem()).unwrap();
-    let tls =
-        format!("client_cert = {{ file = {cert:?} }}, client_key = {{ file = {key:?} }}, ca = {{ file = {cert:?} }}");
-    let responder = |name, event: &str| forward(name, &format!("from = 'shop'\nrespond = true\nevents = ['{event}']"));
+    let tls = format!(
+        "client_cert = {{ file = {cert:?} }}, client_key = {{ file = {key:?} }}, ca = {{ file = {cert:?} }}"
+    );
+    let responder = |name, event: &str| {
+        forward(
+            name,
+            &format!("from = 'shop'\nrespond = true\nevents = ['{event}']"),
+        )
+    };
     let refused = [
-        (forward("a", &format!("from = 'shop'\ntls = {{ {tls} }}")), "does the key belong to the certificate"),
-        (responder("a", "pull_request") + &responder("b", "pull_request.opened"), "would both respond"),
+        (
+            forward("a", &format!("from = 'shop'\ntls = {{ {tls} }}")),
+            "does the key belong to the certificate",
+        ),
+        (
+            responder("a", "pull_request") + &responder("b", "pull_request.opened"),
+            "would both respond",
+        ),
         (forward("a", "from = 'shop.*'"), "not a valid source name"),
-        (format!("[intake]\nlog = 'local'\nfolder = {cert:?}\n"), "is not a folder"),
+        (
+            format!("[intake]\nlog = 'local'\nfolder = {cert:?}\n"),
+            "is not a folder",
+        ),
     ];
     let running = Served::start(&database, SHOP);
     for (more, why) in refused {
@@ -33,7 +49,10 @@ async fn what_serve_refuses_check_and_reload_refuse_in_the_same_words() {
         for said in [place.run("check"), running.reload(&text)] {
             assert!(said.code == 1 && said.text.contains(why), "{why}: {said:?}");
         }
-        let log = place.serve("ingest,worker,operator").err().expect("refused");
+        let log = place
+            .serve("ingest,worker,operator")
+            .err()
+            .expect("refused");
         assert!(log.contains(why), "{why}: {log}");
     }
 }
@@ -47,24 +66,51 @@ fn check_sees_the_rust_handlers_of_the_program() {
             "[source.stripe]\nprovider = 'stripe'\nsecrets = ['whsec_1']\n{}",
             forward(name, "from = 'stripe'")
         );
-        std::fs::write(folder.path().join("hookgate.toml"), text.replace("https", "http")).unwrap();
+        std::fs::write(
+            folder.path().join("hookgate.toml"),
+            text.replace("https", "http"),
+        )
+        .unwrap();
         let mut command = std::process::Command::new(&program);
-        let output = command.current_dir(folder.path()).env_remove("HOOKGATE_CONFIG").args(["check", "--dev"]).output();
-        output.map(|output| (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())).unwrap()
+        let output = command
+            .current_dir(folder.path())
+            .env_remove("HOOKGATE_CONFIG")
+            .args(["check", "--dev"])
+            .output();
+        output
+            .map(|output| {
+                (
+                    output.status.code(),
+                    String::from_utf8_lossy(&output.stdout).into_owned(),
+                )
+            })
+            .unwrap()
     };
     assert_eq!(check("archive").0, Some(0));
     let (code, text) = check("credit");
-    assert!(code == Some(1) && text.contains("two handlers are named `credit`"), "{text}");
+    assert!(
+        code == Some(1) && text.contains("two handlers are named `credit`"),
+        "{text}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_json_of_check_always_has_a_number_of_attempts() {
     let more = forward("a", "from = 'shop'") + &forward("b", "from = 'shop'\nattempts = 3");
-    let place = Place::new(&database().await, &format!("{SHOP}{}", more.replace("https", "http")));
+    let place = Place::new(
+        &database().await,
+        &format!("{SHOP}{}", more.replace("https", "http")),
+    );
     let shown: Value = serde_json::from_str(&place.run("check --json").text).unwrap();
-    let policies =
-        [&shown["config"]["handler_defaults"], &shown["config"]["forward"][0], &shown["config"]["forward"][1]];
-    assert_eq!(policies.map(|policy| policy["attempts"].as_u64()), [u32::MAX, u32::MAX, 3].map(|n| Some(n.into())));
+    let policies = [
+        &shown["config"]["handler_defaults"],
+        &shown["config"]["forward"][0],
+        &shown["config"]["forward"][1],
+    ];
+    assert_eq!(
+        policies.map(|policy| policy["attempts"].as_u64()),
+        [u32::MAX, u32::MAX, 3].map(|n| Some(n.into()))
+    );
     assert_eq!(
         place.run("check --all").text.matches("attempts = ").count(),
         1,
@@ -74,12 +120,27 @@ async fn the_json_of_check_always_has_a_number_of_attempts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_opens_the_api_only_on_purpose_and_says_so() {
-    let token = "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = { env = 'HOOKGATE_TOKEN' }\n";
+    let token =
+        "[[operator.token]]\nname = 'me'\nrole = 'admin'\nsecret = { env = 'HOOKGATE_TOKEN' }\n";
     let gateway = Served::start(&database().await, token);
-    let url = format!("{}api/v1/handlers", gateway.addresses["operator"].as_str().unwrap());
-    let without_token = async || crate::support::gateway::client().get(&url).send().await.unwrap().status().as_u16();
+    let url = format!(
+        "{}api/v1/handlers",
+        gateway.addresses["operator"].as_str().unwrap()
+    );
+    let without_token = async || {
+        crate::support::gateway::client()
+            .get(&url)
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .as_u16()
+    };
     let refused = gateway.reload("");
-    assert!(refused.code == 1 && refused.text.contains("--yes") && !refused.text.contains(TOKEN), "{refused:?}");
+    assert!(
+        refused.code == 1 && refused.text.contains("--yes") && !refused.text.contains(TOKEN),
+        "{refused:?}"
+    );
     assert_eq!(without_token().await, 401);
     for said in [gateway.ask("reload --yes").text, gateway.log()] {
         assert!(said.contains("the operator API is open"), "{said}");

@@ -26,17 +26,25 @@ struct Releases {
 impl Releases {
     async fn new() -> Self {
         let database = database().await;
-        Self { pool: database.pool().await, database, destination: Destination::answering(&[]).await }
+        Self {
+            pool: database.pool().await,
+            database,
+            destination: Destination::answering(&[]).await,
+        }
     }
 
     /// Starts a gateway with these settings for its source and its handler, and waits until the former file is dealt with.
     async fn start(&self, release: i64, source: &str, handler: &str) -> Served {
         let file = file(release, "*", handler, &self.destination).replace(SHOP, &shop_with(source));
         let gateway = Served::start(&self.database, &file);
-        let unsettled =
-            "(select from hookgate.treatments where has_rival union all select from hookgate.readings where has_rival)";
+        let unsettled = "(select from hookgate.treatments where has_rival union all select from hookgate.readings where has_rival)";
         let query = format!("select count(*) from {unsettled} x");
-        let unsettled = async || sqlx::query_scalar(sqlx::AssertSqlSafe(&*query)).fetch_one(&self.pool).await.unwrap();
+        let unsettled = async || {
+            sqlx::query_scalar(sqlx::AssertSqlSafe(&*query))
+                .fetch_one(&self.pool)
+                .await
+                .unwrap()
+        };
         eventually("the former file is given up", 0_i64, unsettled).await;
         searched(&self.pool).await;
         gateway
@@ -57,7 +65,11 @@ impl Releases {
     }
 
     async fn listed(&self) -> i64 {
-        count(&self.pool, "missed_jobs where is_dropped and closed_at is null").await
+        count(
+            &self.pool,
+            "missed_jobs where is_dropped and closed_at is null",
+        )
+        .await
     }
 
     /// Gives each of these settings of the handler three events. Returns how many events were on the list at each start.
@@ -66,7 +78,14 @@ impl Releases {
         for (at, settings) in settings.iter().enumerate() {
             let gateway = self.start(0, "", settings).await;
             listed.push(self.listed().await);
-            self.send(&gateway, &[0, 1, 2].map(|n| format!("{at}-{n}")).each_ref().map(String::as_str)).await;
+            self.send(
+                &gateway,
+                &[0, 1, 2]
+                    .map(|n| format!("{at}-{n}"))
+                    .each_ref()
+                    .map(String::as_str),
+            )
+            .await;
             gateway.stop();
         }
         listed
@@ -78,12 +97,23 @@ impl Releases {
 async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
     for (source, handler) in [([BY_ID, BY_TYPE], ["", ""]), (["", ""], [BY_ID, BY_TYPE])] {
         let (database, destination) = (database().await, Destination::answering(&[]).await);
-        let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
-        let file = |at: usize| format!("{}{app}order = 'latest'\n{}\n", shop_with(source[at]), handler[at]);
+        let (pool, app) = (
+            database.pool().await,
+            forward("app", "shop", "push", &destination.url()),
+        );
+        let file = |at: usize| {
+            format!(
+                "{}{app}order = 'latest'\n{}\n",
+                shop_with(source[at]),
+                handler[at]
+            )
+        };
         let old = Served::start(&database, &file(0));
         let new = Served::start(&database, &file(1));
-        eventually("the old one has noticed", 1, async || count(&pool, "processes where differences <> '{}'").await)
-            .await;
+        eventually("the old one has noticed", 1, async || {
+            count(&pool, "processes where differences <> '{}'").await
+        })
+        .await;
         new.json("pause --handler app");
         for id in ["1", "2", "3"] {
             new.send("shop", id, "push").await;
@@ -92,7 +122,10 @@ async fn what_gave_way_under_a_wrong_key_of_a_source_or_a_handler_is_named() {
         eventually("it is done", 0, async || count(&pool, "jobs").await).await;
         new.stop();
         old.json("reload --force");
-        eventually("they are listed", 2, async || count(&pool, "missed_jobs where is_dropped").await).await;
+        eventually("they are listed", 2, async || {
+            count(&pool, "missed_jobs where is_dropped").await
+        })
+        .await;
         assert!(old.ask("status").text.contains("has dropped 2"));
     }
 }
@@ -103,7 +136,10 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let old = Served::start(&database, &file(0, "*", "", &destination));
-    let new = Served::start(&database, &file(0, "*", "transform = 'event => null'", &destination));
+    let new = Served::start(
+        &database,
+        &file(0, "*", "transform = 'event => null'", &destination),
+    );
     let yields = async || count(&pool, "processes where differences <> '{}'").await;
     eventually("the old process has noticed", 1, yields).await;
     // Either process may run a job.
@@ -115,11 +151,20 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
     }
     new.stop();
     old.json("reload --force");
-    eventually("it is listed", 1, async || count(&pool, "missed_jobs where is_dropped").await).await;
+    eventually("it is listed", 1, async || {
+        count(&pool, "missed_jobs where is_dropped").await
+    })
+    .await;
     let status = old.ask("status");
-    assert!(status.code == 1 && status.text.contains("script has dropped 1"), "{status:?}");
+    assert!(
+        status.code == 1 && status.text.contains("script has dropped 1"),
+        "{status:?}"
+    );
     let left = old.json("handlers catch-up app --yes");
-    old.json(&format!("replay {} --handler app", left["deliveries"][0].as_str().unwrap()));
+    old.json(&format!(
+        "replay {} --handler app",
+        left["deliveries"][0].as_str().unwrap()
+    ));
     while next(&mut destination).await != sent.to_string() {}
     assert!(!old.ask("status").text.contains("missed"));
 }
@@ -127,10 +172,14 @@ async fn what_the_script_of_a_release_has_dropped_is_named_until_it_is_replayed(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
 async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_back() {
-    let [right, other_script, other_order] = [(SKIPS, "lane"), (SKIPS_TOO, "lane"), (SKIPS, "latest")]
-        .map(|(script, order)| format!("{script}\norder = '{order}'\n{BY_TYPE}"));
+    let [right, other_script, other_order] =
+        [(SKIPS, "lane"), (SKIPS_TOO, "lane"), (SKIPS, "latest")]
+            .map(|(script, order)| format!("{script}\norder = '{order}'\n{BY_TYPE}"));
     // Three by the other script, and then two by the other order. What the right script skips was meant.
-    let listed = Releases::new().await.listed_by(&[&right, &other_script, &other_order, &right]).await;
+    let listed = Releases::new()
+        .await
+        .listed_by(&[&right, &other_script, &other_order, &right])
+        .await;
     assert_eq!(listed, [0, 0, 3, 5]);
 }
 
@@ -138,8 +187,20 @@ async fn what_files_have_dropped_that_ran_alone_is_named_once_an_earlier_one_is_
 #[ignore = "system: kills processes"]
 async fn a_script_is_known_by_its_text_and_also_counts_if_it_is_the_earlier_one() {
     let limited = format!("{SKIPS}\ntransform_limits = {{ time = '2s' }}");
-    assert_eq!(Releases::new().await.listed_by(&[SKIPS, &limited, SKIPS]).await, [0, 0, 0]);
-    assert_eq!(Releases::new().await.listed_by(&[SKIPS, SKIPS_TOO, &limited, SKIPS_TOO]).await, [0, 0, 3, 6]);
+    assert_eq!(
+        Releases::new()
+            .await
+            .listed_by(&[SKIPS, &limited, SKIPS])
+            .await,
+        [0, 0, 0]
+    );
+    assert_eq!(
+        Releases::new()
+            .await
+            .listed_by(&[SKIPS, SKIPS_TOO, &limited, SKIPS_TOO])
+            .await,
+        [0, 0, 3, 6]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,10 +226,20 @@ async fn what_a_wrong_key_of_a_source_has_dropped_is_named_with_a_warning_until_
     wrong.stop();
     let right = releases.start(0, BY_ID, "order = 'latest'").await;
     let status = right.ask("status").text;
-    assert!(status.contains("has dropped 2") && status.contains("overwrites any newer state"), "{status}");
-    execute(&releases.pool, "update hookgate.deliveries set erased_at = now() where provider_id = '1'").await;
+    assert!(
+        status.contains("has dropped 2") && status.contains("overwrites any newer state"),
+        "{status}"
+    );
+    execute(
+        &releases.pool,
+        "update hookgate.deliveries set erased_at = now() where provider_id = '1'",
+    )
+    .await;
     let left = right.json("handlers catch-up app --yes");
-    assert_eq!([&left["queued"], &left["gone"], &left["dropped"]], [0, 1, 1]);
+    assert_eq!(
+        [&left["queued"], &left["gone"], &left["dropped"]],
+        [0, 1, 1]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,11 +250,18 @@ async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_
     let gateway = releases.start(0, "", SKIPS).await;
     releases.send(&gateway, &["1", "2"]).await;
     gateway.stop();
-    execute(&releases.pool, "update hookgate.deliveries set erased_at = now() where provider_id = '1'").await;
+    execute(
+        &releases.pool,
+        "update hookgate.deliveries set erased_at = now() where provider_id = '1'",
+    )
+    .await;
     let replay = |gateway: &Served| {
         let left = gateway.json("handlers catch-up app --dry-run");
         assert_eq!(left["dropped"], 1);
-        gateway.json(&format!("replay {} --handler app", left["deliveries"][0].as_str().unwrap()));
+        gateway.json(&format!(
+            "replay {} --handler app",
+            left["deliveries"][0].as_str().unwrap()
+        ));
     };
     let gateway = releases.start(0, "", "").await;
     gateway.json("pause --handler app");
@@ -201,8 +279,7 @@ async fn an_event_that_is_dropped_again_is_named_again_unless_it_was_handled_or_
 
     // Once more, with a search that reaches back to those attempts.
     releases.start(0, "", SKIPS).await.stop();
-    let forget =
-        "delete from hookgate.missed_jobs; update hookgate.treatments set left_at = left_at - interval '1 hour'";
+    let forget = "delete from hookgate.missed_jobs; update hookgate.treatments set left_at = left_at - interval '1 hour'";
     execute(&releases.pool, forget).await;
     releases.start(0, "", "").await.stop();
     assert_eq!(releases.listed().await, 0);

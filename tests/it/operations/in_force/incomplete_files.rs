@@ -20,12 +20,22 @@ async fn a_reload_refuses_a_file_that_is_being_replaced() {
     restore();
     // As in a container, the file is not needed for a start.
     let mut serve = place.command("serve --json --env-file env");
-    serve.env("HOOKGATE__DATABASE__URL", &place.url).stdout(Stdio::piped()).stderr(Stdio::null());
-    serve.env("HOOKGATE__SERVER__INGEST", "127.0.0.1:0").env("HOOKGATE__SERVER__OPERATOR", "127.0.0.1:0");
+    serve
+        .env("HOOKGATE__DATABASE__URL", &place.url)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null());
+    serve
+        .env("HOOKGATE__SERVER__INGEST", "127.0.0.1:0")
+        .env("HOOKGATE__SERVER__OPERATOR", "127.0.0.1:0");
     let mut child = serve.spawn().unwrap();
-    let mut output = serde_json::Deserializer::from_reader(child.stdout.as_mut().unwrap()).into_iter::<Value>();
+    let mut output =
+        serde_json::Deserializer::from_reader(child.stdout.as_mut().unwrap()).into_iter::<Value>();
     let addresses = output.next().unwrap().unwrap();
-    let gateway = Served { place, child, addresses };
+    let gateway = Served {
+        place,
+        child,
+        addresses,
+    };
 
     let spoiled = [
         (&file, None, "hookgate.toml is missing"),
@@ -35,14 +45,24 @@ async fn a_reload_refuses_a_file_that_is_being_replaced() {
         (&env_file, Some("# Secrets\n"), "has no variables any more"),
     ];
     for (path, text, why) in spoiled {
-        text.map_or_else(|| std::fs::remove_file(path), |text| std::fs::write(path, text)).unwrap();
+        text.map_or_else(
+            || std::fs::remove_file(path),
+            |text| std::fs::write(path, text),
+        )
+        .unwrap();
         let refused = gateway.ask("reload --yes");
-        assert!(refused.code == 1 && refused.text.contains(why), "{text:?}: {refused:?}");
+        assert!(
+            refused.code == 1 && refused.text.contains(why),
+            "{text:?}: {refused:?}"
+        );
         restore();
     }
     std::fs::write(&env_file, "OTHER=1\n").unwrap();
     std::fs::write(&file, "[log]\nlevel = 'info'\n").unwrap();
     let refused = gateway.ask("reload");
-    assert!(refused.code == 1 && refused.text.contains("no source left"), "{refused:?}");
+    assert!(
+        refused.code == 1 && refused.text.contains("no source left"),
+        "{refused:?}"
+    );
     assert_eq!(gateway.send("shop", "1", "push").await.status, 202);
 }

@@ -12,21 +12,39 @@ use crate::support::rows::count;
 async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_that_it_does_not() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
-    let file = |source: &str| SHOP.replace("shop", source) + &forward("app", source, "push", &destination.url());
+    let file = |source: &str| {
+        SHOP.replace("shop", source) + &forward("app", source, "push", &destination.url())
+    };
     let mut gateway = Served::start(&database, &file("first"));
-    assert_eq!(gateway.ask("legal-holds add --source first --reason case").code, 0);
+    assert_eq!(
+        gateway
+            .ask("legal-holds add --source first --reason case")
+            .code,
+        0
+    );
     for name in ["second", "third"] {
         gateway.stop();
         gateway = Served::start(&database, &file(name));
         gateway.send(name, "1", "push").await;
         eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     }
-    assert!(gateway.ask("legal-holds list").text.contains("also under its name third"));
+    assert!(
+        gateway
+            .ask("legal-holds list")
+            .text
+            .contains("also under its name third")
+    );
     let said = gateway.ask("erase --source third");
-    assert!(said.text.contains("1 are under a legal hold") && said.text.contains("`--source second`"), "{said:?}");
+    assert!(
+        said.text.contains("1 are under a legal hold") && said.text.contains("`--source second`"),
+        "{said:?}"
+    );
     for command in ["deliveries list", "replay --plan"] {
         let said = gateway.ask(&format!("{command} --source third"));
-        assert!(said.code == 0 && said.text.contains("`--source first`"), "{said:?}");
+        assert!(
+            said.code == 0 && said.text.contains("`--source first`"),
+            "{said:?}"
+        );
     }
     assert!(!gateway.ask("status").text.contains("legal"));
     // This is all that a release without `sources.aliases` heeds.
@@ -37,20 +55,38 @@ async fn a_legal_hold_follows_a_source_through_its_names_and_an_erasure_says_tha
             .await
             .unwrap()
     };
-    assert_eq!((held().await, gateway.json("legal-holds list")["items"].as_array().unwrap().len()), (3, 1));
-    assert_eq!(gateway.json("legal-holds add --source third --reason another")["id"], 2);
+    assert_eq!(
+        (
+            held().await,
+            gateway.json("legal-holds list")["items"]
+                .as_array()
+                .unwrap()
+                .len()
+        ),
+        (3, 1)
+    );
+    assert_eq!(
+        gateway.json("legal-holds add --source third --reason another")["id"],
+        2
+    );
     gateway.ask("legal-holds release 1");
     assert_eq!(held().await, 3);
     gateway.ask("legal-holds release 2");
     assert_eq!(held().await, 0);
     gateway.ask("erase --source third");
-    assert_eq!(count(&pool, "deliveries where erased_at is not null").await, 1);
+    assert_eq!(
+        count(&pool, "deliveries where erased_at is not null").await,
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hold_whose_source_goes_without_a_clear_heir_is_named_until_a_new_one_is_made() {
     let (database, destination) = (database().await, Destination::answering(&[]).await);
-    let (app, new) = (forward("app", "*", "push", &destination.url()), SHOP.replace("shop", "store"));
+    let (app, new) = (
+        forward("app", "*", "push", &destination.url()),
+        SHOP.replace("shop", "store"),
+    );
     let app = SHOP.replace("shop", "till") + &app;
     let gateway = Served::start(&database, &format!("{SHOP}{app}"));
     gateway.ask("legal-holds add --source shop --reason case");
@@ -59,7 +95,10 @@ async fn a_hold_whose_source_goes_without_a_clear_heir_is_named_until_a_new_one_
     assert_eq!(gateway.ask("status").code, 0);
     let reloaded = gateway.reload(&format!("{new}{app}"));
     for said in [reloaded, gateway.ask("status")] {
-        assert!(said.text.contains("legal holds") && said.text.contains("1 (source shop)"), "{said:?}");
+        assert!(
+            said.text.contains("legal holds") && said.text.contains("1 (source shop)"),
+            "{said:?}"
+        );
     }
     gateway.ask("legal-holds add --source store --reason case");
     assert_eq!(gateway.ask("status").code, 0);

@@ -16,11 +16,16 @@ fn ago(days: u64) -> NaiveDate {
 }
 
 fn a_year(release: i64) -> String {
-    format!("registry.release = {release}\n[retention]\nstandard = '365d'\nlong = '365d'\nreceipts = '400d'\n{SHOP}")
+    format!(
+        "registry.release = {release}\n[retention]\nstandard = '365d'\nlong = '365d'\nreceipts = '400d'\n{SHOP}"
+    )
 }
 
 async fn old_receipt(pool: &PgPool, days: u64) {
-    let row = format!("1, decode(md5('{days}'), 'hex'), '{}', 0, decode(md5(''), 'hex')", id(ago(days), 1));
+    let row = format!(
+        "1, decode(md5('{days}'), 'hex'), '{}', 0, decode(md5(''), 'hex')",
+        id(ago(days), 1)
+    );
     execute(pool, &format!("insert into hookgate.receipts (source, key, delivery, event, fingerprint) values ({row})"))
         .await;
 }
@@ -32,7 +37,10 @@ async fn history(pool: &PgPool) {
 }
 
 async fn left(pool: &PgPool) -> (i64, i64) {
-    (tables(pool, "standard", ago(40)).await, count(pool, "receipts").await)
+    (
+        tables(pool, "standard", ago(40)).await,
+        count(pool, "receipts").await,
+    )
 }
 
 /// Starts a process, and waits until its maintenance has deleted a receipt that is past every retention. Receipts are
@@ -41,7 +49,10 @@ async fn maintained(database: &TestDatabase, pool: &PgPool, text: &str, roles: &
     old_receipt(pool, 1000).await;
     let served = Served::with_roles(database, text, roles);
     let oldest = format!("receipts where delivery = '{}'", id(ago(1000), 1));
-    eventually("maintenance has run", 0, async || count(pool, &oldest).await).await;
+    eventually("maintenance has run", 0, async || {
+        count(pool, &oldest).await
+    })
+    .await;
     served
 }
 
@@ -53,16 +64,35 @@ async fn a_process_with_another_file_deletes_nothing_and_says_that_it_is_not_in_
     let pool = database.pool().await;
     let gateway = maintained(&database, &pool, &a_year(7), "ingest,worker,operator").await;
     history(&pool).await;
-    for (release, roles) in [(0, "operator"), (7, "worker"), (0, "ingest"), (7, "ingest,worker"), (8, "ingest")] {
-        let other = maintained(&database, &pool, &format!("registry.release = {release}\n{SHOP}"), roles).await;
+    for (release, roles) in [
+        (0, "operator"),
+        (7, "worker"),
+        (0, "ingest"),
+        (7, "ingest,worker"),
+        (8, "ingest"),
+    ] {
+        let other = maintained(
+            &database,
+            &pool,
+            &format!("registry.release = {release}\n{SHOP}"),
+            roles,
+        )
+        .await;
         assert_eq!(left(&pool).await, (3, 1), "release {release} with {roles}");
         for said in [other.log(), gateway.ask("status").text] {
-            let is_reported = said.contains("is not active") || said.contains("is waiting for confirmation");
-            assert!(is_reported && said.contains("retention.standard"), "{release} {roles}: {said}");
+            let is_reported =
+                said.contains("is not active") || said.contains("is waiting for confirmation");
+            assert!(
+                is_reported && said.contains("retention.standard"),
+                "{release} {roles}: {said}"
+            );
         }
         other.stop();
     }
-    assert!(gateway.json("config show")["announced"].is_null(), "an announcement ends with its process");
+    assert!(
+        gateway.json("config show")["announced"].is_null(),
+        "an announcement ends with its process"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,8 +102,14 @@ async fn a_process_that_receives_nothing_does_not_lengthen_the_retention_either(
     let _worker = Served::with_roles(&database, SHOP, "worker");
     let gateway = Served::start(&database, &format!("retention.standard = '7d'\n{SHOP}"));
     let dashboard = Served::with_roles(&database, SHOP, "operator");
-    assert_eq!(gateway.json("config show")["retention"]["standard_seconds"], 7 * 86_400);
-    assert_eq!(dashboard.json("sources show shop")["retention_seconds"], 7 * 86_400);
+    assert_eq!(
+        gateway.json("config show")["retention"]["standard_seconds"],
+        7 * 86_400
+    );
+    assert_eq!(
+        dashboard.json("sources show shop")["retention_seconds"],
+        7 * 86_400
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,22 +121,52 @@ async fn a_shorter_retention_is_announced_can_be_taken_back_and_deletes_once_it_
     let gateway = Served::start(&database, &a_year(0));
     history(&pool).await;
     let reloaded = gateway.reload(SHOP);
-    assert!(reloaded.text.contains("retention.standard from 365d to 30d"), "{reloaded:?}");
-    let code = gateway.json("config show")["announced"]["code"].as_str().unwrap().to_owned();
+    assert!(
+        reloaded
+            .text
+            .contains("retention.standard from 365d to 30d"),
+        "{reloaded:?}"
+    );
+    let code = gateway.json("config show")["announced"]["code"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let status = gateway.ask("status");
-    assert!(status.code == 1 && status.text.contains(&format!("hookgate config confirm {code}")), "{status:?}");
+    assert!(
+        status.code == 1
+            && status
+                .text
+                .contains(&format!("hookgate config confirm {code}")),
+        "{status:?}"
+    );
 
     assert!(!gateway.reload(&a_year(0)).text.contains("warning"));
-    assert_eq!((gateway.ask("status").code, gateway.ask(&format!("config confirm {code}")).code), (0, 1));
+    assert_eq!(
+        (
+            gateway.ask("status").code,
+            gateway.ask(&format!("config confirm {code}")).code
+        ),
+        (0, 1)
+    );
     gateway.reload(&format!("retention.standard = '20d'\n{SHOP}"));
-    assert_eq!(gateway.ask(&format!("config confirm {code}")).code, 1, "the code is that of other changes");
+    assert_eq!(
+        gateway.ask(&format!("config confirm {code}")).code,
+        1,
+        "the code is that of other changes"
+    );
     gateway.stop();
 
     let gateway = maintained(&database, &pool, SHOP, "ingest,worker,operator").await;
     assert_eq!(left(&pool).await, (3, 1), "a restart confirms nothing");
     gateway.confirm();
     eventually("it is deleted", (0, 0), async || left(&pool).await).await;
-    assert_eq!((gateway.ask("status").code, count(&pool, "audit where action = 'config.confirm'").await), (0, 1));
+    assert_eq!(
+        (
+            gateway.ask("status").code,
+            count(&pool, "audit where action = 'config.confirm'").await
+        ),
+        (0, 1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,7 +187,11 @@ async fn with_a_higher_release_it_takes_effect_after_its_notice_unless_the_earli
     gateway.reload(&newer);
     gateway.stop();
     let _gateway = Served::start(&database, &newer);
-    assert_eq!((count(&pool, in_three_days).await, left(&pool).await), (3, (3, 1)), "a restart keeps the date");
+    assert_eq!(
+        (count(&pool, in_three_days).await, left(&pool).await),
+        (3, (3, 1)),
+        "a restart keeps the date"
+    );
     execute(&pool, "update hookgate.announced_limits set due_at = now()").await;
     eventually("it is deleted", (0, 0), async || left(&pool).await).await;
 }
@@ -134,9 +204,18 @@ async fn a_reload_says_that_stored_deliveries_do_not_get_a_longer_class() {
     let gateway = Served::start(&database, &format!("{SHOP}retention = 'short'\n"));
     gateway.send("shop", "1", "push").await;
     let said = gateway.reload(&format!("{SHOP}retention = 'long'\n"));
-    assert!(said.code == 0 && said.text.contains("raise `retention.short`"), "{said:?}");
+    assert!(
+        said.code == 0 && said.text.contains("raise `retention.short`"),
+        "{said:?}"
+    );
     gateway.send("shop", "2", "push").await;
-    assert_eq!((count(&pool, "deliveries_short").await, count(&pool, "deliveries_long").await), (1, 1));
+    assert_eq!(
+        (
+            count(&pool, "deliveries_short").await,
+            count(&pool, "deliveries_long").await
+        ),
+        (1, 1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,25 +225,43 @@ async fn a_shorter_class_and_a_smaller_quarantine_are_announced_too() {
     let database = database().await;
     let pool = database.pool().await;
     let refuse = async |gateway: &Served, body: &str| {
-        let forged = Signed::github("1", "push", body).with("x-hub-signature-256", "sha256=00").to("shop");
+        let forged = Signed::github("1", "push", body)
+            .with("x-hub-signature-256", "sha256=00")
+            .to("shop");
         assert_eq!(forged.send(gateway.ingest()).await.status, 401);
         let kept = format!("refusals where body = '{body}'");
         eventually("it is kept", 1, async || count(&pool, &kept).await).await;
     };
     let gateway = Served::start(&database, &format!("{SHOP}retention = 'long'\n"));
     refuse(&gateway, "first").await;
-    execute(&pool, "update hookgate.refusals set received_at = now() - interval '40 days'").await;
+    execute(
+        &pool,
+        "update hookgate.refusals set received_at = now() - interval '40 days'",
+    )
+    .await;
     gateway.stop();
 
     let smaller = format!("quarantine.requests = 1\n{SHOP}");
     let gateway = maintained(&database, &pool, &smaller, "ingest,worker,operator").await;
     refuse(&gateway, "second").await;
     gateway.send("shop", "1", "push").await;
-    assert_eq!((count(&pool, "refusals").await, count(&pool, "deliveries_long").await), (2, 1));
+    assert_eq!(
+        (
+            count(&pool, "refusals").await,
+            count(&pool, "deliveries_long").await
+        ),
+        (2, 1)
+    );
     gateway.confirm();
     refuse(&gateway, "third").await;
     gateway.send("shop", "2", "push").await;
-    assert_eq!((count(&pool, "refusals").await, count(&pool, "deliveries_standard").await), (1, 1));
+    assert_eq!(
+        (
+            count(&pool, "refusals").await,
+            count(&pool, "deliveries_standard").await
+        ),
+        (1, 1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,11 +275,17 @@ async fn the_first_process_after_an_upgrade_deletes_nothing_that_was_kept_until_
     history(&pool).await;
     let wrong = Served::start(&database, SHOP);
     let shown = wrong.json("config show");
-    assert!(shown["retention"].is_null() && shown["announced"]["changes"][0]["due_at"].is_string(), "{shown}");
+    assert!(
+        shown["retention"].is_null() && shown["announced"]["changes"][0]["due_at"].is_string(),
+        "{shown}"
+    );
     wrong.stop();
 
     let right = Served::start(&database, &a_year(0));
-    assert_eq!(right.json("config show")["retention"]["standard_seconds"], 365 * 86_400);
+    assert_eq!(
+        right.json("config show")["retention"]["standard_seconds"],
+        365 * 86_400
+    );
     assert_eq!((right.ask("status").code, left(&pool).await), (0, (3, 1)));
 }
 
@@ -194,7 +297,14 @@ async fn an_empty_day_that_is_overdue_does_not_delay_the_retention_after_an_upgr
     execute(&pool, "update hookgate.configuration set release = 0").await;
     history(&pool).await;
     old_day(&pool, "short", ago(41)).await;
-    execute(&pool, "delete from hookgate.deliveries where retention = 'short'").await;
+    execute(
+        &pool,
+        "delete from hookgate.deliveries where retention = 'short'",
+    )
+    .await;
     let shown = Served::start(&database, &a_year(0)).json("config show");
-    assert!(shown["announced"].is_null() && shown["retention"]["standard_seconds"] == 365 * 86_400, "{shown}");
+    assert!(
+        shown["announced"].is_null() && shown["retention"]["standard_seconds"] == 365 * 86_400,
+        "{shown}"
+    );
 }

@@ -14,7 +14,10 @@ use crate::support::rows::count;
 use crate::support::work::execute;
 
 pub(super) fn file(release: i64, events: &str, more: &str, to: &Destination) -> String {
-    format!("registry.release = {release}\n{SHOP}{}{more}\n", forward("app", "shop", events, &to.url()))
+    format!(
+        "registry.release = {release}\n{SHOP}{}{more}\n",
+        forward("app", "shop", events, &to.url())
+    )
 }
 
 pub(super) fn shop_with(setting: &str) -> String {
@@ -22,7 +25,11 @@ pub(super) fn shop_with(setting: &str) -> String {
 }
 
 pub(super) async fn next(destination: &mut Destination) -> String {
-    destination.next().await.header("x-github-delivery").unwrap()
+    destination
+        .next()
+        .await
+        .header("x-github-delivery")
+        .unwrap()
 }
 
 /// Taking back waits for longer than [`eventually`] does.
@@ -35,16 +42,23 @@ async fn until_taken_back(pool: &PgPool) {
 }
 
 async fn read_again(pool: &PgPool) {
-    eventually("one reading is left", 1, async || count(pool, "readings").await).await;
+    eventually("one reading is left", 1, async || {
+        count(pool, "readings").await
+    })
+    .await;
 }
 
 pub(super) async fn searched(pool: &PgPool) {
-    eventually("the gaps are searched", 0, async || count(pool, "selection_gaps").await).await;
+    eventually("the gaps are searched", 0, async || {
+        count(pool, "selection_gaps").await
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
-async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_missed_in_order_or_marked() {
+async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_missed_in_order_or_marked()
+ {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let ordered = "order = 'lane'\nordering_key = 'header:x-github-event'";
@@ -54,33 +68,72 @@ async fn the_newest_survivor_takes_over_from_a_killed_release_and_gets_what_it_m
         "{ordered}\nwhen = [{{ json = '/n', equals = 'wanted' }}]\n[retention]\nlong = '365d'\nreceipts = '400d'"
     );
     let new = Served::start(&database, &file(2, "push", &picky, &destination));
-    assert_eq!(old.send("shop", "missed", "push").await.outcome(), "filtered");
-    assert_eq!(old.send("shop", "other", "fork").await.outcome(), "unhandled");
+    assert_eq!(
+        old.send("shop", "missed", "push").await.outcome(),
+        "filtered"
+    );
+    assert_eq!(
+        old.send("shop", "other", "fork").await.outcome(),
+        "unhandled"
+    );
     old.send("shop", "wanted", "push").await;
     assert_eq!(next(&mut destination).await, "wanted");
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
     drop(new);
-    execute(&pool, "update hookgate.processes set seen_at = now() - interval '1 minute' where release = 2").await;
+    execute(
+        &pool,
+        "update hookgate.processes set seen_at = now() - interval '1 minute' where release = 2",
+    )
+    .await;
 
     until_taken_back(&pool).await;
     assert_eq!(next(&mut destination).await, "missed");
-    eventually("it is marked", 1, async || count(&pool, "attempts where out_of_order").await).await;
+    eventually("it is marked", 1, async || {
+        count(&pool, "attempts where out_of_order").await
+    })
+    .await;
     searched(&pool).await;
-    assert_eq!((count(&pool, "attempts").await, count(&pool, "missed_jobs where closed_at is null").await), (2, 0));
-    assert_eq!(count(&pool, "handlers where release = 1 and 'push' = any(patterns)").await, 1);
-    assert!(!oldest.log().contains("config.taken_back"), "{}", oldest.log());
+    assert_eq!(
+        (
+            count(&pool, "attempts").await,
+            count(&pool, "missed_jobs where closed_at is null").await
+        ),
+        (2, 0)
+    );
+    assert_eq!(
+        count(
+            &pool,
+            "handlers where release = 1 and 'push' = any(patterns)"
+        )
+        .await,
+        1
+    );
+    assert!(
+        !oldest.log().contains("config.taken_back"),
+        "{}",
+        oldest.log()
+    );
 
     let shown = old.json("config show");
-    assert_eq!((&shown["release"], &shown["retention"]["long_seconds"]), (&1.into(), &(365 * 86_400).into()));
+    assert_eq!(
+        (&shown["release"], &shown["retention"]["long_seconds"]),
+        (&1.into(), &(365 * 86_400).into())
+    );
     assert!(count(&pool, "announced_limits").await > 0);
-    assert_eq!(count(&pool, "announced_limits where due_at is not null").await, 0);
+    assert_eq!(
+        count(&pool, "announced_limits where due_at is not null").await,
+        0
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/long slow"]
 async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
-    let (pool, stand_in) = (database.pool().await, forward("stand-in", "shop", "push", &destination.url()));
+    let (pool, stand_in) = (
+        database.pool().await,
+        forward("stand-in", "shop", "push", &destination.url()),
+    );
     let old = Served::start(&database, &file(0, "push", "", &destination));
     let added = Served::start(&database, &file(0, "push", &stand_in, &destination));
     let narrowed = Served::start(&database, &file(0, "issues", &stand_in, &destination));
@@ -92,8 +145,15 @@ async fn what_a_stand_in_of_an_earlier_step_has_delivered_waits_for_a_person() {
 
     until_taken_back(&pool).await;
     searched(&pool).await;
-    assert_eq!(count(&pool, "missed_jobs where is_doubtful and closed_at is null").await, 1);
-    assert!(old.ask("status").text.contains("1 event missed handler app"));
+    assert_eq!(
+        count(&pool, "missed_jobs where is_doubtful and closed_at is null").await,
+        1
+    );
+    assert!(
+        old.ask("status")
+            .text
+            .contains("1 event missed handler app")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -110,7 +170,10 @@ async fn a_process_that_was_only_frozen_gets_its_settings_and_its_events_back() 
                    where datname = current_database() and state like 'idle in%'";
     execute(&pool, others).await;
     let silence = "update hookgate.processes set seen_at = now() - interval '1 minute' where differences = '{}'";
-    eventually("the old one has compared", 1, async || count(&pool, "processes where differences = '{}'").await).await;
+    eventually("the old one has compared", 1, async || {
+        count(&pool, "processes where differences = '{}'").await
+    })
+    .await;
     execute(&pool, others).await;
     execute(&pool, silence).await;
     until_taken_back(&pool).await;
@@ -136,7 +199,10 @@ async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have
     assert_eq!(next(&mut destination).await, "1");
     searched(&pool).await;
     let status = old.ask("status");
-    assert!(status.code == 1 && status.text.contains("1 event missed handler app"), "{status:?}");
+    assert!(
+        status.code == 1 && status.text.contains("1 event missed handler app"),
+        "{status:?}"
+    );
     let left = old.ask("handlers catch-up app");
     assert!(left.code == 1 && left.text.contains("--yes"), "{left:?}");
     assert_eq!(old.json("handlers catch-up app --yes")["queued"], 1);
@@ -148,12 +214,25 @@ async fn after_a_forced_reload_missed_events_run_unless_another_handler_may_have
 #[ignore = "system: kills processes"]
 async fn every_handler_that_a_release_has_narrowed_catches_up() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
-    let both = |events| file(0, events, &forward("other", "shop", events, &destination.url()), &destination);
-    let (old, new) = (Served::start(&database, &both("*")), Served::start(&database, &both("ping")));
+    let both = |events| {
+        file(
+            0,
+            events,
+            &forward("other", "shop", events, &destination.url()),
+            &destination,
+        )
+    };
+    let (old, new) = (
+        Served::start(&database, &both("*")),
+        Served::start(&database, &both("ping")),
+    );
     old.send("shop", "1", "push").await;
     new.stop();
     old.json("reload --force");
-    assert_eq!([next(&mut destination).await, next(&mut destination).await], ["1", "1"]);
+    assert_eq!(
+        [next(&mut destination).await, next(&mut destination).await],
+        ["1", "1"]
+    );
     assert!(!old.ask("status").text.contains("missed"));
 }
 
@@ -170,19 +249,36 @@ async fn what_an_earlier_release_has_rolled_back_is_named_after_the_next_upgrade
         .await;
     let next = Served::start(&database, &file(0, "*", "", &destination));
     searched(&pool).await;
-    assert!(next.ask("status").text.contains("1 event missed handler app"));
+    assert!(
+        next.ask("status")
+            .text
+            .contains("1 event missed handler app")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let app = forward("app", "shop", "push", &destination.url());
-    let gateway = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/typo']")));
+    let gateway = Served::start(
+        &database,
+        &format!("{}{app}", shop_with("event_type = ['json:/typo']")),
+    );
     gateway.send("shop", "1", "push").await;
     let status = gateway.ask("status");
-    assert!(status.code == 1 && status.text.contains("1 delivery at source shop had no event type"), "{status:?}");
-    let id = gateway.json("deliveries list --source shop --state unhandled")["items"][0]["id"].take();
-    gateway.ask(&format!("replay {} --handler app --force", id.as_str().unwrap()));
+    assert!(
+        status.code == 1
+            && status
+                .text
+                .contains("1 delivery at source shop had no event type"),
+        "{status:?}"
+    );
+    let id =
+        gateway.json("deliveries list --source shop --state unhandled")["items"][0]["id"].take();
+    gateway.ask(&format!(
+        "replay {} --handler app --force",
+        id.as_str().unwrap()
+    ));
     assert_eq!(next(&mut destination).await, "1");
     assert!(!gateway.ask("status").text.contains("no event type"));
 }
@@ -192,61 +288,111 @@ async fn events_whose_type_the_file_can_not_read_are_named_until_they_run() {
 async fn a_survivor_reads_the_types_of_a_release_again_and_runs_what_they_kept_from_a_handler() {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let (pool, mut everything) = (database.pool().await, Destination::answering(&[]).await);
-    let handlers = forward("app", "shop", "push", &destination.url()) + &forward("all", "shop", "*", &everything.url());
+    let handlers = forward("app", "shop", "push", &destination.url())
+        + &forward("all", "shop", "*", &everything.url());
     let old = Served::start(&database, &format!("{SHOP}{handlers}"));
-    let new = Served::start(&database, &format!("{}{handlers}", shop_with("event_type = ['json:/n']")));
+    let new = Served::start(
+        &database,
+        &format!("{}{handlers}", shop_with("event_type = ['json:/n']")),
+    );
     for (id, event) in [("missed", "push"), ("other", "fork")] {
         new.send("shop", id, event).await;
         assert_eq!(next(&mut everything).await, id);
     }
-    assert_eq!(count(&pool, "deliveries where event_type in ('missed', 'other')").await, 2);
+    assert_eq!(
+        count(&pool, "deliveries where event_type in ('missed', 'other')").await,
+        2
+    );
     new.stop();
 
     until_taken_back(&pool).await;
-    assert_eq!(destination.next().await.header("hookgate-event").unwrap(), "push");
+    assert_eq!(
+        destination.next().await.header("hookgate-event").unwrap(),
+        "push"
+    );
     read_again(&pool).await;
     eventually("it is done", 0, async || count(&pool, "jobs").await).await;
-    assert_eq!((count(&pool, "attempts").await, count(&pool, "deliveries where event_type = 'other'").await), (3, 1));
+    assert_eq!(
+        (
+            count(&pool, "attempts").await,
+            count(&pool, "deliveries where event_type = 'other'").await
+        ),
+        (3, 1)
+    );
     assert_eq!(old.ask("status").code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long_as_that_file_stays_away() {
+async fn what_a_former_file_kept_from_a_handler_by_its_type_is_named_for_as_long_as_that_file_stays_away()
+ {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
-    let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
-    let (wrong, right) = (format!("{}{app}", shop_with("event_type = ['json:/n']")), format!("{SHOP}{app}"));
+    let (pool, app) = (
+        database.pool().await,
+        forward("app", "shop", "push", &destination.url()),
+    );
+    let (wrong, right) = (
+        format!("{}{app}", shop_with("event_type = ['json:/n']")),
+        format!("{SHOP}{app}"),
+    );
     let gateway = Served::start(&database, &wrong);
     for id in ["missed", "held"] {
-        assert_eq!(gateway.send("shop", id, "push").await.outcome(), "unhandled");
+        assert_eq!(
+            gateway.send("shop", id, "push").await.outcome(),
+            "unhandled"
+        );
     }
     gateway.json("legal-holds add --source shop --event held --reason case");
     // A handler that comes with the new file has missed nothing.
     gateway.reload(&(right + &forward("later", "shop", "push", &destination.url())));
     read_again(&pool).await;
     let status = gateway.ask("status").text;
-    assert!(status.contains("2 events missed handler app") && !status.contains("later"), "{status}");
-    assert_eq!(count(&pool, "deliveries where event_type = 'push'").await, 0);
+    assert!(
+        status.contains("2 events missed handler app") && !status.contains("later"),
+        "{status}"
+    );
+    assert_eq!(
+        count(&pool, "deliveries where event_type = 'push'").await,
+        0
+    );
 
     assert_eq!(gateway.json("handlers catch-up app")["queued"], 2);
     let mut ran = [next(&mut destination).await, next(&mut destination).await];
     ran.sort();
     assert_eq!(ran, ["held", "missed"]);
-    assert_eq!(count(&pool, "deliveries where event_type in ('push', 'held')").await, 2);
-    assert_eq!(count(&pool, "deliveries where event_type = 'held'").await, 1);
+    assert_eq!(
+        count(&pool, "deliveries where event_type in ('push', 'held')").await,
+        2
+    );
+    assert_eq!(
+        count(&pool, "deliveries where event_type = 'held'").await,
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
     let (by_revision, by_time) = ("version = ['json:/revision']", "version = ['json:/time']");
-    for (source, handler) in [([by_time, by_revision], ["", ""]), (["", ""], [by_time, by_revision])] {
+    for (source, handler) in [
+        ([by_time, by_revision], ["", ""]),
+        (["", ""], [by_time, by_revision]),
+    ] {
         let (database, mut destination) = (database().await, Destination::answering(&[]).await);
-        let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
+        let (pool, app) = (
+            database.pool().await,
+            forward("app", "shop", "push", &destination.url()),
+        );
         let order = "order = 'latest'\nordering_key = ['json:/key']";
         let file = |at: usize| format!("{}{app}{order}\n{}\n", shop_with(source[at]), handler[at]);
         let gateway = Served::start(&database, &file(0));
         let send = async |n: u32| {
-            let body = format!(r#"{{"key": "a", "revision": {n}, "time": {}}}"#, 1_700_000_000 + n);
-            Signed::github(&n.to_string(), "push", body).to("shop").send(gateway.ingest()).await;
+            let body = format!(
+                r#"{{"key": "a", "revision": {n}, "time": {}}}"#,
+                1_700_000_000 + n
+            );
+            Signed::github(&n.to_string(), "push", body)
+                .to("shop")
+                .send(gateway.ingest())
+                .await;
         };
         send(1).await;
         assert_eq!(next(&mut destination).await, "1");
@@ -257,13 +403,21 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
         read_again(&pool).await;
         send(5).await;
         send(6).await;
-        assert!(gateway.ask("status").text.contains("2 jobs of handler app from before a change"));
+        assert!(
+            gateway
+                .ask("status")
+                .text
+                .contains("2 jobs of handler app from before a change")
+        );
         gateway.json("resume --handler app");
         for expected in ["2", "3", "6"] {
             assert_eq!(next(&mut destination).await, expected);
         }
         send(4).await;
-        eventually("new versions count", 1, async || count(&pool, "attempts where outcome = 'stale'").await).await;
+        eventually("new versions count", 1, async || {
+            count(&pool, "attempts where outcome = 'stale'").await
+        })
+        .await;
     }
 }
 
@@ -272,14 +426,29 @@ async fn no_event_gives_way_to_a_key_or_version_that_was_read_in_another_way() {
 async fn the_search_of_a_reading_that_is_older_than_a_week_comes_to_an_end() {
     enable_housekeeping();
     let (database, destination) = (database().await, Destination::answering(&[]).await);
-    let (pool, app) = (database.pool().await, forward("app", "shop", "push", &destination.url()));
-    let wrong = Served::start(&database, &format!("{}{app}", shop_with("event_type = ['json:/n']")));
+    let (pool, app) = (
+        database.pool().await,
+        forward("app", "shop", "push", &destination.url()),
+    );
+    let wrong = Served::start(
+        &database,
+        &format!("{}{app}", shop_with("event_type = ['json:/n']")),
+    );
     assert_eq!(wrong.send("shop", "1", "push").await.outcome(), "unhandled");
     wrong.stop();
-    execute(&pool, "update hookgate.readings set began_at = now() - interval '30 days'").await;
+    execute(
+        &pool,
+        "update hookgate.readings set began_at = now() - interval '30 days'",
+    )
+    .await;
     let right = Served::start(&database, &format!("{SHOP}{app}"));
     read_again(&pool).await;
-    assert!(right.ask("status").text.contains("1 event missed handler app"));
+    assert!(
+        right
+            .ask("status")
+            .text
+            .contains("1 event missed handler app")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -289,24 +458,39 @@ async fn what_a_handler_got_under_a_new_name_waits_for_a_yes() {
     let (pool, first) = (database.pool().await, file(0, "*", "", &destination));
     Served::start(&database, &first).stop();
     let renamed = Served::start(&database, &first.replace("'app'", "'app2'"));
-    execute(&pool, "update hookgate.handlers set retired_at = now() where name = 'app'").await;
-    execute(&pool, "update hookgate.registry set generation = generation + 1").await;
+    execute(
+        &pool,
+        "update hookgate.handlers set retired_at = now() where name = 'app'",
+    )
+    .await;
+    execute(
+        &pool,
+        "update hookgate.registry set generation = generation + 1",
+    )
+    .await;
     renamed.send("shop", "1", "push").await;
     assert_eq!(next(&mut destination).await, "1");
     renamed.stop();
     let old = Served::start(&database, &first);
     searched(&pool).await;
     let left = old.json("handlers catch-up app");
-    assert_eq!((left["queued"].as_i64(), left["doubtful"].as_i64()), (Some(0), Some(1)), "{left}");
+    assert_eq!(
+        (left["queued"].as_i64(), left["doubtful"].as_i64()),
+        (Some(0), Some(1)),
+        "{left}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: kills processes"]
-async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed() {
+async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_are_replayed_or_dismissed()
+ {
     let (database, mut destination) = (database().await, Destination::answering(&[]).await);
     let pool = database.pool().await;
     let gateway = Served::start(&database, &file(0, "ping", "", &destination));
-    gateway.send("shop", "never wanted until then", "push").await;
+    gateway
+        .send("shop", "never wanted until then", "push")
+        .await;
     gateway.reload(&file(0, "*", "", &destination));
     gateway.reload(&file(0, "issues", "", &destination));
     let replayed = gateway.send("shop", "1", "push").await.id().to_owned();
@@ -316,16 +500,33 @@ async fn after_a_restart_with_the_old_file_missed_events_are_named_until_they_ar
     let gateway = Served::start(&database, &file(0, "*", "", &destination));
     searched(&pool).await;
     let status = gateway.ask("status");
-    assert!(status.code == 1 && status.text.contains("2 events missed handler app"), "{status:?}");
-    assert_eq!(gateway.json("handlers catch-up app --dry-run")["deliveries"][0], replayed);
-    assert_eq!(count(&pool, "jobs").await + count(&pool, "attempts").await, 0);
+    assert!(
+        status.code == 1 && status.text.contains("2 events missed handler app"),
+        "{status:?}"
+    );
+    assert_eq!(
+        gateway.json("handlers catch-up app --dry-run")["deliveries"][0],
+        replayed
+    );
+    assert_eq!(
+        count(&pool, "jobs").await + count(&pool, "attempts").await,
+        0
+    );
     gateway.ask(&format!("replay {replayed}"));
     assert_eq!(next(&mut destination).await, "1");
-    assert_eq!(gateway.json("handlers catch-up app --dismiss")["dismissed"], 1);
+    assert_eq!(
+        gateway.json("handlers catch-up app --dismiss")["dismissed"],
+        1
+    );
     gateway.reload(&file(0, "p*", "", &destination));
     searched(&pool).await;
     assert_eq!(gateway.ask("status").code, 0);
-    assert!(gateway.ask("handlers catch-up app").text.contains("nothing was changed"));
+    assert!(
+        gateway
+            .ask("handlers catch-up app")
+            .text
+            .contains("nothing was changed")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

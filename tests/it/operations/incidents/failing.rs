@@ -15,29 +15,57 @@ use crate::support::witness::failing_first;
 use crate::support::work::{execute, let_time_pass};
 
 async fn send(gateway: &Running, id: &str, object: &str) {
-    assert_eq!(Signed::stripe_event(id, "a.b", object).insist(gateway.ingest_addr().unwrap()).await.status, 202);
+    assert_eq!(
+        Signed::stripe_event(id, "a.b", object)
+            .insist(gateway.ingest_addr().unwrap())
+            .await
+            .status,
+        202
+    );
 }
 
 /// Waits until so many jobs have failed, and makes all that has happened older.
 async fn age(pool: &PgPool, failed: i64) {
-    eventually("failures", failed, async || count(pool, "jobs where failing_since is not null").await).await;
+    eventually("failures", failed, async || {
+        count(pool, "jobs where failing_since is not null").await
+    })
+    .await;
     let older = "update hookgate.jobs set failing_since = failing_since - interval '70s' where failing_since is not null;
                  update hookgate.streaks set succeeded_at = succeeded_at - interval '70s', failed_at = failed_at - interval '70s'";
     execute(pool, older).await;
 }
 
 async fn failing(gateway: &Running) -> Vec<String> {
-    let url = format!("http://{}/api/v1/attention", gateway.operator_addr().unwrap());
-    let shown: Value = client().get(url).send().await.unwrap().json().await.unwrap();
+    let url = format!(
+        "http://{}/api/v1/attention",
+        gateway.operator_addr().unwrap()
+    );
+    let shown: Value = client()
+        .get(url)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
     let findings = shown["findings"].as_array().unwrap().iter();
-    assert!(findings.clone().all(|found| found["kind"] != "check.failing"), "{shown}");
+    assert!(
+        findings
+            .clone()
+            .all(|found| found["kind"] != "check.failing"),
+        "{shown}"
+    );
     let failing = findings.filter(|found| found["kind"] == "handler.failing");
-    failing.map(|found| found["about"].as_str().unwrap().to_owned()).collect()
+    failing
+        .map(|found| found["about"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 async fn forward(name: &str, status: u16, more: &str) -> String {
     let to = Destination::answering(&[status; 500]).await.url();
-    format!("[[forward]]\nname = '{name}'\nfrom = 'stripe'\nto = '{to}'\nsign = 'none'\nretry = ['1h']\n{more}\n")
+    format!(
+        "[[forward]]\nname = '{name}'\nfrom = 'stripe'\nto = '{to}'\nsign = 'none'\nretry = ['1h']\n{more}\n"
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,19 +77,29 @@ async fn every_kind_of_failure_is_alerted_from_the_second_event_on() {
     for status in [400, 401, 404] {
         config += &forward(&format!("app{status}"), status, "").await;
     }
-    let (rust, _runs) = failing_first(on("stripe", &["*"]).name("rust"), u32::MAX, || HandlerError::because("no"));
+    let (rust, _runs) = failing_first(on("stripe", &["*"]).name("rust"), u32::MAX, || {
+        HandlerError::because("no")
+    });
     let gateway = start(&database, &config, vec![rust]).await;
     send(&gateway, "evt_1", "a").await;
     age(&pool, 4).await;
     assert_eq!(failing(&gateway).await, [""; 0]);
     send(&gateway, "evt_2", "b").await;
     age(&pool, 8).await;
-    assert_eq!(failing(&gateway).await, ["app400", "app401", "app404", "rust"]);
+    assert_eq!(
+        failing(&gateway).await,
+        ["app400", "app401", "app404", "rust"]
+    );
     let mut texts = String::new();
     for _ in 0..4 {
-        texts += serde_json::from_slice::<Value>(&alerts.next().await.body).unwrap()["text"].as_str().unwrap();
+        texts += serde_json::from_slice::<Value>(&alerts.next().await.body).unwrap()["text"]
+            .as_str()
+            .unwrap();
     }
-    assert!(texts.contains("(status 401): 2 events failed. Check that the forward and its"), "{texts}");
+    assert!(
+        texts.contains("(status 401): 2 events failed. Check that the forward and its"),
+        "{texts}"
+    );
     gateway.shutdown().await;
 }
 
@@ -74,9 +112,15 @@ async fn events_that_wait_behind_a_failure_or_replace_it_count() {
     let gateway = start(&database, &config, Vec::new()).await;
     for (id, attempts) in [("evt_1", 2), ("evt_2", 3), ("evt_3", 4)] {
         send(&gateway, id, "same").await;
-        eventually("attempts", attempts, async || count(&pool, "attempts where outcome = 'failed'").await).await;
+        eventually("attempts", attempts, async || {
+            count(&pool, "attempts where outcome = 'failed'").await
+        })
+        .await;
     }
-    eventually("they are noted", 2, async || count(&pool, "streaks where failed_at is not null").await).await;
+    eventually("they are noted", 2, async || {
+        count(&pool, "streaks where failed_at is not null").await
+    })
+    .await;
     age(&pool, 2).await;
     assert_eq!(failing(&gateway).await, ["lane", "latest"]);
     gateway.shutdown().await;
@@ -105,8 +149,11 @@ async fn a_destination_that_answers_429_to_everything_counts() {
 async fn a_success_ends_it_and_bad_events_from_before_do_not_bring_it_back() {
     let database = database().await;
     let pool = database.pool().await;
-    let (billing, mut calls) =
-        puppet(on("stripe", &["*"]).name("billing").retry(&[std::time::Duration::from_secs(3600); 5]));
+    let (billing, mut calls) = puppet(
+        on("stripe", &["*"])
+            .name("billing")
+            .retry(&[std::time::Duration::from_secs(3600); 5]),
+    );
     let gateway = start(&database, "", vec![billing]).await;
     send(&gateway, "evt_0", "a").await;
     calls.next().await.succeed();
@@ -123,7 +170,10 @@ async fn a_success_ends_it_and_bad_events_from_before_do_not_bring_it_back() {
     let_time_pass(&pool).await;
     calls.next().await.fail();
     calls.next().await.fail();
-    eventually("both failed again", 2, async || count(&pool, "jobs where failures = 2").await).await;
+    eventually("both failed again", 2, async || {
+        count(&pool, "jobs where failures = 2").await
+    })
+    .await;
     age(&pool, 2).await;
     assert_eq!(failing(&gateway).await, [""; 0]);
     gateway.shutdown().await;

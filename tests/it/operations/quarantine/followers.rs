@@ -29,9 +29,19 @@ impl Follower {
         let output = NamedTempFile::new().unwrap();
         let file = || output.as_file().try_clone().unwrap();
         let mut command = Command::new(crate::support::built::hookgate());
-        command.args(line.split(' ')).args(["--api", &format!("http://{}", gateway.operator_addr().unwrap())]);
-        command.env_remove("HOOKGATE_CONFIG").env("HOOKGATE_TOKEN", TOKEN).stdout(file()).stderr(file());
-        Self { child: command.kill_on_drop(true).spawn().unwrap(), output }
+        command.args(line.split(' ')).args([
+            "--api",
+            &format!("http://{}", gateway.operator_addr().unwrap()),
+        ]);
+        command
+            .env_remove("HOOKGATE_CONFIG")
+            .env("HOOKGATE_TOKEN", TOKEN)
+            .stdout(file())
+            .stderr(file());
+        Self {
+            child: command.kill_on_drop(true).spawn().unwrap(),
+            output,
+        }
     }
 
     fn said(&self) -> String {
@@ -39,7 +49,14 @@ impl Follower {
     }
 
     async fn says(&self, text: &str) {
-        eventually(text, Ok(()), async || if self.said().contains(text) { Ok(()) } else { Err(self.said()) }).await;
+        eventually(text, Ok(()), async || {
+            if self.said().contains(text) {
+                Ok(())
+            } else {
+                Err(self.said())
+            }
+        })
+        .await;
     }
 }
 
@@ -49,14 +66,20 @@ async fn followers(gateway: &Running, to: &Destination) -> [Follower; 3] {
     let followers = [&*listen, "tail", "tail --json"].map(|line| Follower::start(gateway, line));
     eventually("all follow", true, async || {
         send(gateway, &uuid::Uuid::now_v7().to_string()).await;
-        followers.iter().all(|follower| follower.said().contains("order.paid"))
+        followers
+            .iter()
+            .all(|follower| follower.said().contains("order.paid"))
     })
     .await;
     followers
 }
 
 async fn send(gateway: &Running, id: &str) -> String {
-    order(id).send(gateway.ingest_addr().unwrap()).await.id().to_owned()
+    order(id)
+        .send(gateway.ingest_addr().unwrap())
+        .await
+        .id()
+        .to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,7 +96,10 @@ async fn a_released_delivery_reaches_those_who_follow_and_those_who_continue() {
                 id = (lpad(to_hex((extract(epoch from received_at) * 1000)::bigint - 60000), 12, '0') || right(id::text, 23))::uuid",
     )
     .await;
-    let late: String = sqlx::query_scalar("select id::text from hookgate.refusals").fetch_one(&pool).await.unwrap();
+    let late: String = sqlx::query_scalar("select id::text from hookgate.refusals")
+        .fetch_one(&pool)
+        .await
+        .unwrap();
 
     let gateway = start(&database, &shop(STRIPE_SECRET, ""), Vec::new()).await;
     let to = Destination::answering(&[]).await;
@@ -87,15 +113,34 @@ async fn a_released_delivery_reaches_those_who_follow_and_those_who_continue() {
     let after = send(&gateway, "evt_after").await;
     for follower in &followers {
         follower.says(&after).await;
-        assert_eq!(follower.said().matches(&late).count(), 1, "{}", follower.said());
+        assert_eq!(
+            follower.said().matches(&late).count(),
+            1,
+            "{}",
+            follower.said()
+        );
     }
 
-    let continued = |id| Follower::start(&gateway, &format!("listen --source shop --to {} --after {id}", to.url()));
+    let continued = |id| {
+        Follower::start(
+            &gateway,
+            &format!("listen --source shop --to {} --after {id}", to.url()),
+        )
+    };
     let (earlier, later) = (continued(&before), continued(&after));
     earlier.says(&after).await;
-    assert!(earlier.said().contains(&late) && !earlier.said().contains(&before), "{}", earlier.said());
+    assert!(
+        earlier.said().contains(&late) && !earlier.said().contains(&before),
+        "{}",
+        earlier.said()
+    );
     later.says(&send(&gateway, "evt_last").await).await;
-    assert_eq!(later.said().matches("(delivery").count(), 1, "{}", later.said());
+    assert_eq!(
+        later.said().matches("(delivery").count(),
+        1,
+        "{}",
+        later.said()
+    );
     gateway.shutdown().await;
 }
 
@@ -103,7 +148,9 @@ async fn a_released_delivery_reaches_those_who_follow_and_those_who_continue() {
 async fn those_who_follow_end_when_their_token_is_withdrawn() {
     let database = database().await;
     let text = |token: &str| {
-        let token = format!("[[operator.token]]\nname = \"dev\"\nrole = \"admin\"\nsecret = {{ literal = {token:?} }}");
+        let token = format!(
+            "[[operator.token]]\nname = \"dev\"\nrole = \"admin\"\nsecret = {{ literal = {token:?} }}"
+        );
         toml(&database, &shop(STRIPE_SECRET, &token))
     };
     let file = Arc::new(Mutex::new(text(TOKEN)));
@@ -111,15 +158,37 @@ async fn those_who_follow_end_when_their_token_is_withdrawn() {
         let file = Arc::clone(&file);
         move || Config::from_toml(&file.lock().unwrap(), &BTreeMap::new(), Mode::Dev)
     };
-    let gateway = gateway_builder().config(read().unwrap()).reload_with(read).start().await.unwrap();
+    let gateway = gateway_builder()
+        .config(read().unwrap())
+        .reload_with(read)
+        .start()
+        .await
+        .unwrap();
     let to = Destination::answering(&[]).await;
     let followers = followers(&gateway, &to).await;
     *file.lock().unwrap() = text("the-token-of-somebody-else");
-    let reload = client().post(format!("http://{}/api/v1/reload", gateway.operator_addr().unwrap()));
-    assert_eq!(reload.bearer_auth(TOKEN).json(&json!({})).send().await.unwrap().status(), 200);
+    let reload = client().post(format!(
+        "http://{}/api/v1/reload",
+        gateway.operator_addr().unwrap()
+    ));
+    assert_eq!(
+        reload
+            .bearer_auth(TOKEN)
+            .json(&json!({}))
+            .send()
+            .await
+            .unwrap()
+            .status(),
+        200
+    );
     for mut follower in followers {
         follower.says("token").await;
-        assert_eq!(follower.child.wait().await.unwrap().code(), Some(4), "{}", follower.said());
+        assert_eq!(
+            follower.child.wait().await.unwrap().code(),
+            Some(4),
+            "{}",
+            follower.said()
+        );
     }
     gateway.shutdown().await;
 }

@@ -13,44 +13,94 @@ use crate::support::rows::count;
 use crate::support::work::execute;
 
 fn outcome(source: &str, outcome: &str) -> u64 {
-    metric::counter(&format!("hookgate_quarantined_total{{source=\"{source}\",outcome=\"{outcome}\"}}"))
+    metric::counter(&format!(
+        "hookgate_quarantined_total{{source=\"{source}\",outcome=\"{outcome}\"}}"
+    ))
 }
 
 #[tokio::test]
 async fn the_newest_requests_of_a_source_are_kept_over_all_gateways() {
     let database = database().await;
     let pool = database.pool().await;
-    let limits = |requests, size| format!("{}[quarantine]\nrequests = {requests}\nsize = {size:?}\n", shop(WRONG, ""));
+    let limits = |requests, size| {
+        format!(
+            "{}[quarantine]\nrequests = {requests}\nsize = {size:?}\n",
+            shop(WRONG, "")
+        )
+    };
     let one = start(&database, &limits(3, "64MB"), vec![]).await;
     let other = start(&database, &limits(3, "64MB"), vec![]).await;
     refuse(&one, &pool, &["evt_1", "evt_2"]).await;
     refuse(&other, &pool, &["evt_3"]).await;
     // Backdate the ids of these three requests, so that they sort before the two requests that follow. An id contains
     // its gateway's time, and the two gateways' clocks may differ slightly.
-    execute(&pool, "update hookgate.refusals set id = overlay(id::text placing '0180' from 1)::uuid").await;
+    execute(
+        &pool,
+        "update hookgate.refusals set id = overlay(id::text placing '0180' from 1)::uuid",
+    )
+    .await;
     let before = kept(&one, "").await;
     for (gateway, id) in [(&one, "evt_4"), (&other, "evt_5")] {
-        assert_eq!(order(id).send(gateway.ingest_addr().expect("listens")).await.status, 401);
+        assert_eq!(
+            order(id)
+                .send(gateway.ingest_addr().expect("listens"))
+                .await
+                .status,
+            401
+        );
     }
-    let newer = async || kept(&one, "").await.iter().filter(|id| !before.contains(id)).count();
+    let newer = async || {
+        kept(&one, "")
+            .await
+            .iter()
+            .filter(|id| !before.contains(id))
+            .count()
+    };
     eventually("the newer ones are kept", 2, newer).await;
     assert_eq!(kept(&one, "").await[2..], before[..1], "the oldest went");
     // Another source has its own limit.
     let to = one.ingest_addr().expect("listens");
-    assert_eq!(Signed::github("1", "push", "{}").with("x-hub-signature-256", "sha256=00").send(to).await.status, 401);
+    assert_eq!(
+        Signed::github("1", "push", "{}")
+            .with("x-hub-signature-256", "sha256=00")
+            .send(to)
+            .await
+            .status,
+        401
+    );
     eventually("it is kept", 4, async || count(&pool, "refusals").await).await;
     one.shutdown().await;
     other.shutdown().await;
 
     let small = start(&database, &limits(3, "1kB"), vec![]).await;
-    let url = format!("http://{}/api/v1/configuration", small.operator_addr().expect("it has an API"));
-    let shown: serde_json::Value = client().get(&url).send().await.expect("an answer").json().await.expect("JSON");
-    let confirm =
-        client().post(format!("{url}/confirm")).json(&serde_json::json!({"code": shown["announced"]["code"]}));
+    let url = format!(
+        "http://{}/api/v1/configuration",
+        small.operator_addr().expect("it has an API")
+    );
+    let shown: serde_json::Value = client()
+        .get(&url)
+        .send()
+        .await
+        .expect("an answer")
+        .json()
+        .await
+        .expect("JSON");
+    let confirm = client()
+        .post(format!("{url}/confirm"))
+        .json(&serde_json::json!({"code": shown["announced"]["code"]}));
     assert_eq!(confirm.send().await.expect("an answer").status(), 200);
     let longer = Signed::stripe("x".repeat(700)).to("shop");
-    assert_eq!(longer.send(small.ingest_addr().expect("listens")).await.status, 401);
-    eventually("as many as 1 kB holds", 1, async || kept(&small, "?source=shop").await.len()).await;
+    assert_eq!(
+        longer
+            .send(small.ingest_addr().expect("listens"))
+            .await
+            .status,
+        401
+    );
+    eventually("as many as 1 kB holds", 1, async || {
+        kept(&small, "?source=shop").await.len()
+    })
+    .await;
     small.shutdown().await;
 }
 
@@ -60,12 +110,23 @@ async fn a_source_adds_no_more_than_its_rate_whichever_gateway_is_asked() {
     let database = database().await;
     let pool = database.pool().await;
     let source = "[source.rated]\nprovider = \"stripe\"\nsecrets = [{ literal = \"whsec_wrong\" }]\n[quarantine]\nrate = \"3/h\"\n";
-    let (one, other) = (start(&database, source, vec![]).await, start(&database, source, vec![]).await);
+    let (one, other) = (
+        start(&database, source, vec![]).await,
+        start(&database, source, vec![]).await,
+    );
     for n in 0..10 {
-        let to = if n % 2 == 0 { &one } else { &other }.ingest_addr().expect("listens");
-        assert_eq!(order(&format!("evt_{n}")).to("rated").send(to).await.status, 401);
+        let to = if n % 2 == 0 { &one } else { &other }
+            .ingest_addr()
+            .expect("listens");
+        assert_eq!(
+            order(&format!("evt_{n}")).to("rated").send(to).await.status,
+            401
+        );
     }
-    eventually("each is counted", (3, 7), async || (outcome("rated", "kept"), outcome("rated", "rate"))).await;
+    eventually("each is counted", (3, 7), async || {
+        (outcome("rated", "kept"), outcome("rated", "rate"))
+    })
+    .await;
     assert_eq!(count(&pool, "refusals").await, 3);
     one.shutdown().await;
     other.shutdown().await;
@@ -80,15 +141,28 @@ async fn a_source_can_be_left_out_and_so_can_all() {
     assert_eq!(order("evt_1").send(to).await.status, 401);
     let other = Signed::github("1", "push", "{}").with("x-hub-signature-256", "sha256=00");
     assert_eq!(other.send(to).await.status, 401);
-    eventually("the later one is kept", 1, async || count(&pool, "refusals").await).await;
+    eventually("the later one is kept", 1, async || {
+        count(&pool, "refusals").await
+    })
+    .await;
     assert_eq!(kept(&gateway, "?source=github").await.len(), 1);
     gateway.shutdown().await;
 
     let all = format!("{}[source_defaults]\nquarantine = false\n", shop(WRONG, ""));
     let gateway = start(&database, &all, vec![]).await;
-    assert_eq!(order("evt_2").send(gateway.ingest_addr().expect("listens")).await.status, 401);
+    assert_eq!(
+        order("evt_2")
+            .send(gateway.ingest_addr().expect("listens"))
+            .await
+            .status,
+        401
+    );
     gateway.shutdown().await;
-    assert_eq!(count(&pool, "refusals").await, 1, "a stopped gateway has written everything");
+    assert_eq!(
+        count(&pool, "refusals").await,
+        1,
+        "a stopped gateway has written everything"
+    );
 }
 
 /// While the quarantine can't be written to, all requests still get their usual responses. Refused requests that could
@@ -103,24 +177,59 @@ async fn a_flood_that_can_not_be_kept_delays_nobody() {
     let gateway = start(&database, source, vec![]).await;
     let to = gateway.ingest_addr().expect("listens");
     let mut held = pool.begin().await.expect("a transaction");
-    held.execute("lock table hookgate.refusals").await.expect("the lock");
+    held.execute("lock table hookgate.refusals")
+        .await
+        .expect("the lock");
     let flood = async {
         for n in 0..40 {
-            assert_eq!(order(&format!("evt_{n}")).to("flooded").send(to).await.status, 401);
+            assert_eq!(
+                order(&format!("evt_{n}"))
+                    .to("flooded")
+                    .send(to)
+                    .await
+                    .status,
+                401
+            );
         }
     };
     let good = async {
         for n in 0..40 {
-            assert_eq!(Signed::stripe_event(&format!("evt_{n}"), "a.b", "x").insist(to).await.status, 202);
+            assert_eq!(
+                Signed::stripe_event(&format!("evt_{n}"), "a.b", "x")
+                    .insist(to)
+                    .await
+                    .status,
+                202
+            );
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(flood, good) }).await.expect("no request waits");
-    eventually("what could not be written is counted", true, async || outcome("flooded", "failed") > 0).await;
+    tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(flood, good) })
+        .await
+        .expect("no request waits");
+    eventually("what could not be written is counted", true, async || {
+        outcome("flooded", "failed") > 0
+    })
+    .await;
     held.rollback().await.expect("released");
-    let counted = async || ["kept", "queue", "failed"].map(|word| outcome("flooded", word)).iter().sum::<u64>();
+    let counted = async || {
+        ["kept", "queue", "failed"]
+            .map(|word| outcome("flooded", word))
+            .iter()
+            .sum::<u64>()
+    };
     eventually("all are counted", 40, counted).await;
-    assert!(Signed::stripe("x".repeat(1 << 20)).to("flooded").send(to).await.status == 401);
-    eventually("a very large one is not kept", 1, async || outcome("flooded", "too_large")).await;
+    assert!(
+        Signed::stripe("x".repeat(1 << 20))
+            .to("flooded")
+            .send(to)
+            .await
+            .status
+            == 401
+    );
+    eventually("a very large one is not kept", 1, async || {
+        outcome("flooded", "too_large")
+    })
+    .await;
     gateway.shutdown().await;
 }
 
@@ -138,6 +247,9 @@ async fn they_go_with_the_payloads_of_their_source() {
     )
     .await;
     let gateway = start(&database, &shop(WRONG, "retention = \"short\""), vec![]).await;
-    eventually("the old one is gone", 1, async || count(&pool, "refusals").await).await;
+    eventually("the old one is gone", 1, async || {
+        count(&pool, "refusals").await
+    })
+    .await;
     gateway.shutdown().await;
 }

@@ -16,7 +16,9 @@ use crate::support::rows::{count, recorded, tables_with};
 
 /// The source `shop`, whose sender signs with `STRIPE_SECRET`.
 pub(crate) fn shop(secret: &str, more: &str) -> String {
-    format!("[source.shop]\nprovider = \"stripe\"\nsecrets = [{{ literal = {secret:?} }}]\n{more}\n")
+    format!(
+        "[source.shop]\nprovider = \"stripe\"\nsecrets = [{{ literal = {secret:?} }}]\n{more}\n"
+    )
 }
 
 pub(crate) const WRONG: &str = "whsec_of_another_endpoint";
@@ -30,23 +32,44 @@ pub(crate) fn order(id: &str) -> Signed {
 pub(crate) async fn refuse(gateway: &Running, pool: &PgPool, ids: &[&str]) {
     let before = count(pool, "refusals").await;
     for id in ids {
-        assert_eq!(order(id).send(gateway.ingest_addr().expect("listens")).await.status, 401);
+        assert_eq!(
+            order(id)
+                .send(gateway.ingest_addr().expect("listens"))
+                .await
+                .status,
+            401
+        );
     }
-    eventually("they are kept", before + ids.len() as i64, async || count(pool, "refusals").await).await;
+    eventually("they are kept", before + ids.len() as i64, async || {
+        count(pool, "refusals").await
+    })
+    .await;
 }
 
 fn url(gateway: &Running, path: &str) -> String {
-    format!("http://{}/api/v1/refusals{path}", gateway.operator_addr().expect("an operator listener"))
+    format!(
+        "http://{}/api/v1/refusals{path}",
+        gateway.operator_addr().expect("an operator listener")
+    )
 }
 
 async fn get(gateway: &Running, path: &str) -> (StatusCode, Value) {
-    let answer = client().get(url(gateway, path)).send().await.expect("an answer");
+    let answer = client()
+        .get(url(gateway, path))
+        .send()
+        .await
+        .expect("an answer");
     let status = StatusCode::from_u16(answer.status().as_u16()).expect("a status");
     (status, answer.json().await.expect("JSON"))
 }
 
 async fn release(gateway: &Running, asked: &Value) -> (StatusCode, Value) {
-    let answer = client().post(url(gateway, "/release")).json(asked).send().await.expect("an answer");
+    let answer = client()
+        .post(url(gateway, "/release"))
+        .json(asked)
+        .send()
+        .await
+        .expect("an answer");
     let status = StatusCode::from_u16(answer.status().as_u16()).expect("a status");
     (status, answer.json().await.expect("JSON"))
 }
@@ -55,7 +78,12 @@ async fn release(gateway: &Running, asked: &Value) -> (StatusCode, Value) {
 async fn kept(gateway: &Running, query: &str) -> Vec<String> {
     let (status, page) = get(gateway, &format!("/kept{query}")).await;
     assert_eq!(status, StatusCode::OK, "{page}");
-    page["items"].as_array().expect("items").iter().map(|item| item["id"].as_str().expect("an id").to_owned()).collect()
+    page["items"]
+        .as_array()
+        .expect("items")
+        .iter()
+        .map(|item| item["id"].as_str().expect("an id").to_owned())
+        .collect()
 }
 
 #[tokio::test]
@@ -67,30 +95,68 @@ async fn a_refused_request_is_kept_beside_everything_else_and_says_why() {
     refuse(&gateway, &pool, &["evt_1", "evt_2"]).await;
     // Requests for unknown sources and requests whose body was not read are not kept.
     assert_eq!(order("evt_3").to("nowhere").send(to).await.status, 404);
-    assert_eq!(order("evt_3").with("content-encoding", "lzma").send(to).await.status, 415);
     assert_eq!(
-        Signed::github("gh-1", "push", "{}").with("x-hub-signature-256", "sha256=00").send(to).await.status,
+        order("evt_3")
+            .with("content-encoding", "lzma")
+            .send(to)
+            .await
+            .status,
+        415
+    );
+    assert_eq!(
+        Signed::github("gh-1", "push", "{}")
+            .with("x-hub-signature-256", "sha256=00")
+            .send(to)
+            .await
+            .status,
         401
     );
-    eventually("the third is kept", 3, async || count(&pool, "refusals").await).await;
+    eventually("the third is kept", 3, async || {
+        count(&pool, "refusals").await
+    })
+    .await;
     assert_eq!(recorded(&pool).await, (0, 0, 0));
 
     let all = kept(&gateway, "").await;
-    assert_eq!(kept(&gateway, "?source=shop&reason=signature_mismatch").await, all[1..]);
+    assert_eq!(
+        kept(&gateway, "?source=shop&reason=signature_mismatch").await,
+        all[1..]
+    );
     assert_eq!(kept(&gateway, "?source=github").await, all[..1]);
-    assert_eq!(kept(&gateway, &format!("?after={}&before={}", all[1], all[0])).await, all[1..2]);
+    assert_eq!(
+        kept(&gateway, &format!("?after={}&before={}", all[1], all[0])).await,
+        all[1..2]
+    );
     let (_, page) = get(&gateway, "/kept?limit=2").await;
-    assert_eq!(kept(&gateway, &format!("?limit=2&cursor={}", page["next"].as_str().expect("more"))).await, all[2..]);
+    assert_eq!(
+        kept(
+            &gateway,
+            &format!("?limit=2&cursor={}", page["next"].as_str().expect("more"))
+        )
+        .await,
+        all[2..]
+    );
 
     let (status, shown) = get(&gateway, &format!("/{}", all[2])).await;
     assert_eq!(
         (status, &shown["source"], &shown["reason"]),
         (StatusCode::OK, &json!("shop"), &json!("signature_mismatch"))
     );
-    assert!(shown["body"]["preview"].as_str().is_some_and(|body| body.contains("evt_1")), "{shown}");
-    assert!(!shown.to_string().contains("v1="), "the signature is masked: {shown}");
+    assert!(
+        shown["body"]["preview"]
+            .as_str()
+            .is_some_and(|body| body.contains("evt_1")),
+        "{shown}"
+    );
+    assert!(
+        !shown.to_string().contains("v1="),
+        "the signature is masked: {shown}"
+    );
     let explanation = &shown["explanation"];
-    assert_eq!((&explanation["accepted"], &explanation["reasons"][0]["code"]), (&json!(false), &json!("wrong_secret")));
+    assert_eq!(
+        (&explanation["accepted"], &explanation["reasons"][0]["code"]),
+        (&json!(false), &json!("wrong_secret"))
+    );
     gateway.shutdown().await;
 }
 
@@ -110,7 +176,10 @@ async fn what_is_asked_wrongly_is_named() {
     ] {
         let (got, problem) = get(&gateway, path).await;
         let detail = problem["detail"].as_str().expect("a detail");
-        assert!(got == status && detail.to_lowercase().contains(&part.to_lowercase()), "{path}: {got} {problem}");
+        assert!(
+            got == status && detail.to_lowercase().contains(&part.to_lowercase()),
+            "{path}: {got} {problem}"
+        );
     }
     // Copy the quarantined request 1,001 times. Releasing so many requests must be confirmed with their `count`.
     let more = "insert into hookgate.refusals select gen_random_uuid(), source, received_at, reason, peer, method, base, target,
@@ -118,19 +187,53 @@ async fn what_is_asked_wrongly_is_named() {
     crate::support::work::execute(&pool, more).await;
     for (asked, status, part) in [
         (json!({}), StatusCode::BAD_REQUEST, "filter"),
-        (json!({"filter": {"sauce": "shop"}}), StatusCode::BAD_REQUEST, "sauce"),
-        (json!({"filter": {"after": "yesterday"}}), StatusCode::BAD_REQUEST, "filter.after"),
-        (json!({"filter": {"ids": []}}), StatusCode::BAD_REQUEST, "filter.ids"),
-        (json!({"filter": {"source": "nobody"}}), StatusCode::NOT_FOUND, "filter.source"),
-        (json!({"filter": {"ids": [nobody]}}), StatusCode::NOT_FOUND, nobody),
-        (json!({"filter": {"source": "shop"}}), StatusCode::CONFLICT, "\"count\": 1002"),
-        (json!({"filter": {"source": "shop"}, "count": 2}), StatusCode::CONFLICT, "--count 1002"),
+        (
+            json!({"filter": {"sauce": "shop"}}),
+            StatusCode::BAD_REQUEST,
+            "sauce",
+        ),
+        (
+            json!({"filter": {"after": "yesterday"}}),
+            StatusCode::BAD_REQUEST,
+            "filter.after",
+        ),
+        (
+            json!({"filter": {"ids": []}}),
+            StatusCode::BAD_REQUEST,
+            "filter.ids",
+        ),
+        (
+            json!({"filter": {"source": "nobody"}}),
+            StatusCode::NOT_FOUND,
+            "filter.source",
+        ),
+        (
+            json!({"filter": {"ids": [nobody]}}),
+            StatusCode::NOT_FOUND,
+            nobody,
+        ),
+        (
+            json!({"filter": {"source": "shop"}}),
+            StatusCode::CONFLICT,
+            "\"count\": 1002",
+        ),
+        (
+            json!({"filter": {"source": "shop"}, "count": 2}),
+            StatusCode::CONFLICT,
+            "--count 1002",
+        ),
     ] {
         let (got, problem) = release(&gateway, &asked).await;
         let detail = problem["detail"].as_str().expect("a detail").to_lowercase();
-        assert!(got == status && detail.contains(&part.to_lowercase()), "{asked}: {got} {problem}");
+        assert!(
+            got == status && detail.contains(&part.to_lowercase()),
+            "{asked}: {got} {problem}"
+        );
     }
-    assert_eq!((count(&pool, "audit").await, count(&pool, "refusals").await), (0, 1002));
+    assert_eq!(
+        (count(&pool, "audit").await, count(&pool, "refusals").await),
+        (0, 1002)
+    );
     gateway.shutdown().await;
 }
 
@@ -139,22 +242,53 @@ async fn sealed_payloads_are_sealed_here_too_and_a_url_key_is_never_stored() {
     let database = database().await;
     let pool = database.pool().await;
     let key = "A".repeat(43) + "=";
-    let sealing = format!("[secrets]\nsealing_key = {{ literal = {key:?} }}\nseal_payloads = true\n");
+    let sealing =
+        format!("[secrets]\nsealing_key = {{ literal = {key:?} }}\nseal_payloads = true\n");
     let keyed = "[source.keyed]\nprovider = \"hmac\"\nsecrets = [{ literal = \"s3cret\" }]\n\
                  url_key = { literal = \"0123456789abcdefKEY\" }\nhmac = { header = \"x-signature\", signs = [\"url\", \"body\"] }\n";
-    let gateway = start(&database, &format!("{}{sealing}{keyed}", shop(WRONG, "")), vec![]).await;
+    let gateway = start(
+        &database,
+        &format!("{}{sealing}{keyed}", shop(WRONG, "")),
+        vec![],
+    )
+    .await;
     refuse(&gateway, &pool, &["evt_of_this_test"]).await;
-    assert_eq!(tables_with(&pool, "evt_of_this_test").await, [] as [&str; 0]);
+    assert_eq!(
+        tables_with(&pool, "evt_of_this_test").await,
+        [] as [&str; 0]
+    );
 
-    let to = format!("http://{}/in/keyed/0123456789abcdefKEY?a=in_the_query", gateway.ingest_addr().expect("listens"));
-    assert_eq!(client().post(to).header("x-signature", "00").body("{}").send().await.expect("an answer").status(), 401);
+    let to = format!(
+        "http://{}/in/keyed/0123456789abcdefKEY?a=in_the_query",
+        gateway.ingest_addr().expect("listens")
+    );
+    assert_eq!(
+        client()
+            .post(to)
+            .header("x-signature", "00")
+            .body("{}")
+            .send()
+            .await
+            .expect("an answer")
+            .status(),
+        401
+    );
     eventually("it is kept", 2, async || count(&pool, "refusals").await).await;
     for secret in ["0123456789abcdefKEY", "in_the_query"] {
-        assert_eq!(tables_with(&pool, secret).await, [] as [&str; 0], "{secret}");
+        assert_eq!(
+            tables_with(&pool, secret).await,
+            [] as [&str; 0],
+            "{secret}"
+        );
     }
     let all = kept(&gateway, "").await;
     let (_, shown) = get(&gateway, &format!("/{}", all[1])).await;
-    assert!(shown["body"]["preview"].as_str().is_some_and(|body| body.contains("evt_of_this_test")), "{shown}");
+    assert!(
+        shown["body"]["preview"]
+            .as_str()
+            .is_some_and(|body| body.contains("evt_of_this_test")),
+        "{shown}"
+    );
     let (_, shown) = get(&gateway, &format!("/{}", all[0])).await;
     assert_eq!(shown["target"], "/in/keyed/{url_key}?a=in_the_query");
     gateway.shutdown().await;

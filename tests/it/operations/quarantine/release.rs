@@ -22,34 +22,77 @@ async fn requests_are_released_once_the_secret_is_right_and_handled_once() {
     refuse(&gateway, &pool, &["evt_1", "evt_2", "evt_3"]).await;
     let ids = kept(&gateway, "").await;
     let (status, still) = release(&gateway, &json!({"filter": {"source": "shop"}})).await;
-    assert_eq!((status, &still["released"], &still["refused"]), (StatusCode::OK, &json!(0), &json!(3)), "{still}");
+    assert_eq!(
+        (status, &still["released"], &still["refused"]),
+        (StatusCode::OK, &json!(0), &json!(3)),
+        "{still}"
+    );
     assert_eq!(still["items"][0]["reason"], "signature_mismatch");
-    assert_eq!((count(&pool, "refusals").await, recorded(&pool).await), (3, (0, 0, 0)));
+    assert_eq!(
+        (count(&pool, "refusals").await, recorded(&pool).await),
+        (3, (0, 0, 0))
+    );
     gateway.shutdown().await;
 
     let (handler, mut runs) = witness(on("shop", &["*"]).name("orders"));
     let gateway = start(&database, &shop(STRIPE_SECRET, ""), vec![handler]).await;
     let (_, shown) = get(&gateway, &format!("/{}", ids[0])).await;
-    assert_eq!(shown["explanation"], json!({"accepted": true, "verdict": "accepted", "reasons": []}));
+    assert_eq!(
+        shown["explanation"],
+        json!({"accepted": true, "verdict": "accepted", "reasons": []})
+    );
     // The provider resends one of the quarantined events before the release.
-    assert_eq!(order("evt_2").send(gateway.ingest_addr().expect("listens")).await.outcome(), "accepted");
+    assert_eq!(
+        order("evt_2")
+            .send(gateway.ingest_addr().expect("listens"))
+            .await
+            .outcome(),
+        "accepted"
+    );
     let again = runs.next().await;
 
     let (status, done) = release(&gateway, &json!({"filter": {"source": "shop"}})).await;
-    assert_eq!((status, &done["released"], &done["next"]), (StatusCode::OK, &json!(3), &json!(null)), "{done}");
+    assert_eq!(
+        (status, &done["released"], &done["next"]),
+        (StatusCode::OK, &json!(3), &json!(null)),
+        "{done}"
+    );
     let oldest_first: Vec<_> = ids.iter().rev().collect();
     let items = done["items"].as_array().expect("items");
-    assert!(items.iter().zip(&oldest_first).all(|(item, id)| item["id"] == **id), "{done}");
-    let statuses: Vec<_> = items.iter().map(|item| item["status"].as_str().expect("a status")).collect();
+    assert!(
+        items
+            .iter()
+            .zip(&oldest_first)
+            .all(|(item, id)| item["id"] == **id),
+        "{done}"
+    );
+    let statuses: Vec<_> = items
+        .iter()
+        .map(|item| item["status"].as_str().expect("a status"))
+        .collect();
     assert_eq!(statuses, ["accepted", "duplicate", "accepted"]);
-    assert_eq!((&items[0]["delivery"], &items[1]["delivery"]), (&items[0]["id"], &json!(again)));
+    assert_eq!(
+        (&items[0]["delivery"], &items[1]["delivery"]),
+        (&items[0]["id"], &json!(again))
+    );
     let mut ran = [runs.next().await, runs.next().await];
     ran.sort();
     assert_eq!(ran.each_ref(), [oldest_first[0], oldest_first[2]]);
-    assert_eq!((count(&pool, "refusals").await, count(&pool, "deliveries").await), (0, 3));
+    assert_eq!(
+        (
+            count(&pool, "refusals").await,
+            count(&pool, "deliveries").await
+        ),
+        (0, 3)
+    );
     let audited = "audit where action = 'refusals.release' and actor = 'local' and detail ->> 'requests' = '3'";
     assert_eq!(count(&pool, audited).await, 2);
-    assert_eq!(release(&gateway, &json!({"filter": {"ids": [ids[0]]}})).await.0, StatusCode::NOT_FOUND);
+    assert_eq!(
+        release(&gateway, &json!({"filter": {"ids": [ids[0]]}}))
+            .await
+            .0,
+        StatusCode::NOT_FOUND
+    );
     assert!(runs.another().is_none());
     gateway.shutdown().await;
 }
@@ -64,11 +107,31 @@ async fn a_request_is_judged_as_of_its_time_of_receipt() {
     let gateway = start(&database, &shop(STRIPE_SECRET, ""), vec![]).await;
     // Backdate the arrival by an hour, so that the signature's timestamp is an hour later than the arrival. The release
     // must then fail, which shows that the timestamp is compared with the arrival time and not with the current time.
-    execute(&pool, "update hookgate.refusals set received_at = received_at - interval '1 hour'").await;
-    let (_, done) = release(&gateway, &json!({"filter": {"reason": "signature_mismatch"}})).await;
-    assert_eq!((&done["refused"], &done["items"][0]["reason"]), (&json!(1), &json!("timestamp_in_future")), "{done}");
-    assert_eq!(count(&pool, "refusals where reason = 'timestamp_in_future'").await, 1, "it stays, with its reason");
-    execute(&pool, "update hookgate.refusals set received_at = received_at + interval '1 hour'").await;
+    execute(
+        &pool,
+        "update hookgate.refusals set received_at = received_at - interval '1 hour'",
+    )
+    .await;
+    let (_, done) = release(
+        &gateway,
+        &json!({"filter": {"reason": "signature_mismatch"}}),
+    )
+    .await;
+    assert_eq!(
+        (&done["refused"], &done["items"][0]["reason"]),
+        (&json!(1), &json!("timestamp_in_future")),
+        "{done}"
+    );
+    assert_eq!(
+        count(&pool, "refusals where reason = 'timestamp_in_future'").await,
+        1,
+        "it stays, with its reason"
+    );
+    execute(
+        &pool,
+        "update hookgate.refusals set received_at = received_at + interval '1 hour'",
+    )
+    .await;
     let (_, done) = release(&gateway, &json!({"filter": {"source": "shop"}})).await;
     assert_eq!(done["items"][0]["status"], "unhandled", "{done}");
     gateway.shutdown().await;
@@ -91,15 +154,39 @@ async fn a_signed_url_is_put_together_again_with_its_key() {
         toml::from_str("header = 'x-signature'\nsigns = ['url', 'body']").expect("a description");
     let path = "/in/keyed/0123456789abcdefKEY?a=1";
     let (url, headers) = (format!("https://hooks.example.com{path}"), Headers::new());
-    let unsigned = Unsigned { method: "POST", url: &url, headers: &headers, body: b"{}", id: "", now: 0 };
+    let unsigned = Unsigned {
+        method: "POST",
+        url: &url,
+        headers: &headers,
+        body: b"{}",
+        id: "",
+        now: 0,
+    };
     let provider = custom(&description).expect("a provider");
-    let signed = sign(&provider, &unsigned, &Secret::new("s3cret").expect("a secret")).expect("signed");
-    let signature =
-        String::from_utf8(signed.single("x-signature").expect("once").expect("there").to_vec()).expect("text");
+    let signed = sign(
+        &provider,
+        &unsigned,
+        &Secret::new("s3cret").expect("a secret"),
+    )
+    .expect("signed");
+    let signature = String::from_utf8(
+        signed
+            .single("x-signature")
+            .expect("once")
+            .expect("there")
+            .to_vec(),
+    )
+    .expect("text");
 
     let gateway = start(&database, &source("another"), vec![]).await;
     let to = format!("http://{}{path}", gateway.ingest_addr().expect("listens"));
-    let answer = client().post(to).header("x-signature", signature).body("{}").send().await.expect("an answer");
+    let answer = client()
+        .post(to)
+        .header("x-signature", signature)
+        .body("{}")
+        .send()
+        .await
+        .expect("an answer");
     assert_eq!(answer.status(), 401);
     eventually("it is kept", 1, async || count(&pool, "refusals").await).await;
     gateway.shutdown().await;
@@ -119,10 +206,18 @@ async fn a_gateway_that_does_not_receive_says_so() {
     operator.server.roles = [hookgate::config::ProcessRole::Operator].into();
     let operator = crate::support::gateway::start_with(operator, vec![]).await;
     let ids = kept(&operator, "").await;
-    assert_eq!(get(&operator, &format!("/{}", ids[0])).await.1["explanation"], json!(null));
+    assert_eq!(
+        get(&operator, &format!("/{}", ids[0])).await.1["explanation"],
+        json!(null)
+    );
     let (status, problem) = release(&operator, &json!({"filter": {"ids": ids}})).await;
     assert_eq!(status, StatusCode::CONFLICT);
-    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("role ingest")), "{problem}");
+    assert!(
+        problem["detail"]
+            .as_str()
+            .is_some_and(|detail| detail.contains("role ingest")),
+        "{problem}"
+    );
     receiving.shutdown().await;
     operator.shutdown().await;
 }

@@ -21,7 +21,10 @@ impl Key {
     pub(super) fn new(id: &'static str) -> Self {
         let random = SystemRandom::new();
         let document = EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap();
-        Self(EcdsaKeyPair::from_pkcs8(&ES256, document.as_ref(), &random).unwrap(), id)
+        Self(
+            EcdsaKeyPair::from_pkcs8(&ES256, document.as_ref(), &random).unwrap(),
+            id,
+        )
     }
 
     pub(super) fn public(&self) -> Value {
@@ -32,8 +35,19 @@ impl Key {
     /// `header` replaces members of the usual header.
     pub(super) fn sign(&self, header: &Value, claims: &Value) -> String {
         let header = merged(json!({"alg": "ES256", "kid": self.1}), header);
-        let signed = format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
-        format!("{signed}.{}", BASE64.encode(self.0.sign(&SystemRandom::new(), signed.as_bytes()).unwrap()))
+        let signed = format!(
+            "{}.{}",
+            BASE64.encode(header.to_string()),
+            BASE64.encode(claims.to_string())
+        );
+        format!(
+            "{signed}.{}",
+            BASE64.encode(
+                self.0
+                    .sign(&SystemRandom::new(), signed.as_bytes())
+                    .unwrap()
+            )
+        )
     }
 }
 
@@ -66,7 +80,10 @@ pub(super) struct Issuer {
 impl Issuer {
     pub(super) async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (url, key) = (format!("http://{}", listener.local_addr().unwrap()), Key::new("first"));
+        let (url, key) = (
+            format!("http://{}", listener.local_addr().unwrap()),
+            Key::new("first"),
+        );
         let description = json!({
             "issuer": url, "authorization_endpoint": format!("{url}/auth?policy=staff"),
             "token_endpoint": format!("{url}/token"), "jwks_uri": format!("{url}/keys"),
@@ -74,7 +91,12 @@ impl Issuer {
             "authorization_response_iss_parameter_supported": true,
         });
         let userinfo = json!({"sub": "u-1"});
-        let world = Arc::new(Mutex::new(World { description, keys: vec![key.public()], userinfo, ..World::default() }));
+        let world = Arc::new(Mutex::new(World {
+            description,
+            keys: vec![key.public()],
+            userinfo,
+            ..World::default()
+        }));
         let router = Router::new()
             .route("/.well-known/openid-configuration", get(describe))
             .route("/keys", get(keys))
@@ -91,7 +113,11 @@ impl Issuer {
 }
 
 pub(super) fn query(url: &str) -> HashMap<String, String> {
-    Url::parse(url).unwrap().query_pairs().into_owned().collect()
+    Url::parse(url)
+        .unwrap()
+        .query_pairs()
+        .into_owned()
+        .collect()
 }
 
 async fn describe(world: Shared) -> Json<Value> {
@@ -108,24 +134,46 @@ async fn keys(world: Shared) -> Json<Value> {
 async fn me(world: Shared, headers: HeaderMap) -> String {
     assert_eq!(headers["authorization"], "Bearer access");
     let userinfo = world.lock().unwrap().userinfo.clone();
-    userinfo.as_str().map_or_else(|| userinfo.to_string(), str::to_owned)
+    userinfo
+        .as_str()
+        .map_or_else(|| userinfo.to_string(), str::to_owned)
 }
 
 async fn token(world: Shared, headers: HeaderMap, body: String) -> (StatusCode, Json<Value>) {
     let form = query(&format!("form:?{body}"));
     let is_client = match headers.get("authorization") {
-        Some(login) => *login == format!("Basic {}", BASE64_STANDARD.encode("hookgate:a%2Bsecret%3Aof%20ours")),
+        Some(login) => {
+            *login
+                == format!(
+                    "Basic {}",
+                    BASE64_STANDARD.encode("hookgate:a%2Bsecret%3Aof%20ours")
+                )
+        }
         None => form["client_id"] == "hookgate" && form["client_secret"] == "a+secret:of ours",
     };
     if !is_client {
         let refusal = json!({"error": "invalid_client", "error_description": body});
         return (StatusCode::UNAUTHORIZED, Json(refusal));
     }
-    assert_eq!((&*form["grant_type"], &*form["redirect_uri"]), ("authorization_code", "https://hookgate.test/ops/"));
+    assert_eq!(
+        (&*form["grant_type"], &*form["redirect_uri"]),
+        ("authorization_code", "https://hookgate.test/ops/")
+    );
     let proof = BASE64.encode(Sha256::digest(&form["code_verifier"]));
-    let granted = world.lock().unwrap().codes.remove(&form["code"]).filter(|(challenge, _)| *challenge == proof);
+    let granted = world
+        .lock()
+        .unwrap()
+        .codes
+        .remove(&form["code"])
+        .filter(|(challenge, _)| *challenge == proof);
     match granted {
-        Some((_, token)) => (StatusCode::OK, Json(json!({"id_token": token, "access_token": "access"}))),
-        None => (StatusCode::BAD_REQUEST, Json(json!({"error": "invalid_grant"}))),
+        Some((_, token)) => (
+            StatusCode::OK,
+            Json(json!({"id_token": token, "access_token": "access"})),
+        ),
+        None => (
+            StatusCode::BAD_REQUEST,
+            Json(json!({"error": "invalid_grant"})),
+        ),
     }
 }

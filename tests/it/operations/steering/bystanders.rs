@@ -32,12 +32,21 @@ async fn whoever_ran_beside_it_runs_to_its_end_and_it_alone_is_poison() {
         let (database, pool) = database_with_ledger().await;
         let mut first = Ledger::start(&database);
         for id in ["p1", "p2", "p3"] {
-            let answer = event(kind, id, json!({"waits_at": ["called"]})).send(first.ingest()).await;
-            assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+            let answer = event(kind, id, json!({"waits_at": ["called"]}))
+                .send(first.ingest())
+                .await;
+            assert_eq!(
+                (answer.status, answer.outcome()),
+                (202, "accepted"),
+                "{}",
+                answer.text
+            );
             reached(&pool, id, "called", 1).await;
         }
         // The job may kill the process before the request is answered.
-        event(kind, "poison", json!({"dies_at": "called"})).try_send(first.ingest()).await;
+        event(kind, "poison", json!({"dies_at": "called"}))
+            .try_send(first.ingest())
+            .await;
         first.wait();
 
         // The second process runs all four jobs concurrently and crashes too. After two crashes they are all suspects,
@@ -51,7 +60,11 @@ async fn whoever_ran_beside_it_runs_to_its_end_and_it_alone_is_poison() {
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
-        assert_eq!((running_suspects(&pool).await, number(&pool, begun).await), (1, 1), "{kind}");
+        assert_eq!(
+            (running_suspects(&pool).await, number(&pool, begun).await),
+            (1, 1),
+            "{kind}"
+        );
         for id in ["p1", "p2", "p3"] {
             open_gate(&pool, id, "called").await;
         }

@@ -8,7 +8,9 @@ use super::{ask, audited, deliver, get, miscounted, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, deaths, effects, execute, lanes, number, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, deaths, effects, execute, lanes, number, unfinished,
+};
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
@@ -30,12 +32,25 @@ async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
         let mut dry = asked.clone();
         dry["dry_run"] = json!(true);
         let answer = post(&gateway, "jobs/cancel", dry).await;
-        assert_eq!((&answer["cancelled"], unfinished(&pool).await), (&json!(6), 6), "{answer}");
+        assert_eq!(
+            (&answer["cancelled"], unfinished(&pool).await),
+            (&json!(6), 6),
+            "{answer}"
+        );
         let answer = post(&gateway, "jobs/cancel", asked).await;
-        assert_eq!((&answer["cancelled"], &answer["more"]), (&json!(6), &json!(false)), "{answer}");
+        assert_eq!(
+            (&answer["cancelled"], &answer["more"]),
+            (&json!(6), &json!(false)),
+            "{answer}"
+        );
         assert_eq!((unfinished(&pool).await, miscounted(&pool).await), (0, 0));
         assert_eq!(deaths(&pool).await, vec!["cancelled"; 6]);
-        assert!(lanes(&pool).await.iter().all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0)));
+        assert!(
+            lanes(&pool)
+                .await
+                .iter()
+                .all(|(_, state, pending)| (state.as_str(), *pending) == ("idle", 0))
+        );
         let text = "select count(*) from hookgate.attempts a join hookgate.dead d using (delivery, event, subscription, run, attempt)
                      where a.outcome = 'cancelled' and a.error = 'cancelled by local: sent by mistake' and a.error = d.error";
         assert_eq!(number(&pool, text).await, 6);
@@ -43,9 +58,19 @@ async fn all_that_is_queued_of_a_handler_ends_at_once_and_can_be_redriven() {
 
         // A redelivery by the sender does not revive a job that an operator cancelled. An operator's replay does.
         post(&gateway, "resume", json!({"handler": "mail"})).await;
-        let again = Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
-        assert_eq!((again.status, again.outcome(), unfinished(&pool).await), (202, "duplicate", 0));
-        let answer = post(&gateway, &format!("deliveries/{}/replay", ids[0]), json!({})).await;
+        let again = Signed::stripe_event("evt_1", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
+        assert_eq!(
+            (again.status, again.outcome(), unfinished(&pool).await),
+            (202, "duplicate", 0)
+        );
+        let answer = post(
+            &gateway,
+            &format!("deliveries/{}/replay", ids[0]),
+            json!({}),
+        )
+        .await;
         assert_eq!(answer["redriven"], json!(["mail"]), "{answer}");
         let call = calls.next().await;
         assert_eq!((call.attempt, call.object.as_str()), (2, "in_1"));
@@ -69,12 +94,30 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
     post(&gateway, "resume", json!({"all": true})).await;
     // The worker starts this job and has already claimed the lane's next job too.
     let running = calls.next().await;
-    let answer =
-        post(&gateway, "jobs/cancel", json!({"delivery": ids[1], "handler": "mail", "event": 0, "run": 0})).await;
-    assert_eq!((&answer["cancelled"], &answer["running"]), (&json!(1), &json!(0)), "{answer}");
+    let answer = post(
+        &gateway,
+        "jobs/cancel",
+        json!({"delivery": ids[1], "handler": "mail", "event": 0, "run": 0}),
+    )
+    .await;
+    assert_eq!(
+        (&answer["cancelled"], &answer["running"]),
+        (&json!(1), &json!(0)),
+        "{answer}"
+    );
     let answer = post(&gateway, "jobs/cancel", json!({"delivery": ids[0]})).await;
-    assert_eq!((&answer["cancelled"], &answer["running"]), (&json!(0), &json!(1)), "{answer}");
-    let (status, answer) = ask(&gateway, "POST", "jobs/cancel", json!({"delivery": Uuid::now_v7()})).await;
+    assert_eq!(
+        (&answer["cancelled"], &answer["running"]),
+        (&json!(0), &json!(1)),
+        "{answer}"
+    );
+    let (status, answer) = ask(
+        &gateway,
+        "POST",
+        "jobs/cancel",
+        json!({"delivery": Uuid::now_v7()}),
+    )
+    .await;
     assert_eq!(status, 404, "{answer}");
     running.succeed();
     for id in [&ids[2], &ids[3]] {
@@ -83,8 +126,18 @@ async fn one_job_of_a_crowded_lane_ends_and_the_others_go_on_in_order() {
         call.succeed();
     }
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-    assert_eq!((deaths(&pool).await, miscounted(&pool).await), (vec!["cancelled".to_owned()], 0));
-    assert_eq!(number(&pool, "select count(*) from hookgate.attempts where out_of_order").await, 0);
+    assert_eq!(
+        (deaths(&pool).await, miscounted(&pool).await),
+        (vec!["cancelled".to_owned()], 0)
+    );
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.attempts where out_of_order"
+        )
+        .await,
+        0
+    );
     gateway.shutdown().await;
 }
 
@@ -102,9 +155,21 @@ async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effec
             calls.next().await.succeed();
             eventually("the other's end", 1, async || unfinished(&pool).await).await;
         }
-        let answer = post(&gateway, "jobs/cancel", json!({"delivery": id, "running": true})).await;
-        assert_eq!((&answer["cancelled"], &answer["running"]), (&json!(1), &json!(0)), "{answer}");
-        assert_eq!((deaths(&pool).await, miscounted(&pool).await), (vec!["cancelled".to_owned()], 0));
+        let answer = post(
+            &gateway,
+            "jobs/cancel",
+            json!({"delivery": id, "running": true}),
+        )
+        .await;
+        assert_eq!(
+            (&answer["cancelled"], &answer["running"]),
+            (&json!(1), &json!(0)),
+            "{answer}"
+        );
+        assert_eq!(
+            (deaths(&pool).await, miscounted(&pool).await),
+            (vec!["cancelled".to_owned()], 0)
+        );
         if order == Order::Lane {
             // The lane's next job starts, although the cancelled job's handler is still running.
             calls.next().await.succeed();
@@ -117,9 +182,13 @@ async fn the_result_of_a_running_job_that_is_cancelled_is_refused_with_its_effec
             number(&pool, sql).await
         })
         .await;
-        assert_eq!((effects(&pool, "in_1").await, miscounted(&pool).await), (0, 0));
-        let of_it =
-            format!("select count(*) from hookgate.attempts where delivery = '{id}' and outcome <> 'cancelled'");
+        assert_eq!(
+            (effects(&pool, "in_1").await, miscounted(&pool).await),
+            (0, 0)
+        );
+        let of_it = format!(
+            "select count(*) from hookgate.attempts where delivery = '{id}' and outcome <> 'cancelled'"
+        );
         assert_eq!(number(&pool, &of_it).await, 0);
         // After a replay, the job runs with a new attempt number.
         post(&gateway, &format!("deliveries/{id}/replay"), json!({})).await;
@@ -137,10 +206,15 @@ async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
     let (mail, mut calls) = puppet(on("stripe", &["*"]).name("mail").order(Order::Lane));
     let gateway = start(&database, "", vec![mail]).await;
     let id = deliver(&gateway, 1, "in_1").await;
-    let later = hookgate::HandlerError::because("later").retry_after(std::time::Duration::from_secs(600));
+    let later =
+        hookgate::HandlerError::because("later").retry_after(std::time::Duration::from_secs(600));
     calls.next().await.end(later);
     eventually("it waits", 1, async || {
-        number(&pool, "select count(*) from hookgate.jobs where state = 'waiting'").await
+        number(
+            &pool,
+            "select count(*) from hookgate.jobs where state = 'waiting'",
+        )
+        .await
     })
     .await;
     let next = deliver(&gateway, 2, "in_1").await;
@@ -149,7 +223,11 @@ async fn a_failing_head_that_is_cancelled_frees_its_lane_at_once() {
     assert_eq!(call.delivery.to_string(), next);
     call.succeed();
     eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-    assert_eq!(attempts(&pool).await.len(), 3, "failed, cancelled, and the next one's ok");
+    assert_eq!(
+        attempts(&pool).await.len(),
+        3,
+        "failed, cancelled, and the next one's ok"
+    );
     let of_it = format!("select count(*) from hookgate.attempts where delivery = '{id}'");
     assert_eq!(number(&pool, &of_it).await, 2);
     gateway.shutdown().await;
@@ -165,7 +243,12 @@ async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
     for n in 1..=5 {
         deliver(&gateway, n, &format!("in_{}", n % 2)).await;
     }
-    let count = async |query: &str| get(&gateway, &format!("jobs?{query}")).await["items"].as_array().unwrap().len();
+    let count = async |query: &str| {
+        get(&gateway, &format!("jobs?{query}")).await["items"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
     execute(
         &pool,
         "update hookgate.jobs set state = 'waiting', due = now() + interval '1 hour'
@@ -177,12 +260,36 @@ async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
     assert_eq!(count("handler=mail&lane=in_1").await, 3);
     assert_eq!(count("lane=in_0").await, 2);
     assert_eq!(count("source=github").await, 0);
-    assert_eq!((count("state=waiting").await, count("due=later").await, count("due=now").await), (1, 1, 9));
+    assert_eq!(
+        (
+            count("state=waiting").await,
+            count("due=later").await,
+            count("due=now").await
+        ),
+        (1, 1, 9)
+    );
     let (mut seen, mut next) = (Vec::new(), String::new());
     loop {
-        let page = get(&gateway, &format!("jobs?handler=loose&limit=2&cursor={next}")).await;
-        seen.extend(page["items"].as_array().unwrap().iter().map(|job| job["delivery"].to_string()));
-        assert!(page["items"].as_array().unwrap().iter().all(|job| job["paused"] == true), "{page}");
+        let page = get(
+            &gateway,
+            &format!("jobs?handler=loose&limit=2&cursor={next}"),
+        )
+        .await;
+        seen.extend(
+            page["items"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|job| job["delivery"].to_string()),
+        );
+        assert!(
+            page["items"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|job| job["paused"] == true),
+            "{page}"
+        );
         match page["next"].as_str() {
             Some(cursor) => next = cursor.to_owned(),
             None => break,
@@ -193,7 +300,11 @@ async fn unfinished_jobs_are_found_by_what_is_known_of_them_page_by_page() {
     sorted.dedup();
     sorted.reverse();
     assert_eq!((seen.len(), &seen), (5, &sorted), "newest first, each once");
-    for (query, said) in [("state=dead", "state must be one of"), ("due=soon", "due must be"), ("lane", "")] {
+    for (query, said) in [
+        ("state=dead", "state must be one of"),
+        ("due=soon", "due must be"),
+        ("lane", ""),
+    ] {
         let (status, answer) = ask(&gateway, "GET", &format!("jobs?{query}"), json!(null)).await;
         assert_eq!(status == 200, said.is_empty(), "{query} {answer}");
     }
@@ -232,7 +343,14 @@ async fn a_cancel_of_thousands_is_told_when_there_is_more_and_keeps_every_lane_r
         }
     }
     assert_eq!((cancelled, calls, unfinished(&pool).await), (21_001, 2, 0));
-    assert_eq!(number(&pool, "select count(*) from hookgate.dead where reason = 'cancelled'").await, 21_001);
+    assert_eq!(
+        number(
+            &pool,
+            "select count(*) from hookgate.dead where reason = 'cancelled'"
+        )
+        .await,
+        21_001
+    );
     gateway.shutdown().await;
 }
 
@@ -244,9 +362,15 @@ async fn a_source_alone_says_what_ends() {
     post(&gateway, "pause", json!({"all": true})).await;
     deliver(&gateway, 1, "in_1").await;
     deliver(&gateway, 2, "in_2").await;
-    let other = Signed::github("gh-1", "push", "{}").send(gateway.ingest_addr().unwrap()).await;
+    let other = Signed::github("gh-1", "push", "{}")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     let answer = post(&gateway, "jobs/cancel", json!({"source": "stripe"})).await;
-    assert_eq!((&answer["cancelled"], unfinished(&pool).await), (&json!(2), 1), "{answer}");
+    assert_eq!(
+        (&answer["cancelled"], unfinished(&pool).await),
+        (&json!(2), 1),
+        "{answer}"
+    );
     post(&gateway, "resume", json!({"all": true})).await;
     let left = calls.next().await;
     assert_eq!(left.delivery.to_string(), other.id());

@@ -13,7 +13,9 @@ use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, start};
 use crate::support::postgres::use_fresh_databases;
 use crate::support::puppet::puppet;
-use crate::support::work::{attempts, database_with_effects, deaths, execute, last_error, number, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, deaths, execute, last_error, number, unfinished,
+};
 
 /// How a destination answers once it has the request.
 #[derive(Clone, Copy, Debug)]
@@ -44,10 +46,14 @@ async fn answer(mut stream: TcpStream, rudeness: Rudeness) {
     let _ = stream.read(&mut request).await;
     let (head, then): (&[u8], &[u8]) = match rudeness {
         Rudeness::Garbage => (b"\x16\x03\x01 no HTTP \xff\xfe\r\n\r\n", b""),
-        Rudeness::EndlessHeaders => {
-            (b"HTTP/1.1 200 OK\r\n", b"x-more: of the same, and of the same, and of the same\r\n")
-        }
-        Rudeness::EndlessBody => (b"HTTP/1.1 500 No\r\ncontent-length: 99999999999\r\n\r\n", &[b'x'; 65536]),
+        Rudeness::EndlessHeaders => (
+            b"HTTP/1.1 200 OK\r\n",
+            b"x-more: of the same, and of the same, and of the same\r\n",
+        ),
+        Rudeness::EndlessBody => (
+            b"HTTP/1.1 500 No\r\ncontent-length: 99999999999\r\n\r\n",
+            &[b'x'; 65536],
+        ),
         Rudeness::ClosesInItsHead => (b"HTTP/1.1 200 OK\r\ncontent-le", b""),
         Rudeness::ClosesInItsBody => (b"HTTP/1.1 500 No\r\ncontent-length: 100\r\n\r\nhalf", b""),
         Rudeness::ClosesAtOnce => (b"", b""),
@@ -79,12 +85,25 @@ async fn a_destination_that_answers_no_answer_fails_the_attempt_in_its_time() {
         let gateway = start(&database, &forward, vec![beside]).await;
         deliver(&gateway, 1, "in_1").await;
         calls.next().await.succeed();
-        eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
-        let mut outcomes: Vec<String> = attempts(&pool).await.into_iter().map(|(_, outcome)| outcome).collect();
+        eventually("a dead job", vec!["exhausted".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        let mut outcomes: Vec<String> = attempts(&pool)
+            .await
+            .into_iter()
+            .map(|(_, outcome)| outcome)
+            .collect();
         outcomes.retain(|outcome| outcome != "ok");
         assert_eq!(outcomes, [outcome], "{rudeness:?}");
-        let error: String = sqlx::query_scalar("select error from hookgate.dead").fetch_one(&pool).await.unwrap();
-        assert!(error.contains(said) && error.len() < 4096, "{rudeness:?}: {error}");
+        let error: String = sqlx::query_scalar("select error from hookgate.dead")
+            .fetch_one(&pool)
+            .await
+            .unwrap();
+        assert!(
+            error.contains(said) && error.len() < 4096,
+            "{rudeness:?}: {error}"
+        );
         gateway.shutdown().await;
     }
 }
@@ -92,9 +111,16 @@ async fn a_destination_that_answers_no_answer_fails_the_attempt_in_its_time() {
 async fn allocates(Raw(body): Raw, _: &mut Context) -> Result<(), HandlerError> {
     let mut waste = vec![1_u8; 512 << 20];
     waste[body.len()] = 2;
-    match waste.iter().step_by(4096).map(|byte| u64::from(*byte)).sum::<u64>() {
+    match waste
+        .iter()
+        .step_by(4096)
+        .map(|byte| u64::from(*byte))
+        .sum::<u64>()
+    {
         0 => Ok(()),
-        _ => Err(HandlerError::because("it had half a gigabyte, and wants more")),
+        _ => Err(HandlerError::because(
+            "it had half a gigabyte, and wants more",
+        )),
     }
 }
 
@@ -117,7 +143,9 @@ async fn beside(handler: Handler) -> (Running, PgPool) {
     let (database, pool) = database_with_effects().await;
     let (other, mut calls) = puppet(on("stripe", &["a.*"]).name("beside").order(Order::Lane));
     let gateway = start(&database, "", vec![handler, other]).await;
-    Signed::stripe_event("evt_bad", "bad.event", "in_1").send(gateway.ingest_addr().unwrap()).await;
+    Signed::stripe_event("evt_bad", "bad.event", "in_1")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     for n in 1..=3 {
         deliver(&gateway, n, "in_1").await;
         calls.next().await.succeed();
@@ -147,7 +175,14 @@ async fn what_wastes_blocks_panics_or_hangs_fails_alone_and_in_its_time() {
             )
         };
         assert_eq!(number(&pool, &of("bad", outcome)).await, 1, "{outcome}");
-        assert_eq!((number(&pool, &of("beside", "ok")).await, attempts(&pool).await.len()), (3, 4), "{outcome}");
+        assert_eq!(
+            (
+                number(&pool, &of("beside", "ok")).await,
+                attempts(&pool).await.len()
+            ),
+            (3, 4),
+            "{outcome}"
+        );
         gateway.shutdown().await;
     }
 }
@@ -158,16 +193,37 @@ async fn a_payload_that_the_database_can_not_read_is_a_failure_with_waits_and_an
     for order in [Order::None, Order::Lane] {
         let (database, pool) = database_with_effects().await;
         let named = on("stripe", &["*"]).name("mail").order(order).attempts(3);
-        let (mail, mut calls) = puppet(named.backoff(Duration::from_millis(5), 1, Duration::from_millis(5)));
+        let (mail, mut calls) =
+            puppet(named.backoff(Duration::from_millis(5), 1, Duration::from_millis(5)));
         let gateway = start(&database, "", vec![mail]).await;
         post(&gateway, "pause", serde_json::json!({"all": true})).await;
         deliver(&gateway, 1, "in_1").await;
         // Simulates a damaged table: every read fails.
-        execute(&pool, "alter table hookgate.deliveries rename column content_type to unreadable").await;
+        execute(
+            &pool,
+            "alter table hookgate.deliveries rename column content_type to unreadable",
+        )
+        .await;
         post(&gateway, "resume", serde_json::json!({"all": true})).await;
-        eventually("a dead job", vec!["exhausted".to_owned()], async || deaths(&pool).await).await;
-        assert_eq!((attempts(&pool).await.len(), calls.has_more(), unfinished(&pool).await), (3, false, 0));
-        assert!(last_error(&pool).await.contains("the payload can't be read"), "{}", last_error(&pool).await);
+        eventually("a dead job", vec!["exhausted".to_owned()], async || {
+            deaths(&pool).await
+        })
+        .await;
+        assert_eq!(
+            (
+                attempts(&pool).await.len(),
+                calls.has_more(),
+                unfinished(&pool).await
+            ),
+            (3, false, 0)
+        );
+        assert!(
+            last_error(&pool)
+                .await
+                .contains("the payload can't be read"),
+            "{}",
+            last_error(&pool).await
+        );
         gateway.shutdown().await;
     }
 }

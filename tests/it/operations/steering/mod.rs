@@ -19,7 +19,10 @@ use crate::support::work::number;
 
 /// Calls the operator API. Returns the status and the body.
 async fn ask(gateway: &Running, method: &str, path: &str, body: Value) -> (u16, Value) {
-    let url = format!("http://{}/api/v1/{path}", gateway.operator_addr().expect("it has operators"));
+    let url = format!(
+        "http://{}/api/v1/{path}",
+        gateway.operator_addr().expect("it has operators")
+    );
     let request = match method {
         "GET" => client().get(url),
         _ => client().post(url).json(&body),
@@ -44,8 +47,15 @@ async fn get(gateway: &Running, path: &str) -> Value {
 /// Sends a Stripe event about an object. Returns the delivery's id.
 async fn deliver(gateway: &Running, n: u32, object: &str) -> String {
     let event = Signed::stripe_event(&format!("evt_{n}"), "a.b", object);
-    let answer = event.send(gateway.ingest_addr().expect("it receives")).await;
-    assert_eq!((answer.status, answer.outcome()), (202, "accepted"), "{}", answer.text);
+    let answer = event
+        .send(gateway.ingest_addr().expect("it receives"))
+        .await;
+    assert_eq!(
+        (answer.status, answer.outcome()),
+        (202, "accepted"),
+        "{}",
+        answer.text
+    );
     answer.id().to_owned()
 }
 
@@ -53,12 +63,18 @@ async fn deliver(gateway: &Running, n: u32, object: &str) -> String {
 async fn handler(gateway: &Running, name: &str) -> Value {
     let page = get(gateway, "handlers").await;
     let items = page["items"].as_array().expect("items");
-    items.iter().find(|row| row["name"] == name).unwrap_or_else(|| panic!("{name} is not in {page}")).clone()
+    items
+        .iter()
+        .find(|row| row["name"] == name)
+        .unwrap_or_else(|| panic!("{name} is not in {page}"))
+        .clone()
 }
 
 /// The number of entries in the audit trail with this action and object.
 async fn audited(pool: &PgPool, action: &str, object: &str) -> i64 {
-    let sql = format!("select count(*) from hookgate.audit where action = '{action}' and object = '{object}'");
+    let sql = format!(
+        "select count(*) from hookgate.audit where action = '{action}' and object = '{object}'"
+    );
     number(pool, &sql).await
 }
 

@@ -10,14 +10,18 @@ use super::{ask, audited, deliver, get, handler, post};
 use crate::support::eventually::eventually;
 use crate::support::gateway::{Signed, client, config, start, start_with};
 use crate::support::puppet::{Calls, puppet};
-use crate::support::work::{attempts, database_with_effects, jobs, lanes, let_time_pass, number, unfinished};
+use crate::support::work::{
+    attempts, database_with_effects, jobs, lanes, let_time_pass, number, unfinished,
+};
 
 const ORDERS: [Order; 2] = [Order::None, Order::Lane];
 
 /// Sends an event to a handler that is not paused, and waits until it has run. This proves that the worker has polled
 /// for jobs.
 async fn looked(gateway: &Running, calls: &mut Calls, n: u32) {
-    Signed::standard(&format!("msg_{n}"), r#"{"type": "look"}"#).send(gateway.ingest_addr().unwrap()).await;
+    Signed::standard(&format!("msg_{n}"), r#"{"type": "look"}"#)
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     calls.next().await.succeed();
 }
 
@@ -26,33 +30,63 @@ async fn each_scope_of_a_pause_stops_what_it_names_and_nothing_else() {
     for order in ORDERS {
         let (database, pool) = database_with_effects().await;
         let named = |name: &str, from: &str| puppet(on(from, &["*"]).name(name).order(order));
-        let ((mail, mut mail_calls), (look, mut look_calls)) = (named("mail", "stripe"), named("look", "standard"));
+        let ((mail, mut mail_calls), (look, mut look_calls)) =
+            (named("mail", "stripe"), named("look", "standard"));
         let gateway = start(&database, "", vec![mail, look]).await;
-        let scopes =
-            [json!({"source": "stripe"}), json!({"handler": "mail"}), json!({"source": "stripe", "handler": "mail"})];
+        let scopes = [
+            json!({"source": "stripe"}),
+            json!({"handler": "mail"}),
+            json!({"source": "stripe", "handler": "mail"}),
+        ];
         for (n, scope) in (1..).zip(&scopes) {
             let done = post(&gateway, "pause", scope.clone()).await;
-            assert_eq!((&done["changed"], done["pauses"].as_array().unwrap().len()), (&json!(true), 1), "{done}");
+            assert_eq!(
+                (&done["changed"], done["pauses"].as_array().unwrap().len()),
+                (&json!(true), 1),
+                "{done}"
+            );
             deliver(&gateway, n, "in_1").await;
             looked(&gateway, &mut look_calls, n).await;
             assert!(!mail_calls.has_more(), "{scope}");
             assert_eq!(handler(&gateway, "mail").await["paused"], json!(["stripe"]));
             let done = post(&gateway, "resume", scope.clone()).await;
-            assert_eq!((&done["changed"], &done["pauses"]), (&json!(true), &json!([])), "{done}");
+            assert_eq!(
+                (&done["changed"], &done["pauses"]),
+                (&json!(true), &json!([])),
+                "{done}"
+            );
             mail_calls.next().await.succeed();
             eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         }
         // A global pause covers all handlers and sources.
-        post(&gateway, "pause", json!({"all": true, "reason": "a migration"})).await;
+        post(
+            &gateway,
+            "pause",
+            json!({"all": true, "reason": "a migration"}),
+        )
+        .await;
         deliver(&gateway, 9, "in_1").await;
-        Signed::standard("msg_9", "{}").send(gateway.ingest_addr().unwrap()).await;
+        Signed::standard("msg_9", "{}")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!(unfinished(&pool).await, 2);
         post(&gateway, "resume", json!({"all": true})).await;
         mail_calls.next().await.succeed();
         look_calls.next().await.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!(attempts(&pool).await.iter().filter(|(attempt, _)| *attempt != 1).count(), 0);
-        for (action, object) in [("pause", "all"), ("resume", "all"), ("pause", "handler mail on source stripe")] {
+        assert_eq!(
+            attempts(&pool)
+                .await
+                .iter()
+                .filter(|(attempt, _)| *attempt != 1)
+                .count(),
+            0
+        );
+        for (action, object) in [
+            ("pause", "all"),
+            ("resume", "all"),
+            ("pause", "handler mail on source stripe"),
+        ] {
             assert_eq!(audited(&pool, action, object).await, 1, "{action} {object}");
         }
         gateway.shutdown().await;
@@ -85,12 +119,25 @@ async fn a_pause_holds_on_every_gateway_and_what_a_lane_claim_has_not_started_go
     looked(&gateway, &mut look_calls, 1).await;
     looked(&gateway, &mut look_calls, 2).await;
     running.succeed();
-    eventually("the lane goes back", vec![("in_1".to_owned(), "ready".to_owned(), 3)], async || lanes(&pool).await)
-        .await;
+    eventually(
+        "the lane goes back",
+        vec![("in_1".to_owned(), "ready".to_owned(), 3)],
+        async || lanes(&pool).await,
+    )
+    .await;
     looked(&gateway, &mut look_calls, 3).await;
     assert!(!calls.has_more());
-    let queued: Vec<_> = jobs(&pool).await.into_iter().filter(|job| job.in_lane).collect();
-    assert!(queued.iter().all(|job| (job.state.as_str(), job.attempt) == ("ready", 0)), "{queued:?}");
+    let queued: Vec<_> = jobs(&pool)
+        .await
+        .into_iter()
+        .filter(|job| job.in_lane)
+        .collect();
+    assert!(
+        queued
+            .iter()
+            .all(|job| (job.state.as_str(), job.attempt) == ("ready", 0)),
+        "{queued:?}"
+    );
     post(&gateway, "resume", json!({"handler": "mail"})).await;
     for _ in 0..3 {
         calls.next().await.succeed();
@@ -112,13 +159,28 @@ async fn retries_and_replays_wait_for_the_end_of_a_pause_and_readiness_does_not(
         deliver(&gateway, 2, "in_2").await;
         let later = HandlerError::because("later").retry_after(Duration::from_secs(600));
         calls.next().await.end(later);
-        eventually("it waits", true, async || jobs(&pool).await.iter().all(|job| job.state == "waiting")).await;
+        eventually("it waits", true, async || {
+            jobs(&pool).await.iter().all(|job| job.state == "waiting")
+        })
+        .await;
         post(&gateway, "pause", json!({"source": "stripe"})).await;
         let_time_pass(&pool).await;
-        post(&gateway, &format!("deliveries/{done}/replay"), json!({"force": true})).await;
+        post(
+            &gateway,
+            &format!("deliveries/{done}/replay"),
+            json!({"force": true}),
+        )
+        .await;
         looked(&gateway, &mut look_calls, 1).await;
         assert!(!calls.has_more());
-        let ready = client().get(format!("http://{}/readyz", gateway.operator_addr().unwrap())).send().await.unwrap();
+        let ready = client()
+            .get(format!(
+                "http://{}/readyz",
+                gateway.operator_addr().unwrap()
+            ))
+            .send()
+            .await
+            .unwrap();
         assert_eq!(ready.status().as_u16(), 200);
         post(&gateway, "resume", json!({"source": "stripe"})).await;
         calls.next().await.succeed();
@@ -134,7 +196,12 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
     let scene = || puppet(on("*", &["*"]).name("mail"));
     let (mail, _) = scene();
     let first = start(&database, "", vec![mail]).await;
-    post(&first, "pause", json!({"handler": "mail", "reason": "the ledger moves"})).await;
+    post(
+        &first,
+        "pause",
+        json!({"handler": "mail", "reason": "the ledger moves"}),
+    )
+    .await;
     first.shutdown().await;
     // Start a new release, with a source that did not exist when the handler was paused.
     let late = "registry.release = 2\n[source.late]\nprovider = 'stripe'\nsecrets = [{ literal = 'whsec_test_secret_of_stripe' }]\n";
@@ -144,11 +211,24 @@ async fn a_pause_survives_restarts_and_covers_what_is_declared_after_it() {
     let event = Signed::stripe_event("evt_2", "a.b", "in_2").to("late");
     assert_eq!(event.send(gateway.ingest_addr().unwrap()).await.status, 202);
     let row = handler(&gateway, "mail").await;
-    assert_eq!(row["paused"], json!(["github", "late", "standard", "stripe"]));
-    assert_eq!((&row["paused_by"], &row["paused_reason"]), (&json!("local"), &json!("the ledger moves")));
+    assert_eq!(
+        row["paused"],
+        json!(["github", "late", "standard", "stripe"])
+    );
+    assert_eq!(
+        (&row["paused_by"], &row["paused_reason"]),
+        (&json!("local"), &json!("the ledger moves"))
+    );
     assert_eq!((unfinished(&pool).await, calls.has_more()), (2, false));
     let sources = get(&gateway, "sources").await;
-    assert!(sources["items"].as_array().unwrap().iter().all(|source| source["paused"] == json!(["mail"])), "{sources}");
+    assert!(
+        sources["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|source| source["paused"] == json!(["mail"])),
+        "{sources}"
+    );
     // A subscription stays paused until every pause that covers it has been lifted.
     post(&gateway, "pause", json!({"source": "late"})).await;
     let left = post(&gateway, "resume", json!({"handler": "mail"})).await;
@@ -172,7 +252,10 @@ async fn a_pause_makes_no_recorder_plan_again_and_waits_for_none() {
     let before = number(&pool, generation).await;
     // Take the same lock on the registry as a transaction that is storing webhooks.
     let mut recorder = pool.begin().await.unwrap();
-    sqlx::query("lock table hookgate.registry in row share mode").execute(&mut *recorder).await.unwrap();
+    sqlx::query("lock table hookgate.registry in row share mode")
+        .execute(&mut *recorder)
+        .await
+        .unwrap();
     post(&gateway, "pause", json!({"all": true})).await;
     recorder.rollback().await.unwrap();
     assert_eq!(number(&pool, generation).await, before);
@@ -190,9 +273,17 @@ async fn what_can_not_be_paused_is_refused_with_what_to_do() {
     let table = [
         (json!({"handler": "male"}), 404, "handler"),
         (json!({"source": "strip"}), 404, "source"),
-        (json!({"source": "github", "handler": "mail"}), 404, "is not subscribed to"),
+        (
+            json!({"source": "github", "handler": "mail"}),
+            404,
+            "is not subscribed to",
+        ),
         (json!({}), 400, "specify a scope"),
-        (json!({"all": true, "source": "stripe"}), 400, "can't be combined"),
+        (
+            json!({"all": true, "source": "stripe"}),
+            400,
+            "can't be combined",
+        ),
     ];
     for (body, status, said) in table {
         for path in ["pause", "resume"] {

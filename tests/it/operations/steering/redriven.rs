@@ -18,7 +18,10 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             let (old, mut calls) = puppet(on("stripe", &["*"]).name("old").order(order));
             let before = start(&database, "", vec![old]).await;
             let mut ids = vec![deliver(&before, 1, "in_1").await];
-            calls.next().await.end(HandlerError::because("hopeless").permanent());
+            calls
+                .next()
+                .await
+                .end(HandlerError::because("hopeless").permanent());
             eventually("a dead job", 1, async || deaths(&pool).await.len()).await;
             post(&before, "pause", json!({"all": true})).await;
             for n in 2..=5 {
@@ -27,26 +30,55 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             post(&before, "jobs/cancel", json!({"delivery": ids[4]})).await;
             before.shutdown().await;
 
-            let (new, mut calls) = puppet(on("stripe", &["*"]).name("new").order(new_order).concurrency(1));
+            let (new, mut calls) = puppet(
+                on("stripe", &["*"])
+                    .name("new")
+                    .order(new_order)
+                    .concurrency(1),
+            );
             let gateway = start(&database, "", vec![new]).await;
-            let dry = post(&gateway, "handlers/old/redrive", json!({"to": "new", "dry_run": true})).await;
-            assert_eq!((&dry["moved"], &dry["made"]), (&json!(5), &json!(0)), "{dry}");
+            let dry = post(
+                &gateway,
+                "handlers/old/redrive",
+                json!({"to": "new", "dry_run": true}),
+            )
+            .await;
+            assert_eq!(
+                (&dry["moved"], &dry["made"]),
+                (&json!(5), &json!(0)),
+                "{dry}"
+            );
             assert_eq!(dry["attempted"], 1);
             // Send three concurrent redrive requests.
             let click = || post(&gateway, "handlers/old/redrive", json!({"to": "new"}));
             let (a, b, c) = tokio::join!(click(), click(), click());
-            let sum = |key: &str| [&a, &b, &c].iter().map(|answer| answer[key].as_i64().unwrap()).sum::<i64>();
+            let sum = |key: &str| {
+                [&a, &b, &c]
+                    .iter()
+                    .map(|answer| answer[key].as_i64().unwrap())
+                    .sum::<i64>()
+            };
             assert_eq!((sum("moved"), sum("made")), (5, 5), "{a} {b} {c}");
             assert_eq!((unfinished(&pool).await, miscounted(&pool).await), (5, 0));
             let told = "select count(*) from hookgate.dead where reason = 'cancelled' and redriven_to = 'new'";
-            assert_eq!((deaths(&pool).await.len(), number(&pool, told).await), (5, 5));
+            assert_eq!(
+                (deaths(&pool).await.len(), number(&pool, told).await),
+                (5, 5)
+            );
             let shown = get(&gateway, "dead?handler=old").await;
             assert_eq!(shown["items"][0]["redriven_to"], "new", "{shown}");
             assert!(audited(&pool, "handler.redrive", "old").await >= 1);
             // Neither a redelivery nor a replay brings the old jobs back.
-            let again = Signed::stripe_event("evt_1", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+            let again = Signed::stripe_event("evt_1", "a.b", "in_1")
+                .send(gateway.ingest_addr().unwrap())
+                .await;
             assert_eq!(again.outcome(), "duplicate");
-            let replay = post(&gateway, &format!("deliveries/{}/replay", ids[0]), json!({})).await;
+            let replay = post(
+                &gateway,
+                &format!("deliveries/{}/replay", ids[0]),
+                json!({}),
+            )
+            .await;
             assert_eq!(replay["redriven"], json!([]), "{replay}");
             assert_eq!(unfinished(&pool).await, 5);
 
@@ -60,10 +92,18 @@ async fn queued_and_dead_jobs_become_one_job_each_of_the_new_name_in_received_or
             eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
             // Repeating the redrive after the jobs have finished must do nothing.
             let late = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
-            assert_eq!((&late["moved"], &late["made"]), (&json!(0), &json!(0)), "{late}");
+            assert_eq!(
+                (&late["moved"], &late["made"]),
+                (&json!(0), &json!(0)),
+                "{late}"
+            );
             assert!(!calls.has_more());
             let states = get(&gateway, "deliveries?state=done").await;
-            assert_eq!(states["items"].as_array().unwrap().len(), 5, "what was handed over is not dead: {states}");
+            assert_eq!(
+                states["items"].as_array().unwrap().len(),
+                5,
+                "what was handed over is not dead: {states}"
+            );
             gateway.shutdown().await;
         }
     }
@@ -84,26 +124,53 @@ async fn what_the_new_handler_has_had_itself_is_not_made_twice_and_a_wrong_move_
     eventually("the new one is done", 2, async || unfinished(&pool).await).await;
     // The new handler already received this event, so the redrive ends the old job without creating a new job.
     let done = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
-    assert_eq!((&done["moved"], &done["made"]), (&json!(1), &json!(0)), "{done}");
+    assert_eq!(
+        (&done["moved"], &done["made"]),
+        (&json!(1), &json!(0)),
+        "{done}"
+    );
     // A handler can't take over its own jobs.
-    let (status, answer) = ask(&gateway, "POST", "handlers/third/redrive", json!({"to": "third"})).await;
+    let (status, answer) = ask(
+        &gateway,
+        "POST",
+        "handlers/third/redrive",
+        json!({"to": "third"}),
+    )
+    .await;
     assert_eq!(status, 400, "{answer}");
     post(&gateway, "jobs/cancel", json!({"handler": "third"})).await;
-    let other = Signed::stripe_event("evt_2", "x.y", "in_2").send(gateway.ingest_addr().unwrap()).await;
+    let other = Signed::stripe_event("evt_2", "x.y", "in_2")
+        .send(gateway.ingest_addr().unwrap())
+        .await;
     calls.next().await.succeed();
     assert_eq!(other.status, 202);
     eventually("the old one's", 1, async || unfinished(&pool).await).await;
     // If the target handler does not subscribe to the event's type, the job stays with the old handler.
     let left = post(&gateway, "handlers/old/redrive", json!({"to": "third"})).await;
-    assert_eq!((&left["moved"], &left["left"]), (&json!(0), &json!(1)), "{left}");
+    assert_eq!(
+        (&left["moved"], &left["left"]),
+        (&json!(0), &json!(1)),
+        "{left}"
+    );
     let there = post(&gateway, "handlers/third/redrive", json!({"to": "old"})).await;
-    assert_eq!((&there["moved"], &there["made"]), (&json!(1), &json!(1)), "its own was handed over: {there}");
+    assert_eq!(
+        (&there["moved"], &there["made"]),
+        (&json!(1), &json!(1)),
+        "its own was handed over: {there}"
+    );
     let back = post(&gateway, "handlers/old/redrive", json!({"to": "third"})).await;
-    assert_eq!((&back["moved"], &back["made"]), (&json!(1), &json!(1)), "{back}");
+    assert_eq!(
+        (&back["moved"], &back["made"]),
+        (&json!(1), &json!(1)),
+        "{back}"
+    );
     let numbered = "select count(*) from hookgate.jobs j where attempt = 1 and lane is not null
                       and not exists (select from hookgate.dead d
                                        where (d.delivery, d.subscription) = (j.delivery, j.subscription))";
-    assert_eq!((number(&pool, numbered).await, miscounted(&pool).await), (1, 0));
+    assert_eq!(
+        (number(&pool, numbered).await, miscounted(&pool).await),
+        (1, 0)
+    );
     gateway.shutdown().await;
 }
 
@@ -115,13 +182,23 @@ async fn a_handler_that_is_not_subscribed_where_the_jobs_are_is_refused_by_sourc
     let gateway = start(&database, "", vec![old, new]).await;
     post(&gateway, "pause", json!({"all": true})).await;
     deliver(&gateway, 1, "in_1").await;
-    let (status, answer) = ask(&gateway, "POST", "handlers/old/redrive", json!({"to": "new"})).await;
+    let (status, answer) = ask(
+        &gateway,
+        "POST",
+        "handlers/old/redrive",
+        json!({"to": "new"}),
+    )
+    .await;
     let detail = answer["detail"].as_str().unwrap();
-    assert!(status == 400 && detail.contains("stripe") && !detail.contains("github"), "{answer}");
+    assert!(
+        status == 400 && detail.contains("stripe") && !detail.contains("github"),
+        "{answer}"
+    );
     assert_eq!((unfinished(&pool).await, deaths(&pool).await.len()), (1, 0));
-    for (path, body) in
-        [("handlers/nobody/redrive", json!({"to": "new"})), ("handlers/old/redrive", json!({"to": "x"}))]
-    {
+    for (path, body) in [
+        ("handlers/nobody/redrive", json!({"to": "new"})),
+        ("handlers/old/redrive", json!({"to": "x"})),
+    ] {
         assert_eq!(ask(&gateway, "POST", path, body).await.0, 404);
     }
     assert!(handler(&gateway, "old").await["retired_at"].is_null());
@@ -139,9 +216,17 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
     let held = "select count(*) from hookgate.jobs where state = 'held'";
     eventually("all are held", 4, async || number(&pool, held).await).await;
     post(&before, "pause", json!({"handler": "old"})).await;
-    let ids: Vec<i64> = sqlx::query_scalar("select id from hookgate.holds order by id").fetch_all(&pool).await.unwrap();
+    let ids: Vec<i64> = sqlx::query_scalar("select id from hookgate.holds order by id")
+        .fetch_all(&pool)
+        .await
+        .unwrap();
     for (id, decision) in [(ids[0], "reject"), (ids[1], "approve"), (ids[2], "approve")] {
-        post(&before, &format!("held/{id}/{decision}"), json!({"reason": "so it is"})).await;
+        post(
+            &before,
+            &format!("held/{id}/{decision}"),
+            json!({"reason": "so it is"}),
+        )
+        .await;
     }
     // Give the third job a compensation, as if it had made an external call. The redrive must not move such a job.
     let sql = format!(
@@ -157,9 +242,16 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
     let (new, mut calls) = puppet(on("stripe", &["*"]).name("new"));
     let gateway = start(&database, "", vec![new]).await;
     let done = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
-    assert_eq!((&done["moved"], &done["left"]), (&json!(1), &json!(3)), "{done}");
+    assert_eq!(
+        (&done["moved"], &done["left"]),
+        (&json!(1), &json!(3)),
+        "{done}"
+    );
     calls.next().await.succeed();
-    eventually("the held one and the one with a call stay", 2, async || unfinished(&pool).await).await;
+    eventually("the held one and the one with a call stay", 2, async || {
+        unfinished(&pool).await
+    })
+    .await;
     assert!(!calls.has_more());
     gateway.shutdown().await;
 }
@@ -168,10 +260,19 @@ async fn jobs_that_nobody_approved_or_whose_calls_are_not_undone_stay_with_their
 #[ignore = "system: puts the gateway under load"]
 async fn a_redrive_gets_past_more_staying_jobs_than_one_request_may_move() {
     let (database, pool) = database_with_effects().await;
-    let (old, new) = (puppet(on("stripe", &["*"]).name("old")).0, puppet(on("stripe", &["a.*"]).name("new")).0);
+    let (old, new) = (
+        puppet(on("stripe", &["*"]).name("old")).0,
+        puppet(on("stripe", &["a.*"]).name("new")).0,
+    );
     let gateway = start(&database, "", vec![old, new]).await;
     post(&gateway, "pause", json!({"all": true})).await;
-    assert_eq!(Signed::stripe_event("evt_0", "x.y", "in_1").send(gateway.ingest_addr().unwrap()).await.status, 202);
+    assert_eq!(
+        Signed::stripe_event("evt_0", "x.y", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await
+            .status,
+        202
+    );
     execute(
         &pool,
         "insert into hookgate.jobs (delivery, event, subscription, run, retention, class)
@@ -180,6 +281,9 @@ async fn a_redrive_gets_past_more_staying_jobs_than_one_request_may_move() {
     .await;
     deliver(&gateway, 1, "in_1").await;
     let done = post(&gateway, "handlers/old/redrive", json!({"to": "new"})).await;
-    assert_eq!((&done["moved"], &done["left"], &done["more"]), (&json!(1), &json!(4001), &json!(false)));
+    assert_eq!(
+        (&done["moved"], &done["left"], &done["more"]),
+        (&json!(1), &json!(4001), &json!(false))
+    );
     gateway.shutdown().await;
 }

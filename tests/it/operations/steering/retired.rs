@@ -17,7 +17,12 @@ fn mail(order: Order) -> (Handler, Calls) {
 }
 
 async fn of_release(database: &TestDatabase, release: u32, handlers: Vec<Handler>) -> Running {
-    start(database, &format!("registry.release = {release}\n"), handlers).await
+    start(
+        database,
+        &format!("registry.release = {release}\n"),
+        handlers,
+    )
+    .await
 }
 
 #[tokio::test]
@@ -33,20 +38,30 @@ async fn its_queue_ends_cancelled_what_runs_may_end_and_new_events_are_not_for_i
             deliver(&gateway, n, "in_1").await;
         }
         let done = post(&gateway, "handlers/mail/retire", json!({})).await;
-        assert_eq!((&done["changed"], &done["cancelled"], &done["running"]), (&json!(true), &json!(3), &json!(1)));
+        assert_eq!(
+            (&done["changed"], &done["cancelled"], &done["running"]),
+            (&json!(true), &json!(3), &json!(1))
+        );
         assert_eq!((unfinished(&pool).await, miscounted(&pool).await), (1, 0));
-        let after = Signed::stripe_event("evt_9", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        let after = Signed::stripe_event("evt_9", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!((after.status, after.outcome()), (202, "unhandled"));
         running.succeed();
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
         assert_eq!(deaths(&pool).await, vec!["cancelled"; 3]);
         // Resending an event must not requeue the retired handler's jobs.
-        let again = Signed::stripe_event("evt_2", "a.b", "in_1").send(gateway.ingest_addr().unwrap()).await;
+        let again = Signed::stripe_event("evt_2", "a.b", "in_1")
+            .send(gateway.ingest_addr().unwrap())
+            .await;
         assert_eq!((again.outcome(), unfinished(&pool).await), ("duplicate", 0));
         assert!(handler(&gateway, "mail").await["retired_at"].is_string());
         assert_eq!(audited(&pool, "handler.retire", "mail").await, 1);
         let twice = post(&gateway, "handlers/mail/retire", json!({})).await;
-        assert_eq!((&twice["changed"], &twice["cancelled"]), (&json!(false), &json!(0)));
+        assert_eq!(
+            (&twice["changed"], &twice["cancelled"]),
+            (&json!(false), &json!(0))
+        );
         gateway.shutdown().await;
     }
 }
@@ -63,14 +78,21 @@ async fn a_run_that_fails_after_the_retirement_leaves_no_job_behind() {
         post(&gateway, "handlers/mail/retire", json!({})).await;
         running.fail();
         eventually("it waits", 1, async || {
-            number(&pool, "select count(*) from hookgate.jobs where state = 'waiting'").await
+            number(
+                &pool,
+                "select count(*) from hookgate.jobs where state = 'waiting'",
+            )
+            .await
         })
         .await;
         // Start another gateway to trigger the cleanup of retired handlers' jobs, which runs at startup and then once a
         // minute.
         let other = start(&database, "", vec![]).await;
         eventually("no unfinished job", 0, async || unfinished(&pool).await).await;
-        assert_eq!((deaths(&pool).await, miscounted(&pool).await), (vec!["cancelled".to_owned()], 0));
+        assert_eq!(
+            (deaths(&pool).await, miscounted(&pool).await),
+            (vec!["cancelled".to_owned()], 0)
+        );
         other.shutdown().await;
         gateway.shutdown().await;
     }
@@ -84,8 +106,13 @@ async fn it_is_revived_by_a_declaration_of_a_release_that_is_not_older() {
     gateway.shutdown().await;
     // Restarting an older release must not reactivate the retired handler.
     let older = of_release(&database, 4, vec![mail(Order::None).0]).await;
-    let answer = Signed::stripe_event("evt_1", "a.b", "in_1").send(older.ingest_addr().unwrap()).await;
-    assert_eq!((answer.outcome(), unfinished(&pool).await), ("unhandled", 0));
+    let answer = Signed::stripe_event("evt_1", "a.b", "in_1")
+        .send(older.ingest_addr().unwrap())
+        .await;
+    assert_eq!(
+        (answer.outcome(), unfinished(&pool).await),
+        ("unhandled", 0)
+    );
     older.shutdown().await;
     let (again, mut calls) = mail(Order::None);
     let gateway = of_release(&database, 5, vec![again]).await;
@@ -101,14 +128,25 @@ async fn it_is_revived_by_a_declaration_of_a_release_that_is_not_older() {
 #[tokio::test]
 async fn its_halted_lane_needs_no_attention_any_more() {
     let (database, _pool) = database_with_effects().await;
-    let halting = on("stripe", &["*"]).name("mail").order(Order::Lane).on_failure(hookgate::OnFailure::Halt);
+    let halting = on("stripe", &["*"])
+        .name("mail")
+        .order(Order::Lane)
+        .on_failure(hookgate::OnFailure::Halt);
     let (mail, mut calls) = puppet(halting);
     let gateway = start(&database, "", vec![mail]).await;
     deliver(&gateway, 1, "in_1").await;
     calls.next().await.fail();
-    let is_reported = async || super::get(&gateway, "attention").await.to_string().contains("lane is halted");
+    let is_reported = async || {
+        super::get(&gateway, "attention")
+            .await
+            .to_string()
+            .contains("lane is halted")
+    };
     eventually("the lane is reported", true, async || is_reported().await).await;
     post(&gateway, "handlers/mail/retire", json!({})).await;
-    eventually("the lane is not reported", false, async || is_reported().await).await;
+    eventually("the lane is not reported", false, async || {
+        is_reported().await
+    })
+    .await;
     gateway.shutdown().await;
 }

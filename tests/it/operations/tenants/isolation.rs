@@ -13,23 +13,35 @@ fn routes() -> Vec<(reqwest::Method, &'static str, &'static Value)> {
     let paths = hookgate::admin::openapi()["paths"].as_object().unwrap();
     let all = paths.iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().unwrap().iter();
-        methods.map(move |(method, route)| (method.to_uppercase().parse().unwrap(), path.as_str(), route))
+        methods.map(move |(method, route)| {
+            (method.to_uppercase().parse().unwrap(), path.as_str(), route)
+        })
     });
-    all.filter(|(_, _, route)| route.get("x-hookgate-role").is_some()).collect()
+    all.filter(|(_, _, route)| route.get("x-hookgate-role").is_some())
+        .collect()
 }
 
 /// The ids of what a tenant's endpoint has: a delivery, a lane and a refused request.
 async fn ids(scene: &Scene, tenant: &str) -> [String; 3] {
     let mut ids = Vec::new();
     for list in ["deliveries", "lanes", "refusals/kept"] {
-        let listed = items(&scene.gateway, ADMIN, &format!("{list}?tenant={tenant}&source=shop")).await;
+        let listed = items(
+            &scene.gateway,
+            ADMIN,
+            &format!("{list}?tenant={tenant}&source=shop"),
+        )
+        .await;
         ids.push(listed[0]["id"].as_str().unwrap().to_owned());
     }
     ids.try_into().unwrap()
 }
 
 fn filled(path: &str, [delivery, lane, refusal]: &[String; 3]) -> Option<String> {
-    let kinds = [("/deliveries/{id}", delivery), ("/lanes/{id}", lane), ("/refusals/{id}", refusal)];
+    let kinds = [
+        ("/deliveries/{id}", delivery),
+        ("/lanes/{id}", lane),
+        ("/refusals/{id}", refusal),
+    ];
     let (_, id) = kinds.into_iter().find(|(kind, _)| path.contains(kind))?;
     Some(path.replace("{id}", id))
 }
@@ -37,17 +49,33 @@ fn filled(path: &str, [delivery, lane, refusal]: &[String; 3]) -> Option<String>
 /// The names of the query parameters that take any text.
 fn text_parameters(route: &Value) -> impl Iterator<Item = &str> {
     let all = route["parameters"].as_array().unwrap().iter();
-    all.filter(|one| one["in"] == "query" && (one["name"] == "tenant" || one["schema"] == json!({"type": "string"})))
-        .map(|one| one["name"].as_str().unwrap())
+    all.filter(|one| {
+        one["in"] == "query"
+            && (one["name"] == "tenant" || one["schema"] == json!({"type": "string"}))
+    })
+    .map(|one| one["name"].as_str().unwrap())
 }
 
 /// A route that is opened to tenants fails here, until it is shown to keep them apart.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_route_shows_or_changes_anything_of_another_tenant() {
     let scene = Scene::new().await;
-    let (gateway, own, foreign) = (&scene.gateway, ids(&scene, "acme").await, ids(&scene, "globex").await);
-    let unknown = [Uuid::now_v7().to_string(), "0".repeat(32), Uuid::now_v7().to_string()];
-    let made = change(gateway, "tenant-tokens", json!({"tenant": "acme", "role": "operate"})).await;
+    let (gateway, own, foreign) = (
+        &scene.gateway,
+        ids(&scene, "acme").await,
+        ids(&scene, "globex").await,
+    );
+    let unknown = [
+        Uuid::now_v7().to_string(),
+        "0".repeat(32),
+        Uuid::now_v7().to_string(),
+    ];
+    let made = change(
+        gateway,
+        "tenant-tokens",
+        json!({"tenant": "acme", "role": "operate"}),
+    )
+    .await;
     let changes = count(&scene.pool, "audit").await;
     let is_clean = |said: &Value| {
         let text = said.to_string();
@@ -59,24 +87,44 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
             let call = async |token: &str, path: &str, query: &[(&str, &str)]| {
                 let mut to = reqwest::Url::parse(&url(gateway, path)).unwrap();
                 to.query_pairs_mut().extend_pairs(query);
-                answer(client().request(method.clone(), to).bearer_auth(token).json(&json!({}))).await
+                answer(
+                    client()
+                        .request(method.clone(), to)
+                        .bearer_auth(token)
+                        .json(&json!({})),
+                )
+                .await
             };
             if route.get("x-hookgate-tenants").is_none() {
                 let path = filled(path, &foreign).unwrap_or_else(|| path.replace("{id}", "1"));
-                let path =
-                    path.replace("{name}", "shop.globex").replace("{tenant}", "globex").replace("{act}", "pause");
+                let path = path
+                    .replace("{name}", "shop.globex")
+                    .replace("{tenant}", "globex")
+                    .replace("{act}", "pause");
                 let (status, said) = call(token, &path, &[]).await;
-                assert!(status == 403 && said.to_string().contains("confined"), "{method} {path}: {status} {said}");
+                assert!(
+                    status == 403 && said.to_string().contains("confined"),
+                    "{method} {path}: {status} {said}"
+                );
                 closed += 1;
                 continue;
             }
             open += 1;
             if path.contains('{') {
-                let at = |ids| filled(path, ids).unwrap_or_else(|| panic!("teach this test the ids of {path}"));
+                let at = |ids| {
+                    filled(path, ids).unwrap_or_else(|| panic!("teach this test the ids of {path}"))
+                };
                 let refused = call(token, &at(&foreign), &[]).await;
-                assert_eq!((refused.0, &refused), (404, &call(token, &at(&unknown), &[]).await), "{method} {path}");
+                assert_eq!(
+                    (refused.0, &refused),
+                    (404, &call(token, &at(&unknown), &[]).await),
+                    "{method} {path}"
+                );
                 let (status, said) = call(token, &at(&own), &[]).await;
-                assert!(status < 300 && is_clean(&said), "{method} {path}: {status} {said}");
+                assert!(
+                    status < 300 && is_clean(&said),
+                    "{method} {path}: {status} {said}"
+                );
                 continue;
             }
             assert_eq!(method, "GET", "teach this test the body of {path}");
@@ -85,34 +133,79 @@ async fn no_route_shows_or_changes_anything_of_another_tenant() {
             if path == "/api/v1/session" {
                 continue;
             }
-            assert!(text_parameters(route).any(|name| name == "tenant"), "{path} can't select by tenant");
-            assert_eq!(call(ADMIN, path, &[("tenant", "")]).await.0, 400, "{path} takes an empty tenant for all");
+            assert!(
+                text_parameters(route).any(|name| name == "tenant"),
+                "{path} can't select by tenant"
+            );
+            assert_eq!(
+                call(ADMIN, path, &[("tenant", "")]).await.0,
+                400,
+                "{path} takes an empty tenant for all"
+            );
             if path == "/api/v1/traffic" {
-                let each = said["sources"].as_array().unwrap().iter().map(|row| row["deliveries"].as_i64().unwrap());
+                let each = said["sources"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|row| row["deliveries"].as_i64().unwrap());
                 assert_eq!(each.sum::<i64>(), 2, "{said}");
             } else if path == "/api/v1/delivery-count" {
                 assert_eq!(said["count"], 2, "{said}");
             } else {
-                assert!(!is_clean(&call(ADMIN, path, &[]).await.1), "{path} has nothing to hide in this test");
+                assert!(
+                    !is_clean(&call(ADMIN, path, &[]).await.1),
+                    "{path} has nothing to hide in this test"
+                );
             }
-            let theirs = ["globex", "shop.globex", "globex-mark", &foreign[0], &foreign[2]];
-            let nobodys = ["nobody", "shop.nobody", "nobody-mark", &unknown[0], &unknown[2]];
+            let theirs = [
+                "globex",
+                "shop.globex",
+                "globex-mark",
+                &foreign[0],
+                &foreign[2],
+            ];
+            let nobodys = [
+                "nobody",
+                "shop.nobody",
+                "nobody-mark",
+                &unknown[0],
+                &unknown[2],
+            ];
             for name in text_parameters(route).filter(|name| token == ACME && *name != "cursor") {
                 for (theirs, nobodys) in theirs.into_iter().zip(nobodys) {
                     let (status, mut said) = call(token, path, &[(name, theirs)]).await;
                     let (expected, mut of_nobody) = call(token, path, &[(name, nobodys)]).await;
                     // A search may run out of time and end its page early. Cursors have their own test.
                     (said["next"], of_nobody["next"]) = (Value::Null, Value::Null);
-                    let (said, of_nobody) = (said.to_string().replace(theirs, nobodys), of_nobody.to_string());
-                    assert_eq!((status, said), (expected, of_nobody), "{path}?{name}={theirs}");
+                    let (said, of_nobody) = (
+                        said.to_string().replace(theirs, nobodys),
+                        of_nobody.to_string(),
+                    );
+                    assert_eq!(
+                        (status, said),
+                        (expected, of_nobody),
+                        "{path}?{name}={theirs}"
+                    );
                     assert!(name != "tenant" || status == 403, "{path}?{name}={theirs}");
                 }
             }
         }
     }
-    assert!(open >= 2 * 16 && closed >= 2 * 60, "{open} open, {closed} closed");
-    let replays = format!("audit where actor like 'acme/%' and action = 'delivery.replay' and object = '{}'", own[0]);
-    assert_eq!((count(&scene.pool, "audit").await - changes, count(&scene.pool, &replays).await), (2, 2));
+    assert!(
+        open >= 2 * 16 && closed >= 2 * 60,
+        "{open} open, {closed} closed"
+    );
+    let replays = format!(
+        "audit where actor like 'acme/%' and action = 'delivery.replay' and object = '{}'",
+        own[0]
+    );
+    assert_eq!(
+        (
+            count(&scene.pool, "audit").await - changes,
+            count(&scene.pool, &replays).await
+        ),
+        (2, 2)
+    );
     scene.gateway.shutdown().await;
 }
 
@@ -125,9 +218,21 @@ async fn no_cursor_tells_how_much_another_tenant_has() {
     let id = format!("('{}' || lpad(to_hex(n), 12, '0'))::uuid", &delivery[..24]);
     let key = "decode(md5(n::text), 'hex')";
     for (table, which, columns) in [
-        ("deliveries", format!("id = '{delivery}'"), format!("'id', {id}")),
-        ("lanes", format!("lane = '\\x{lane}'"), format!("'lane', {key}")),
-        ("jobs", format!("delivery = '{delivery}'"), format!("'delivery', {id}, 'lane', {key}")),
+        (
+            "deliveries",
+            format!("id = '{delivery}'"),
+            format!("'id', {id}"),
+        ),
+        (
+            "lanes",
+            format!("lane = '\\x{lane}'"),
+            format!("'lane', {key}"),
+        ),
+        (
+            "jobs",
+            format!("delivery = '{delivery}'"),
+            format!("'delivery', {id}, 'lane', {key}"),
+        ),
     ] {
         let copy = format!(
             "insert into hookgate.{table}
@@ -136,12 +241,33 @@ async fn no_cursor_tells_how_much_another_tenant_has() {
         );
         execute(&scene.pool, &copy).await;
     }
-    for path in ["deliveries?event=none", "deliveries?search=none", "jobs?state=running", "lanes?key=none"] {
-        assert!(get(&scene.gateway, ADMIN, path).await.1["next"].is_string(), "{path} does not give up");
-        assert_eq!(get(&scene.gateway, ACME, path).await.1, json!({"items": [], "next": null}), "{path}");
+    for path in [
+        "deliveries?event=none",
+        "deliveries?search=none",
+        "jobs?state=running",
+        "lanes?key=none",
+    ] {
+        assert!(
+            get(&scene.gateway, ADMIN, path).await.1["next"].is_string(),
+            "{path} does not give up"
+        );
+        assert_eq!(
+            get(&scene.gateway, ACME, path).await.1,
+            json!({"items": [], "next": null}),
+            "{path}"
+        );
     }
-    for path in ["deliveries?state=pending", "deliveries?key=globex-mark", "deliveries?source=shop.globex", "traffic"] {
-        assert_eq!(get(&scene.gateway, ACME, path).await.1.get("next"), Some(&Value::Null), "{path}");
+    for path in [
+        "deliveries?state=pending",
+        "deliveries?key=globex-mark",
+        "deliveries?source=shop.globex",
+        "traffic",
+    ] {
+        assert_eq!(
+            get(&scene.gateway, ACME, path).await.1.get("next"),
+            Some(&Value::Null),
+            "{path}"
+        );
     }
     scene.gateway.shutdown().await;
 }
@@ -155,12 +281,23 @@ async fn a_replay_can_neither_force_nor_fetch_the_answer_of_another() {
         assert_eq!(post(gateway, ACME, &path, body).await.0, 403);
     }
     let reader = change(gateway, "tenant-tokens", json!({"tenant": "acme"})).await;
-    assert_eq!(post(gateway, reader["token"].as_str().unwrap(), &path, json!({})).await.0, 403);
+    assert_eq!(
+        post(gateway, reader["token"].as_str().unwrap(), &path, json!({}))
+            .await
+            .0,
+        403
+    );
 
-    let namesake =
-        change(gateway, "tenant-tokens", json!({"tenant": "globex", "name": "portal", "role": "operate"})).await;
+    let namesake = change(
+        gateway,
+        "tenant-tokens",
+        json!({"tenant": "globex", "name": "portal", "role": "operate"}),
+    )
+    .await;
     let keyed = async |token: &str| {
-        let request = client().post(url(gateway, &format!("/api/v1/{path}"))).header("idempotency-key", "one-key");
+        let request = client()
+            .post(url(gateway, &format!("/api/v1/{path}")))
+            .header("idempotency-key", "one-key");
         answer(request.bearer_auth(token).json(&json!({}))).await
     };
     let first = keyed(ACME).await;

@@ -11,12 +11,29 @@ use super::{ACME, Offer, PAYMENTS, state};
 /// The lines that the bridge writes for these, once its input has ended.
 async fn bridged(url: &str, token: &str, lines: &str) -> Vec<Value> {
     let mut command = Command::new(crate::support::built::hookgate());
-    command.args(["mcp", url, "--task", "ticket-1", "--step", "refund"]).env("HOOKGATE_MCP_TOKEN", token);
-    let mut bridge = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    bridge.stdin.take().unwrap().write_all(lines.as_bytes()).await.unwrap();
+    command
+        .args(["mcp", url, "--task", "ticket-1", "--step", "refund"])
+        .env("HOOKGATE_MCP_TOKEN", token);
+    let mut bridge = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    bridge
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(lines.as_bytes())
+        .await
+        .unwrap();
     let output = bridge.wait_with_output().await.unwrap();
     assert!(output.status.success());
-    String::from_utf8(output.stdout).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    String::from_utf8(output.stdout)
+        .unwrap()
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
 }
 
 #[tokio::test]
@@ -26,11 +43,23 @@ async fn the_bridge_answers_every_request_and_its_flags_make_the_key() {
     let call = json!({"jsonrpc": "2.0", "id": "a", "method": "tools/call", "params": params});
     for is_repeated in [false, true] {
         let answers = bridged(&offer.url, ACME, &format!("\nnot JSON\n{call}\n")).await;
-        assert_eq!(json!([answers.len(), answers[0]["error"]["code"], answers[1]["id"]]), json!([2, -32700, "a"]));
-        assert_eq!(state(&answers[1]["result"]["structuredContent"]), ("completed", is_repeated));
+        assert_eq!(
+            json!([answers.len(), answers[0]["error"]["code"], answers[1]["id"]]),
+            json!([2, -32700, "a"])
+        );
+        assert_eq!(
+            state(&answers[1]["result"]["structuredContent"]),
+            ("completed", is_repeated)
+        );
     }
     let refused = bridged(&offer.url, "token-of-nobody-01", &call.to_string()).await;
-    assert!(refused[0]["error"]["message"].as_str().unwrap().contains("HOOKGATE_MCP_TOKEN"), "{refused:?}");
+    assert!(
+        refused[0]["error"]["message"]
+            .as_str()
+            .unwrap()
+            .contains("HOOKGATE_MCP_TOKEN"),
+        "{refused:?}"
+    );
     offer.running.shutdown().await;
 }
 
@@ -38,10 +67,12 @@ async fn the_bridge_answers_every_request_and_its_flags_make_the_key() {
 async fn every_version_of_the_protocol_with_a_handshake_is_agreed_to() {
     let offer = Offer::start(PAYMENTS, &[]).await;
     for version in ["2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25"] {
-        let params =
-            json!({"protocolVersion": version, "capabilities": {}, "clientInfo": {"name": "a", "version": "1"}});
+        let params = json!({"protocolVersion": version, "capabilities": {}, "clientInfo": {"name": "a", "version": "1"}});
         let hello = json!({"jsonrpc": "2.0", "id": 0, "method": "initialize", "params": params});
-        assert_eq!(bridged(&offer.url, ACME, &hello.to_string()).await[0]["result"]["protocolVersion"], version);
+        assert_eq!(
+            bridged(&offer.url, ACME, &hello.to_string()).await[0]["result"]["protocolVersion"],
+            version
+        );
     }
     offer.running.shutdown().await;
 }

@@ -10,9 +10,17 @@ use super::routes::SHOP;
 
 /// All that loading and checking say about tools.
 fn said(text: &str) -> String {
-    match Settings::from_toml(&text.replace("API", "http://127.0.0.1:1"), &BTreeMap::new(), Mode::Dev) {
+    match Settings::from_toml(
+        &text.replace("API", "http://127.0.0.1:1"),
+        &BTreeMap::new(),
+        Mode::Dev,
+    ) {
         Ok(settings) => {
-            let all = Gateway::builder().settings(settings).check().into_iter().map(|problem| problem.to_string());
+            let all = Gateway::builder()
+                .settings(settings)
+                .check()
+                .into_iter()
+                .map(|problem| problem.to_string());
             all.filter(|problem| problem.contains("tool")).collect()
         }
         Err(refused) => refused.to_string(),
@@ -23,15 +31,60 @@ fn said(text: &str) -> String {
 fn each_mistake_is_named() {
     assert_eq!([said(PAYMENTS), said(SHOP)], ["", ""]);
     for (text, was, now, expected) in [
-        (PAYMENTS, "source = \"payments\"", "", "set either `source` or `proxy`"),
-        (PAYMENTS, "source = \"payments\"", "source = \"pay\"", "no source of that name"),
-        (PAYMENTS, "key = [\"order\"]", "key = [\"id\"]", "`tool.refund.key` names \"id\""),
-        (PAYMENTS, "key = [\"order\"]", "operation = \"a/../b\"", "`tool.refund.operation` is no operation"),
-        (PAYMENTS, "key = [\"order\"]", "form = true", "`tool.refund.form` has no effect"),
-        (PAYMENTS, "Refunds an order.", " ", "`tool.refund.description` is empty"),
-        (PAYMENTS, "hold_when = { json = \"/amount\", above = 500 }", "hold_for = \"1d\"", "without `hold_when`"),
-        (PAYMENTS, "input_schema.type = \"object\"", "", "must have type = \"object\""),
-        (PAYMENTS, "amount.type = \"integer\"", "amount.type = \"int\"", "wrong at `properties.amount.type`"),
+        (
+            PAYMENTS,
+            "source = \"payments\"",
+            "",
+            "set either `source` or `proxy`",
+        ),
+        (
+            PAYMENTS,
+            "source = \"payments\"",
+            "source = \"pay\"",
+            "no source of that name",
+        ),
+        (
+            PAYMENTS,
+            "key = [\"order\"]",
+            "key = [\"id\"]",
+            "`tool.refund.key` names \"id\"",
+        ),
+        (
+            PAYMENTS,
+            "key = [\"order\"]",
+            "operation = \"a/../b\"",
+            "`tool.refund.operation` is no operation",
+        ),
+        (
+            PAYMENTS,
+            "key = [\"order\"]",
+            "form = true",
+            "`tool.refund.form` has no effect",
+        ),
+        (
+            PAYMENTS,
+            "Refunds an order.",
+            " ",
+            "`tool.refund.description` is empty",
+        ),
+        (
+            PAYMENTS,
+            "hold_when = { json = \"/amount\", above = 500 }",
+            "hold_for = \"1d\"",
+            "without `hold_when`",
+        ),
+        (
+            PAYMENTS,
+            "input_schema.type = \"object\"",
+            "",
+            "must have type = \"object\"",
+        ),
+        (
+            PAYMENTS,
+            "amount.type = \"integer\"",
+            "amount.type = \"int\"",
+            "wrong at `properties.amount.type`",
+        ),
         (
             PAYMENTS,
             "amount.type = \"integer\"",
@@ -44,18 +97,73 @@ fn each_mistake_is_named() {
             "amount.pattern = \"(?!0)\"",
             "has \"pattern\", which models are shown",
         ),
-        (PAYMENTS, "hold = true", "hold = true\nevents = [\"repay\"]", "warning: `tool.refund` sends the operation"),
-        (PAYMENTS, "permanent = \"4xx\"", "", "warning: `forward.refunds` takes the calls of `tool.refund`"),
-        (PAYMENTS, "/amount", "/amout", "`tool.refund.hold_when` tests \"/amout\""),
-        (PAYMENTS, "json = \"/amount\"", "form = \"amount\"", "`tool.refund.hold_when` tests a form"),
-        (PAYMENTS, "amount.type", "cents.type", "requires \"amount\", which is not among its `properties`"),
-        (SHOP, "name = \"ship\"\nd", "name = \"refund\"\nd", "two tools are named `refund`"),
-        (SHOP, "form = true", "route = \"repay\"", "needs a `[[proxy.shop.route]]` named \"repay\""),
-        (SHOP, "/refunds\"", "/refunds\", hold_when = { json = \"/a\", above = 1 }", "`tool.refund` sends a form"),
-        (SHOP, "method = \"GET\", ", "", "set `proxy.shop.route.order.method`"),
-        (SHOP, "{id}/refunds", "{order}/refunds", "has {order}, which `tool.refund.input_schema` does not list"),
+        (
+            PAYMENTS,
+            "hold = true",
+            "hold = true\nevents = [\"repay\"]",
+            "warning: `tool.refund` sends the operation",
+        ),
+        (
+            PAYMENTS,
+            "permanent = \"4xx\"",
+            "",
+            "warning: `forward.refunds` takes the calls of `tool.refund`",
+        ),
+        (
+            PAYMENTS,
+            "/amount",
+            "/amout",
+            "`tool.refund.hold_when` tests \"/amout\"",
+        ),
+        (
+            PAYMENTS,
+            "json = \"/amount\"",
+            "form = \"amount\"",
+            "`tool.refund.hold_when` tests a form",
+        ),
+        (
+            PAYMENTS,
+            "amount.type",
+            "cents.type",
+            "requires \"amount\", which is not among its `properties`",
+        ),
+        (
+            SHOP,
+            "name = \"ship\"\nd",
+            "name = \"refund\"\nd",
+            "two tools are named `refund`",
+        ),
+        (
+            SHOP,
+            "form = true",
+            "route = \"repay\"",
+            "needs a `[[proxy.shop.route]]` named \"repay\"",
+        ),
+        (
+            SHOP,
+            "/refunds\"",
+            "/refunds\", hold_when = { json = \"/a\", above = 1 }",
+            "`tool.refund` sends a form",
+        ),
+        (
+            SHOP,
+            "method = \"GET\", ",
+            "",
+            "set `proxy.shop.route.order.method`",
+        ),
+        (
+            SHOP,
+            "{id}/refunds",
+            "{order}/refunds",
+            "has {order}, which `tool.refund.input_schema` does not list",
+        ),
         (SHOP, "{id}/refunds", "{id}/refunds/*", "can't fill the `*`"),
-        (SHOP, "/refunds\"", "/refunds\", key = [\"path:id\"]", "no effect with `proxy.shop.route.refund.key`"),
+        (
+            SHOP,
+            "/refunds\"",
+            "/refunds\", key = [\"path:id\"]",
+            "no effect with `proxy.shop.route.refund.key`",
+        ),
         (
             SHOP,
             "form = true",
@@ -71,6 +179,15 @@ fn each_mistake_is_named() {
 
 #[test]
 fn a_program_that_can_not_hold_tools_refuses_them() {
-    let refused = Config::from_toml(&PAYMENTS.replace("API", "http://127.0.0.1:1"), &BTreeMap::new(), Mode::Dev);
-    assert!(refused.unwrap_err().to_string().contains("`tool.refund.name` is set"));
+    let refused = Config::from_toml(
+        &PAYMENTS.replace("API", "http://127.0.0.1:1"),
+        &BTreeMap::new(),
+        Mode::Dev,
+    );
+    assert!(
+        refused
+            .unwrap_err()
+            .to_string()
+            .contains("`tool.refund.name` is set")
+    );
 }

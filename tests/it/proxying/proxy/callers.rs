@@ -2,69 +2,144 @@
 
 use super::rig::Rig;
 
-const CREDENTIALS: [&str; 6] =
-    ["authorization", "x-forwarded-client-cert", "x-api-key", "cookie", "stripe-account", "x-shopify-access-token"];
+const CREDENTIALS: [&str; 6] = [
+    "authorization",
+    "x-forwarded-client-cert",
+    "x-api-key",
+    "cookie",
+    "stripe-account",
+    "x-shopify-access-token",
+];
 
 #[tokio::test]
 async fn the_same_request_under_other_credentials_is_neither_sent_nor_answered() {
     let rig = Rig::start("").await;
     for name in CREDENTIALS {
-        let request = |token: &str, tries: &str| rig.charge(name).header(name, token).header("x-retry-count", tries);
+        let request = |token: &str, tries: &str| {
+            rig.charge(name)
+                .header(name, token)
+                .header("x-retry-count", tries)
+        };
         rig.sent(request("a=old", "0"), 201, "first").await;
-        rig.unsent(request("a=new", "1")).await.assert_problem(409, "other-caller");
-        assert_eq!(rig.unsent(request("a=old", "2")).await.said(), (201, "first"));
+        rig.unsent(request("a=new", "1"))
+            .await
+            .assert_problem(409, "other-caller");
+        assert_eq!(
+            rig.unsent(request("a=old", "2")).await.said(),
+            (201, "first")
+        );
         let other = || request("a=other", "0").body("{}");
         assert_eq!(rig.sent(other(), 201, "own").await.said(), (201, "own"));
         assert_eq!(rig.unsent(other()).await.said(), (201, "own"));
-        rig.unsent(request("a=refreshed", "1").body("{}")).await.assert_problem(409, "other-caller");
+        rig.unsent(request("a=refreshed", "1").body("{}"))
+            .await
+            .assert_problem(409, "other-caller");
     }
-    let request =
-        |token: &str| rig.post(&format!("/charges?a=1&access_token={token}"), "{}").header("idempotency-key", "k");
+    let request = |token: &str| {
+        rig.post(&format!("/charges?a=1&access_token={token}"), "{}")
+            .header("idempotency-key", "k")
+    };
     rig.sent(request("old"), 201, "first").await;
-    rig.unsent(request("new")).await.assert_problem(409, "other-caller");
+    rig.unsent(request("new"))
+        .await
+        .assert_problem(409, "other-caller");
 }
 
 #[tokio::test]
 async fn a_token_that_was_refused_can_be_renewed() {
     let rig = Rig::start("").await;
-    rig.sent(rig.charge("k").bearer_auth("expired"), 401, "").await;
-    assert_eq!(rig.sent(rig.charge("k").bearer_auth("fresh"), 201, "paid").await.said(), (201, "paid"));
+    rig.sent(rig.charge("k").bearer_auth("expired"), 401, "")
+        .await;
+    assert_eq!(
+        rig.sent(rig.charge("k").bearer_auth("fresh"), 201, "paid")
+            .await
+            .said(),
+        (201, "paid")
+    );
 }
 
 #[tokio::test]
 async fn listed_credentials_that_never_change_give_each_caller_its_own_keys() {
-    let rig = Rig::start("credentials = ['cookie:session', 'header:X-Shop']\ncredentials_rotate = false").await;
-    let request = |cookies: &str, shop: &str| rig.charge("1").header("cookie", cookies).header("x-shop", shop);
-    for (cookies, shop) in [("session=a; lb=1", "x"), ("session=b; lb=1", "x"), ("session=a; lb=1", "y")] {
-        rig.sent(request(cookies, shop), 201, &format!("{} {shop}", &cookies[8..9])).await;
+    let rig =
+        Rig::start("credentials = ['cookie:session', 'header:X-Shop']\ncredentials_rotate = false")
+            .await;
+    let request = |cookies: &str, shop: &str| {
+        rig.charge("1")
+            .header("cookie", cookies)
+            .header("x-shop", shop)
+    };
+    for (cookies, shop) in [
+        ("session=a; lb=1", "x"),
+        ("session=b; lb=1", "x"),
+        ("session=a; lb=1", "y"),
+    ] {
+        rig.sent(
+            request(cookies, shop),
+            201,
+            &format!("{} {shop}", &cookies[8..9]),
+        )
+        .await;
     }
-    assert_eq!(rig.unsent(request("lb=2; session=a", "x")).await.said(), (201, "a x"));
-    assert_eq!(rig.unsent(request("session=b", "x")).await.said(), (201, "b x"));
+    assert_eq!(
+        rig.unsent(request("lb=2; session=a", "x")).await.said(),
+        (201, "a x")
+    );
+    assert_eq!(
+        rig.unsent(request("session=b", "x")).await.said(),
+        (201, "b x")
+    );
 }
 
 #[tokio::test]
 async fn callers_without_the_listed_credentials_do_not_count_as_one() {
-    let rig = Rig::start("credentials = ['header:authorisation']\ncredentials_rotate = false").await;
-    rig.sent(rig.charge("k").bearer_auth("ann"), 201, "for ann").await;
-    rig.unsent(rig.charge("k").bearer_auth("bob")).await.assert_problem(409, "other-caller");
-    assert_eq!(rig.unsent(rig.charge("k").bearer_auth("ann")).await.said(), (201, "for ann"));
+    let rig =
+        Rig::start("credentials = ['header:authorisation']\ncredentials_rotate = false").await;
+    rig.sent(rig.charge("k").bearer_auth("ann"), 201, "for ann")
+        .await;
+    rig.unsent(rig.charge("k").bearer_auth("bob"))
+        .await
+        .assert_problem(409, "other-caller");
+    assert_eq!(
+        rig.unsent(rig.charge("k").bearer_auth("ann")).await.said(),
+        (201, "for ann")
+    );
 }
 
 #[tokio::test]
 async fn a_derived_key_is_used_once_even_if_the_token_and_the_body_both_change() {
-    let rig = Rig::start("[[proxy.pay.route]]\nname = 'order'\npath = '/orders'\nkey = ['json:/order']").await;
-    let order = |nonce: u8| rig.post("/orders", &format!(r#"{{"order":"A","nonce":{nonce}}}"#)).bearer_auth(nonce);
+    let rig =
+        Rig::start("[[proxy.pay.route]]\nname = 'order'\npath = '/orders'\nkey = ['json:/order']")
+            .await;
+    let order = |nonce: u8| {
+        rig.post("/orders", &format!(r#"{{"order":"A","nonce":{nonce}}}"#))
+            .bearer_auth(nonce)
+    };
     rig.sent(order(1), 201, "").await;
-    rig.unsent(order(2)).await.assert_problem(409, "other-caller");
+    rig.unsent(order(2))
+        .await
+        .assert_problem(409, "other-caller");
 }
 
 #[tokio::test]
 async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
     let rig = Rig::start("credentials_rotate = false").await;
-    for name in ["cookie", "x-csrf-token", "mcp-session-id", "cf-access-jwt-assertion", "sec-fetch-user"] {
+    for name in [
+        "cookie",
+        "x-csrf-token",
+        "mcp-session-id",
+        "cf-access-jwt-assertion",
+        "sec-fetch-user",
+    ] {
         rig.sent(rig.charge(name).bearer_auth("ann"), 201, "").await;
-        rig.unsent(rig.charge(name).bearer_auth("ann").header(name, "a=2")).await.assert_problem(409, "other-caller");
-        rig.sent(rig.charge(name).bearer_auth("bob").header(name, "a=2"), 201, "").await;
+        rig.unsent(rig.charge(name).bearer_auth("ann").header(name, "a=2"))
+            .await
+            .assert_problem(409, "other-caller");
+        rig.sent(
+            rig.charge(name).bearer_auth("bob").header(name, "a=2"),
+            201,
+            "",
+        )
+        .await;
     }
     rig.finds("proxy.other_caller").await;
 }
@@ -72,11 +147,19 @@ async fn a_session_beside_a_fixed_api_key_makes_no_other_caller() {
 #[tokio::test]
 async fn another_origin_may_be_another_shop() {
     let rig = Rig::start("").await;
-    let request =
-        |key: &str, shop: &str| rig.charge(key).bearer_auth("both").header("origin", format!("https://{shop}.test"));
+    let request = |key: &str, shop: &str| {
+        rig.charge(key)
+            .bearer_auth("both")
+            .header("origin", format!("https://{shop}.test"))
+    };
     rig.sent(request("k", "north"), 201, "north").await;
-    rig.unsent(request("k", "south")).await.assert_problem(409, "other-caller");
-    assert_eq!(rig.unsent(request("k", "north")).await.said(), (201, "north"));
+    rig.unsent(request("k", "south"))
+        .await
+        .assert_problem(409, "other-caller");
+    assert_eq!(
+        rig.unsent(request("k", "north")).await.said(),
+        (201, "north")
+    );
     let random = "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2";
     rig.sent(request(random, "north"), 201, "").await;
     assert!(rig.unsent(request(random, "south")).await.is_replayed());
@@ -84,14 +167,31 @@ async fn another_origin_may_be_another_shop() {
 
 #[tokio::test]
 async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed() {
-    for (options, is_reported) in [("", true), ("credentials = ['header:authorization']", false)] {
+    for (options, is_reported) in [
+        ("", true),
+        ("credentials = ['header:authorization']", false),
+    ] {
         let rig = Rig::start(options).await;
         let request = |flow: &str| rig.charge("k").bearer_auth("ann").header("x-flow", flow);
         rig.sent(request("a"), 201, "").await;
         assert!(rig.unsent(request("b")).await.is_replayed());
-        let url = format!("http://{}/api/v1/attention", rig.gateway.operator_addr().unwrap());
-        let findings = crate::support::gateway::client().get(url).send().await.unwrap().text().await.unwrap();
-        assert_eq!(findings.contains("proxy.other_headers") && findings.contains("x-flow"), is_reported, "{findings}");
+        let url = format!(
+            "http://{}/api/v1/attention",
+            rig.gateway.operator_addr().unwrap()
+        );
+        let findings = crate::support::gateway::client()
+            .get(url)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap();
+        assert_eq!(
+            findings.contains("proxy.other_headers") && findings.contains("x-flow"),
+            is_reported,
+            "{findings}"
+        );
     }
 }
 
@@ -99,10 +199,13 @@ async fn a_header_that_may_name_a_try_is_reported_unless_credentials_are_listed(
 async fn customers_with_listed_api_keys_can_use_the_same_key_for_different_requests() {
     let rig = Rig::start("credentials = ['header:x-api-key']").await;
     for key in ["order-1001", "8f14e45f-ceea-467f-a8cb-1f3a7c0de9b2"] {
-        let order = |customer: &'static str| rig.charge(key).header("x-api-key", customer).body(customer);
+        let order =
+            |customer: &'static str| rig.charge(key).header("x-api-key", customer).body(customer);
         rig.sent(order("ann"), 500, "").await;
         rig.sent(order("bob"), 201, "chair").await;
         assert_eq!(rig.unsent(order("bob")).await.said(), (201, "chair"));
-        rig.unsent(order("ann")).await.assert_problem(409, "uncertain");
+        rig.unsent(order("ann"))
+            .await
+            .assert_problem(409, "uncertain");
     }
 }

@@ -16,53 +16,105 @@ fn errors(text: &str) -> String {
         Err(refused) => return refused.to_string(),
     };
     let problems = Gateway::builder().settings(settings).check().into_iter();
-    problems.filter(|problem| problem.severity == Severity::Error).map(|problem| problem.sentence).collect()
+    problems
+        .filter(|problem| problem.severity == Severity::Error)
+        .map(|problem| problem.sentence)
+        .collect()
 }
 
 #[test]
 fn what_would_not_keep_its_promise_is_refused_by_name() {
     let route = |options: &str| format!("{PROXY}{ROUTE}{options}");
-    assert_eq!(errors(&route("key = ['path:id']\nidempotent = true\npass_key = 'x-id'\nlookup = '/a/{key}'")), "");
+    assert_eq!(
+        errors(&route(
+            "key = ['path:id']\nidempotent = true\npass_key = 'x-id'\nlookup = '/a/{key}'"
+        )),
+        ""
+    );
     for (text, part) in [
         (
             route("key = ['path:id']\nidempotent = true"),
             "`proxy.pay.route.r.key` creates a key that is not sent to the API",
         ),
-        (route("key = ['path:id']\nlookup = '/a/{key}'"), "`proxy.pay.route.r.lookup` has {key}, which the API never"),
+        (
+            route("key = ['path:id']\nlookup = '/a/{key}'"),
+            "`proxy.pay.route.r.lookup` has {key}, which the API never",
+        ),
         (route("key = ['path:order']"), "`path` has no {order}"),
-        (route("key = ['header:x-api-key']"), "counts as a credential"),
+        (
+            route("key = ['header:x-api-key']"),
+            "counts as a credential",
+        ),
         (route("lookup = '/orders'"), "is the same for every request"),
         (route("lookup = '/orders/{id}'"), "write {key}, {path:id}"),
-        (route("put = 'http://127.0.0.1:3001/{key}'"), "has a different host"),
-        (route("hold_when = 'always'").replace("POST", "GET"), "read-only method"),
-        (route("hold_when = 'always'\nrequire_key = false"), "work only with a key"),
-        (route("lookup = '/a/{key}'").replace("method = 'POST'", ""), "`proxy.pay.route.r.method` is not set"),
+        (
+            route("put = 'http://127.0.0.1:3001/{key}'"),
+            "has a different host",
+        ),
+        (
+            route("hold_when = 'always'").replace("POST", "GET"),
+            "read-only method",
+        ),
+        (
+            route("hold_when = 'always'\nrequire_key = false"),
+            "work only with a key",
+        ),
+        (
+            route("lookup = '/a/{key}'").replace("method = 'POST'", ""),
+            "`proxy.pay.route.r.method` is not set",
+        ),
         (route("timeout = '0s'"), "`proxy.pay.route.r.timeout` is 0"),
         (
             route("[[proxy.pay.route]]\nname = 's'\nmethod = 'POST'\npath = '/orders/all'"),
             "`proxy.pay.route.s` never applies",
         ),
         (format!("{PROXY}key_ttl = '1h'"), "add `idempotent = true`"),
-        (format!("{PROXY}listen_tls = true"), "`server.tls` is not set"),
-        (format!("{PROXY}key_header = 'authorization'"), "not a valid header for an idempotency key"),
-        (PROXY.replace("http://", "http://ann:secret@"), "each caller sends its own"),
+        (
+            format!("{PROXY}listen_tls = true"),
+            "`server.tls` is not set",
+        ),
+        (
+            format!("{PROXY}key_header = 'authorization'"),
+            "not a valid header for an idempotency key",
+        ),
+        (
+            PROXY.replace("http://", "http://ann:secret@"),
+            "each caller sends its own",
+        ),
         (PROXY.replace("8090", "8080"), "use the same port"),
-        (PROXY.replace("3000", "8090"), "hookgate's own `proxy.pay.listen`"),
+        (
+            PROXY.replace("3000", "8090"),
+            "hookgate's own `proxy.pay.listen`",
+        ),
     ] {
         let errors = errors(&text);
         assert!(errors.contains(part), "{text}\n{errors}");
     }
-    let refused = Config::from_toml(PROXY, &BTreeMap::new(), Mode::Dev).unwrap_err().to_string();
+    let refused = Config::from_toml(PROXY, &BTreeMap::new(), Mode::Dev)
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("`proxy.pay.listen` is set"), "{refused}");
 }
 
 #[tokio::test]
 async fn a_reload_does_not_move_add_or_remove_a_listener() {
     let rig = Rig::start("").await;
-    let refused = rig.change("listen = '127.0.0.1:0'", "listen = '127.0.0.2:0'").await.unwrap_err();
-    assert!(refused.contains("`proxy.pay.listen` changed, which needs a restart"), "{refused}");
-    let refused = rig.change("[proxy.pay]", "[proxy.other]").await.unwrap_err();
-    assert!(refused.contains("`proxy.pay` changed") && refused.contains("`proxy.other` changed"), "{refused}");
+    let refused = rig
+        .change("listen = '127.0.0.1:0'", "listen = '127.0.0.2:0'")
+        .await
+        .unwrap_err();
+    assert!(
+        refused.contains("`proxy.pay.listen` changed, which needs a restart"),
+        "{refused}"
+    );
+    let refused = rig
+        .change("[proxy.pay]", "[proxy.other]")
+        .await
+        .unwrap_err();
+    assert!(
+        refused.contains("`proxy.pay` changed") && refused.contains("`proxy.other` changed"),
+        "{refused}"
+    );
 }
 
 #[tokio::test]
@@ -70,21 +122,40 @@ async fn a_reload_that_gives_requests_new_keys_needs_a_yes() {
     let rig = Rig::start(&format!("{ROUTE}key = ['path:id']")).await;
     let before = rig.file.lock().unwrap().clone();
     for (from, to, is_harmless) in [
-        ("[proxy.pay]", "[proxy.pay]\ncredentials_rotate = false", false),
+        (
+            "[proxy.pay]",
+            "[proxy.pay]\ncredentials_rotate = false",
+            false,
+        ),
         ("['path:id']", "['path:id', 'json:/item']", false),
         ("'/orders/{id}'", "'/v2/orders/{id}'", false),
         ("name = 'r'", "name = 's'", true),
     ] {
         *rig.file.lock().unwrap() = before.replace(from, to);
-        let reloaded = rig.gateway.reload_if_harmless().await.map_err(|refused| refused.to_string());
+        let reloaded = rig
+            .gateway
+            .reload_if_harmless()
+            .await
+            .map_err(|refused| refused.to_string());
         assert_eq!(reloaded.is_ok(), is_harmless, "{to}");
-        assert!(reloaded.err().is_none_or(|why| why.contains("`proxy.pay.") && why.contains("` changes how")));
+        assert!(
+            reloaded
+                .err()
+                .is_none_or(|why| why.contains("`proxy.pay.") && why.contains("` changes how"))
+        );
     }
 }
 
 #[test]
 fn the_fingerprint_has_a_proxys_rules_and_not_its_listener() {
-    let of = |text: &str| Settings::from_toml(text, &BTreeMap::new(), Mode::Dev).unwrap().fingerprint();
+    let of = |text: &str| {
+        Settings::from_toml(text, &BTreeMap::new(), Mode::Dev)
+            .unwrap()
+            .fingerprint()
+    };
     assert_eq!(of(PROXY), of(&PROXY.replace("8090", "8091")));
-    assert_ne!(of(&format!("{PROXY}{ROUTE}")), of(&format!("{PROXY}{ROUTE}hold_when = 'always'")));
+    assert_ne!(
+        of(&format!("{PROXY}{ROUTE}")),
+        of(&format!("{PROXY}{ROUTE}hold_when = 'always'"))
+    );
 }

@@ -28,7 +28,9 @@ use crate::support::postgres::{TestDatabase, database};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what} did not come"))
+    tokio::time::timeout(PATIENCE, future)
+        .await
+        .unwrap_or_else(|_| panic!("{what} did not come"))
 }
 
 /// A request that the API has received and not answered.
@@ -42,7 +44,12 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn answer(self, status: u16, body: &str) {
-        self.respond(Response::builder().status(status).body(Body::from(body.to_owned())).unwrap());
+        self.respond(
+            Response::builder()
+                .status(status)
+                .body(Body::from(body.to_owned()))
+                .unwrap(),
+        );
     }
 
     pub(crate) fn respond(self, response: Response) {
@@ -81,8 +88,13 @@ impl Got {
     /// The status and the name of an error of the proxy's own.
     #[track_caller]
     pub(crate) fn assert_problem(&self, status: u16, name: &str) {
-        let problem: Value = serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("{self:?}"));
-        assert_eq!((self.status, problem["error"]["code"].as_str()), (status, Some(name)), "{problem}");
+        let problem: Value =
+            serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("{self:?}"));
+        assert_eq!(
+            (self.status, problem["error"]["code"].as_str()),
+            (status, Some(name)),
+            "{problem}"
+        );
     }
 
     pub(crate) fn advises_retry(&self) -> bool {
@@ -95,7 +107,11 @@ pub(crate) fn begin(request: RequestBuilder) -> JoinHandle<Got> {
     tokio::spawn(async move {
         let response = soon("the response", request.send()).await.unwrap();
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        Got { status, headers, body: response.bytes().await.unwrap() }
+        Got {
+            status,
+            headers,
+            body: response.bytes().await.unwrap(),
+        }
     })
 }
 
@@ -112,7 +128,10 @@ pub(crate) struct Calls(AsyncMutex<mpsc::UnboundedReceiver<Call>>);
 
 impl Calls {
     pub(crate) async fn next(&self) -> Call {
-        soon("a call to the API", async { self.0.lock().await.recv().await.unwrap() }).await
+        soon("a call to the API", async {
+            self.0.lock().await.recv().await.unwrap()
+        })
+        .await
     }
 }
 
@@ -130,18 +149,32 @@ impl Rig {
                 let ((parts, body), (reply, response)) = (request.into_parts(), oneshot::channel());
                 let body = to_bytes(body, usize::MAX).await.unwrap();
                 let target = parts.uri.to_string();
-                let _ = called.send(Call { method: parts.method, target, headers: parts.headers, body, reply });
+                let _ = called.send(Call {
+                    method: parts.method,
+                    target,
+                    headers: parts.headers,
+                    body,
+                    reply,
+                });
                 response.await.unwrap_or_default()
             }
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let api = listener.local_addr().unwrap();
         tokio::spawn(async move { axum::serve(listener, router).await });
-        let table = format!("[proxy.pay]\nlisten = '127.0.0.1:0'\nto = 'http://{api}'\n{options}\n");
-        let file = Arc::new(Mutex::new(gateway::toml(database, &table).replace("grace = \"5s\"", "grace = \"60s\"")));
+        let table =
+            format!("[proxy.pay]\nlisten = '127.0.0.1:0'\nto = 'http://{api}'\n{options}\n");
+        let file = Arc::new(Mutex::new(
+            gateway::toml(database, &table).replace("grace = \"5s\"", "grace = \"60s\""),
+        ));
         let read = Arc::clone(&file);
         let load = move || Settings::from_toml(&read.lock().unwrap(), &BTreeMap::new(), Mode::Dev);
-        let gateway = gateway_builder().settings(load().unwrap()).reload_settings_with(load).start().await.unwrap();
+        let gateway = gateway_builder()
+            .settings(load().unwrap())
+            .reload_settings_with(load)
+            .start()
+            .await
+            .unwrap();
         // This installs the provider of cryptography.
         gateway::client();
         let client = reqwest::Client::builder()
@@ -150,7 +183,13 @@ impl Rig {
             .redirect(reqwest::redirect::Policy::none())
             .build()
             .unwrap();
-        Self { gateway, api, calls: Calls(AsyncMutex::new(calls)), file, client }
+        Self {
+            gateway,
+            api,
+            calls: Calls(AsyncMutex::new(calls)),
+            file,
+            client,
+        }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -158,16 +197,20 @@ impl Rig {
     }
 
     pub(crate) fn request(&self, method: Method, target: &str) -> RequestBuilder {
-        self.client.request(method, format!("http://{}{target}", self.address()))
+        self.client
+            .request(method, format!("http://{}{target}", self.address()))
     }
 
     /// A POST of JSON, without a key.
     pub(crate) fn post(&self, target: &str, body: &str) -> RequestBuilder {
-        self.request(Method::POST, target).header("content-type", "application/json").body(body.to_owned())
+        self.request(Method::POST, target)
+            .header("content-type", "application/json")
+            .body(body.to_owned())
     }
 
     pub(crate) fn charge(&self, key: &str) -> RequestBuilder {
-        self.post("/charges", r#"{"order":"A/1","amount":5}"#).header("idempotency-key", key)
+        self.post("/charges", r#"{"order":"A/1","amount":5}"#)
+            .header("idempotency-key", key)
     }
 
     /// Sends a request that must reach the API, which gives this answer.
@@ -190,18 +233,47 @@ impl Rig {
 
     /// Decides on the only request that waits for a person, and returns it as it was shown.
     pub(crate) async fn decide(&self, act: &str) -> Value {
-        let held = format!("http://{}/api/v1/held", self.gateway.operator_addr().unwrap());
-        let list: Value = self.client.get(&held).send().await.unwrap().json().await.unwrap();
-        let [hold] = list["items"].as_array().unwrap().as_slice() else { panic!("{list}") };
-        let decided = self.client.post(format!("{held}/{}/{act}", hold["id"])).json(&json!({"reason": "checked"}));
+        let held = format!(
+            "http://{}/api/v1/held",
+            self.gateway.operator_addr().unwrap()
+        );
+        let list: Value = self
+            .client
+            .get(&held)
+            .send()
+            .await
+            .unwrap()
+            .json()
+            .await
+            .unwrap();
+        let [hold] = list["items"].as_array().unwrap().as_slice() else {
+            panic!("{list}")
+        };
+        let decided = self
+            .client
+            .post(format!("{held}/{}/{act}", hold["id"]))
+            .json(&json!({"reason": "checked"}));
         assert_eq!(decided.send().await.unwrap().status(), 200);
         hold["request"].clone()
     }
 
     /// Waits for a finding of this kind.
     pub(crate) async fn finds(&self, kind: &str) {
-        let url = format!("http://{}/api/v1/attention", self.gateway.operator_addr().unwrap());
-        let is_found = async || self.client.get(&url).send().await.unwrap().text().await.unwrap().contains(kind);
+        let url = format!(
+            "http://{}/api/v1/attention",
+            self.gateway.operator_addr().unwrap()
+        );
+        let is_found = async || {
+            self.client
+                .get(&url)
+                .send()
+                .await
+                .unwrap()
+                .text()
+                .await
+                .unwrap()
+                .contains(kind)
+        };
         eventually(kind, true, is_found).await;
     }
 
@@ -210,6 +282,9 @@ impl Rig {
         let before = self.file.lock().unwrap().clone();
         assert!(before.contains(from), "{from}");
         *self.file.lock().unwrap() = before.replacen(from, to, 1);
-        self.gateway.reload().await.map_err(|error| error.to_string())
+        self.gateway
+            .reload()
+            .await
+            .map_err(|error| error.to_string())
     }
 }

@@ -9,28 +9,47 @@ const ROUTE: &str = "[[proxy.pay.route]]\nname = 'charge'\nmethod = 'POST'\npath
 #[tokio::test]
 async fn without_proof_only_a_person_lets_it_be_sent_again() {
     let rig = Rig::start("").await;
-    assert_eq!(rig.sent(rig.charge("k"), 500, "oops").await.said(), (500, "oops"));
+    assert_eq!(
+        rig.sent(rig.charge("k"), 500, "oops").await.said(),
+        (500, "oops")
+    );
     let again = rig.unsent(rig.charge("k")).await;
     again.assert_problem(409, "uncertain");
     assert!(!again.advises_retry());
     let shown = rig.decide("approve").await;
-    assert!(shown["key"] == "k" && shown["downstream_key"].is_null(), "the API got only the caller's key: {shown}");
-    assert_eq!(rig.sent(rig.charge("k"), 201, "paid").await.said(), (201, "paid"));
+    assert!(
+        shown["key"] == "k" && shown["downstream_key"].is_null(),
+        "the API got only the caller's key: {shown}"
+    );
+    assert_eq!(
+        rig.sent(rig.charge("k"), 201, "paid").await.said(),
+        (201, "paid")
+    );
 
-    for request in [rig.charge("broken"), rig.post("/charges", "{}").header("idempotency-key", "too")] {
+    for request in [
+        rig.charge("broken"),
+        rig.post("/charges", "{}").header("idempotency-key", "too"),
+    ] {
         let response = begin(request);
         rig.calls.next().await.break_off();
         let lost = response.await.unwrap();
         lost.assert_problem(504, "no-answer");
         assert!(!lost.advises_retry());
     }
-    rig.unsent(rig.charge("broken")).await.assert_problem(409, "uncertain");
+    rig.unsent(rig.charge("broken"))
+        .await
+        .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
 async fn an_api_that_never_answers_leaves_it_uncertain() {
     let rig = Rig::start("timeout = '2s'").await;
-    let responses = [rig.charge("k"), rig.post("/charges", "{}"), rig.request(Method::GET, "/charges")].map(begin);
+    let responses = [
+        rig.charge("k"),
+        rig.post("/charges", "{}"),
+        rig.request(Method::GET, "/charges"),
+    ]
+    .map(begin);
     let mut advice = Vec::new();
     for response in responses {
         let lost = response.await.unwrap();
@@ -45,7 +64,9 @@ async fn an_api_that_never_answers_leaves_it_uncertain() {
             call => call.abandoned().await,
         }
     }
-    rig.unsent(rig.charge("k")).await.assert_problem(409, "uncertain");
+    rig.unsent(rig.charge("k"))
+        .await
+        .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
@@ -65,13 +86,20 @@ async fn an_idempotent_api_gets_it_again_under_the_same_key_while_it_remembers_t
 
     rig.sent(rig.charge("old"), 502, "").await;
     rig.change("'24h'", "'0s'").await.unwrap();
-    rig.unsent(rig.charge("old")).await.assert_problem(409, "uncertain");
+    rig.unsent(rig.charge("old"))
+        .await
+        .assert_problem(409, "uncertain");
 }
 
 #[tokio::test]
 async fn a_lookup_settles_it_by_the_requests_own_fields() {
-    let rig = Rig::start(&format!("{ROUTE}lookup = '/orders/{{json:/order}}?key={{key}}'\nlookup_wait = '1h'")).await;
-    rig.unsent(rig.charge("k").body("{}")).await.assert_problem(400, "request-invalid");
+    let rig = Rig::start(&format!(
+        "{ROUTE}lookup = '/orders/{{json:/order}}?key={{key}}'\nlookup_wait = '1h'"
+    ))
+    .await;
+    rig.unsent(rig.charge("k").body("{}"))
+        .await
+        .assert_problem(400, "request-invalid");
     let charge = |key: &str| rig.charge(key).bearer_auth("token");
     rig.sent(charge("k"), 500, "").await;
     // None of these proves anything.
@@ -82,7 +110,10 @@ async fn a_lookup_settles_it_by_the_requests_own_fields() {
     }
     let response = begin(charge("k"));
     let call = rig.calls.next().await;
-    assert_eq!((call.method.as_str(), call.target.as_str()), ("GET", "/orders/A%2F1?key=k"));
+    assert_eq!(
+        (call.method.as_str(), call.target.as_str()),
+        ("GET", "/orders/A%2F1?key=k")
+    );
     assert_eq!(call.headers["authorization"], "Bearer token");
     call.answer(200, r#"{"id":1}"#);
     assert_eq!(response.await.unwrap().said(), (200, r#"{"id":1}"#));
@@ -101,11 +132,17 @@ async fn a_lookup_settles_it_by_the_requests_own_fields() {
 
 #[tokio::test]
 async fn a_put_goes_to_the_same_place_again() {
-    let rig = Rig::start(&format!("{ROUTE}key = ['json:/order']\nput = '/orders/{{json:/order}}/charge'")).await;
+    let rig = Rig::start(&format!(
+        "{ROUTE}key = ['json:/order']\nput = '/orders/{{json:/order}}/charge'"
+    ))
+    .await;
     for status in [500, 200] {
         let response = begin(rig.post("/charges?expand=all", r#"{"order":17}"#));
         let call = rig.calls.next().await;
-        assert_eq!((call.method.as_str(), call.target.as_str()), ("PUT", "/orders/17/charge?expand=all"));
+        assert_eq!(
+            (call.method.as_str(), call.target.as_str()),
+            ("PUT", "/orders/17/charge?expand=all")
+        );
         assert_eq!(call.body, r#"{"order":17}"#);
         call.answer(status, "");
         assert_eq!(response.await.unwrap().status, status);

@@ -26,8 +26,18 @@ type Calls = Arc<Mutex<Vec<String>>>;
 
 /// Each call takes effect. `/fails` answers its first with 500, and `/hangs` does so once another call has come.
 /// `/waits` succeeds then.
-async fn api(State(calls): State<Calls>, uri: Uri, headers: HeaderMap, body: String) -> axum::response::Response {
-    let text = |name: &str| headers.get(name).map_or("", |value| value.to_str().unwrap()).to_owned();
+async fn api(
+    State(calls): State<Calls>,
+    uri: Uri,
+    headers: HeaderMap,
+    body: String,
+) -> axum::response::Response {
+    let text = |name: &str| {
+        headers
+            .get(name)
+            .map_or("", |value| value.to_str().unwrap())
+            .to_owned()
+    };
     if headers.contains_key("x-busy") {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     }
@@ -40,10 +50,17 @@ async fn api(State(calls): State<Calls>, uri: Uri, headers: HeaderMap, body: Str
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     match (uri.path(), number) {
-        ("/fails" | "/hangs", 1) | ("/always-fails", _) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        ("/fails" | "/hangs", 1) | ("/always-fails", _) => {
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
         _ => {
             let made = json!({"number": number, "sent": body, "by": text("authorization")});
-            (StatusCode::CREATED, [("location", "/made/for-jane-doe")], axum::Json(made)).into_response()
+            (
+                StatusCode::CREATED,
+                [("location", "/made/for-jane-doe")],
+                axum::Json(made),
+            )
+                .into_response()
         }
     }
 }
@@ -59,10 +76,17 @@ impl Scene {
     pub(super) async fn new() -> Self {
         let (database, calls) = (database().await, Calls::default());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, app) =
-            (listener.local_addr().unwrap(), axum::Router::new().fallback(api).with_state(calls.clone()));
+        let (address, app) = (
+            listener.local_addr().unwrap(),
+            axum::Router::new().fallback(api).with_state(calls.clone()),
+        );
         tokio::spawn(async move { axum::serve(listener, app).await });
-        Self { pool: database.pool().await, database, api: address, calls }
+        Self {
+            pool: database.pool().await,
+            database,
+            api: address,
+            calls,
+        }
     }
 
     pub(super) fn calls(&self) -> Vec<String> {
@@ -93,12 +117,30 @@ impl Scene {
     pub(super) async fn let_pass(&self, time: &str) {
         enable_housekeeping();
         let back = |columns: &[&str]| {
-            columns.iter().map(|name| format!("{name} = {name} - interval '{time}'")).collect::<Vec<_>>().join(", ")
+            columns
+                .iter()
+                .map(|name| format!("{name} = {name} - interval '{time}'"))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
-        let keys = back(&["lease_until", "began_at", "due_at", "expires_at", "lapses_at"]);
-        execute(&self.pool, &format!("update hookgate.proxy_keys set {keys}")).await;
+        let keys = back(&[
+            "lease_until",
+            "began_at",
+            "due_at",
+            "expires_at",
+            "lapses_at",
+        ]);
+        execute(
+            &self.pool,
+            &format!("update hookgate.proxy_keys set {keys}"),
+        )
+        .await;
         let holds = back(&["held_at", "expires_at", "decided_at"]);
-        execute(&self.pool, &format!("update hookgate.proxy_holds set {holds}")).await;
+        execute(
+            &self.pool,
+            &format!("update hookgate.proxy_holds set {holds}"),
+        )
+        .await;
     }
 }
 
@@ -114,19 +156,41 @@ impl Got {
     pub(super) async fn of(request: reqwest::RequestBuilder) -> Self {
         let response = request.send().await.expect("a response");
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        Self { status, headers, json: response.json().await.unwrap_or_default() }
+        Self {
+            status,
+            headers,
+            json: response.json().await.unwrap_or_default(),
+        }
     }
 
     /// The status, with the name of the problem or with whether it is a replay.
     pub(super) fn said(&self) -> String {
-        let problem = self.json["type"].as_str().and_then(|urn| urn.rsplit(':').next());
-        let replayed = self.headers.contains_key("idempotent-replayed").then_some("replayed");
-        format!("{} {}", self.status, problem.or(replayed).unwrap_or("fresh"))
+        let problem = self.json["type"]
+            .as_str()
+            .and_then(|urn| urn.rsplit(':').next());
+        let replayed = self
+            .headers
+            .contains_key("idempotent-replayed")
+            .then_some("replayed");
+        format!(
+            "{} {}",
+            self.status,
+            problem.or(replayed).unwrap_or("fresh")
+        )
     }
 }
 
-pub(super) fn request(proxy: &str, target: &str, key: &str, body: &Value) -> reqwest::RequestBuilder {
-    client().post(format!("{proxy}{target}")).bearer_auth(SECRET).header("idempotency-key", key).json(body)
+pub(super) fn request(
+    proxy: &str,
+    target: &str,
+    key: &str,
+    body: &Value,
+) -> reqwest::RequestBuilder {
+    client()
+        .post(format!("{proxy}{target}"))
+        .bearer_auth(SECRET)
+        .header("idempotency-key", key)
+        .json(body)
 }
 
 pub(super) struct Front {
@@ -137,10 +201,19 @@ pub(super) struct Front {
 
 impl Front {
     pub(super) async fn start(file: &str) -> Self {
-        let settings = Settings::from_toml(file, &BTreeMap::new(), Mode::Dev).unwrap_or_else(|why| panic!("{why}"));
-        let running = gateway_builder().settings(settings).start().await.expect("start the gateway");
+        let settings = Settings::from_toml(file, &BTreeMap::new(), Mode::Dev)
+            .unwrap_or_else(|why| panic!("{why}"));
+        let running = gateway_builder()
+            .settings(settings)
+            .start()
+            .await
+            .expect("start the gateway");
         let proxy = format!("http://{}", running.proxy_addr("pay").unwrap());
-        Self { proxy, operator: format!("http://{}", running.operator_addr().unwrap()), running }
+        Self {
+            proxy,
+            operator: format!("http://{}", running.operator_addr().unwrap()),
+            running,
+        }
     }
 
     pub(super) async fn send(&self, target: &str, key: &str, body: &Value) -> Got {
@@ -148,17 +221,31 @@ impl Front {
     }
 
     pub(super) async fn get(&self, token: &str, path: &str) -> Value {
-        let got = Got::of(client().get(format!("{}/api/v1/{path}", self.operator)).bearer_auth(token)).await;
+        let got = Got::of(
+            client()
+                .get(format!("{}/api/v1/{path}", self.operator))
+                .bearer_auth(token),
+        )
+        .await;
         assert_eq!(got.status, 200, "{path}: {got:?}");
         got.json
     }
 
     pub(super) async fn post(&self, token: &str, path: &str, body: &Value) -> Got {
-        Got::of(client().post(format!("{}/api/v1/{path}", self.operator)).bearer_auth(token).json(body)).await
+        Got::of(
+            client()
+                .post(format!("{}/api/v1/{path}", self.operator))
+                .bearer_auth(token)
+                .json(body),
+        )
+        .await
     }
 
     pub(super) async fn held(&self, query: &str) -> Vec<Value> {
-        self.get(ADMIN, &format!("held{query}")).await["items"].as_array().unwrap().clone()
+        self.get(ADMIN, &format!("held{query}")).await["items"]
+            .as_array()
+            .unwrap()
+            .clone()
     }
 
     /// The only request that waits.
@@ -169,13 +256,21 @@ impl Front {
     }
 
     pub(super) async fn decide(&self, held: &Value, verb: &str) -> Got {
-        self.post(ADMIN, &format!("held/{}/{verb}", held["id"]), &json!({"reason": "checked"})).await
+        self.post(
+            ADMIN,
+            &format!("held/{}/{verb}", held["id"]),
+            &json!({"reason": "checked"}),
+        )
+        .await
     }
 
     /// Runs a command, and returns all that it printed.
     pub(super) async fn command(&self, line: &str) -> String {
         let mut command = tokio::process::Command::new(crate::support::built::hookgate());
-        command.env("HOOKGATE_TOKEN", ADMIN).args(line.split(' ')).args(["--api", &self.operator]);
+        command
+            .env("HOOKGATE_TOKEN", ADMIN)
+            .args(line.split(' '))
+            .args(["--api", &self.operator]);
         let done = command.output().await.unwrap();
         String::from_utf8([done.stdout, done.stderr].concat()).unwrap()
     }

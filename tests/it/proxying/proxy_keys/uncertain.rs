@@ -14,15 +14,35 @@ use crate::support::rows::count;
 
 /// Starts the program, and returns it with its proxy's URL.
 async fn process(scene: &Scene, folder: &std::path::Path) -> (tokio::process::Child, String) {
-    std::fs::write(folder.join("hookgate.toml"), scene.file(&scene.database, "")).unwrap();
+    std::fs::write(
+        folder.join("hookgate.toml"),
+        scene.file(&scene.database, ""),
+    )
+    .unwrap();
     let mut serve = tokio::process::Command::new(crate::support::built::hookgate());
-    serve.current_dir(folder).args(["--json", "dev"]).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+    serve
+        .current_dir(folder)
+        .args(["--json", "dev"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .kill_on_drop(true);
     let mut child = serve.spawn().unwrap();
     let (mut output, mut printed) = (BufReader::new(child.stdout.take().unwrap()), String::new());
     loop {
-        assert_ne!(output.read_line(&mut printed).await.unwrap(), 0, "it did not start: {printed}");
+        assert_ne!(
+            output.read_line(&mut printed).await.unwrap(),
+            0,
+            "it did not start: {printed}"
+        );
         if let Ok(addresses) = serde_json::from_str::<Value>(&printed) {
-            return (child, addresses["proxies"]["pay"].as_str().unwrap().trim_end_matches('/').to_owned());
+            return (
+                child,
+                addresses["proxies"]["pay"]
+                    .as_str()
+                    .unwrap()
+                    .trim_end_matches('/')
+                    .to_owned(),
+            );
         }
     }
 }
@@ -46,7 +66,10 @@ async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
 
     // Longer than any retention.
     scene.let_pass("1000 days").await;
-    assert_eq!(front.send("/hangs", "k", &body).await.said(), "409 uncertain");
+    assert_eq!(
+        front.send("/hangs", "k", &body).await.said(),
+        "409 uncertain"
+    );
     let _maintaining = scene.gateway("").await;
     eventually("it is listed", 1, async || front.held("").await.len()).await;
     let held = front.waiting().await;
@@ -56,12 +79,26 @@ async fn after_a_crash_between_sending_and_storing_a_person_gives_the_result() {
             && held["request"]["body"].as_str() == Some(&body.to_string()),
         "{held}"
     );
-    assert!(front.command("status").await.contains("1 request that may have taken effect"));
+    assert!(
+        front
+            .command("status")
+            .await
+            .contains("1 request that may have taken effect")
+    );
 
     let found = json!({"reason": "in the ledger", "result": {"id": "ch_1"}});
-    assert_eq!(front.post(ADMIN, &format!("held/{}/confirm", held["id"]), &found).await.status, 200);
+    assert_eq!(
+        front
+            .post(ADMIN, &format!("held/{}/confirm", held["id"]), &found)
+            .await
+            .status,
+        200
+    );
     let got = front.send("/hangs", "k", &body).await;
-    assert_eq!((got.said(), got.json), ("200 replayed".to_owned(), json!({"id": "ch_1"})));
+    assert_eq!(
+        (got.said(), got.json),
+        ("200 replayed".to_owned(), json!({"id": "ch_1"}))
+    );
     assert_eq!(scene.calls().len(), 1);
 }
 
@@ -70,18 +107,43 @@ async fn each_approval_allows_one_more_attempt_under_the_same_downstream_key() {
     let (scene, body) = (Scene::new().await, json!({"amount": 5}));
     let front = scene.gateway("").await;
     assert_eq!(front.send("/always-fails", "k", &body).await.status, 500);
-    assert_eq!(front.send("/always-fails", "k", &body).await.said(), "409 uncertain");
+    assert_eq!(
+        front.send("/always-fails", "k", &body).await.said(),
+        "409 uncertain"
+    );
     let first = front.waiting().await;
     assert_eq!(first["why"], "the API answered 500");
     assert_eq!(front.decide(&first, "approve").await.status, 200);
-    assert_eq!(front.send("/always-fails", "k", &json!({"amount": 6})).await.said(), "422 key-reused");
+    assert_eq!(
+        front
+            .send("/always-fails", "k", &json!({"amount": 6}))
+            .await
+            .said(),
+        "422 key-reused"
+    );
     assert_eq!(front.send("/always-fails", "k", &body).await.status, 500);
-    assert_eq!(front.send("/always-fails", "k", &body).await.said(), "409 uncertain");
-    assert_eq!(front.decide(&first, "approve").await.status, 409, "that decision is used up");
-    assert_eq!(scene.calls(), [scene.calls()[0].clone(), scene.calls()[0].clone()]);
+    assert_eq!(
+        front.send("/always-fails", "k", &body).await.said(),
+        "409 uncertain"
+    );
+    assert_eq!(
+        front.decide(&first, "approve").await.status,
+        409,
+        "that decision is used up"
+    );
+    assert_eq!(
+        scene.calls(),
+        [scene.calls()[0].clone(), scene.calls()[0].clone()]
+    );
 
-    assert_eq!(front.decide(&front.waiting().await, "confirm").await.status, 200);
-    assert_eq!(front.send("/always-fails", "k", &body).await.said(), "410 answer-gone");
+    assert_eq!(
+        front.decide(&front.waiting().await, "confirm").await.status,
+        200
+    );
+    assert_eq!(
+        front.send("/always-fails", "k", &body).await.said(),
+        "410 answer-gone"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -89,13 +151,27 @@ async fn a_rejection_does_not_make_an_uncertain_request_a_failed_one() {
     let (scene, body) = (Scene::new().await, json!({"amount": 5}));
     let front = scene.gateway("").await;
     front.send("/always-fails", "k", &body).await;
-    assert_eq!(front.decide(&front.waiting().await, "reject").await.status, 200);
+    assert_eq!(
+        front.decide(&front.waiting().await, "reject").await.status,
+        200
+    );
     scene.let_pass("30 days").await;
     let _maintaining = scene.gateway("").await;
-    eventually("the request is cleared", 1, async || count(&scene.pool, "proxy_holds where request is null").await)
-        .await;
-    assert_eq!(front.send("/always-fails", "k", &body).await.said(), "409 uncertain");
-    assert_eq!(front.send("/always-fails", "k", &json!({"amount": 6})).await.said(), "422 key-reused");
+    eventually("the request is cleared", 1, async || {
+        count(&scene.pool, "proxy_holds where request is null").await
+    })
+    .await;
+    assert_eq!(
+        front.send("/always-fails", "k", &body).await.said(),
+        "409 uncertain"
+    );
+    assert_eq!(
+        front
+            .send("/always-fails", "k", &json!({"amount": 6}))
+            .await
+            .said(),
+        "422 key-reused"
+    );
     assert_eq!(scene.calls().len(), 1);
 }
 
@@ -108,28 +184,45 @@ async fn an_attempt_that_ends_after_a_decision_on_it_does_not_undo_that() {
     scene.let_pass("1 hour").await;
     let _maintaining = scene.gateway("").await;
     eventually("it is listed", 1, async || front.held("").await.len()).await;
-    assert_eq!(front.decide(&front.waiting().await, "reject").await.status, 200);
+    assert_eq!(
+        front.decide(&front.waiting().await, "reject").await.status,
+        200
+    );
     front.send("/charges", "another", &body).await;
     assert_eq!(slow.await.unwrap().status, 500);
-    assert_eq!(front.send("/hangs", "k", &body).await.said(), "409 uncertain");
+    assert_eq!(
+        front.send("/hangs", "k", &body).await.said(),
+        "409 uncertain"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_its_repeat_settles_leaves_the_list() {
     let (scene, body) = (Scene::new().await, json!({"amount": 5}));
-    let file = scene.file(&scene.database, "").replace("[proxy.pay]", "[proxy.pay]\nidempotent = true");
+    let file = scene
+        .file(&scene.database, "")
+        .replace("[proxy.pay]", "[proxy.pay]\nidempotent = true");
     let front = Front::start(&file).await;
     assert_eq!(front.send("/fails", "k", &body).await.status, 500);
     let held = front.waiting().await;
     assert_eq!(
-        Got::of(request(&front.proxy, "/fails", "k", &body).header("x-busy", "1")).await.said(),
+        Got::of(request(&front.proxy, "/fails", "k", &body).header("x-busy", "1"))
+            .await
+            .said(),
         "409 uncertain"
     );
-    assert_eq!(front.waiting().await["id"], held["id"], "an attempt without an effect changes nothing");
+    assert_eq!(
+        front.waiting().await["id"],
+        held["id"],
+        "an attempt without an effect changes nothing"
+    );
     assert_eq!(front.send("/fails", "k", &body).await.said(), "201 fresh");
     assert!(front.held("").await.is_empty());
     assert_ne!(front.decide(&held, "approve").await.status, 200);
-    assert_eq!(front.send("/fails", "k", &body).await.said(), "201 replayed");
+    assert_eq!(
+        front.send("/fails", "k", &body).await.said(),
+        "201 replayed"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,14 +232,29 @@ async fn a_lost_message_to_the_database_leaves_no_request_uncertain() {
     let front = Front::start(&scene.file(&through, "")).await;
 
     line.lose_the_answer_to(b"a-key-whose-claim-is-lost");
-    assert_eq!(front.send("/charges", "a-key-whose-claim-is-lost", &body).await.said(), "503 unavailable");
+    assert_eq!(
+        front
+            .send("/charges", "a-key-whose-claim-is-lost", &body)
+            .await
+            .said(),
+        "503 unavailable"
+    );
     assert!(line.has_lost_it() && scene.calls().is_empty());
     // It waits until the claim is taken back.
-    assert_eq!(front.send("/charges", "a-key-whose-claim-is-lost", &body).await.said(), "201 fresh");
+    assert_eq!(
+        front
+            .send("/charges", "a-key-whose-claim-is-lost", &body)
+            .await
+            .said(),
+        "201 fresh"
+    );
 
     line.lose(b"for-jane-doe");
     assert_eq!(front.send("/charges", "k", &body).await.said(), "201 fresh");
-    assert_eq!(front.send("/charges", "k", &body).await.said(), "201 replayed");
+    assert_eq!(
+        front.send("/charges", "k", &body).await.said(),
+        "201 replayed"
+    );
     assert!(line.has_lost_it());
     assert_eq!(scene.calls().len(), 2);
 }

@@ -60,7 +60,9 @@ impl<F: Fake> Fake for Twisted<F> {
 
     fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
         let (mut plain, resends) = (asked.clone(), world.resends.len());
-        plain.body = String::from_utf8_lossy(&asked.body).replace(&self.token_prefix, "").into();
+        plain.body = String::from_utf8_lossy(&asked.body)
+            .replace(&self.token_prefix, "")
+            .into();
         for (_, value) in &mut plain.query {
             *value = value.replace(&self.token_prefix, "");
         }
@@ -70,9 +72,18 @@ impl<F: Fake> Fake for Twisted<F> {
             return self.error(502);
         }
         let text = String::from_utf8_lossy(&reply.body).into_owned();
-        let is_page = world.events.iter().filter(|event| text.contains(&format!("\"{}\"", event.id))).count() > 1;
+        let is_page = world
+            .events
+            .iter()
+            .filter(|event| text.contains(&format!("\"{}\"", event.id)))
+            .count()
+            > 1;
         if is_page && let Some((status, header)) = self.pages.pop_front().flatten() {
-            return header.iter().fold(self.error(status), |reply, (name, value)| reply.header(name, value));
+            return header
+                .iter()
+                .fold(self.error(status), |reply, (name, value)| {
+                    reply.header(name, value)
+                });
         }
         if let Ok(mut body) = serde_json::from_str(&text) {
             self.edit(&mut body);
@@ -97,8 +108,12 @@ impl<F> Twisted<F> {
                 token.insert_str(0, &self.token_prefix);
             }
         }
-        self.omitted.iter().for_each(|pointer| blank(body, pointer, false));
-        self.nulled.iter().for_each(|pointer| blank(body, pointer, true));
+        self.omitted
+            .iter()
+            .for_each(|pointer| blank(body, pointer, false));
+        self.nulled
+            .iter()
+            .for_each(|pointer| blank(body, pointer, true));
         if self.adds_fields {
             add_fields(body);
         }
@@ -107,14 +122,19 @@ impl<F> Twisted<F> {
 
 /// The credential as it was sent, without its scheme.
 pub(super) fn credential(asked: &Asked) -> &str {
-    let value = asked.header("authorization").or(asked.header("private-token")).expect("a credential");
+    let value = asked
+        .header("authorization")
+        .or(asked.header("private-token"))
+        .expect("a credential");
     value.rsplit(' ').next().unwrap_or(value)
 }
 
 fn blank(value: &mut Value, pointer: &str, keeps_name: bool) {
     let pointer = &pointer[1..];
     match (pointer.find('/').map(|at| pointer.split_at(at)), value) {
-        (Some(("*", rest)), Value::Array(all)) => all.iter_mut().for_each(|value| blank(value, rest, keeps_name)),
+        (Some(("*", rest)), Value::Array(all)) => all
+            .iter_mut()
+            .for_each(|value| blank(value, rest, keeps_name)),
         (Some((name, rest)), Value::Object(fields)) if fields.contains_key(name) => {
             blank(&mut fields[name], rest, keeps_name);
         }

@@ -17,14 +17,20 @@ use crate::support::work::execute;
 /// A scene whose source is created by the first gateway.
 async fn fresh<F: Fake>() -> Scene<F> {
     let scene = Scene::new().await;
-    execute(&scene.pool, "alter table hookgate.sources alter column created_at set default now()").await;
+    execute(
+        &scene.pool,
+        "alter table hookgate.sources alter column created_at set default now()",
+    )
+    .await;
     scene
 }
 
 /// The provider's clock is this many seconds ahead.
 async fn stopped_at_once<F: Fake>(ahead: i64) {
     let scene = fresh::<F>().await;
-    scene.fake.with(|_, world| world.skew = TimeDelta::seconds(ahead));
+    scene
+        .fake
+        .with(|_, world| world.skew = TimeDelta::seconds(ahead));
     scene.fake.miss(Emit::default().at(ago(30 - ahead.min(0))));
     scene.started("overlap = \"0s\"\n").await.shutdown().await;
     let missed = [scene.fake.miss(Emit::default().at(ago(-ahead)))];
@@ -38,15 +44,31 @@ async fn stopped_at_once<F: Fake>(ahead: i64) {
     }
     scene.fake.release();
     scene.has_handled(&missed).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_sources where compared_to <= now()").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_sources where compared_to <= now()"
+        )
+        .await,
+        1
+    );
 }
 
 #[tokio::test]
-async fn a_new_source_gets_its_first_event_and_none_from_before_whatever_the_providers_clock_shows() {
+async fn a_new_source_gets_its_first_event_and_none_from_before_whatever_the_providers_clock_shows()
+{
     let log = Log::default();
     let _listening = log.listen(Level::INFO);
-    tokio::join!(stopped_at_once::<Stripe>(0), stopped_at_once::<GitHub>(-300), stopped_at_once::<GitHub>(300));
-    assert!(log.text().contains("the source did not exist before"), "{}", log.text());
+    tokio::join!(
+        stopped_at_once::<Stripe>(0),
+        stopped_at_once::<GitHub>(-300),
+        stopped_at_once::<GitHub>(300)
+    );
+    assert!(
+        log.text().contains("the source did not exist before"),
+        "{}",
+        log.text()
+    );
 }
 
 #[tokio::test]
@@ -54,13 +76,32 @@ async fn the_events_of_a_lost_database_come_back_only_if_the_command_says_so() {
     let scene = fresh::<Stripe>().await;
     let lost = scene.miss(2);
     let gateway = scene.started(FAST).await;
-    let url = format!("http://{}/api/v1/sources/{SOURCE}/repair", gateway.operator_addr().unwrap());
+    let url = format!(
+        "http://{}/api/v1/sources/{SOURCE}/repair",
+        gateway.operator_addr().unwrap()
+    );
     let repair = async |request: Value| {
-        client().post(&url).json(&request).send().await.unwrap().error_for_status().unwrap();
-        scene.until("hookgate.repair_passes where ended_at is null", 0).await;
+        client()
+            .post(&url)
+            .json(&request)
+            .send()
+            .await
+            .unwrap()
+            .error_for_status()
+            .unwrap();
+        scene
+            .until("hookgate.repair_passes where ended_at is null", 0)
+            .await;
     };
     repair(json!({ "since": "1d" })).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_passes where listed = 0 and cut like '%--before-source%'").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_passes where listed = 0 and cut like '%--before-source%'"
+        )
+        .await,
+        1
+    );
     repair(json!({ "since": "1d", "before_source": true })).await;
     scene.has_handled(&lost).await;
 }
@@ -70,7 +111,10 @@ async fn the_first_comparison_reaches_back_to_the_end_of_an_old_backup() {
     let scene = Scene::<Stripe>::new().await;
     let _gateway = scene.started(FAST).await;
     scene.fake.miss(Emit::default().at(ago(7200)));
-    let events = [scene.fake.emit(Emit::default()).await, scene.fake.miss(Emit::default())];
+    let events = [
+        scene.fake.emit(Emit::default()).await,
+        scene.fake.miss(Emit::default()),
+    ];
     // To repair, the last delivery is now three days older than the source's `repair`.
     let later = "delete from hookgate.repair_cursors;
                  update hookgate.repair_sources
@@ -85,7 +129,10 @@ async fn the_first_comparison_reaches_back_to_a_last_delivery_that_has_expired()
     let (scene, day) = (Scene::<Stripe>::new().await, ago(10 * 86_400).date_naive());
     old_day(&scene.pool, "short", day).await;
     let _gateway = scene.started(FAST).await;
-    eventually("the day has expired", 0, async || tables(&scene.pool, "short", day).await).await;
+    eventually("the day has expired", 0, async || {
+        tables(&scene.pool, "short", day).await
+    })
+    .await;
     scene.fake.miss(Emit::default().at(ago(12 * 86_400)));
     let missed = [scene.fake.miss(Emit::default().at(ago(5 * 86_400)))];
     let anew = "delete from hookgate.repair_cursors;

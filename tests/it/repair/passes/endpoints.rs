@@ -25,7 +25,14 @@ async fn an_endpoint_that_points_elsewhere_or_is_disabled_is_sent_nothing() {
     scene.has_handled(&missed).await;
     assert_eq!(scene.requests("POST", "/attempts"), 0);
     assert_eq!(scene.texts(KINDS).await, ["elsewhere"]);
-    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where reason like '%was disabled%'").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_gaps where reason like '%was disabled%'"
+        )
+        .await,
+        1
+    );
 
     scene.fake.with(|_, world| world.hook.exists = false);
     assert_eq!(scene.command(false).await, "failed");
@@ -37,8 +44,16 @@ async fn an_endpoint_that_has_moved_to_another_source_is_left_to_that() {
     let scene = Scene::<Stripe>::new().await;
     let heir = "[source.heir]\nprovider = 'stripe'\nsecrets = [{ env = 'WEBHOOK_SECRET' }]\n";
     let _gateway = scene.started(heir).await;
-    scene.fake.with(|_, world| world.hook.url = format!("{PUBLIC_URL}/in/heir"));
-    assert!(scene.fake.emit(Emit::default().at(ago(60))).await.is_delivered());
+    scene
+        .fake
+        .with(|_, world| world.hook.url = format!("{PUBLIC_URL}/in/heir"));
+    assert!(
+        scene
+            .fake
+            .emit(Emit::default().at(ago(60)))
+            .await
+            .is_delivered()
+    );
     assert_eq!(scene.command(false).await, "failed");
     assert_eq!(scene.texts(KINDS).await, ["elsewhere"]);
     assert_eq!(count(&scene.pool, "hookgate.receipts").await, 1);
@@ -50,12 +65,17 @@ async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before()
     let scene = Scene::<Stripe>::new().await;
     scene.fake.subscribe(&[taken]);
     scene.fake.miss(Emit::of(added).at(ago(600)));
-    let _gateway = scene.fake.gateway(&scene.database, FAST, vec![handler(&[taken, added])]).await;
+    let _gateway = scene
+        .fake
+        .gateway(&scene.database, FAST, vec![handler(&[taken, added])])
+        .await;
     scene.rested().await;
     assert_eq!(scene.texts(KINDS).await, ["lacks_events"]);
 
     scene.fake.subscribe(&[taken, added]);
-    scene.fake.with(|_, world| world.hook.updated_at = Some(ago(300)));
+    scene
+        .fake
+        .with(|_, world| world.hook.updated_at = Some(ago(300)));
     let missed = [scene.fake.miss(Emit::of(added).at(ago(60)))];
     assert_eq!(scene.command(false).await, "done");
     scene.has_handled(&missed).await;
@@ -66,8 +86,11 @@ async fn a_type_that_the_endpoint_takes_up_is_not_invented_for_the_time_before()
 async fn what_a_replaced_endpoint_had_missed_is_in_doubt() {
     let scene = Scene::<Stripe>::new().await;
     let _gateway = scene.started(FAST).await;
-    let [before, after] = [300, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
-    scene.fake.with(|fake, world| (fake.shape.number, world.hook.created_at) = (1, ago(120)));
+    let [before, after] =
+        [300, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
+    scene
+        .fake
+        .with(|fake, world| (fake.shape.number, world.hook.created_at) = (1, ago(120)));
     scene.compare().await;
     scene.has_handled(&after).await;
     assert_eq!(scene.in_doubt().await, ids(&before));
@@ -83,5 +106,12 @@ async fn a_replaced_endpoint_leaves_a_gap_if_its_list_went_with_it() {
     execute(&scene.pool, another).await;
     scene.fake.with(|_, world| world.hook.created_at = ago(120));
     scene.compare().await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where reason like '%was deleted%'").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_gaps where reason like '%was deleted%'"
+        )
+        .await,
+        1
+    );
 }

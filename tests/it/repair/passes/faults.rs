@@ -18,15 +18,28 @@ async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
     let scene = Scene::<Stripe>::new().await;
     scene.fake.with(|_, world| world.longest_page = 3);
     let missed = scene.miss(18);
-    let faults = [(Fault::status(403), 1), (Fault::status(429).retry_after(0), 3), (Fault::status(503), 6)];
+    let faults = [
+        (Fault::status(403), 1),
+        (Fault::status(429).retry_after(0), 3),
+        (Fault::status(503), 6),
+    ];
     for (fault, spared) in faults {
         scene.fake.fail(fault.on("/v1/events").after(spared));
     }
     let _gateway = scene.gateway(FAST).await;
     scene.has_handled(&missed).await;
-    assert_eq!(scene.texts("select provider_id from hookgate.deliveries order by id").await, ids(&missed));
+    assert_eq!(
+        scene
+            .texts("select provider_id from hookgate.deliveries order by id")
+            .await,
+        ids(&missed)
+    );
     // The payloads of the first page were dropped with the turn that the 403 ended.
-    assert_eq!(scene.requests("GET", "/v1/events"), 6 + 3 + 1, "the comparison goes on at the page that failed");
+    assert_eq!(
+        scene.requests("GET", "/v1/events"),
+        6 + 3 + 1,
+        "the comparison goes on at the page that failed"
+    );
     scene.rested().await;
 }
 
@@ -34,19 +47,35 @@ async fn faults_between_pages_cost_neither_an_event_nor_the_order() {
 async fn the_wait_that_a_provider_asks_for_outlasts_a_restart() {
     let scene = Scene::<GitHub>::new().await;
     let missed = scene.miss(1);
-    scene.fake.fail(Fault::status(429).retry_after(600).on("/deliveries"));
+    scene
+        .fake
+        .fail(Fault::status(429).retry_after(600).on("/deliveries"));
     let gateway = scene.gateway(FAST).await;
-    scene.until("hookgate.repair_sources where quiet_until > now() + interval '5 minutes'", 1).await;
+    scene
+        .until(
+            "hookgate.repair_sources where quiet_until > now() + interval '5 minutes'",
+            1,
+        )
+        .await;
     gateway.shutdown().await;
     let asked = scene.fake.requests().len();
 
     let _gateway = scene.gateway(FAST).await;
     scene.fake.emit(Default::default()).await;
     scene.until("handled", 1).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_sources where turn = 1").await, 1);
+    assert_eq!(
+        count(&scene.pool, "hookgate.repair_sources where turn = 1").await,
+        1
+    );
     assert_eq!(scene.fake.requests().len(), asked);
-    execute(&scene.pool, "update hookgate.repair_sources set quiet_until = now()").await;
-    scene.until(&format!("handled where id = '{}'", missed[0].id), 1).await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set quiet_until = now()",
+    )
+    .await;
+    scene
+        .until(&format!("handled where id = '{}'", missed[0].id), 1)
+        .await;
 }
 
 #[tokio::test]
@@ -59,7 +88,9 @@ async fn an_expired_token_is_reported_without_being_shown_and_holds_the_cursor()
     scene.fake.expire_token();
     let missed = scene.miss(2);
     assert_eq!(scene.command(false).await, "failed");
-    scene.until(&format!("{FAILING} and failure like '%401%expired%'"), 1).await;
+    scene
+        .until(&format!("{FAILING} and failure like '%401%expired%'"), 1)
+        .await;
     assert_eq!(scene.texts(CURSOR).await, before);
     assert_eq!(tables_with(&scene.pool, GitHub::TOKEN).await, [""; 0]);
 
@@ -76,17 +107,34 @@ async fn a_page_that_keeps_failing_does_not_hold_back_what_was_found() {
     scene.fake.with(|_, world| world.longest_page = 2);
     let _gateway = scene.started(FAST).await;
     let before = scene.texts(CURSOR).await;
-    let missed: Vec<_> = [90, 80, 70, 60].map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds)))).into();
-    scene.fake.fail(Fault::status(403).on("/v1/events").after(1).times(2));
-    execute(&scene.pool, "update hookgate.repair_sources set failures = 9").await;
+    let missed: Vec<_> = [90, 80, 70, 60]
+        .map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds))))
+        .into();
+    scene
+        .fake
+        .fail(Fault::status(403).on("/v1/events").after(1).times(2));
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set failures = 9",
+    )
+    .await;
     scene.make_due().await;
     scene.until(FAILING, 1).await;
     let kept = count(&scene.pool, "hookgate.repair_lists where page is not null").await;
-    assert_eq!(kept, 1, "a comparison that gets further goes on, however often it has failed");
+    assert_eq!(
+        kept, 1,
+        "a comparison that gets further goes on, however often it has failed"
+    );
 
-    execute(&scene.pool, "update hookgate.repair_sources set due_at = now()").await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set due_at = now()",
+    )
+    .await;
     scene.has_handled(&missed[2..]).await;
-    scene.until(&format!("{FAILING} and failures = 11"), 1).await;
+    scene
+        .until(&format!("{FAILING} and failures = 11"), 1)
+        .await;
     assert_eq!(scene.texts(CURSOR).await, before);
 
     scene.make_due().await;

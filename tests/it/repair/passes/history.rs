@@ -27,8 +27,21 @@ async fn next_second() {
 }
 
 async fn post(gateway: &Running, path: &str, body: Value) -> Value {
-    let url = format!("http://{}/api/v1/sources/{SOURCE}/{path}", gateway.operator_addr().unwrap());
-    client().post(url).json(&body).send().await.unwrap().error_for_status().unwrap().json().await.unwrap()
+    let url = format!(
+        "http://{}/api/v1/sources/{SOURCE}/{path}",
+        gateway.operator_addr().unwrap()
+    );
+    client()
+        .post(url)
+        .json(&body)
+        .send()
+        .await
+        .unwrap()
+        .error_for_status()
+        .unwrap()
+        .json()
+        .await
+        .unwrap()
 }
 
 impl<F: Fake> Scene<F> {
@@ -43,7 +56,8 @@ impl<F: Fake> Scene<F> {
 
     fn deliver_elsewhere(&self) -> Event {
         let event = self.fake.miss(Emit::default());
-        self.fake.with(|_, world| world.events[event.number].attempts[0].1 = Some(200));
+        self.fake
+            .with(|_, world| world.events[event.number].attempts[0].1 = Some(200));
         event
     }
 }
@@ -52,16 +66,25 @@ async fn moves_in<F: Fake>() {
     let scene = Scene::<F>::new().await;
     scene.fake.move_endpoint();
     let gateway = scene.gateway(FAST).await;
-    scene.until("hookgate.repair_sources where failure is not null", 1).await;
+    scene
+        .until("hookgate.repair_sources where failure is not null", 1)
+        .await;
     let before = scene.deliver_elsewhere();
-    scene.edit(|hook| hook.url = format!("{PUBLIC_URL}/in/{SOURCE}")).await;
+    scene
+        .edit(|hook| hook.url = format!("{PUBLIC_URL}/in/{SOURCE}"))
+        .await;
     assert_eq!(scene.command(false).await, "done");
     next_second().await;
     let missed = scene.fake.miss(Emit::default());
     assert_eq!(scene.command(false).await, "done");
     scene.has_handled(std::slice::from_ref(&missed)).await;
 
-    post(&gateway, "repair", json!({"since": "1h", "before_source": true})).await;
+    post(
+        &gateway,
+        "repair",
+        json!({"since": "1h", "before_source": true}),
+    )
+    .await;
     scene.has_handled(&[before, missed]).await;
 }
 
@@ -84,21 +107,53 @@ async fn swaps_types<F: Fake>() {
     scene.started(FAST).await.shutdown().await;
     next_second().await;
     let doubted = scene.fake.miss(Emit::of(dropped));
-    scene.edit(|hook| hook.events = vec![added.to_owned()]).await;
+    scene
+        .edit(|hook| hook.events = vec![added.to_owned()])
+        .await;
     let [_, missed] = F::TYPES.map(|name| scene.fake.miss(Emit::of(name)));
     let gateway = scene.started(FAST).await;
     scene.has_handled(std::slice::from_ref(&missed)).await;
     assert_eq!(scene.in_doubt().await, [doubted.id.as_str()]);
-    let url = format!("http://{}/api/v1/completeness?source={SOURCE}", gateway.operator_addr().unwrap());
-    let state: Value = client().get(url).send().await.unwrap().json().await.unwrap();
+    let url = format!(
+        "http://{}/api/v1/completeness?source={SOURCE}",
+        gateway.operator_addr().unwrap()
+    );
+    let state: Value = client()
+        .get(url)
+        .send()
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap();
     let state = &state["items"][0];
-    assert!(state["complete_up_to"].as_str().unwrap().parse::<chrono::DateTime<Utc>>().unwrap() < doubted.at);
-    assert_eq!([&state["history"][0]["events"][0], &state["history"][1]["events"][0]], F::TYPES);
+    assert!(
+        state["complete_up_to"]
+            .as_str()
+            .unwrap()
+            .parse::<chrono::DateTime<Utc>>()
+            .unwrap()
+            < doubted.at
+    );
+    assert_eq!(
+        [
+            &state["history"][0]["events"][0],
+            &state["history"][1]["events"][0]
+        ],
+        F::TYPES
+    );
 
     let gap = &state["gaps"][0]["id"];
-    assert_eq!(post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["missing"], 1);
+    assert_eq!(
+        post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["missing"],
+        1
+    );
     assert_eq!(scene.command(false).await, "done");
-    assert_eq!(scene.in_doubt().await.len(), 1, "neither a plan nor a comparison runs it");
+    assert_eq!(
+        scene.in_doubt().await.len(),
+        1,
+        "neither a plan nor a comparison runs it"
+    );
     post(&gateway, "repair", json!({"gap": gap})).await;
     scene.has_handled(&[doubted, missed]).await;
     assert_eq!(scene.in_doubt().await, [""; 0]);
@@ -136,7 +191,12 @@ async fn stays_disabled<F: Fake>() {
             scene.fake.miss(Emit::default());
             assert_eq!(scene.command(false).await, "done");
             let dismissed = post(&gateway, "gaps/dismiss", json!({})).await;
-            assert_eq!(dismissed["gaps"].as_array().unwrap().len(), gaps, "{}", F::PROVIDER);
+            assert_eq!(
+                dismissed["gaps"].as_array().unwrap().len(),
+                gaps,
+                "{}",
+                F::PROVIDER
+            );
         }
         scene.edit(|hook| hook.enabled = true).await;
         assert_eq!(scene.command(false).await, "done");
@@ -161,21 +221,47 @@ async fn a_renamed_source_repeats_nothing_and_reports_what_its_former_name_lacke
     gateway.shutdown().await;
     let lacked = [scene.fake.miss(Emit::default())];
     next_second().await;
-    execute(&scene.pool, "alter table hookgate.sources alter column created_at set default now()").await;
+    execute(
+        &scene.pool,
+        "alter table hookgate.sources alter column created_at set default now()",
+    )
+    .await;
 
-    let text = toml(&scene.database, &scene.fake.source_toml().replace("source.shop", "source.store"));
+    let text = toml(
+        &scene.database,
+        &scene
+            .fake
+            .source_toml()
+            .replace("source.shop", "source.store"),
+    );
     let settings = Settings::from_toml(&text, &scene.fake.variables(), Mode::Dev).unwrap();
     let handler = hookgate::on("store", &["*"]).name("note").run(note);
-    let gateway = gateway_builder().settings(settings).handler(handler).start().await.unwrap();
+    let gateway = gateway_builder()
+        .settings(settings)
+        .handler(handler)
+        .start()
+        .await
+        .unwrap();
     scene.fake.deliver_to(gateway.ingest_addr());
-    scene.until("hookgate.repair_sources where failure is not null", 1).await;
+    scene
+        .until("hookgate.repair_sources where failure is not null", 1)
+        .await;
     next_second().await;
     handled.push(scene.fake.emit(Emit::default()).await);
     assert!(!handled[2].is_delivered());
-    scene.edit(|hook| hook.url = format!("{PUBLIC_URL}/in/store")).await;
-    execute(&scene.pool, "update hookgate.repair_sources set is_started = true, due_at = now(), is_poked = true").await;
+    scene
+        .edit(|hook| hook.url = format!("{PUBLIC_URL}/in/store"))
+        .await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set is_started = true, due_at = now(), is_poked = true",
+    )
+    .await;
     let (status, answer) = scene.fake.deliver(&handled[0]).await.unwrap();
-    assert!(status < 300 && answer.contains("duplicate"), "a retry of what was fetched: {status} {answer}");
+    assert!(
+        status < 300 && answer.contains("duplicate"),
+        "a retry of what was fetched: {status} {answer}"
+    );
     scene.has_handled(&handled).await;
     assert_eq!(scene.in_doubt().await, ids(&lacked));
 }
@@ -188,7 +274,8 @@ async fn what_an_earlier_release_knew_begins_the_history() {
                       set history = null, enrolled_at = now() - interval '10 minutes',
                           endpoints = jsonb_set(endpoints, '{0,types,0,since}', 'null')";
     execute(&scene.pool, earlier).await;
-    let [before, watched] = [900, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
+    let [before, watched] =
+        [900, 60].map(|seconds| [scene.fake.miss(Emit::default().at(ago(seconds)))]);
     let _gateway = scene.started(FAST).await;
     scene.has_handled(&watched).await;
     assert_eq!(scene.in_doubt().await, ids(&before));
@@ -198,15 +285,29 @@ async fn what_an_earlier_release_knew_begins_the_history() {
 async fn an_empty_list_that_may_have_been_turned_off_is_a_gap() {
     let scene = Scene::<Square>::new().await;
     let _gateway = scene.started(FAST).await;
-    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where reason like '%turned on'").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_gaps where reason like '%turned on'"
+        )
+        .await,
+        1
+    );
     let end = "select (extract(epoch from max(until)) * 1000)::bigint from hookgate.repair_gaps";
     let unwatched = number(&scene.pool, end).await;
     assert_eq!(scene.command(false).await, "done");
-    assert_eq!(number(&scene.pool, end).await, unwatched, "a quiet time that repair has watched");
+    assert_eq!(
+        number(&scene.pool, end).await,
+        unwatched,
+        "a quiet time that repair has watched"
+    );
     scene.fake.emit(Emit::default().unlisted()).await;
     next_second().await;
     assert_eq!(scene.command(false).await, "done");
-    assert!(number(&scene.pool, end).await > unwatched, "a webhook came that is not listed");
+    assert!(
+        number(&scene.pool, end).await > unwatched,
+        "a webhook came that is not listed"
+    );
 }
 
 #[tokio::test]
@@ -216,13 +317,25 @@ async fn an_event_whose_resend_may_have_gone_to_another_url_is_not_fetched() {
     scene.fake.hold("/attempts");
     let resent = [scene.fake.miss(Emit::default().at(ago(60)))];
     scene.make_due().await;
-    eventually("a resend is asked for", 1, async || scene.requests("POST", "/attempts")).await;
+    eventually("a resend is asked for", 1, async || {
+        scene.requests("POST", "/attempts")
+    })
+    .await;
     scene.fake.move_endpoint();
     scene.fake.release();
-    scene.until("hookgate.missing_events where resends = 1", 1).await;
+    scene
+        .until("hookgate.missing_events where resends = 1", 1)
+        .await;
     next_second().await;
-    execute(&scene.pool, "update hookgate.missing_events set due_at = now()").await;
-    eventually("it is in doubt", ids(&resent), async || scene.in_doubt().await).await;
+    execute(
+        &scene.pool,
+        "update hookgate.missing_events set due_at = now()",
+    )
+    .await;
+    eventually("it is in doubt", ids(&resent), async || {
+        scene.in_doubt().await
+    })
+    .await;
     assert_eq!(scene.command(false).await, "failed");
     scene.has_handled(&[]).await;
 }
@@ -248,7 +361,13 @@ async fn the_dismissed_gap_of_a_disabled_webhook_hides_nothing_of_the_one_beside
     scene.fake.disable_endpoint();
     scene.fake.miss(Emit::default().at(ago(300)));
     let gateway = scene.started(FAST).await;
-    assert_eq!(post(&gateway, "gaps/dismiss", json!({})).await["gaps"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        post(&gateway, "gaps/dismiss", json!({})).await["gaps"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
     scene.fake.with(|fake, world| {
         fake.others.push((Default::default(), world.hook.clone()));
         (fake.shape.number, world.hook.enabled, world.hook.created_at) = (1, true, ago(120));
@@ -280,13 +399,23 @@ async fn a_gap_runs_what_another_source_has_received_only_after_saying_so() {
     let own = [scene.fake.miss(Emit::default())];
     scene.edit(|_| {}).await;
     assert_eq!(scene.command(false).await, "done");
-    assert_eq!(count(&scene.pool, "hookgate.notices where kind = 'repair.edited'").await, 1);
+    assert_eq!(
+        count(&scene.pool, "hookgate.notices where kind = 'repair.edited'").await,
+        1
+    );
     let gap = number(&scene.pool, "select id from hookgate.repair_gaps").await;
-    assert_eq!(post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["in_doubt"], 1);
+    assert_eq!(
+        post(&gateway, "repair", json!({"gap": gap, "plan": true})).await["in_doubt"],
+        1
+    );
     post(&gateway, "repair", json!({"gap": gap})).await;
     scene.has_handled(&own).await;
     assert_eq!(scene.in_doubt().await, ids(&shared));
-    let gap = number(&scene.pool, "select id from hookgate.repair_gaps where reason like 'another source%'").await;
+    let gap = number(
+        &scene.pool,
+        "select id from hookgate.repair_gaps where reason like 'another source%'",
+    )
+    .await;
     post(&gateway, "repair", json!({"gap": gap})).await;
     scene.has_handled(&[own, shared].concat()).await;
 }
@@ -313,5 +442,12 @@ async fn a_webhook_that_arrives_ends_the_dismissal_of_a_disabled_time() {
     scene.fake.emit(Emit::default()).await;
     scene.fake.disable_endpoint();
     assert_eq!(scene.command(false).await, "done");
-    assert_eq!(count(&scene.pool, "hookgate.repair_gaps where dismissed_at is null").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_gaps where dismissed_at is null"
+        )
+        .await,
+        1
+    );
 }

@@ -12,7 +12,10 @@ use crate::support::providers::{Emit, SOURCE};
 #[tokio::test]
 async fn within_one_second_the_providers_list_tells_the_latest_event() {
     let scene = Scene::<Stripe>::new().await;
-    let latest = hookgate::on(SOURCE, &["*"]).name("note").order(Order::Latest).run(note);
+    let latest = hookgate::on(SOURCE, &["*"])
+        .name("note")
+        .order(Order::Latest)
+        .run(note);
     let _gateway = scene.fake.gateway(&scene.database, "", vec![latest]).await;
     scene.rested().await;
     // The webhooks are slow, those of two objects overtake each other, and each event has a page of its own.
@@ -31,7 +34,10 @@ async fn within_one_second_the_providers_list_tells_the_latest_event() {
 #[tokio::test]
 async fn a_missed_event_does_not_override_a_newer_one_that_arrived_as_their_second_began() {
     let scene = Scene::<Stripe>::new().await;
-    let latest = hookgate::on(SOURCE, &["*"]).name("note").order(Order::Latest).run(note);
+    let latest = hookgate::on(SOURCE, &["*"])
+        .name("note")
+        .order(Order::Latest)
+        .run(note);
     let _gateway = scene.fake.gateway(&scene.database, "", vec![latest]).await;
     scene.rested().await;
     // The provider's clock is ahead by too little to be noticed.
@@ -40,7 +46,10 @@ async fn a_missed_event_does_not_override_a_newer_one_that_arrived_as_their_seco
     scene.fake.miss(event.clone());
     let arrived = scene.fake.emit(event).await;
     scene.until("handled", 1).await;
-    eventually("the second is over", true, async || Utc::now() > second + TimeDelta::seconds(1)).await;
+    eventually("the second is over", true, async || {
+        Utc::now() > second + TimeDelta::seconds(1)
+    })
+    .await;
     assert_eq!(scene.command(false).await, "done");
     scene.has_handled(&[arrived]).await;
     assert_eq!(scene.recovered().await, 1);

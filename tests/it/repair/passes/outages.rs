@@ -28,9 +28,15 @@ async fn stopped_while<F: Fake>(events: i64) -> Scene<F> {
 #[ignore = "system: waits through an outage"]
 async fn a_start_gets_back_the_events_that_happened_while_the_gateway_was_stopped() {
     let (stripe, github) = tokio::join!(stopped_while::<Stripe>(120), stopped_while::<GitHub>(90));
-    assert!(stripe.fake.requests().len() < 40, "the lists have the events, so none needs a request of its own");
+    assert!(
+        stripe.fake.requests().len() < 40,
+        "the lists have the events, so none needs a request of its own"
+    );
     let resent = github.requests("POST", "/attempts") as i64;
-    assert!(resent > 0 && github.fetched().await >= 90 - resent, "what the rate of resends leaves is fetched");
+    assert!(
+        resent > 0 && github.fetched().await >= 90 - resent,
+        "what the rate of resends leaves is fetched"
+    );
 }
 
 #[tokio::test]
@@ -59,7 +65,11 @@ async fn missed_among<F: Fake>(events: usize, page: usize) {
         true => scene.fake.miss(Emit::default().at(ago(60))),
         false => scene.fake.emit(Emit::default().at(ago(60))).await,
     };
-    let all: Vec<_> = stream::iter(0..events).map(&happen).buffer_unordered(16).collect().await;
+    let all: Vec<_> = stream::iter(0..events)
+        .map(&happen)
+        .buffer_unordered(16)
+        .collect()
+        .await;
     scene.make_due().await;
     let mut seen = 0;
     while count(&scene.pool, "hookgate.repair_sources where recovered = 0").await == 1 {
@@ -93,20 +103,35 @@ async fn a_restored_backup_gets_back_what_the_provider_calls_delivered() {
     gateway.shutdown().await;
     scene.pool.close().await;
     let backup = database().await;
-    let mut server = backup.options().database("postgres").connect().await.unwrap();
+    let mut server = backup
+        .options()
+        .database("postgres")
+        .connect()
+        .await
+        .unwrap();
     let (from, to) = (scene.database.name(), backup.name());
-    for statement in [format!("drop database {to}"), format!("create database {to} template {from}")] {
+    for statement in [
+        format!("drop database {to}"),
+        format!("create database {to} template {from}"),
+    ] {
         server.execute(AssertSqlSafe(statement)).await.unwrap();
     }
 
-    let scene = Scene { pool: scene.database.pool().await, ..scene };
+    let scene = Scene {
+        pool: scene.database.pool().await,
+        ..scene
+    };
     let gateway = scene.started(FAST).await;
     events.push(scene.fake.emit(Emit::default()).await);
     assert!(events[1].is_delivered());
     scene.command(false).await;
     gateway.shutdown().await;
 
-    let scene = Scene { pool: backup.pool().await, database: backup, ..scene };
+    let scene = Scene {
+        pool: backup.pool().await,
+        database: backup,
+        ..scene
+    };
     let _gateway = scene.gateway(FAST).await;
     scene.has_handled(&events).await;
     assert_eq!(scene.recovered().await, 1);
@@ -128,9 +153,15 @@ async fn an_event_that_is_listed_late_is_found_in_the_overlap() {
     scene.has_handled(std::slice::from_ref(&late)).await;
 
     assert_eq!(scene.command(true).await, "done");
-    let planned = scene.texts("select event_id from hookgate.repair_found").await;
+    let planned = scene
+        .texts("select event_id from hookgate.repair_found")
+        .await;
     assert_eq!(planned, ids(std::slice::from_ref(&before_the_overlap)));
-    assert_eq!(count(&scene.pool, "hookgate.receipts").await + count(&scene.pool, "hookgate.missing_events").await, 1);
+    assert_eq!(
+        count(&scene.pool, "hookgate.receipts").await
+            + count(&scene.pool, "hookgate.missing_events").await,
+        1
+    );
     assert_eq!(scene.command(false).await, "done");
     scene.has_handled(&[late, before_the_overlap]).await;
 }
@@ -141,7 +172,13 @@ async fn a_webhook_that_overtakes_its_repair_is_handled_once_and_not_counted() {
     let missed = scene.miss(1);
     scene.fake.hold("/deliveries/");
     let _gateway = scene.gateway("method = \"fetch\"\n").await;
-    let is_fetching = async || scene.fake.requests().iter().any(|asked| asked.path.contains("/deliveries/"));
+    let is_fetching = async || {
+        scene
+            .fake
+            .requests()
+            .iter()
+            .any(|asked| asked.path.contains("/deliveries/"))
+    };
     eventually("the event is being fetched", true, is_fetching).await;
     scene.fake.deliver(&missed[0]).await;
     scene.fake.release();
@@ -154,12 +191,23 @@ async fn events_are_fetched_if_their_resends_do_not_arrive() {
     let scene = Scene::<GitHub>::new().await;
     let _gateway = scene.started(FAST).await;
     scene.fake.deliver_to(None);
-    let missed: Vec<_> = [90, 80].map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds)))).into();
+    let missed: Vec<_> = [90, 80]
+        .map(|seconds| scene.fake.miss(Emit::default().at(ago(seconds))))
+        .into();
     scene.make_due().await;
-    scene.until("hookgate.missing_events where resends = 1", 2).await;
-    execute(&scene.pool, "update hookgate.missing_events set due_at = now()").await;
+    scene
+        .until("hookgate.missing_events where resends = 1", 2)
+        .await;
+    execute(
+        &scene.pool,
+        "update hookgate.missing_events set due_at = now()",
+    )
+    .await;
     scene.has_handled(&missed).await;
-    assert_eq!((scene.fetched().await, scene.requests("POST", "/attempts")), (2, 2));
+    assert_eq!(
+        (scene.fetched().await, scene.requests("POST", "/attempts")),
+        (2, 2)
+    );
 }
 
 #[tokio::test]
@@ -168,14 +216,21 @@ async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range(
     enable_housekeeping();
     let scene = Scene::<GitHub>::new().await;
     scene.started(FAST).await.shutdown().await;
-    execute(&scene.pool, "update hookgate.repair_cursors set compared_to = now() - interval '5 days'").await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_cursors set compared_to = now() - interval '5 days'",
+    )
+    .await;
     let missed = [scene.fake.miss(Emit::default().at(ago(2 * 86_400)))];
     let _gateway = scene.started(FAST).await;
     scene.has_handled(&missed).await;
     scene.compare().await;
     let days = |column| format!("round(extract(epoch from now() - {column}) / 86400)");
-    let gaps =
-        format!("select {} || ' to ' || {} || ': ' || reason from hookgate.repair_gaps", days("since"), days("until"));
+    let gaps = format!(
+        "select {} || ' to ' || {} || ': ' || reason from hookgate.repair_gaps",
+        days("since"),
+        days("until")
+    );
     assert_eq!(
         scene.texts(&gaps).await,
         ["5 to 3: it was not compared in time, and the provider lists no older events"]
@@ -186,12 +241,32 @@ async fn an_outage_that_outlasts_the_providers_list_leaves_a_gap_with_its_range(
 async fn events_that_cannot_be_recorded_are_a_gap_until_a_command_recovers_them() {
     let scene = Scene::<Stripe>::new().await;
     let missed = scene.miss(2);
-    let small = scene.fake.source_toml().replace("public_url", "max_body = \"100B\"\npublic_url");
+    let small = scene
+        .fake
+        .source_toml()
+        .replace("public_url", "max_body = \"100B\"\npublic_url");
     let text = crate::support::gateway::toml(&scene.database, &small);
-    let settings = hookgate::config::Settings::from_toml(&text, &scene.fake.variables(), hookgate::config::Mode::Dev);
-    let gateway = gateway_builder().settings(settings.unwrap()).start().await.unwrap();
-    scene.until("hookgate.missing_events where gap is not null", 2).await;
-    assert!(count(&scene.pool, "hookgate.repair_gaps where events > 0 and reason like '%max_body%'").await > 0);
+    let settings = hookgate::config::Settings::from_toml(
+        &text,
+        &scene.fake.variables(),
+        hookgate::config::Mode::Dev,
+    );
+    let gateway = gateway_builder()
+        .settings(settings.unwrap())
+        .start()
+        .await
+        .unwrap();
+    scene
+        .until("hookgate.missing_events where gap is not null", 2)
+        .await;
+    assert!(
+        count(
+            &scene.pool,
+            "hookgate.repair_gaps where events > 0 and reason like '%max_body%'"
+        )
+        .await
+            > 0
+    );
     gateway.shutdown().await;
 
     let _gateway = scene.started(FAST).await;

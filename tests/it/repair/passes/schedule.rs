@@ -18,7 +18,10 @@ async fn of_two_gateways_one_asks_for_each_event() {
     let missed = scene.miss(20);
     let _gateways = tokio::join!(scene.gateway(FAST), scene.gateway(FAST));
     scene.has_handled(&missed).await;
-    assert_eq!((scene.requests("POST", "/attempts"), scene.recovered().await), (20, 20));
+    assert_eq!(
+        (scene.requests("POST", "/attempts"), scene.recovered().await),
+        (20, 20)
+    );
 }
 
 #[tokio::test]
@@ -28,23 +31,56 @@ async fn another_gateway_goes_on_at_the_page_at_which_one_crashed() {
     scene.fake.with(|_, world| world.longest_page = 2);
     let missed = scene.miss(8);
     // The fault stops the first gateway after two pages, and the second crashes while it waits for the third.
-    scene.fake.fail(Fault::status(429).retry_after(600).on("/v1/events").after(2));
+    scene.fake.fail(
+        Fault::status(429)
+            .retry_after(600)
+            .on("/v1/events")
+            .after(2),
+    );
     let crashing = scene.gateway(FAST).await;
-    scene.until("hookgate.repair_sources where quiet_until is not null", 1).await;
+    scene
+        .until("hookgate.repair_sources where quiet_until is not null", 1)
+        .await;
     drop(crashing);
     scene.fake.hold("/v1/events");
-    execute(&scene.pool, "update hookgate.repair_sources set quiet_until = null, due_at = now()").await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set quiet_until = null, due_at = now()",
+    )
+    .await;
     let crashing = scene.gateway(FAST).await;
-    eventually("requests for pages", 4, async || scene.requests("GET", "/v1/events")).await;
+    eventually("requests for pages", 4, async || {
+        scene.requests("GET", "/v1/events")
+    })
+    .await;
     drop(crashing);
     scene.fake.release();
-    assert_eq!(count(&scene.pool, "hookgate.repair_sources where holder is not null").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_sources where holder is not null"
+        )
+        .await,
+        1
+    );
 
     let _gateway = scene.gateway(FAST).await;
-    execute(&scene.pool, "update hookgate.repair_sources set leased_until = now() where turn = 2").await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set leased_until = now() where turn = 2",
+    )
+    .await;
     scene.has_handled(&missed).await;
-    let pages: Vec<_> = scene.fake.requests().into_iter().filter(|asked| asked.path == "/v1/events").collect();
-    assert_eq!(pages[4].param("starting_after"), Some(missed[4].id.as_str()));
+    let pages: Vec<_> = scene
+        .fake
+        .requests()
+        .into_iter()
+        .filter(|asked| asked.path == "/v1/events")
+        .collect();
+    assert_eq!(
+        pages[4].param("starting_after"),
+        Some(missed[4].id.as_str())
+    );
 }
 
 #[tokio::test]
@@ -53,16 +89,30 @@ async fn a_quiet_source_costs_two_requests_a_comparison_also_in_a_crash_loop() {
     let scene = Scene::<GitHub>::new().await;
     scene.started("").await.shutdown().await;
     assert_eq!(scene.fake.requests().len(), 2);
-    assert_eq!(count(&scene.pool, "hookgate.repair_sources where due_at > now() + interval '10 minutes'").await, 1);
+    assert_eq!(
+        count(
+            &scene.pool,
+            "hookgate.repair_sources where due_at > now() + interval '10 minutes'"
+        )
+        .await,
+        1
+    );
 
-    execute(&scene.pool, "update hookgate.repair_sources set starts = 18").await;
+    execute(
+        &scene.pool,
+        "update hookgate.repair_sources set starts = 18",
+    )
+    .await;
     scene.started("").await.shutdown().await;
-    assert_eq!(scene.fake.requests().len(), 4, "the twentieth start is compared at once");
+    assert_eq!(
+        scene.fake.requests().len(),
+        4,
+        "the twentieth start is compared at once"
+    );
 
     let _gateway = scene.started("").await;
     assert_eq!(scene.fake.requests().len(), 4);
-    let deferred =
-        "hookgate.repair_sources where is_started and due_at = start_at and due_at < now() + interval '1 minute'";
+    let deferred = "hookgate.repair_sources where is_started and due_at = start_at and due_at < now() + interval '1 minute'";
     assert_eq!(count(&scene.pool, deferred).await, 1);
 }
 
@@ -91,21 +141,46 @@ async fn a_comparison_reads_only_the_receipts_of_its_window() {
         .await
     };
     scene.until("pg_stat_activity where application_name like 'hookgate %' and datname = current_database()", 0).await;
-    eventually("receipts in the statistics", 20_020, async || of_receipts("least(n_tup_ins, 20020)").await).await;
-    let (by_key, scanned) = (of_receipts("idx_tup_fetch").await, of_receipts("seq_tup_read").await);
+    eventually("receipts in the statistics", 20_020, async || {
+        of_receipts("least(n_tup_ins, 20020)").await
+    })
+    .await;
+    let (by_key, scanned) = (
+        of_receipts("idx_tup_fetch").await,
+        of_receipts("seq_tup_read").await,
+    );
     assert!(by_key < 2000, "{by_key} receipts were looked up");
-    assert!(scanned < 2 * 20_000, "{scanned} receipts were scanned, but only expiry may go through them, once");
+    assert!(
+        scanned < 2 * 20_000,
+        "{scanned} receipts were scanned, but only expiry may go through them, once"
+    );
 }
 
 #[tokio::test]
 async fn a_reload_turns_repair_on_and_off() {
     let scene = Scene::<Stripe>::new().await;
     let with = scene.fake.source_toml();
-    let without = with.split("[source.shop.repair]").next().unwrap().to_owned();
+    let without = with
+        .split("[source.shop.repair]")
+        .next()
+        .unwrap()
+        .to_owned();
     let text = Arc::new(Mutex::new(without.clone()));
-    let (written, database, variables) = (Arc::clone(&text), scene.database.clone(), scene.fake.variables());
-    let load = move || Settings::from_toml(&toml(&database, &written.lock().unwrap()), &variables, Mode::Dev);
-    let builder = gateway_builder().settings(load().unwrap()).reload_settings_with(load);
+    let (written, database, variables) = (
+        Arc::clone(&text),
+        scene.database.clone(),
+        scene.fake.variables(),
+    );
+    let load = move || {
+        Settings::from_toml(
+            &toml(&database, &written.lock().unwrap()),
+            &variables,
+            Mode::Dev,
+        )
+    };
+    let builder = gateway_builder()
+        .settings(load().unwrap())
+        .reload_settings_with(load);
     let gateway = builder.handler(handler(&["*"])).start().await.unwrap();
     let missed = scene.miss(2);
 
@@ -115,5 +190,7 @@ async fn a_reload_turns_repair_on_and_off() {
 
     *text.lock().unwrap() = without;
     gateway.reload().await.unwrap();
-    scene.until("hookgate.repair_sources where not is_on", 1).await;
+    scene
+        .until("hookgate.repair_sources where not is_on", 1)
+        .await;
 }

@@ -17,17 +17,29 @@ impl Account {
     async fn new() -> Self {
         let stripe = Served::<Stripe>::start().await;
         stripe.with(|_, world| world.hook.exists = false);
-        Self { stripe, folder: tempfile::tempdir().unwrap() }
+        Self {
+            stripe,
+            folder: tempfile::tempdir().unwrap(),
+        }
     }
 
     /// Returns all that the command printed.
     async fn register(&self, flags: &[&str]) -> String {
         let mut command = Command::new(crate::support::built::hookgate());
-        command.current_dir(self.folder.path()).env_clear().env("STRIPE_API_KEY", Stripe::TOKEN);
+        command
+            .current_dir(self.folder.path())
+            .env_clear()
+            .env("STRIPE_API_KEY", Stripe::TOKEN);
         command.args(["init", "stripe", "--register", "--public-url", PUBLIC_URL]);
-        command.args(["--api-url", &self.stripe.api_url()]).args(flags);
-        let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-        let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        command
+            .args(["--api-url", &self.stripe.api_url()])
+            .args(flags);
+        let output = tokio::task::spawn_blocking(move || command.output())
+            .await
+            .unwrap()
+            .unwrap();
+        let printed =
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(output.status.success(), "{printed}");
         printed
     }
@@ -43,7 +55,11 @@ impl Account {
     }
 
     fn writes(&self) -> usize {
-        self.stripe.requests().iter().filter(|asked| asked.method != "GET").count()
+        self.stripe
+            .requests()
+            .iter()
+            .filter(|asked| asked.method != "GET")
+            .count()
     }
 }
 
@@ -51,12 +67,23 @@ impl Account {
 async fn a_lost_answer_makes_no_second_endpoint_and_patterns_become_the_names_on_offer() {
     let account = Account::new().await;
     account.stripe.with(|fake, _| fake.loses_answer = true);
-    let flags = ["--events", "invoice.*paid,issuing_authorization.*,v2.core.account.updated"];
+    let flags = [
+        "--events",
+        "invoice.*paid,issuing_authorization.*,v2.core.account.updated",
+    ];
     let printed = account.register(&flags).await;
     // Nobody becomes the one who must approve card payments through a wildcard.
-    let names = ["invoice.overpaid", "invoice.paid", "issuing_authorization.created", "issuing_authorization.updated"];
+    let names = [
+        "invoice.overpaid",
+        "invoice.paid",
+        "issuing_authorization.created",
+        "issuing_authorization.updated",
+    ];
     assert_eq!(account.events(), names);
-    assert!(printed.contains("\"v2.core.account.updated\" is left out"), "{printed}");
+    assert!(
+        printed.contains("\"v2.core.account.updated\" is left out"),
+        "{printed}"
+    );
     assert_eq!(account.writes(), 2);
     account.register(&flags).await;
     assert_eq!(account.writes(), 2);
@@ -65,20 +92,43 @@ async fn a_lost_answer_makes_no_second_endpoint_and_patterns_become_the_names_on
 #[tokio::test]
 async fn thin_types_get_a_destination_that_is_later_extended_and_enabled() {
     let account = Account::new().await;
-    account.register(&["--events", "v2.core.account.updated"]).await;
+    account
+        .register(&["--events", "v2.core.account.updated"])
+        .await;
     account.stripe.disable_endpoint();
-    account.register(&["--events", "v1.billing.meter.error_*"]).await;
-    assert_eq!(account.events(), ["v2.core.account.updated", "v1.billing.meter.error_report_triggered"]);
-    assert!(account.stripe.with(|fake, world| fake.shape.is_thin && world.hook.enabled));
+    account
+        .register(&["--events", "v1.billing.meter.error_*"])
+        .await;
+    assert_eq!(
+        account.events(),
+        [
+            "v2.core.account.updated",
+            "v1.billing.meter.error_report_triggered"
+        ]
+    );
+    assert!(
+        account
+            .stripe
+            .with(|fake, world| fake.shape.is_thin && world.hook.enabled)
+    );
 }
 
 #[tokio::test]
 async fn the_endpoint_that_replaces_a_secret_keeps_the_version_the_accounts_and_the_types() {
     let account = Account::new().await;
     account.register(&["--events", "invoice.paid"]).await;
-    account.stripe.with(|fake, _| (fake.shape.is_connect, fake.shape.pinned) = (true, Some(super::PINNED.into())));
-    account.register(&["--events", "charge.failed", "--replace-secret"]).await;
+    account.stripe.with(|fake, _| {
+        (fake.shape.is_connect, fake.shape.pinned) = (true, Some(super::PINNED.into()))
+    });
+    account
+        .register(&["--events", "charge.failed", "--replace-secret"])
+        .await;
     assert_eq!(account.events(), ["invoice.paid", "charge.failed"]);
-    let (shape, created) = account.stripe.with(|fake, _| (fake.shape.clone(), fake.created));
-    assert_eq!((shape.is_connect, shape.pinned.as_deref(), created), (true, Some(super::PINNED), 2));
+    let (shape, created) = account
+        .stripe
+        .with(|fake, _| (fake.shape.clone(), fake.created));
+    assert_eq!(
+        (shape.is_connect, shape.pinned.as_deref(), created),
+        (true, Some(super::PINNED), 2)
+    );
 }

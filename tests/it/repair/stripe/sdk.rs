@@ -24,7 +24,14 @@ async fn the_official_package_reads_the_fake() {
     let signed = |event: &Event| {
         let (headers, body) = served.with(|fake, world| fake.webhook(world, event));
         let now = Utc::now().timestamp();
-        let unsigned = Unsigned { method: "POST", url: "", headers: &headers, body: &body, id: "", now };
+        let unsigned = Unsigned {
+            method: "POST",
+            url: "",
+            headers: &headers,
+            body: &body,
+            id: "",
+            now,
+        };
         let added = served.with(|fake, _| fake.sign(&unsigned, Stripe::SECRET));
         let (_, signature) = added.iter().next().unwrap();
         json!({ "body": String::from_utf8_lossy(&body), "signature": String::from_utf8_lossy(signature) })
@@ -34,8 +41,16 @@ async fn the_official_package_reads_the_fake() {
         "webhooks": { "snapshot": signed(&snapshot[0]), "thin": signed(&thin[0]) },
     });
 
-    let Some(seen) = run_sdk("stripe", "stripe.mjs", &input).await else { return };
-    let newest_first = |events: &[Event]| events.iter().rev().map(|event| event.id.clone()).collect::<Vec<_>>();
+    let Some(seen) = run_sdk("stripe", "stripe.mjs", &input).await else {
+        return;
+    };
+    let newest_first = |events: &[Event]| {
+        events
+            .iter()
+            .rev()
+            .map(|event| event.id.clone())
+            .collect::<Vec<_>>()
+    };
     let expected = json!({
         "snapshot": newest_first(&snapshot),
         "thin": newest_first(&thin),

@@ -54,7 +54,10 @@ pub struct TestDatabase {
 impl TestDatabase {
     /// A database that exists already.
     pub fn at(name: &str, options: PgConnectOptions) -> Self {
-        Self { name: name.to_owned(), options }
+        Self {
+            name: name.to_owned(),
+            options,
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -70,12 +73,20 @@ impl TestDatabase {
         // The slashes of a socket's folder must be escaped.
         let host = self.host().replace('/', "%2F");
         let port = self.options.get_port();
-        format!("postgres://{}@{host}:{port}/{}?sslmode=disable", self.options.get_username(), self.name)
+        format!(
+            "postgres://{}@{host}:{port}/{}?sslmode=disable",
+            self.options.get_username(),
+            self.name
+        )
     }
 
     /// The server's address, or the folder of its Unix socket.
     pub fn host(&self) -> String {
-        self.options.get_socket().map_or(self.options.get_host().into(), |folder| folder.display().to_string())
+        self.options
+            .get_socket()
+            .map_or(self.options.get_host().into(), |folder| {
+                folder.display().to_string()
+            })
     }
 
     /// Returns a handle that connects to this database through a port of loopback, such as a pooler's.
@@ -85,7 +96,10 @@ impl TestDatabase {
 
     /// Returns a handle that connects to this database of the shared cluster through the cluster's Unix socket.
     pub fn on_the_socket(&self) -> Self {
-        Self::at(&self.name, cluster().server.connect_options().database(&self.name))
+        Self::at(
+            &self.name,
+            cluster().server.connect_options().database(&self.name),
+        )
     }
 
     /// Starts a proxy, which ends with the test, and returns a handle that connects through it. `carry` gets each
@@ -96,7 +110,9 @@ impl TestDatabase {
     {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("listen");
         let port = listener.local_addr().expect("its address").port();
-        listener.set_nonblocking(true).expect("listen without blocking");
+        listener
+            .set_nonblocking(true)
+            .expect("listen without blocking");
         let listener = TcpListener::from_std(listener).expect("a runtime");
         let database = self.clone();
         tokio::spawn(async move {
@@ -127,14 +143,20 @@ impl TestDatabase {
 
     fn is_reused(&self) -> bool {
         let socket = self.options.get_socket();
-        socket.zip(CLUSTER.get()).is_some_and(|(socket, cluster)| socket.starts_with(&cluster.sockets))
+        socket
+            .zip(CLUSTER.get())
+            .is_some_and(|(socket, cluster)| socket.starts_with(&cluster.sockets))
     }
 
     /// A small pool bound to the calling test's runtime.
     pub async fn pool(&self) -> PgPool {
         // The check costs a round trip. Tests that close connections or restart the server don't use reused databases.
-        let pool = PgPoolOptions::new().max_connections(8).test_before_acquire(!self.is_reused());
-        pool.connect_with(self.options()).await.expect("connect to the test's database")
+        let pool = PgPoolOptions::new()
+            .max_connections(8)
+            .test_before_acquire(!self.is_reused());
+        pool.connect_with(self.options())
+            .await
+            .expect("connect to the test's database")
     }
 }
 
@@ -151,12 +173,16 @@ fn over_tcp(options: &PgConnectOptions, port: u16) -> PgConnectOptions {
 
 /// A port of loopback for a server that can't choose its own.
 pub fn free_port() -> u16 {
-    std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|port| port.local_addr()).expect("a port").port()
+    std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+        .and_then(|port| port.local_addr())
+        .expect("a port")
+        .port()
 }
 
 /// The user and the group that run Postgres, which does not run as root.
 pub fn owner() -> (u32, u32) {
-    let data = std::fs::metadata(cluster().server.data_folder().join("postgres")).expect("the cluster's folder");
+    let data = std::fs::metadata(cluster().server.data_folder().join("postgres"))
+        .expect("the cluster's folder");
     (data.uid(), data.gid())
 }
 
@@ -169,7 +195,10 @@ struct Made(Vec<String>);
 
 impl Drop for Made {
     fn drop(&mut self) {
-        FINISHED.lock().expect("no thread panicked").append(&mut self.0);
+        FINISHED
+            .lock()
+            .expect("no thread panicked")
+            .append(&mut self.0);
     }
 }
 
@@ -196,16 +225,22 @@ pub fn runs_system_tests() -> bool {
 /// `HOOKGATE_TEST_FRESH_DATABASES=1` turns reuse off.
 pub async fn database() -> TestDatabase {
     let program = std::env::current_exe().expect("this program");
-    let is_integration_test = program.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"it-"));
-    let needs_fresh =
-        NEEDS_FRESH.get() || runs_system_tests() || std::env::var_os("HOOKGATE_TEST_FRESH_DATABASES").is_some();
+    let is_integration_test = program
+        .file_name()
+        .is_some_and(|name| name.as_encoded_bytes().starts_with(b"it-"));
+    let needs_fresh = NEEDS_FRESH.get()
+        || runs_system_tests()
+        || std::env::var_os("HOOKGATE_TEST_FRESH_DATABASES").is_some();
     if is_integration_test && !needs_fresh {
         return Box::pin(reuse::database()).await;
     }
 
     let name = copy_template().await;
     MADE.with_borrow_mut(|made| made.0.push(name.clone()));
-    TestDatabase { options: cluster().options.clone().database(&name), name }
+    TestDatabase {
+        options: cluster().options.clone().database(&name),
+        name,
+    }
 }
 
 fn drop_later(name: String) {
@@ -216,17 +251,30 @@ fn drop_later(name: String) {
 async fn copy_template() -> String {
     let cluster = cluster();
     let name = format!("test_{}", uuid::Uuid::now_v7().simple());
-    let mut connection = cluster.options.connect().await.expect("connect to the test cluster");
+    let mut connection = cluster
+        .options
+        .connect()
+        .await
+        .expect("connect to the test cluster");
     let finished = std::mem::take(&mut *FINISHED.lock().expect("no thread panicked"));
     for name in finished {
         // Ignore errors. If the database can't be dropped now, it is deleted with the cluster at the end.
-        let _ = connection.execute(AssertSqlSafe(format!("drop database {name} with (force)"))).await;
+        let _ = connection
+            .execute(AssertSqlSafe(format!("drop database {name} with (force)")))
+            .await;
     }
     // Use `file_copy`, because the default strategy also writes every page to the WAL:
     // https://www.postgresql.org/docs/15/sql-createdatabase.html
-    let strategy = if connection.server_version_num() >= Some(150_000) { "strategy file_copy" } else { "" };
+    let strategy = if connection.server_version_num() >= Some(150_000) {
+        "strategy file_copy"
+    } else {
+        ""
+    };
     let create = format!("create database {name} template {TEMPLATE} {strategy}");
-    connection.execute(AssertSqlSafe(create)).await.expect("create the test's database");
+    connection
+        .execute(AssertSqlSafe(create))
+        .await
+        .expect("create the test's database");
     name
 }
 
@@ -234,7 +282,9 @@ async fn copy_template() -> String {
 pub async fn server_of_its_own() -> (Embedded, Watchdog, TestDatabase) {
     let folder = fresh_folder();
     let watchdog = Watchdog::over(&folder);
-    let server = Embedded::start(&options_for(&folder)).await.expect("start Postgres");
+    let server = Embedded::start(&options_for(&folder))
+        .await
+        .expect("start Postgres");
     let options = server.connect_options();
     migrate(&options).await;
     let name = options.get_database().expect("a database").to_owned();
@@ -251,7 +301,9 @@ fn options_for(folder: &Path) -> Options {
 /// Creates the template's schema, as `hookgate migrate` does.
 async fn migrate(options: &PgConnectOptions) {
     let pool = PgPoolOptions::new().connect_lazy_with(options.clone());
-    hookgate_store::database::migrate(&pool).await.expect("migrate the template");
+    hookgate_store::database::migrate(&pool)
+        .await
+        .expect("migrate the template");
     pool.close().await;
 }
 
@@ -268,7 +320,11 @@ struct Cluster {
 
 /// Starts the cluster on its own thread and runtime. Otherwise the cluster would stop with the first test's runtime.
 fn cluster() -> &'static Cluster {
-    CLUSTER.get_or_init(|| std::thread::spawn(start).join().expect("start the test cluster"))
+    CLUSTER.get_or_init(|| {
+        std::thread::spawn(start)
+            .join()
+            .expect("start the test cluster")
+    })
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -276,46 +332,84 @@ async fn start() -> Cluster {
     // Idle sessions could exceed the usual soft limit of 1,024 open files. If it can't be raised, it may still suffice.
     let limit = getrlimit(Resource::Nofile);
     let raised = limit.maximum.unwrap_or(OPEN_FILES).min(OPEN_FILES);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.current.map(|current| current.max(raised)), ..limit });
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.current.map(|current| current.max(raised)),
+            ..limit
+        },
+    );
 
     let folder = volatile_folder();
     let watchdog = Watchdog::over(&folder);
     let embedded = options_for(&folder).without_durability();
     let server = Embedded::start(&embedded).await.expect("start Postgres");
     let port = free_port();
-    for setting in SETTINGS.iter().copied().chain([format!("port = {port}").as_str()]) {
-        execute(&server.connect_options(), &format!("alter system set {setting}")).await;
+    for setting in SETTINGS
+        .iter()
+        .copied()
+        .chain([format!("port = {port}").as_str()])
+    {
+        execute(
+            &server.connect_options(),
+            &format!("alter system set {setting}"),
+        )
+        .await;
     }
     let rules = server.data_folder().join("postgres/pg_hba.conf");
-    std::fs::write(rules, "local all all trust\nhost all all 127.0.0.1/32 trust\n").expect("admit loopback");
+    std::fs::write(
+        rules,
+        "local all all trust\nhost all all 127.0.0.1/32 trust\n",
+    )
+    .expect("admit loopback");
     server.stop().await.expect("stop Postgres");
-    let server = Embedded::start(&embedded).await.expect("start Postgres on TCP");
+    let server = Embedded::start(&embedded)
+        .await
+        .expect("start Postgres on TCP");
     let options = over_tcp(&server.connect_options(), port);
     execute(&options, &format!("create database {TEMPLATE}")).await;
     migrate(&options.clone().database(TEMPLATE)).await;
     compact_catalog(&options.clone().database(TEMPLATE)).await;
 
-    let mut template = options.clone().database(TEMPLATE).connect().await.expect("connect to the template");
-    let baseline = Baseline::read(&mut template).await.expect("read the template");
+    let mut template = options
+        .clone()
+        .database(TEMPLATE)
+        .connect()
+        .await
+        .expect("connect to the template");
+    let baseline = Baseline::read(&mut template)
+        .await
+        .expect("read the template");
     // The path of a socket is limited to about 100 bytes, and `TMPDIR` may be long.
     let sockets = folder_in(Path::new("/tmp"));
     let watchdogs = [watchdog, Watchdog::over(&sockets)];
 
-    Cluster { options, server, baseline, sockets, _watchdogs: watchdogs }
+    Cluster {
+        options,
+        server,
+        baseline,
+        sockets,
+        _watchdogs: watchdogs,
+    }
 }
 
 /// Removes the dead rows that the migrations have left in the catalog, which every new session would have to skip.
 /// hookgate's own tables are left alone, because a vacuum would change their query plans.
 async fn compact_catalog(options: &PgConnectOptions) {
-    let tables =
-        "pg_class, pg_attribute, pg_attrdef, pg_index, pg_inherits, pg_constraint, pg_type, pg_proc, pg_depend";
+    let tables = "pg_class, pg_attribute, pg_attrdef, pg_index, pg_inherits, pg_constraint, pg_type, pg_proc, pg_depend";
     execute(options, &format!("vacuum (full) {tables}")).await;
     execute(options, &format!("vacuum (freeze, analyze) {tables}")).await;
 }
 
 async fn execute(options: &PgConnectOptions, sql: &str) {
-    let mut connection = options.connect().await.expect("connect to the test cluster");
-    connection.execute(AssertSqlSafe(sql)).await.expect("run the statement");
+    let mut connection = options
+        .connect()
+        .await
+        .expect("connect to the test cluster");
+    connection
+        .execute(AssertSqlSafe(sql))
+        .await
+        .expect("run the statement");
 }
 
 /// Creates a temporary folder that other users can access, because Postgres runs as another user when the tests run as
@@ -329,12 +423,21 @@ pub fn fresh_folder() -> PathBuf {
 pub fn volatile_folder() -> PathBuf {
     const MEMORY: &str = "/dev/shm";
     const ROOM: u64 = 4 << 30;
-    let has_room = rustix::fs::statvfs(MEMORY).is_ok_and(|memory| memory.f_bavail * memory.f_frsize >= ROOM);
-    if has_room && std::env::var_os("TMPDIR").is_none() { folder_in(Path::new(MEMORY)) } else { fresh_folder() }
+    let has_room =
+        rustix::fs::statvfs(MEMORY).is_ok_and(|memory| memory.f_bavail * memory.f_frsize >= ROOM);
+    if has_room && std::env::var_os("TMPDIR").is_none() {
+        folder_in(Path::new(MEMORY))
+    } else {
+        fresh_folder()
+    }
 }
 
 fn folder_in(parent: &Path) -> PathBuf {
-    let folder = tempfile::Builder::new().prefix("hookgate-it-").tempdir_in(parent).expect("a temporary folder").keep();
+    let folder = tempfile::Builder::new()
+        .prefix("hookgate-it-")
+        .tempdir_in(parent)
+        .expect("a temporary folder")
+        .keep();
     std::fs::set_permissions(&folder, Permissions::from_mode(0o755)).expect("open the folder");
     folder
 }
@@ -362,8 +465,15 @@ impl Watchdog {
     /// watchdog. The shell has its own process group, so it survives a ctrl-C that ends the tests, and can clean up.
     pub fn over(folder: &Path) -> Self {
         let mut shell = Command::new("sh");
-        shell.args(["-c", Self::SCRIPT]).arg(folder).current_dir("/").process_group(0);
-        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell
+            .args(["-c", Self::SCRIPT])
+            .arg(folder)
+            .current_dir("/")
+            .process_group(0);
+        shell
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         Self(shell.spawn().expect("start the watchdog"))
     }
 }

@@ -18,13 +18,23 @@ pub struct Tunnel {
 impl Tunnel {
     /// Leads each `HOST:PORT` to a server of the test, and nothing else anywhere.
     pub async fn start(routes: &[(&str, SocketAddr)]) -> Self {
-        let routes: BTreeMap<String, SocketAddr> = routes.iter().map(|(name, to)| (name.to_string(), *to)).collect();
+        let routes: BTreeMap<String, SocketAddr> = routes
+            .iter()
+            .map(|(name, to)| (name.to_string(), *to))
+            .collect();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let tunnel = Self { addr: listener.local_addr().unwrap(), asked: Arc::default() };
+        let tunnel = Self {
+            addr: listener.local_addr().unwrap(),
+            asked: Arc::default(),
+        };
         let asked = Arc::clone(&tunnel.asked);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(serve(BufReader::new(client), routes.clone(), Arc::clone(&asked)));
+                tokio::spawn(serve(
+                    BufReader::new(client),
+                    routes.clone(),
+                    Arc::clone(&asked),
+                ));
             }
         });
         tunnel
@@ -57,12 +67,18 @@ async fn serve(
     let target = head.split(' ').nth(1).unwrap_or_default();
     asked.lock().unwrap().push(target.to_owned());
     if !head.contains(LOGIN) {
-        return client.write_all(b"HTTP/1.1 407 Who are you\r\ncontent-length: 0\r\n\r\n").await;
+        return client
+            .write_all(b"HTTP/1.1 407 Who are you\r\ncontent-length: 0\r\n\r\n")
+            .await;
     }
     let Some(to) = routes.get(target).filter(|_| head.starts_with("CONNECT ")) else {
-        return client.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n").await;
+        return client
+            .write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n")
+            .await;
     };
     let mut server = TcpStream::connect(to).await?;
     client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
-    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
+    tokio::io::copy_bidirectional(&mut client, &mut server)
+        .await
+        .map(drop)
 }

@@ -19,13 +19,20 @@ pub struct Chargebee {
 
 impl Default for Chargebee {
     fn default() -> Self {
-        Self { version: "v2", sends_cards: true, allowance: Allowance::default() }
+        Self {
+            version: "v2",
+            sends_cards: true,
+            allowance: Allowance::default(),
+        }
     }
 }
 
 fn error(status: u16, code: &str) -> Reply {
     let message = code.replace('_', " ");
-    Reply::json(status, &json!({ "message": message, "api_error_code": code, "http_status_code": status }))
+    Reply::json(
+        status,
+        &json!({ "message": message, "api_error_code": code, "http_status_code": status }),
+    )
 }
 
 fn invalid() -> Reply {
@@ -49,7 +56,11 @@ fn body(event: &Event, version: &str, with_card: bool) -> Value {
 }
 
 fn entry(event: &Event, version: &str) -> Value {
-    let result = if event.is_delivered() { "succeeded" } else { "failed" };
+    let result = if event.is_delivered() {
+        "succeeded"
+    } else {
+        "failed"
+    };
     let status = event.extra["webhook_status"].as_str().unwrap_or(result);
     let mut listed = body(event, version, true);
     listed["webhook_status"] = status.into();
@@ -70,14 +81,23 @@ fn list<T>(
     ascends: bool,
     show: impl Fn(&T) -> Value,
 ) -> Result<Value, Reply> {
-    let limit = asked.param("limit").map_or(Some(10), |limit| limit.parse::<usize>().ok());
-    let limit = limit.filter(|limit| (1..=100).contains(limit)).ok_or_else(invalid)?;
-    let last = asked.param("offset").map(serde_json::from_str::<[i64; 2]>).transpose().map_err(|_| invalid())?;
+    let limit = asked
+        .param("limit")
+        .map_or(Some(10), |limit| limit.parse::<usize>().ok());
+    let limit = limit
+        .filter(|limit| (1..=100).contains(limit))
+        .ok_or_else(invalid)?;
+    let last = asked
+        .param("offset")
+        .map(serde_json::from_str::<[i64; 2]>)
+        .transpose()
+        .map_err(|_| invalid())?;
     let is_next = |key: &[i64; 2]| last.is_none_or(|last| *key != last && (*key > last) == ascends);
     let mut rest: Vec<_> = all.into_iter().filter(|(key, _)| is_next(key)).collect();
     rest.sort_by_key(|(key, _)| if ascends { *key } else { key.map(|part| -part) });
     let page = &rest[..rest.len().min(world.longest_page).min(limit)];
-    let mut answer = json!({ "list": page.iter().map(|(_, entry)| show(entry)).collect::<Vec<_>>() });
+    let mut answer =
+        json!({ "list": page.iter().map(|(_, entry)| show(entry)).collect::<Vec<_>>() });
     if let Some((key, _)) = page.last().filter(|_| page.len() < rest.len()) {
         answer["next_offset"] = json!(key).to_string().into();
     }
@@ -87,19 +107,44 @@ fn list<T>(
 fn events(world: &World, asked: &Asked, version: &str) -> Result<Value, Reply> {
     let known: &[&str] = match version {
         "v1" => &["limit", "offset", "start_time", "end_time"],
-        _ => &["limit", "offset", "occurred_at[between]", "sort_by[asc]", "sort_by[desc]"],
+        _ => &[
+            "limit",
+            "offset",
+            "occurred_at[between]",
+            "sort_by[asc]",
+            "sort_by[desc]",
+        ],
     };
-    if asked.query.iter().any(|(name, _)| !known.contains(&name.as_str())) {
+    if asked
+        .query
+        .iter()
+        .any(|(name, _)| !known.contains(&name.as_str()))
+    {
         return Err(invalid());
     }
-    let time = |name, default| asked.param(name).map_or(Ok(default), |text| text.parse::<i64>().map_err(|_| invalid()));
+    let time = |name, default| {
+        asked.param(name).map_or(Ok(default), |text| {
+            text.parse::<i64>().map_err(|_| invalid())
+        })
+    };
     let [start, end] = match asked.param("occurred_at[between]") {
         Some(range) => serde_json::from_str::<[i64; 2]>(range).map_err(|_| invalid())?,
         None => [time("start_time", 0)?, time("end_time", i64::MAX)?],
     };
-    let events = world.listed().into_iter().map(|event| ([event.at.timestamp(), event.number as i64], event));
-    let events = events.filter(|([at, _], _)| (start..=end).contains(at)).collect();
-    list(world, asked, events, asked.param("sort_by[asc]") == Some("occurred_at"), |event| entry(event, version))
+    let events = world
+        .listed()
+        .into_iter()
+        .map(|event| ([event.at.timestamp(), event.number as i64], event));
+    let events = events
+        .filter(|([at, _], _)| (start..=end).contains(at))
+        .collect();
+    list(
+        world,
+        asked,
+        events,
+        asked.param("sort_by[asc]") == Some("occurred_at"),
+        |event| entry(event, version),
+    )
 }
 
 impl Chargebee {
@@ -117,8 +162,17 @@ impl Chargebee {
         if hook.events != ["*"] {
             own["enabled_events"] = json!(hook.events);
         }
-        let all = [([0, 0], other)].into_iter().chain(hook.exists.then_some(([0, 1], own))).collect();
-        list(world, asked, all, true, |endpoint| json!({ "webhook_endpoint": endpoint }))
+        let all = [([0, 0], other)]
+            .into_iter()
+            .chain(hook.exists.then_some(([0, 1], own)))
+            .collect();
+        list(
+            world,
+            asked,
+            all,
+            true,
+            |endpoint| json!({ "webhook_endpoint": endpoint }),
+        )
     }
 }
 

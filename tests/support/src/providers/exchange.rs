@@ -24,7 +24,10 @@ impl Asked {
 
     /// The first value of a parameter of the query.
     pub fn param(&self, name: &str) -> Option<&str> {
-        self.query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+        self.query
+            .iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value.as_str())
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -37,7 +40,9 @@ impl Asked {
 
     /// The user and the password of Basic authentication.
     pub fn basic(&self) -> Option<(String, String)> {
-        let decoded = BASE64_STANDARD.decode(self.header("authorization")?.strip_prefix("Basic ")?).ok()?;
+        let decoded = BASE64_STANDARD
+            .decode(self.header("authorization")?.strip_prefix("Basic ")?)
+            .ok()?;
         let (user, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
         Some((user.to_owned(), password.to_owned()))
     }
@@ -72,7 +77,12 @@ impl Reply {
     }
 
     pub fn json(status: u16, body: &Value) -> Self {
-        Self { status, headers: Vec::new(), body: body.to_string().into() }.header("content-type", "application/json")
+        Self {
+            status,
+            headers: Vec::new(),
+            body: body.to_string().into(),
+        }
+        .header("content-type", "application/json")
     }
 
     pub fn header(mut self, name: &str, value: &str) -> Self {
@@ -93,16 +103,28 @@ pub struct Fault {
 
 impl Fault {
     pub fn status(status: u16) -> Self {
-        Self { status, retry_after: None, path: String::new(), spared: 0, times: 1 }
+        Self {
+            status,
+            retry_after: None,
+            path: String::new(),
+            spared: 0,
+            times: 1,
+        }
     }
 
     pub fn retry_after(self, seconds: u64) -> Self {
-        Self { retry_after: Some(seconds), ..self }
+        Self {
+            retry_after: Some(seconds),
+            ..self
+        }
     }
 
     /// Counts and fails only the requests whose path contains this.
     pub fn on(self, path: &str) -> Self {
-        Self { path: path.to_owned(), ..self }
+        Self {
+            path: path.to_owned(),
+            ..self
+        }
     }
 
     /// Lets this many requests pass first.
@@ -125,7 +147,11 @@ impl Fault {
             return false;
         }
         let strikes = self.spared == 0;
-        *(if strikes { &mut self.times } else { &mut self.spared }) -= 1;
+        *(if strikes {
+            &mut self.times
+        } else {
+            &mut self.spared
+        }) -= 1;
         strikes
     }
 }

@@ -50,7 +50,11 @@ impl Fake for Gitlab {
     const API_PATH: &'static str = "/api/v4";
 
     fn options(&self) -> String {
-        let owner = if self.of_group { "group = \"acme/platform\"" } else { "project = \"acme/shop\"" };
+        let owner = if self.of_group {
+            "group = \"acme/platform\""
+        } else {
+            "project = \"acme/shop\""
+        };
         format!("token = {{ env = \"API_TOKEN\" }}\n{owner}")
     }
 
@@ -60,15 +64,27 @@ impl Fake for Gitlab {
 
     fn webhook(&self, world: &World, event: &Event) -> (Headers, Vec<u8>) {
         let is_resend = world.resends.contains(&event.number) && !self.sends_originals;
-        let body = if is_resend { logged_payload(event) } else { payload(event, "dev@example.com") };
-        (self.headers(event).into_iter().collect(), body.to_string().into())
+        let body = if is_resend {
+            logged_payload(event)
+        } else {
+            payload(event, "dev@example.com")
+        };
+        (
+            self.headers(event).into_iter().collect(),
+            body.to_string().into(),
+        )
     }
 
     fn sign(&self, webhook: &Unsigned<'_>, secret: &str) -> Headers {
         if self.unsigned {
             return [("x-gitlab-token", secret)].into_iter().collect();
         }
-        sign(find("gitlab").expect("GitLab"), webhook, &Secret::new(secret).expect("a secret")).expect("sign")
+        sign(
+            find("gitlab").expect("GitLab"),
+            webhook,
+            &Secret::new(secret).expect("a secret"),
+        )
+        .expect("sign")
     }
 
     fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
@@ -80,32 +96,44 @@ impl Fake for Gitlab {
             return self.error(401);
         }
         match (*owners, *owner, self.of_group) {
-            ("projects", "acme%2Fshop" | "15", false) | ("groups", "acme%2Fplatform" | "9", true) => {}
+            ("projects", "acme%2Fshop" | "15", false)
+            | ("groups", "acme%2Fplatform" | "9", true) => {}
             ("groups", ..) => return refusal(404, "404 Group Not Found"),
             _ => return refusal(404, "404 Project Not Found"),
         }
         match (asked.method.as_str(), rest) {
             ("GET", []) => paged(world, asked, 100, self.hooks(world), Value::clone),
             ("GET", [HOOK, "events"]) if world.hook.exists => self.log(world, asked),
-            ("POST", [HOOK, "events", row, "resend"]) if world.hook.exists => self.resend(world, row),
+            ("POST", [HOOK, "events", row, "resend"]) if world.hook.exists => {
+                self.resend(world, row)
+            }
             _ => self.error(404),
         }
     }
 
     fn error(&self, status: u16) -> Reply {
-        let reason = http::StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
+        let reason = http::StatusCode::from_u16(status)
+            .ok()
+            .and_then(|status| status.canonical_reason());
         refusal(status, &format!("{status} {}", reason.unwrap_or_default()))
     }
 }
 
 impl Gitlab {
     fn headers(&self, event: &Event) -> Vec<(&'static str, String)> {
-        let name = if event.event_type.starts_with("issue") { "Issue Hook" } else { "Merge Request Hook" };
+        let name = if event.event_type.starts_with("issue") {
+            "Issue Hook"
+        } else {
+            "Merge Request Hook"
+        };
         let mut headers = vec![
             ("Content-Type", "application/json".to_owned()),
             ("X-Gitlab-Event", name.to_owned()),
             // Events share it if one webhook causes another.
-            ("X-Gitlab-Event-UUID", "9cebe914-4827-408f-b014-cfa23a47a35f".to_owned()),
+            (
+                "X-Gitlab-Event-UUID",
+                "9cebe914-4827-408f-b014-cfa23a47a35f".to_owned(),
+            ),
         ];
         headers.extend((!self.keyless).then(|| ("Idempotency-Key", event.id.clone())));
         headers.extend((!self.keyless && !self.unsigned).then(|| ("webhook-id", event.id.clone())));
@@ -114,7 +142,11 @@ impl Gitlab {
 
     fn hooks(&self, world: &World) -> Vec<Value> {
         let hook = &world.hook;
-        let takes = |kind: &str| hook.events.iter().any(|taken| taken == "*" || taken.split('.').next() == Some(kind));
+        let takes = |kind: &str| {
+            hook.events
+                .iter()
+                .any(|taken| taken == "*" || taken.split('.').next() == Some(kind))
+        };
         let status = match self.disabled_until {
             _ if !hook.enabled => "disabled",
             Some(until) if until > Utc::now() => "temporarily_disabled",
@@ -131,13 +163,26 @@ impl Gitlab {
                 "custom_webhook_template": null, "custom_headers": [],
             })
         };
-        let others = (0..self.other_hooks).map(|n| shown(json!(100 + n), &format!("https://ci.example.test/{n}")));
-        others.chain(hook.exists.then(|| shown(HOOK.parse().expect("a number"), &hook.url))).collect()
+        let others = (0..self.other_hooks)
+            .map(|n| shown(json!(100 + n), &format!("https://ci.example.test/{n}")));
+        others
+            .chain(
+                hook.exists
+                    .then(|| shown(HOOK.parse().expect("a number"), &hook.url)),
+            )
+            .collect()
     }
 
     fn log(&self, world: &World, asked: &Asked) -> Reply {
-        if asked.param("per_page").is_some_and(|size| !size.parse().is_ok_and(|size: usize| (1..=20).contains(&size))) {
-            return Reply::json(400, &json!({ "error": "per_page does not have a valid value" }));
+        if asked.param("per_page").is_some_and(|size| {
+            !size
+                .parse()
+                .is_ok_and(|size: usize| (1..=20).contains(&size))
+        }) {
+            return Reply::json(
+                400,
+                &json!({ "error": "per_page does not have a valid value" }),
+            );
         }
         let mut rows = rows(world);
         if !self.as_documented {
@@ -167,23 +212,37 @@ impl Gitlab {
     }
 
     fn resend(&mut self, world: &mut World, row: &str) -> Reply {
-        self.resent_at.retain(|at| at.elapsed() < Duration::from_secs(60));
+        self.resent_at
+            .retain(|at| at.elapsed() < Duration::from_secs(60));
         if self.limits_resends && self.resent_at.len() >= 5 {
             let message = json!({ "error": "This endpoint has been requested too many times. Try again later." });
             return Reply::json(429, &json!({ "message": message }));
         }
         self.resent_at.push(Instant::now());
-        let found = rows(world).into_iter().find(|(_, id, ..)| id.to_string() == row);
-        let Some(number) = found.map(|(_, _, event, _)| event.number) else { return self.error(404) };
-        if world.events[number].extra["url"].as_str().is_some_and(|url| url != world.hook.url) {
-            return refusal(422, "The hook URL has changed, and this log entry cannot be retried");
+        let found = rows(world)
+            .into_iter()
+            .find(|(_, id, ..)| id.to_string() == row);
+        let Some(number) = found.map(|(_, _, event, _)| event.number) else {
+            return self.error(404);
+        };
+        if world.events[number].extra["url"]
+            .as_str()
+            .is_some_and(|url| url != world.hook.url)
+        {
+            return refusal(
+                422,
+                "The hook URL has changed, and this log entry cannot be retried",
+            );
         }
         if !world.hook.enabled || self.disabled_until.is_some_and(|until| until > Utc::now()) {
             return refusal(422, "Hook disabled");
         }
         if self.unreachable {
             world.events[number].attempts.push((Utc::now(), None));
-            return refusal(422, "Failed to open TCP connection to hooks.example.test:443 (Connection refused)");
+            return refusal(
+                422,
+                "Failed to open TCP connection to hooks.example.test:443 (Connection refused)",
+            );
         }
         world.resends.push(number);
         Reply::json(201, &json!({ "response_status": 200 }))
@@ -193,7 +252,11 @@ impl Gitlab {
 /// The time, id, event and status of each request of the last seven days, oldest first.
 fn rows(world: &World) -> Vec<(DateTime<Utc>, u64, &Event, Option<u16>)> {
     let mut rows = Vec::new();
-    for event in world.events.iter().filter(|event| event.listed && event.for_hook) {
+    for event in world
+        .events
+        .iter()
+        .filter(|event| event.listed && event.for_hook)
+    {
         for (attempt, &(at, status)) in event.attempts.iter().enumerate() {
             let id = FIRST_ROW + event.number as u64 * ROWS_PER_EVENT + attempt as u64;
             rows.push((if attempt == 0 { event.at } else { at }, id, event, status));
@@ -205,20 +268,52 @@ fn rows(world: &World) -> Vec<(DateTime<Utc>, u64, &Event, Option<u16>)> {
 }
 
 /// <https://docs.gitlab.com/api/rest/#offset-based-pagination>
-fn paged<T>(world: &World, asked: &Asked, most: usize, all: Vec<T>, show: impl Fn(&T) -> Value) -> Reply {
-    let number = |name, default: usize| asked.param(name).and_then(|text| text.parse().ok()).unwrap_or(default).max(1);
-    let (page, size) = (number("page", 1), number("per_page", 20).min(most).min(world.longest_page));
-    let items: Value = all.iter().skip((page - 1) * size).take(size).map(show).collect();
-    let reply = Reply::ok(&items).header("x-page", &page.to_string()).header("x-per-page", &size.to_string());
+fn paged<T>(
+    world: &World,
+    asked: &Asked,
+    most: usize,
+    all: Vec<T>,
+    show: impl Fn(&T) -> Value,
+) -> Reply {
+    let number = |name, default: usize| {
+        asked
+            .param(name)
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(default)
+            .max(1)
+    };
+    let (page, size) = (
+        number("page", 1),
+        number("per_page", 20).min(most).min(world.longest_page),
+    );
+    let items: Value = all
+        .iter()
+        .skip((page - 1) * size)
+        .take(size)
+        .map(show)
+        .collect();
+    let reply = Reply::ok(&items)
+        .header("x-page", &page.to_string())
+        .header("x-per-page", &size.to_string());
     if page * size >= all.len() {
         return reply.header("x-next-page", "");
     }
-    let link = format!("<{}{}?page={}&per_page={size}>; rel=\"next\"", world.origin, asked.path, page + 1);
-    reply.header("x-next-page", &(page + 1).to_string()).header("link", &link)
+    let link = format!(
+        "<{}{}?page={}&per_page={size}>; rel=\"next\"",
+        world.origin,
+        asked.path,
+        page + 1
+    );
+    reply
+        .header("x-next-page", &(page + 1).to_string())
+        .header("link", &link)
 }
 
 fn payload(event: &Event, email: &str) -> Value {
-    let (kind, action) = event.event_type.split_once('.').map_or((&*event.event_type, None), |(k, a)| (k, Some(a)));
+    let (kind, action) = event
+        .event_type
+        .split_once('.')
+        .map_or((&*event.event_type, None), |(k, a)| (k, Some(a)));
     json!({
         "object_kind": kind,
         "user": { "id": FIRST_ROW, "username": "dev", "email": email },
@@ -228,7 +323,11 @@ fn payload(event: &Event, email: &str) -> Value {
 }
 
 fn logged_payload(event: &Event) -> Value {
-    if event.extra["oversize"] == true { json!({ "oversize": true }) } else { payload(event, "[REDACTED]") }
+    if event.extra["oversize"] == true {
+        json!({ "oversize": true })
+    } else {
+        payload(event, "[REDACTED]")
+    }
 }
 
 fn time(at: DateTime<Utc>) -> String {

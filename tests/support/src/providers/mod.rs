@@ -139,8 +139,12 @@ impl Hook {
 
     pub fn takes(&self, event_type: &str) -> bool {
         // GitHub's `issues` stands for `issues.opened` and the other actions.
-        let name = event_type.split_once('.').map_or(event_type, |(name, _)| name);
-        self.events.iter().any(|taken| taken == "*" || taken == event_type || taken == name)
+        let name = event_type
+            .split_once('.')
+            .map_or(event_type, |(name, _)| name);
+        self.events
+            .iter()
+            .any(|taken| taken == "*" || taken == event_type || taken == name)
     }
 }
 
@@ -166,7 +170,9 @@ pub struct Event {
 impl Event {
     /// The provider's success flag.
     pub fn is_delivered(&self) -> bool {
-        self.attempts.iter().any(|(_, status)| status.is_some_and(|status| status < 300))
+        self.attempts
+            .iter()
+            .any(|(_, status)| status.is_some_and(|status| status < 300))
     }
 }
 
@@ -182,20 +188,32 @@ pub struct Emit {
 
 impl Emit {
     pub fn of(event_type: &str) -> Self {
-        Self { event_type: Some(event_type.to_owned()), ..Self::default() }
+        Self {
+            event_type: Some(event_type.to_owned()),
+            ..Self::default()
+        }
     }
 
     pub fn about(self, object: &str) -> Self {
-        Self { object: Some(object.to_owned()), ..self }
+        Self {
+            object: Some(object.to_owned()),
+            ..self
+        }
     }
 
     pub fn at(self, at: DateTime<Utc>) -> Self {
-        Self { at: Some(at), ..self }
+        Self {
+            at: Some(at),
+            ..self
+        }
     }
 
     /// The API shows it only after [`Served::list`].
     pub fn unlisted(self) -> Self {
-        Self { unlisted: true, ..self }
+        Self {
+            unlisted: true,
+            ..self
+        }
     }
 
     pub fn with(self, extra: Value) -> Self {

@@ -42,38 +42,75 @@ impl Fake for Paddle {
     }
 
     fn webhook(&self, world: &World, event: &Event) -> (Headers, Vec<u8>) {
-        let replay = world.resends.iter().rposition(|number| *number == event.number);
-        let payload = Notification { event, destination: DESTINATION, replay }.payload();
+        let replay = world
+            .resends
+            .iter()
+            .rposition(|number| *number == event.number);
+        let payload = Notification {
+            event,
+            destination: DESTINATION,
+            replay,
+        }
+        .payload();
         // The API's copy has other bytes.
-        ([("content-type", "application/json")].into_iter().collect(), format!("{payload:#}").into())
+        (
+            [("content-type", "application/json")].into_iter().collect(),
+            format!("{payload:#}").into(),
+        )
     }
 
     fn answer(&mut self, world: &mut World, asked: &Asked) -> Reply {
         match asked.bearer() {
-            None => return refusal(403, "authentication_missing", "Authentication header missing."),
-            Some(key) if key != world.token => return refusal(403, "invalid_token", "Invalid or revoked API key."),
+            None => {
+                return refusal(
+                    403,
+                    "authentication_missing",
+                    "Authentication header missing.",
+                );
+            }
+            Some(key) if key != world.token => {
+                return refusal(403, "invalid_token", "Invalid or revoked API key.");
+            }
             Some(_) => {}
         }
-        let find = |id: &str| notifications(world).into_iter().find(|notification| notification.id() == id);
+        let find = |id: &str| {
+            notifications(world)
+                .into_iter()
+                .find(|notification| notification.id() == id)
+        };
         match (asked.method.as_str(), asked.segments().as_slice()) {
             ("GET", ["notification-settings"]) => {
-                let all =
-                    self.destinations(world).into_iter().map(|it| (it["id"].as_str().expect("id").to_owned(), it));
+                let all = self
+                    .destinations(world)
+                    .into_iter()
+                    .map(|it| (it["id"].as_str().expect("id").to_owned(), it));
                 paged(world, asked, all.collect(), Value::clone)
             }
             ("GET", ["notifications"]) => self.list(world, asked),
-            ("GET", ["notifications", id]) => find(id).map_or(self.error(404), |found| data(200, &found.shown())),
+            ("GET", ["notifications", id]) => {
+                find(id).map_or(self.error(404), |found| data(200, &found.shown()))
+            }
             ("POST", ["notifications", _, "replay"]) if self.read_only => self.error(403),
             ("POST", ["notifications", id, "replay"]) => match find(id) {
                 None => self.error(404),
-                Some(Notification { replay: Some(_), .. }) => {
-                    refusal(400, "notification_replay_invalid_origin_type", "Only the origin `event` can be replayed.")
-                }
-                Some(found) if found.status() == "needs_retry" => {
-                    refusal(400, "notification_cannot_replay", "It is not `delivered` or `failed`.")
-                }
+                Some(Notification {
+                    replay: Some(_), ..
+                }) => refusal(
+                    400,
+                    "notification_replay_invalid_origin_type",
+                    "Only the origin `event` can be replayed.",
+                ),
+                Some(found) if found.status() == "needs_retry" => refusal(
+                    400,
+                    "notification_cannot_replay",
+                    "It is not `delivered` or `failed`.",
+                ),
                 Some(found) => {
-                    let id = Notification { replay: Some(world.resends.len()), ..found }.id();
+                    let id = Notification {
+                        replay: Some(world.resends.len()),
+                        ..found
+                    }
+                    .id();
                     let number = (found.destination == DESTINATION).then_some(found.event.number);
                     world.resends.extend(number);
                     data(202, &json!({ "notification_id": id }))
@@ -85,10 +122,22 @@ impl Fake for Paddle {
 
     fn error(&self, status: u16) -> Reply {
         match status {
-            401 => refusal(status, "invalid_access_token", "Access token is expired or invalid."),
-            403 => refusal(status, "forbidden", "You aren't permitted to perform this request."),
+            401 => refusal(
+                status,
+                "invalid_access_token",
+                "Access token is expired or invalid.",
+            ),
+            403 => refusal(
+                status,
+                "forbidden",
+                "You aren't permitted to perform this request.",
+            ),
             404 => refusal(status, "not_found", "Entity not found."),
-            429 => refusal(status, "too_many_requests", "IP address exceeded the allowed rate limit."),
+            429 => refusal(
+                status,
+                "too_many_requests",
+                "IP address exceeded the allowed rate limit.",
+            ),
             _ => refusal(status, "internal_error", "An internal error has occurred."),
         }
     }
@@ -98,8 +147,16 @@ impl Paddle {
     fn destinations(&self, world: &World) -> Vec<Value> {
         let hook = &world.hook;
         // Paddle has no wildcard.
-        let names = hook.events.iter().flat_map(|name| if name == "*" { Self::TYPES.to_vec() } else { vec![&**name] });
-        let events: Value = names.map(|name| json!({ "name": name, "available_versions": [1] })).collect();
+        let names = hook.events.iter().flat_map(|name| {
+            if name == "*" {
+                Self::TYPES.to_vec()
+            } else {
+                vec![&**name]
+            }
+        });
+        let events: Value = names
+            .map(|name| json!({ "name": name, "available_versions": [1] }))
+            .collect();
         let shown = |id: &str, kind: &str, destination: &str| {
             json!({
                 "id": id, "description": "", "type": kind, "destination": destination, "active": hook.enabled,
@@ -109,28 +166,46 @@ impl Paddle {
             })
         };
         let own = hook.exists.then(|| shown(DESTINATION, "url", &hook.url));
-        [shown(MAILBOX, "email", "billing@example.com")].into_iter().chain(own).collect()
+        [shown(MAILBOX, "email", "billing@example.com")]
+            .into_iter()
+            .chain(own)
+            .collect()
     }
 
     fn list(&self, world: &World, asked: &Asked) -> Reply {
-        let time = |name| asked.param(name).map(DateTime::parse_from_rfc3339).transpose();
+        let time = |name| {
+            asked
+                .param(name)
+                .map(DateTime::parse_from_rfc3339)
+                .transpose()
+        };
         let (Ok(from), Ok(to)) = (time("from"), time("to")) else {
             return refusal(400, "bad_request", "Invalid request.");
         };
         let wanted = |it: &Notification<'_>| {
-            asked.param("notification_setting_id").is_none_or(|ids| ids.split(',').any(|id| id == it.destination))
+            asked
+                .param("notification_setting_id")
+                .is_none_or(|ids| ids.split(',').any(|id| id == it.destination))
                 && from.is_none_or(|from| it.event.at > from)
                 && to.is_none_or(|to| it.event.at < to)
         };
-        let all = notifications(world).into_iter().filter(wanted).map(|it| (it.id(), it));
+        let all = notifications(world)
+            .into_iter()
+            .filter(wanted)
+            .map(|it| (it.id(), it));
         paged(world, asked, all.collect(), Notification::shown)
     }
 }
 
 impl Notification<'_> {
     fn id(&self) -> String {
-        let (series, number) = self.replay.map_or((0, self.event.number), |replay| (1, replay));
-        format!("ntf_{series}{number:024}{}", u8::from(self.destination == MAILBOX))
+        let (series, number) = self
+            .replay
+            .map_or((0, self.event.number), |replay| (1, replay));
+        format!(
+            "ntf_{series}{number:024}{}",
+            u8::from(self.destination == MAILBOX)
+        )
     }
 
     fn status(&self) -> &'static str {
@@ -167,39 +242,93 @@ impl Notification<'_> {
 }
 
 fn notifications(world: &World) -> Vec<Notification<'_>> {
-    let of = |event, destination, replay| Notification { event, destination, replay };
+    let of = |event, destination, replay| Notification {
+        event,
+        destination,
+        replay,
+    };
     let mailed = world.events.iter().map(|event| of(event, MAILBOX, None));
-    let sent = world.events.iter().filter(|event| event.for_hook).map(|event| of(event, DESTINATION, None));
-    let replayed = world.resends.iter().enumerate().map(|(at, &n)| of(&world.events[n], DESTINATION, Some(at)));
+    let sent = world
+        .events
+        .iter()
+        .filter(|event| event.for_hook)
+        .map(|event| of(event, DESTINATION, None));
+    let replayed = world
+        .resends
+        .iter()
+        .enumerate()
+        .map(|(at, &n)| of(&world.events[n], DESTINATION, Some(at)));
     let oldest = Utc::now() - TimeDelta::days(90);
-    mailed.chain(sent).chain(replayed).filter(|it| it.event.listed && it.event.at > oldest).collect()
+    mailed
+        .chain(sent)
+        .chain(replayed)
+        .filter(|it| it.event.listed && it.event.at > oldest)
+        .collect()
 }
 
 /// <https://developer.paddle.com/api-reference/about/pagination>
-fn paged<T>(world: &World, asked: &Asked, mut all: Vec<(String, T)>, show: impl Fn(&T) -> Value) -> Reply {
+fn paged<T>(
+    world: &World,
+    asked: &Asked,
+    mut all: Vec<(String, T)>,
+    show: impl Fn(&T) -> Value,
+) -> Reply {
     let ascends = asked.param("order_by") == Some("id[ASC]");
-    all.sort_by(|(one, _), (other, _)| if ascends { one.cmp(other) } else { other.cmp(one) });
+    all.sort_by(|(one, _), (other, _)| {
+        if ascends {
+            one.cmp(other)
+        } else {
+            other.cmp(one)
+        }
+    });
     let total = all.len();
     if let Some(after) = asked.param("after") {
-        all.retain(|(id, _)| if ascends { id.as_str() > after } else { id.as_str() < after });
+        all.retain(|(id, _)| {
+            if ascends {
+                id.as_str() > after
+            } else {
+                id.as_str() < after
+            }
+        });
     }
-    let size: usize = asked.param("per_page").and_then(|size| size.parse().ok()).unwrap_or(50);
+    let size: usize = asked
+        .param("per_page")
+        .and_then(|size| size.parse().ok())
+        .unwrap_or(50);
     let size = size.min(200).min(world.longest_page);
     let has_more = all.len() > size;
     all.truncate(size);
     // The link is there on the last page too.
-    let next = format!("{}{}?after={}", world.origin, asked.path, all.last().map_or("", |(id, _)| id));
-    let pagination = json!({ "per_page": size, "next": next, "has_more": has_more, "estimated_total": total });
+    let next = format!(
+        "{}{}?after={}",
+        world.origin,
+        asked.path,
+        all.last().map_or("", |(id, _)| id)
+    );
+    let pagination =
+        json!({ "per_page": size, "next": next, "has_more": has_more, "estimated_total": total });
     let items: Value = all.iter().map(|(_, item)| show(item)).collect();
-    Reply::ok(&json!({ "data": items, "meta": { "request_id": "326bebec", "pagination": pagination } }))
+    Reply::ok(
+        &json!({ "data": items, "meta": { "request_id": "326bebec", "pagination": pagination } }),
+    )
 }
 
 fn data(status: u16, data: &Value) -> Reply {
-    Reply::json(status, &json!({ "data": data, "meta": { "request_id": "326bebec" } }))
+    Reply::json(
+        status,
+        &json!({ "data": data, "meta": { "request_id": "326bebec" } }),
+    )
 }
 
 fn refusal(status: u16, code: &str, detail: &str) -> Reply {
-    let kind = if status < 429 { "request_error" } else { "api_error" };
+    let kind = if status < 429 {
+        "request_error"
+    } else {
+        "api_error"
+    };
     let error = json!({ "type": kind, "code": code, "detail": detail });
-    Reply::json(status, &json!({ "error": error, "meta": { "request_id": "326bebec" } }))
+    Reply::json(
+        status,
+        &json!({ "error": error, "meta": { "request_id": "326bebec" } }),
+    )
 }

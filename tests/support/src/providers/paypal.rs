@@ -58,7 +58,10 @@ yQIDAQAB
 
     fn webhook(&self, _: &World, event: &Event) -> (Headers, Vec<u8>) {
         // The API's copy has other bytes.
-        ([("content-type", "application/json")].into_iter().collect(), format!("{:#}", payload(event)).into())
+        (
+            [("content-type", "application/json")].into_iter().collect(),
+            format!("{:#}", payload(event)).into(),
+        )
     }
 
     fn sign(&self, webhook: &Unsigned<'_>, _: &str) -> Headers {
@@ -70,18 +73,32 @@ yQIDAQAB
         if (asked.method.as_str(), asked.path.as_str()) == ("POST", "/v1/oauth2/token") {
             return self.grant(world, asked);
         }
-        if !self.granted.iter().any(|(token, secret)| asked.bearer() == Some(token.as_str()) && *secret == world.token)
+        if !self
+            .granted
+            .iter()
+            .any(|(token, secret)| asked.bearer() == Some(token.as_str()) && *secret == world.token)
         {
             return self.error(401);
         }
-        let find = |id: &str| world.events.iter().find(|event| event.listed && event.id == id).cloned();
+        let find = |id: &str| {
+            world
+                .events
+                .iter()
+                .find(|event| event.listed && event.id == id)
+                .cloned()
+        };
         match (asked.method.as_str(), asked.segments().as_slice()) {
             ("GET", ["v1", "notifications", "webhooks"]) => {
                 let hook = &world.hook;
-                let types: Value =
-                    hook.events.iter().map(|name| json!({ "name": name, "status": "ENABLED" })).collect();
+                let types: Value = hook
+                    .events
+                    .iter()
+                    .map(|name| json!({ "name": name, "status": "ENABLED" }))
+                    .collect();
                 let other = json!({ "id": OTHER_WEBHOOK, "url": OTHER_URL, "event_types": [{ "name": "*" }] });
-                let own = hook.exists.then(|| json!({ "id": WEBHOOK, "url": hook.url, "event_types": types }));
+                let own = hook
+                    .exists
+                    .then(|| json!({ "id": WEBHOOK, "url": hook.url, "event_types": types }));
                 let webhooks: Value = [other].into_iter().chain(own).collect();
                 Reply::ok(&json!({ "webhooks": webhooks }))
             }
@@ -90,8 +107,13 @@ yQIDAQAB
                 find(id).map_or(self.error(404), |event| Reply::ok(&reported(&event)))
             }
             ("POST", ["v1", "notifications", "webhooks-events", id, "resend"]) => {
-                let Some(event) = find(id) else { return self.error(404) };
-                let ids = asked.json()["webhook_ids"].as_array().cloned().unwrap_or_default();
+                let Some(event) = find(id) else {
+                    return self.error(404);
+                };
+                let ids = asked.json()["webhook_ids"]
+                    .as_array()
+                    .cloned()
+                    .unwrap_or_default();
                 let is_for = |webhook: &str| ids.is_empty() || ids.contains(&json!(webhook));
                 self.resent_elsewhere += usize::from(is_for(OTHER_WEBHOOK));
                 if is_for(WEBHOOK) && event.extra["pending"] != true {
@@ -110,12 +132,27 @@ yQIDAQAB
                 let error = json!({ "error": "invalid_token", "error_description": "Access Token not found in cache" });
                 return Reply::json(status, &error);
             }
-            403 => ("NOT_AUTHORIZED", "Authorization failed due to insufficient permissions."),
-            404 => ("INVALID_RESOURCE_ID", "The requested resource ID was not found"),
-            429 => ("RATE_LIMIT_REACHED", "Too many requests. Blocked due to rate limiting."),
-            _ => ("INTERNAL_SERVER_ERROR", "An internal server error occurred."),
+            403 => (
+                "NOT_AUTHORIZED",
+                "Authorization failed due to insufficient permissions.",
+            ),
+            404 => (
+                "INVALID_RESOURCE_ID",
+                "The requested resource ID was not found",
+            ),
+            429 => (
+                "RATE_LIMIT_REACHED",
+                "Too many requests. Blocked due to rate limiting.",
+            ),
+            _ => (
+                "INTERNAL_SERVER_ERROR",
+                "An internal server error occurred.",
+            ),
         };
-        Reply::json(status, &json!({ "name": name, "message": message, "debug_id": "0c444abc1d12d" }))
+        Reply::json(
+            status,
+            &json!({ "name": name, "message": message, "debug_id": "0c444abc1d12d" }),
+        )
     }
 }
 
@@ -136,23 +173,51 @@ impl Paypal {
     }
 
     fn list(&mut self, world: &World, asked: &Asked) -> Reply {
-        let time = |name, default| asked.param(name).map_or(Ok(default), str::parse::<DateTime<Utc>>);
-        let (Ok(start), Ok(end)) = (time("start_time", Utc::now() - TimeDelta::days(45)), time("end_time", Utc::now()))
-        else {
+        let time = |name, default| {
+            asked
+                .param(name)
+                .map_or(Ok(default), str::parse::<DateTime<Utc>>)
+        };
+        let (Ok(start), Ok(end)) = (
+            time("start_time", Utc::now() - TimeDelta::days(45)),
+            time("end_time", Utc::now()),
+        ) else {
             return self.error(400);
         };
-        let number = |name, default: usize| asked.param(name).and_then(|text| text.parse().ok()).unwrap_or(default);
-        let (index, size) = (number("index_id", 0), number("page_size", 10).min(world.longest_page));
+        let number = |name, default: usize| {
+            asked
+                .param(name)
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(default)
+        };
+        let (index, size) = (
+            number("index_id", 0),
+            number("page_size", 10).min(world.longest_page),
+        );
         let mut all = world.listed();
         all.retain(|event| (start..=end).contains(&event.at));
         let is_empty = self.empty_at.take_if(|at| *at == index).is_some();
-        let events: Vec<_> =
-            all.iter().skip(index).take(if is_empty { 0 } else { size }).map(|it| reported(it)).collect();
+        let events: Vec<_> = all
+            .iter()
+            .skip(index)
+            .take(if is_empty { 0 } else { size })
+            .map(|it| reported(it))
+            .collect();
         let link = |rel: &str, index: usize| {
             let (start, end) = (start.format("%FT%TZ"), end.format("%FT%TZ"));
-            let query = format!("start_time={start}&end_time={end}&page_size={size}&move_to={rel}&index_id={index}");
-            let query = if is_empty { format!("{query}&offset=1") } else { query };
-            let query = if self.escapes_links { query.replace('&', "&amp;") } else { query };
+            let query = format!(
+                "start_time={start}&end_time={end}&page_size={size}&move_to={rel}&index_id={index}"
+            );
+            let query = if is_empty {
+                format!("{query}&offset=1")
+            } else {
+                query
+            };
+            let query = if self.escapes_links {
+                query.replace('&', "&amp;")
+            } else {
+                query
+            };
             let href = format!("{}/v1/notifications/webhooks-events/?{query}", world.origin);
             json!({ "href": href, "rel": rel, "method": "GET" })
         };
@@ -179,7 +244,11 @@ fn payload(event: &Event) -> Value {
 /// An event with the report of its deliveries, which PayPal has been seen to add but does not document.
 fn reported(event: &Event) -> Value {
     let mut shown = payload(event);
-    shown["status"] = json!(if event.is_delivered() { "SUCCESS" } else { "PENDING" });
+    shown["status"] = json!(if event.is_delivered() {
+        "SUCCESS"
+    } else {
+        "PENDING"
+    });
     shown["transmissions"] = json!([{ "webhook_url": OTHER_URL, "http_status": 200 }]);
     shown
 }

@@ -12,15 +12,26 @@ use crate::skipped::skipped;
 pub async fn run_sdk(package: &str, script: &str, input: &Value) -> Option<Value> {
     let interop = Path::new(env!("CARGO_MANIFEST_DIR")).join("../system/interop");
     if !interop.join("node_modules").join(package).exists() {
-        skipped(&format!("the npm package {package} is not installed: run `tests/system/interop/run install`"));
+        skipped(&format!(
+            "the npm package {package} is not installed: run `tests/system/interop/run install`"
+        ));
         return None;
     }
     let mut node = Command::new("node");
     // It gets none of this machine's variables for proxies or credentials.
-    node.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    node.arg(interop.join("fakes").join(script)).arg(input.to_string());
+    node.env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+    node.arg(interop.join("fakes").join(script))
+        .arg(input.to_string());
     // The fake answers on the test's own thread.
-    let output = tokio::task::spawn_blocking(move || node.output()).await.expect("wait for node").expect("start node");
-    assert!(output.status.success(), "{script} failed: {}", String::from_utf8_lossy(&output.stderr));
+    let output = tokio::task::spawn_blocking(move || node.output())
+        .await
+        .expect("wait for node")
+        .expect("start node");
+    assert!(
+        output.status.success(),
+        "{script} failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Some(serde_json::from_slice(&output.stdout).expect("the script prints JSON"))
 }

@@ -66,13 +66,20 @@ impl<F: Fake> Served<F> {
             resends: Vec::new(),
         };
         let shared = Arc::new(Shared {
-            state: Mutex::new(State { fake, world, faults: Vec::new(), requests: Vec::new() }),
+            state: Mutex::new(State {
+                fake,
+                world,
+                faults: Vec::new(),
+                requests: Vec::new(),
+            }),
             route: watch::Sender::new(Route::Nowhere),
             held: watch::Sender::new(None),
         });
         let answering = Arc::clone(&shared);
-        let app = axum::Router::new().fallback(move |request: Request| Arc::clone(&answering).answer(request));
-        let server = tokio::spawn(async move { axum::serve(listener, app).await.expect("serve the fake") });
+        let app = axum::Router::new()
+            .fallback(move |request: Request| Arc::clone(&answering).answer(request));
+        let server =
+            tokio::spawn(async move { axum::serve(listener, app).await.expect("serve the fake") });
         Self { shared, server }
     }
 
@@ -100,21 +107,32 @@ impl<F: Fake> Served<F> {
     /// The variables that [`Self::source_toml`] refers to.
     pub fn variables(&self) -> BTreeMap<String, String> {
         let (secret, more) = self.with(|fake, world| (world.hook.secret.clone(), fake.variables()));
-        let common = [("WEBHOOK_SECRET".to_owned(), secret), ("API_TOKEN".to_owned(), F::TOKEN.to_owned())];
+        let common = [
+            ("WEBHOOK_SECRET".to_owned(), secret),
+            ("API_TOKEN".to_owned(), F::TOKEN.to_owned()),
+        ];
         common.into_iter().chain(more).collect()
     }
 
     /// A test gateway's settings with the source. `more` may begin with options of `repair`, followed by tables.
     pub fn settings(&self, database: &TestDatabase, more: &str) -> Settings {
         let text = toml(database, &(self.source_toml() + more));
-        Settings::from_toml(&text, &self.variables(), Mode::Dev).unwrap_or_else(|error| panic!("{error}\n{text}"))
+        Settings::from_toml(&text, &self.variables(), Mode::Dev)
+            .unwrap_or_else(|error| panic!("{error}\n{text}"))
     }
 
     /// Starts a gateway with [`Self::settings`], and sends webhooks to it from now on.
-    pub async fn gateway(&self, database: &TestDatabase, more: &str, handlers: Vec<Handler>) -> Running {
+    pub async fn gateway(
+        &self,
+        database: &TestDatabase,
+        more: &str,
+        handlers: Vec<Handler>,
+    ) -> Running {
         self.expect_gateway();
         let builder = gateway_builder().settings(self.settings(database, more));
-        let builder = handlers.into_iter().fold(builder, |builder, handler| builder.handler(handler));
+        let builder = handlers
+            .into_iter()
+            .fold(builder, |builder, handler| builder.handler(handler));
         let running = builder.start().await.expect("start the gateway");
         self.deliver_to(running.ingest_addr());
         running
@@ -127,7 +145,9 @@ impl<F: Fake> Served<F> {
 
     /// With `None`, webhooks are lost, as with a wrong DNS record.
     pub fn deliver_to(&self, gateway: Option<SocketAddr>) {
-        self.shared.route.send_replace(gateway.map_or(Route::Nowhere, Route::To));
+        self.shared
+            .route
+            .send_replace(gateway.map_or(Route::Nowhere, Route::To));
     }
 
     /// An event happens, and its webhook never arrives.
@@ -157,7 +177,11 @@ impl<F: Fake> Served<F> {
                 at,
                 listed: !emit.unlisted,
                 for_hook,
-                attempts: if for_hook && is_lost { vec![(at, None)] } else { Vec::new() },
+                attempts: if for_hook && is_lost {
+                    vec![(at, None)]
+                } else {
+                    Vec::new()
+                },
                 extra: emit.extra,
             };
             world.events.push(event.clone());
@@ -199,7 +223,9 @@ impl<F: Fake> Served<F> {
     }
 
     pub fn subscribe(&self, event_types: &[&str]) {
-        self.with(|_, world| world.hook.events = event_types.iter().map(|&it| it.to_owned()).collect());
+        self.with(|_, world| {
+            world.hook.events = event_types.iter().map(|&it| it.to_owned()).collect()
+        });
     }
 
     /// Makes the requests whose path contains this wait for [`Self::release`]. They are logged when they arrive.
@@ -235,32 +261,56 @@ impl<F: Fake> Shared<F> {
             path: head.uri.path().to_owned(),
             query: pairs(head.uri.query().unwrap_or_default()),
             headers: head.headers,
-            body: axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default().to_vec(),
+            body: axum::body::to_bytes(body, usize::MAX)
+                .await
+                .unwrap_or_default()
+                .to_vec(),
         };
         self.state().requests.push(asked.clone());
-        let is_free = |held: &Option<String>| held.as_ref().is_none_or(|path| !asked.path.contains(path));
+        let is_free =
+            |held: &Option<String>| held.as_ref().is_none_or(|path| !asked.path.contains(path));
         drop(self.held.subscribe().wait_for(is_free).await);
         let (reply, resends) = self.reply(&asked);
         for number in resends {
             let shared = Arc::clone(&self);
             tokio::spawn(async move { shared.send(number).await });
         }
-        let (mut response, skew) = (Response::builder().status(reply.status), self.state().world.skew);
+        let (mut response, skew) = (
+            Response::builder().status(reply.status),
+            self.state().world.skew,
+        );
         if !skew.is_zero() {
             response = response.header("date", httpdate::fmt_http_date((Utc::now() + skew).into()));
         }
-        let response = reply.headers.iter().fold(response, |response, (name, value)| response.header(name, value));
+        let response = reply
+            .headers
+            .iter()
+            .fold(response, |response, (name, value)| {
+                response.header(name, value)
+            });
         response.body(Body::from(reply.body)).expect("a response")
     }
 
     /// The answer, and the events that the request asked for again.
     fn reply(&self, asked: &Asked) -> (Reply, Vec<usize>) {
-        let State { fake, world, faults, .. } = &mut *self.state();
+        let State {
+            fake,
+            world,
+            faults,
+            ..
+        } = &mut *self.state();
         // Every fault counts every request.
-        let striking: Vec<Fault> = faults.iter_mut().filter_map(|it| it.strikes(asked).then(|| it.clone())).collect();
+        let striking: Vec<Fault> = faults
+            .iter_mut()
+            .filter_map(|it| it.strikes(asked).then(|| it.clone()))
+            .collect();
         if let Some(fault) = striking.first() {
             let mut reply = fake.error(fault.status);
-            reply.headers.extend(fault.retry_after.map(|seconds| ("retry-after".to_owned(), seconds.to_string())));
+            reply.headers.extend(
+                fault
+                    .retry_after
+                    .map(|seconds| ("retry-after".to_owned(), seconds.to_string())),
+            );
             return (reply, Vec::new());
         }
         let before = world.resends.len();
@@ -269,28 +319,55 @@ impl<F: Fake> Shared<F> {
     }
 
     async fn send(&self, number: usize) -> Option<(u16, String)> {
-        let route = *self.route.subscribe().wait_for(|route| *route != Route::Starting).await.ok()?;
+        let route = *self
+            .route
+            .subscribe()
+            .wait_for(|route| *route != Route::Starting)
+            .await
+            .ok()?;
         let mut answer = None;
         if let Some(request) = self.webhook(number, route)
             && let Ok(response) = request.send().await
         {
-            answer = Some((response.status().as_u16(), response.text().await.unwrap_or_default()));
+            answer = Some((
+                response.status().as_u16(),
+                response.text().await.unwrap_or_default(),
+            ));
         }
         let status = answer.as_ref().map(|(status, _)| *status);
-        self.state().world.events[number].attempts.push((Utc::now(), status));
+        self.state().world.events[number]
+            .attempts
+            .push((Utc::now(), status));
         answer
     }
 
     /// The signed request, if the endpoint's URL leads to a gateway.
     fn webhook(&self, number: usize, route: Route) -> Option<reqwest::RequestBuilder> {
         let State { fake, world, .. } = &*self.state();
-        let (Route::To(gateway), Some(path)) = (route, world.hook.url.strip_prefix(PUBLIC_URL)) else { return None };
+        let (Route::To(gateway), Some(path)) = (route, world.hook.url.strip_prefix(PUBLIC_URL))
+        else {
+            return None;
+        };
         let event = &world.events[number];
         let (headers, body) = fake.webhook(world, event);
         let (url, now) = (&world.hook.url, Utc::now().timestamp());
-        let unsigned = Unsigned { method: "POST", url, headers: &headers, body: &body, id: &event.id, now };
+        let unsigned = Unsigned {
+            method: "POST",
+            url,
+            headers: &headers,
+            body: &body,
+            id: &event.id,
+            now,
+        };
         let signature = fake.sign(&unsigned, &world.hook.secret);
         let request = client().post(format!("http://{gateway}{path}")).body(body);
-        Some(headers.iter().chain(signature.iter()).fold(request, |request, (name, value)| request.header(name, value)))
+        Some(
+            headers
+                .iter()
+                .chain(signature.iter())
+                .fold(request, |request, (name, value)| {
+                    request.header(name, value)
+                }),
+        )
     }
 }

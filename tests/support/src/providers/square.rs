@@ -42,7 +42,10 @@ fn time(at: DateTime<Utc>) -> String {
 
 fn error(status: u16, category: &str, code: &str) -> Reply {
     let detail = code.to_lowercase().replace('_', " ");
-    Reply::json(status, &json!({ "errors": [{ "category": category, "code": code, "detail": detail }] }))
+    Reply::json(
+        status,
+        &json!({ "errors": [{ "category": category, "code": code, "detail": detail }] }),
+    )
 }
 
 fn invalid(code: &str) -> Reply {
@@ -50,8 +53,7 @@ fn invalid(code: &str) -> Reply {
 }
 
 fn body(event: &Event) -> Value {
-    let payment =
-        json!({ "id": event.object, "amount_money": { "amount": 4_611_686_018_427_387_001_u64, "currency": "EUR" } });
+    let payment = json!({ "id": event.object, "amount_money": { "amount": 4_611_686_018_427_387_001_u64, "currency": "EUR" } });
     json!({
         "merchant_id": "6SSW7HV8K2ST5",
         "type": event.event_type,
@@ -74,7 +76,11 @@ impl Square {
         if !(1..=100).contains(&limit) {
             return Err(invalid("VALUE_TOO_HIGH"));
         }
-        let end = |name: &str| query["filter"]["created_at"][name].as_str().map(str::parse::<DateTime<Utc>>);
+        let end = |name: &str| {
+            query["filter"]["created_at"][name]
+                .as_str()
+                .map(str::parse::<DateTime<Utc>>)
+        };
         let (Ok(start), Ok(end)) = (end("start_at").transpose(), end("end_at").transpose()) else {
             return Err(invalid("INVALID_TIME"));
         };
@@ -95,15 +101,24 @@ impl Square {
             events.reverse();
         }
         if let Some(cursor) = request["cursor"].as_str() {
-            let known = cursor.parse().ok().and_then(|index: usize| self.cursors.get(index));
-            let Some((_, last)) = known.filter(|(first, _)| first == query && self.stale_cursors == 0) else {
+            let known = cursor
+                .parse()
+                .ok()
+                .and_then(|index: usize| self.cursors.get(index));
+            let Some((_, last)) =
+                known.filter(|(first, _)| first == query && self.stale_cursors == 0)
+            else {
                 self.stale_cursors = self.stale_cursors.saturating_sub(1);
                 return Err(invalid("INVALID_CURSOR"));
             };
-            events.retain(|event| (event.at, event.number) != *last && ((event.at, event.number) > *last) == ascends);
+            events.retain(|event| {
+                (event.at, event.number) != *last && ((event.at, event.number) > *last) == ascends
+            });
         }
         let page = &events[..events.len().min(world.longest_page).min(limit as usize)];
-        let Some(last) = page.last() else { return Ok(json!({})) };
+        let Some(last) = page.last() else {
+            return Ok(json!({}));
+        };
         let about = |event: &&Event| json!({ "event_id": event.id, "api_version": API_VERSION });
         let mut found = json!({
             "events": page.iter().map(|event| body(event)).collect::<Vec<_>>(),
@@ -131,7 +146,10 @@ fn subscriptions(world: &World, asked: &Asked) -> Value {
             "notification_url": hook.url, "created_at": time(hook.created_at), "updated_at": time(hook.changed_at()),
         }));
     }
-    let first = asked.param("cursor").and_then(|cursor| cursor.parse().ok()).unwrap_or(0_usize);
+    let first = asked
+        .param("cursor")
+        .and_then(|cursor| cursor.parse().ok())
+        .unwrap_or(0_usize);
     let end = all.len().min(first.saturating_add(world.longest_page));
     let mut page = json!({ "subscriptions": all[first..end] });
     if end < all.len() {
@@ -167,7 +185,9 @@ impl Fake for Square {
         }
         match (asked.method.as_str(), asked.path.as_str()) {
             ("GET", "/v2/webhooks/subscriptions") => Reply::ok(&subscriptions(world, asked)),
-            ("POST", "/v2/events") => self.search(world, &asked.json()).map_or_else(|no| no, |it| Reply::ok(&it)),
+            ("POST", "/v2/events") => self
+                .search(world, &asked.json())
+                .map_or_else(|no| no, |it| Reply::ok(&it)),
             ("PUT", "/v2/events/enable") => {
                 self.enabled.get_or_insert_with(Utc::now);
                 Reply::ok(&json!({}))

@@ -15,7 +15,10 @@ use super::{Asked, Event, Fake, Hook, Reply, World};
 /// The account's default API version, in which events are listed.
 pub const VERSION: &str = "2025-03-31.basil";
 /// Types of previews and of old versions, which this account can't subscribe to.
-const UNOFFERED: [&str; 2] = ["invoice.payment.overpaid", "customer.subscription.custom_event"];
+const UNOFFERED: [&str; 2] = [
+    "invoice.payment.overpaid",
+    "customer.subscription.custom_event",
+];
 
 #[derive(Debug, Default)]
 pub struct Stripe {
@@ -70,7 +73,10 @@ impl Fake for Stripe {
         }
         let mut headers = Headers::new();
         headers.push("content-type", "application/json; charset=utf-8");
-        headers.push("user-agent", "Stripe/1.0 (+https://stripe.com/docs/webhooks)");
+        headers.push(
+            "user-agent",
+            "Stripe/1.0 (+https://stripe.com/docs/webhooks)",
+        );
         (headers, serde_json::to_vec_pretty(&body).expect("JSON"))
     }
 
@@ -78,32 +84,59 @@ impl Fake for Stripe {
         if let Err(refusal) = self.admit(world, asked) {
             return refusal;
         }
-        let key = asked.header("idempotency-key").filter(|_| asked.method == "POST");
+        let key = asked
+            .header("idempotency-key")
+            .filter(|_| asked.method == "POST");
         if let Some(earlier) = key.and_then(|key| self.answered.get(key)) {
             return earlier.clone().header("idempotent-replayed", "true");
         }
-        let reply = self.route(world, asked).map_or_else(|refusal| refusal, |body| Reply::ok(&body));
-        self.answered.extend(key.map(|key| (key.to_owned(), reply.clone())));
-        if asked.method == "POST" && std::mem::take(&mut self.loses_answer) { self.error(502) } else { reply }
+        let reply = self
+            .route(world, asked)
+            .map_or_else(|refusal| refusal, |body| Reply::ok(&body));
+        self.answered
+            .extend(key.map(|key| (key.to_owned(), reply.clone())));
+        if asked.method == "POST" && std::mem::take(&mut self.loses_answer) {
+            self.error(502)
+        } else {
+            reply
+        }
     }
 
     fn error(&self, status: u16) -> Reply {
         match status {
             401 => refusal(status, "api_key_expired", "Expired API Key provided."),
-            403 => refusal(status, "more_permissions_required", "The provided key lacks the required permissions."),
-            429 => refusal(status, "rate_limit", "Too many requests hit the API too quickly."),
-            _ => Reply::json(status, &json!({ "error": { "type": "api_error", "message": "Something went wrong." } })),
+            403 => refusal(
+                status,
+                "more_permissions_required",
+                "The provided key lacks the required permissions.",
+            ),
+            429 => refusal(
+                status,
+                "rate_limit",
+                "Too many requests hit the API too quickly.",
+            ),
+            _ => Reply::json(
+                status,
+                &json!({ "error": { "type": "api_error", "message": "Something went wrong." } }),
+            ),
         }
     }
 }
 
 /// <https://docs.stripe.com/api/errors>
 fn refusal(status: u16, code: &str, message: &str) -> Reply {
-    Reply::json(status, &json!({ "error": { "type": "invalid_request_error", "code": code, "message": message } }))
+    Reply::json(
+        status,
+        &json!({ "error": { "type": "invalid_request_error", "code": code, "message": message } }),
+    )
 }
 
 fn invalid(name: &str) -> Reply {
-    refusal(400, "parameter_invalid", &format!("Invalid or unknown parameter: {name}"))
+    refusal(
+        400,
+        "parameter_invalid",
+        &format!("Invalid or unknown parameter: {name}"),
+    )
 }
 
 fn missing(id: &str) -> Reply {
@@ -119,7 +152,9 @@ fn account(event: &Event) -> Option<&str> {
 }
 
 fn acting_as(asked: &Asked) -> Option<&str> {
-    asked.header("stripe-account").or(asked.header("stripe-context"))
+    asked
+        .header("stripe-account")
+        .or(asked.header("stripe-context"))
 }
 
 fn is_v2(asked: &Asked) -> bool {
@@ -161,7 +196,9 @@ fn listed(event: &Event) -> Value {
 
 /// The values of a list in a query or form, whichever way it is written.
 fn values<'a>(pairs: &'a [(String, String)], name: &str) -> Vec<&'a str> {
-    let own = pairs.iter().filter(|(key, _)| key.split('[').next() == Some(name));
+    let own = pairs
+        .iter()
+        .filter(|(key, _)| key.split('[').next() == Some(name));
     own.map(|(_, value)| value.as_str()).collect()
 }
 
@@ -179,20 +216,42 @@ fn page<T>(
     id: impl Fn(&T) -> String,
     shown: impl Fn(&T) -> Value,
 ) -> Answer {
-    let (cursor, usual) = if is_v2(asked) { ("page", "20") } else { ("starting_after", "10") };
-    only(asked.query.iter().map(|(name, _)| name), &[filters, &["limit", cursor]].concat())?;
-    let limit = asked.param("limit").unwrap_or(usual).parse::<usize>().ok().filter(|limit| (1..=100).contains(limit));
-    let limit = limit.ok_or_else(|| invalid("limit"))?.min(world.longest_page);
+    let (cursor, usual) = if is_v2(asked) {
+        ("page", "20")
+    } else {
+        ("starting_after", "10")
+    };
+    only(
+        asked.query.iter().map(|(name, _)| name),
+        &[filters, &["limit", cursor]].concat(),
+    )?;
+    let limit = asked
+        .param("limit")
+        .unwrap_or(usual)
+        .parse::<usize>()
+        .ok()
+        .filter(|limit| (1..=100).contains(limit));
+    let limit = limit
+        .ok_or_else(|| invalid("limit"))?
+        .min(world.longest_page);
     let start = match asked.param(cursor) {
-        Some(after) => 1 + all.iter().position(|it| id(it) == after).ok_or_else(|| invalid(cursor))?,
+        Some(after) => {
+            1 + all
+                .iter()
+                .position(|it| id(it) == after)
+                .ok_or_else(|| invalid(cursor))?
+        }
         None => 0,
     };
     let end = all.len().min(start + limit);
     let data: Vec<Value> = all[start..end].iter().map(shown).collect();
     Ok(if is_v2(asked) {
         let kept = asked.query.iter().filter(|(name, _)| name != cursor);
-        let kept: String = kept.flat_map(|(name, value)| ["&", name, "=", value]).collect();
-        let next = (end < all.len()).then(|| format!("{}?page={}{kept}", asked.path, id(&all[end - 1])));
+        let kept: String = kept
+            .flat_map(|(name, value)| ["&", name, "=", value])
+            .collect();
+        let next =
+            (end < all.len()).then(|| format!("{}?page={}{kept}", asked.path, id(&all[end - 1])));
         json!({ "data": data, "next_page_url": next, "previous_page_url": null })
     } else {
         json!({ "object": "list", "url": asked.path, "has_more": end < all.len(), "data": data })
@@ -201,17 +260,37 @@ fn page<T>(
 
 /// The events that this request can see, newest first.
 fn visible<'a>(world: &'a World, asked: &Asked) -> Vec<&'a Event> {
-    let (oldest, owner, wants_thin) = (Utc::now() - TimeDelta::days(30), acting_as(asked), is_v2(asked));
+    let (oldest, owner, wants_thin) = (
+        Utc::now() - TimeDelta::days(30),
+        acting_as(asked),
+        is_v2(asked),
+    );
     let mut events = world.listed();
-    events.retain(|event| event.at > oldest && account(event) == owner && is_thin(event) == wants_thin);
+    events.retain(|event| {
+        event.at > oldest && account(event) == owner && is_thin(event) == wants_thin
+    });
     events
 }
 
 fn events(world: &World, asked: &Asked) -> Answer {
     let mut events = visible(world, asked);
-    let time = |at: DateTime<Utc>| if is_v2(asked) { at.timestamp_millis() } else { at.timestamp() };
-    for (name, value) in asked.query.iter().filter(|(name, _)| name.starts_with("created")) {
-        let bound = if is_v2(asked) { value.parse().ok().map(time) } else { value.parse().ok() };
+    let time = |at: DateTime<Utc>| {
+        if is_v2(asked) {
+            at.timestamp_millis()
+        } else {
+            at.timestamp()
+        }
+    };
+    for (name, value) in asked
+        .query
+        .iter()
+        .filter(|(name, _)| name.starts_with("created"))
+    {
+        let bound = if is_v2(asked) {
+            value.parse().ok().map(time)
+        } else {
+            value.parse().ok()
+        };
         let bound: i64 = bound.ok_or_else(|| invalid(name))?;
         let range = match name.as_str() {
             "created[gte]" => bound..=i64::MAX,
@@ -277,13 +356,23 @@ impl Written {
     fn of(asked: &Asked, is_new: bool) -> Result<Self, Reply> {
         if !is_v2(asked) {
             let form = asked.form();
-            let own: &[&str] = if is_new { &["api_version", "connect"] } else { &["disabled"] };
-            only(form.iter().map(|(name, _)| name), &[own, &["url", "enabled_events", "description"]].concat())?;
+            let own: &[&str] = if is_new {
+                &["api_version", "connect"]
+            } else {
+                &["disabled"]
+            };
+            only(
+                form.iter().map(|(name, _)| name),
+                &[own, &["url", "enabled_events", "description"]].concat(),
+            )?;
             let one = |name: &str| values(&form, name).first().map(|&value| value.to_owned());
             let is_true = |name: &str| one(name).map(|value| value == "true");
             return Ok(Self {
                 url: one("url"),
-                events: values(&form, "enabled_events").into_iter().map(str::to_owned).collect(),
+                events: values(&form, "enabled_events")
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
                 disabled: is_true("disabled"),
                 shape: Shape {
                     is_connect: is_true("connect") == Some(true),
@@ -294,13 +383,40 @@ impl Written {
             });
         }
         let body = asked.json();
-        let own: &[&str] = if is_new { &["type", "event_payload", "events_from", "snapshot_api_version"] } else { &[] };
+        let own: &[&str] = if is_new {
+            &[
+                "type",
+                "event_payload",
+                "events_from",
+                "snapshot_api_version",
+            ]
+        } else {
+            &[]
+        };
         let names = body.as_object().ok_or_else(|| invalid("body"))?.keys();
-        only(names, &[own, &["name", "description", "enabled_events", "webhook_endpoint", "include"]].concat())?;
-        if let Some(lacking) = ["name", "type", "event_payload"].iter().find(|name| is_new && body[**name].is_null()) {
+        only(
+            names,
+            &[
+                own,
+                &[
+                    "name",
+                    "description",
+                    "enabled_events",
+                    "webhook_endpoint",
+                    "include",
+                ],
+            ]
+            .concat(),
+        )?;
+        if let Some(lacking) = ["name", "type", "event_payload"]
+            .iter()
+            .find(|name| is_new && body[**name].is_null())
+        {
             return Err(invalid(lacking));
         }
-        let texts = |name: &str| serde_json::from_value::<Vec<String>>(body[name].clone()).unwrap_or_default();
+        let texts = |name: &str| {
+            serde_json::from_value::<Vec<String>>(body[name].clone()).unwrap_or_default()
+        };
         Ok(Self {
             url: body["webhook_endpoint"]["url"].as_str().map(str::to_owned),
             events: texts("enabled_events"),
@@ -308,7 +424,9 @@ impl Written {
             shape: Shape {
                 number: 0,
                 is_thin: body["event_payload"] == "thin",
-                is_connect: texts("events_from").iter().any(|scope| scope == "@accounts"),
+                is_connect: texts("events_from")
+                    .iter()
+                    .any(|scope| scope == "@accounts"),
                 pinned: body["snapshot_api_version"].as_str().map(str::to_owned),
             },
             included: texts("include"),
@@ -319,7 +437,9 @@ impl Written {
     fn apply(&self, shape: &Shape, hook: &mut Hook, asked: &Asked) -> Answer {
         let is_offered = |name: &String| {
             let is_thin = name.starts_with("v1.") || name.starts_with("v2.");
-            is_thin == shape.is_thin && (name == "*" || !name.contains('*')) && !UNOFFERED.contains(&name.as_str())
+            is_thin == shape.is_thin
+                && (name == "*" || !name.contains('*'))
+                && !UNOFFERED.contains(&name.as_str())
         };
         if let Some(at) = self.events.iter().position(|name| !is_offered(name)) {
             return Err(invalid(&format!("enabled_events[{at}]")));
@@ -329,7 +449,12 @@ impl Written {
         }
         hook.url = self.url.clone().unwrap_or_else(|| hook.url.clone());
         hook.enabled = self.disabled.map_or(hook.enabled, |disabled| !disabled);
-        Ok(shown(shape, hook, asked, &self.included.iter().map(String::as_str).collect::<Vec<_>>()))
+        Ok(shown(
+            shape,
+            hook,
+            asked,
+            &self.included.iter().map(String::as_str).collect::<Vec<_>>(),
+        ))
     }
 }
 
@@ -337,41 +462,76 @@ impl Stripe {
     /// Every endpoint, newest first.
     pub fn endpoints<'a>(&'a self, world: &'a World) -> Vec<(&'a Shape, &'a Hook)> {
         let others = self.others.iter().rev().map(|(shape, hook)| (shape, hook));
-        [(&self.shape, &world.hook)].into_iter().chain(others).filter(|(_, hook)| hook.exists).collect()
+        [(&self.shape, &world.hook)]
+            .into_iter()
+            .chain(others)
+            .filter(|(_, hook)| hook.exists)
+            .collect()
     }
 
     fn admit(&self, world: &World, asked: &Asked) -> Result<(), Reply> {
-        let key = asked.bearer().map(str::to_owned).or(asked.basic().map(|(user, _)| user)).unwrap_or_default();
+        let key = asked
+            .bearer()
+            .map(str::to_owned)
+            .or(asked.basic().map(|(user, _)| user))
+            .unwrap_or_default();
         if key != world.token {
             // Stripe masks most of it. Hookgate must not rely on that.
-            return Err(refusal(401, "api_key_expired", &format!("Expired API Key provided: {key}")));
+            return Err(refusal(
+                401,
+                "api_key_expired",
+                &format!("Expired API Key provided: {key}"),
+            ));
         }
         if is_v2(asked) && asked.header("stripe-version").is_none() {
-            return Err(refusal(400, "invalid_api_version", "You did not provide an API version."));
+            return Err(refusal(
+                400,
+                "invalid_api_version",
+                "You did not provide an API version.",
+            ));
         }
-        if let Some(account) = acting_as(asked).filter(|account| !self.accounts.contains_key(*account)) {
-            return Err(refusal(403, "account_invalid", &format!("The key has no access to account '{account}'.")));
+        if let Some(account) =
+            acting_as(asked).filter(|account| !self.accounts.contains_key(*account))
+        {
+            return Err(refusal(
+                403,
+                "account_invalid",
+                &format!("The key has no access to account '{account}'."),
+            ));
         }
-        if self.forbidden.iter().any(|path| asked.path.starts_with(path)) { Err(self.error(403)) } else { Ok(()) }
+        if self
+            .forbidden
+            .iter()
+            .any(|path| asked.path.starts_with(path))
+        {
+            Err(self.error(403))
+        } else {
+            Ok(())
+        }
     }
 
     fn route(&mut self, world: &mut World, asked: &Asked) -> Answer {
         let segments = asked.segments();
         let (resource, rest) = match segments.as_slice() {
-            ["v1", "webhook_endpoints", rest @ ..] | ["v2", "core", "event_destinations", rest @ ..] => ("hooks", rest),
+            ["v1", "webhook_endpoints", rest @ ..]
+            | ["v2", "core", "event_destinations", rest @ ..] => ("hooks", rest),
             ["v1", "events", rest @ ..] | ["v2", "core", "events", rest @ ..] => ("events", rest),
             ["v1", "accounts", rest @ ..] => ("accounts", rest),
             rest => ("", rest),
         };
         match (asked.method.as_str(), resource, rest) {
             ("GET", "events", []) => events(world, asked),
-            ("GET", "events", [id]) => {
-                visible(world, asked).into_iter().find(|event| event.id == *id).map(listed).ok_or_else(|| missing(id))
-            }
+            ("GET", "events", [id]) => visible(world, asked)
+                .into_iter()
+                .find(|event| event.id == *id)
+                .map(listed)
+                .ok_or_else(|| missing(id)),
             // As Stripe's CLI asks: <https://docs.stripe.com/cli/events/resend>.
             ("POST", "events", [id, "retry"]) if !is_v2(asked) => {
                 let form = asked.form();
-                let is_it = |event: &&Event| event.id == *id && account(event) == values(&form, "account").pop();
+                let is_it = |event: &&Event| {
+                    event.id == *id && account(event) == values(&form, "account").pop()
+                };
                 let event = world.events.iter().find(is_it).ok_or_else(|| missing(id))?;
                 if values(&form, "webhook_endpoint") != [self.shape.id()] {
                     return Err(invalid("webhook_endpoint"));
@@ -380,7 +540,11 @@ impl Stripe {
                 Ok(listed(event))
             }
             ("GET", "accounts", []) => {
-                let all: Vec<_> = self.accounts.iter().map(|(id, at)| (id.clone(), at.timestamp())).collect();
+                let all: Vec<_> = self
+                    .accounts
+                    .iter()
+                    .map(|(id, at)| (id.clone(), at.timestamp()))
+                    .collect();
                 let shown = |(id, at): &(String, i64)| json!({ "id": id, "object": "account", "created": at });
                 page(world, asked, &[], &all, |it| it.0.clone(), shown)
             }
@@ -388,19 +552,29 @@ impl Stripe {
                 let (mut all, included) = (self.endpoints(world), values(&asked.query, "include"));
                 all.retain(|(shape, _)| is_v2(asked) || !shape.is_thin);
                 let filters: &[&str] = if is_v2(asked) { &["include"] } else { &[] };
-                page(world, asked, filters, &all, |it| it.0.id(), |it| shown(it.0, it.1, asked, &included))
+                page(
+                    world,
+                    asked,
+                    filters,
+                    &all,
+                    |it| it.0.id(),
+                    |it| shown(it.0, it.1, asked, &included),
+                )
             }
             ("POST", "hooks", []) => self.create(world, asked),
             (method, "hooks", [id, action @ ..]) => {
                 let others = self.others.iter_mut().map(|(shape, hook)| (&*shape, hook));
                 let mut all = [(&self.shape, &mut world.hook)].into_iter().chain(others);
-                let found =
-                    all.find(|(shape, hook)| hook.exists && shape.id() == *id && (is_v2(asked) || !shape.is_thin));
+                let found = all.find(|(shape, hook)| {
+                    hook.exists && shape.id() == *id && (is_v2(asked) || !shape.is_thin)
+                });
                 let (shape, hook) = found.ok_or_else(|| missing(id))?;
                 match (method, action) {
                     ("GET", []) => {}
                     ("POST", []) => return Written::of(asked, false)?.apply(shape, hook, asked),
-                    ("POST", [action @ ("enable" | "disable")]) if is_v2(asked) => hook.enabled = *action == "enable",
+                    ("POST", [action @ ("enable" | "disable")]) if is_v2(asked) => {
+                        hook.enabled = *action == "enable"
+                    }
                     ("DELETE", []) => {
                         hook.exists = false;
                         return Ok(json!({ "id": id, "deleted": true }));
@@ -416,17 +590,29 @@ impl Stripe {
     fn create(&mut self, world: &mut World, asked: &Asked) -> Answer {
         let written = Written::of(asked, true)?;
         if written.url.is_none() || written.events.is_empty() {
-            return Err(refusal(400, "parameter_missing", "The URL and `enabled_events` are required."));
+            return Err(refusal(
+                400,
+                "parameter_missing",
+                "The URL and `enabled_events` are required.",
+            ));
         }
         self.created += 1;
-        let shape = Shape { number: 1_000 + self.created, ..written.shape.clone() };
-        let mut hook =
-            Hook { created_at: Utc::now(), ..Hook::new(&format!("whsec_made_by_the_fake_{}", shape.number)) };
+        let shape = Shape {
+            number: 1_000 + self.created,
+            ..written.shape.clone()
+        };
+        let mut hook = Hook {
+            created_at: Utc::now(),
+            ..Hook::new(&format!("whsec_made_by_the_fake_{}", shape.number))
+        };
         let mut answer = written.apply(&shape, &mut hook, asked)?;
         if !is_v2(asked) {
             answer["secret"] = hook.secret.clone().into();
         }
-        self.others.push((std::mem::replace(&mut self.shape, shape), std::mem::replace(&mut world.hook, hook)));
+        self.others.push((
+            std::mem::replace(&mut self.shape, shape),
+            std::mem::replace(&mut world.hook, hook),
+        ));
         Ok(answer)
     }
 }

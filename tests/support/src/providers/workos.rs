@@ -19,7 +19,10 @@ fn time(at: DateTime<Utc>) -> String {
 }
 
 fn invalid(code: &str, field: &str) -> Reply {
-    Reply::json(422, &json!({ "message": "Validation failed.", "errors": [{ "code": code, "field": field }] }))
+    Reply::json(
+        422,
+        &json!({ "message": "Validation failed.", "errors": [{ "code": code, "field": field }] }),
+    )
 }
 
 fn body(event: &Event) -> Value {
@@ -34,9 +37,18 @@ fn body(event: &Event) -> Value {
 }
 
 /// One page of `all`, which is oldest first, and of which the request asks for those that are `wanted`.
-fn list(world: &World, asked: &Asked, mut all: Vec<(Value, bool)>, polls: bool) -> Result<Value, Reply> {
-    let limit = asked.param("limit").map_or(Some(10), |limit| limit.parse::<usize>().ok());
-    let limit = limit.filter(|limit| (1..=100).contains(limit)).ok_or_else(|| invalid("invalid", "limit"))?;
+fn list(
+    world: &World,
+    asked: &Asked,
+    mut all: Vec<(Value, bool)>,
+    polls: bool,
+) -> Result<Value, Reply> {
+    let limit = asked
+        .param("limit")
+        .map_or(Some(10), |limit| limit.parse::<usize>().ok());
+    let limit = limit
+        .filter(|limit| (1..=100).contains(limit))
+        .ok_or_else(|| invalid("invalid", "limit"))?;
     if asked.param("order") != Some("asc") {
         all.reverse();
     }
@@ -44,14 +56,24 @@ fn list(world: &World, asked: &Asked, mut all: Vec<(Value, bool)>, polls: bool) 
         let place = all.iter().position(|(entry, _)| entry["id"] == after);
         all.drain(..=place.ok_or_else(|| invalid("invalid", "after"))?);
     }
-    let rest: Vec<Value> = all.into_iter().filter_map(|(entry, wanted)| wanted.then_some(entry)).collect();
+    let rest: Vec<Value> = all
+        .into_iter()
+        .filter_map(|(entry, wanted)| wanted.then_some(entry))
+        .collect();
     let page = &rest[..rest.len().min(world.longest_page).min(limit)];
-    let after = page.last().filter(|_| polls || page.len() < rest.len()).map(|last| &last["id"]);
+    let after = page
+        .last()
+        .filter(|_| polls || page.len() < rest.len())
+        .map(|last| &last["id"]);
     Ok(json!({ "object": "list", "data": page, "list_metadata": { "after": after } }))
 }
 
 fn events(world: &World, asked: &Asked) -> Result<Value, Reply> {
-    let types = asked.query.iter().filter(|(name, _)| name == "events").flat_map(|(_, value)| value.split(','));
+    let types = asked
+        .query
+        .iter()
+        .filter(|(name, _)| name == "events")
+        .flat_map(|(_, value)| value.split(','));
     let types: Vec<&str> = types.collect();
     if types.is_empty() {
         return Err(invalid("required", "events"));
@@ -60,11 +82,20 @@ fn events(world: &World, asked: &Asked) -> Result<Value, Reply> {
         return Err(invalid("invalid", "events"));
     }
     let end = |name: &str| {
-        let read = |text: &str| text.parse::<DateTime<Utc>>().ok().filter(|_| text.ends_with('Z'));
-        asked.param(name).map(|text| read(text).ok_or_else(|| invalid("invalid", name))).transpose()
+        let read = |text: &str| {
+            text.parse::<DateTime<Utc>>()
+                .ok()
+                .filter(|_| text.ends_with('Z'))
+        };
+        asked
+            .param(name)
+            .map(|text| read(text).ok_or_else(|| invalid("invalid", name)))
+            .transpose()
     };
     let (start, end, now) = (end("range_start")?, end("range_end")?, Utc::now());
-    if start.is_some_and(|start| asked.param("after").is_some() || end.unwrap_or(now) - start > KEEPS) {
+    if start
+        .is_some_and(|start| asked.param("after").is_some() || end.unwrap_or(now) - start > KEEPS)
+    {
         return Err(invalid("invalid", "range_start"));
     }
     let is_wanted = |event: &Event| {
@@ -72,7 +103,17 @@ fn events(world: &World, asked: &Asked) -> Result<Value, Reply> {
             && event.at > start.unwrap_or(now - KEEPS).max(now - KEEPS)
             && end.is_none_or(|end| event.at < end)
     };
-    list(world, asked, world.listed().into_iter().rev().map(|event| (body(event), is_wanted(event))).collect(), true)
+    list(
+        world,
+        asked,
+        world
+            .listed()
+            .into_iter()
+            .rev()
+            .map(|event| (body(event), is_wanted(event)))
+            .collect(),
+        true,
+    )
 }
 
 /// Another application's endpoint comes first.
@@ -125,7 +166,9 @@ impl Fake for Workos {
     }
 
     fn error(&self, status: u16) -> Reply {
-        let message = http::StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
+        let message = http::StatusCode::from_u16(status)
+            .ok()
+            .and_then(|status| status.canonical_reason());
         Reply::json(status, &json!({ "message": message }))
     }
 }

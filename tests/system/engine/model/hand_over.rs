@@ -40,11 +40,19 @@ struct World<'a> {
 
 impl World<'_> {
     fn demand(&self, holds: bool, rule: &str) {
-        assert!(holds, "\nhistory {}: hand-over: {rule}\n{:#?}", self.seed, self.reference);
+        assert!(
+            holds,
+            "\nhistory {}: hand-over: {rule}\n{:#?}",
+            self.seed, self.reference
+        );
     }
 
     async fn execute(&mut self, sql: &str) {
-        self.stage.observer.execute(AssertSqlSafe(sql)).await.unwrap();
+        self.stage
+            .observer
+            .execute(AssertSqlSafe(sql))
+            .await
+            .unwrap();
     }
 
     /// The tasks that have a claim.
@@ -58,7 +66,10 @@ impl World<'_> {
             tokio::time::sleep(Duration::from_millis(1)).await;
             while let Ok(started) = self.process.started.try_recv() {
                 let is_its_turn = self.reference.start(started.delivery);
-                self.demand(is_its_turn && started.attempt == 1, "a job runs twice, or out of order");
+                self.demand(
+                    is_its_turn && started.attempt == 1,
+                    "a job runs twice, or out of order",
+                );
                 self.running.push(started);
             }
         }
@@ -66,25 +77,47 @@ impl World<'_> {
 
     /// Records a new event as `receive/write.rs` does, with one thing out of the ordinary.
     async fn send(&mut self, key: u8, twist: &'static str) {
-        let arrival = |_| self.stage.arrival(&uuid::Uuid::new_v4().to_string(), key, Subscribers::Ordered, 0).unwrap();
+        let arrival = |_| {
+            self.stage
+                .arrival(
+                    &uuid::Uuid::new_v4().to_string(),
+                    key,
+                    Subscribers::Ordered,
+                    0,
+                )
+                .unwrap()
+        };
         let has_twin = twist == "twin" && self.reference.has_lanes;
         let mut arrivals: Vec<_> = (0..=u8::from(has_twin)).map(arrival).collect();
         match twist {
             "large" => arrivals[0].body = vec![b' '; 40_000].into(),
             "stop" => self.process.worker.stop.cancel(),
-            "registry" => self.execute("update hookgate.registry set generation = generation + 1").await,
+            "registry" => {
+                self.execute("update hookgate.registry set generation = generation + 1")
+                    .await
+            }
             _ => {}
         }
         let table = registry::load(&self.stage.pool).await.unwrap();
         let mut rows = NewRows::default();
-        arrivals.iter().for_each(|arrival| arrival.push_into(&mut rows, table.source("s").unwrap(), &table));
+        arrivals
+            .iter()
+            .for_each(|arrival| arrival.push_into(&mut rows, table.source("s").unwrap(), &table));
         if twist == "late" {
             let answered_at = Utc::now() - TimeDelta::microseconds(1);
-            rows.deliveries[0].place = Some(Place { received_at: answered_at, answered_at, is_unsure: false });
+            rows.deliveries[0].place = Some(Place {
+                received_at: answered_at,
+                answered_at,
+                is_unsure: false,
+            });
         }
         rows.deliveries[0].events += i32::from(twist == "events");
-        let (_, before, after) = TWISTS.iter().find(|(name, ..)| *name == twist).unwrap_or(&("", "select", "select"));
-        self.execute(&before.replace("KEY", &hex::encode(rows.receipts[0].key))).await;
+        let (_, before, after) = TWISTS
+            .iter()
+            .find(|(name, ..)| *name == twist)
+            .unwrap_or(&("", "select", "select"));
+        self.execute(&before.replace("KEY", &hex::encode(rows.receipts[0].key)))
+            .await;
         let breakers = Arc::clone(&self.process.worker.breakers);
         let read_breakers = async || {
             breakers.expire();
@@ -97,7 +130,8 @@ impl World<'_> {
         // A search sees no job, and then the breaker closes.
         if matches!(twist, "blind search" | "probe elsewhere") {
             read_breakers().await;
-            self.execute("begin; select from hookgate.breakers for update").await;
+            self.execute("begin; select from hookgate.breakers for update")
+                .await;
             if let Some(poll) = self.process.poll().await.unwrap() {
                 assert!(poll.await.unwrap().unwrap().claims.is_empty());
             }
@@ -105,37 +139,56 @@ impl World<'_> {
             read_breakers().await;
         }
         if twist == "search" {
-            drop(self.process.worker.claim_requests(&table, std::time::Instant::now()));
+            drop(
+                self.process
+                    .worker
+                    .claim_requests(&table, std::time::Instant::now()),
+            );
         }
 
         let objections = self.reference.objections(key, twist);
         let reservation = self.stage.wakes[0].taker().unwrap().reserve(&rows, &table);
         let offer = reservation.as_ref().map(|reservation| reservation.offer());
-        let written = record::record(&mut self.stage.observer, table.generation, &rows, offer).await.unwrap();
+        let written = record::record(&mut self.stage.observer, table.generation, &rows, offer)
+            .await
+            .unwrap();
         let is_taken = !written.taken.is_empty();
         self.demand(
             is_taken == objections.is_empty(),
             &format!("taken: {is_taken}, with the objections {objections:?}"),
         );
-        self.demand(is_taken != written.has_queued, "nobody is told of a queued job");
+        self.demand(
+            is_taken != written.has_queued,
+            "nobody is told of a queued job",
+        );
         if objections.len() <= 1 {
             self.decisive.insert(objections.first().unwrap_or(&""));
         }
         self.execute(after).await;
         read_breakers().await;
-        self.reference.note(arrivals.iter().map(|arrival| Job::new(arrival.id, key)), twist);
+        self.reference.note(
+            arrivals.iter().map(|arrival| Job::new(arrival.id, key)),
+            twist,
+        );
         if let Some(reservation) = reservation.filter(|_| twist != "unconfirmed") {
             let is_slow = twist == "slow" && is_taken;
             if is_slow {
                 tokio::time::sleep(STALE).await;
-                self.execute("alter table hookgate.jobs add constraint no_return check (false) not valid").await;
+                self.execute(
+                    "alter table hookgate.jobs add constraint no_return check (false) not valid",
+                )
+                .await;
             }
             reservation.start(&rows, &table, &written);
             if is_slow {
                 let before = self.running.len();
                 self.settle().await;
-                self.demand(self.running.len() == before, "a job has started after a slow recording");
-                self.execute("alter table hookgate.jobs drop constraint no_return").await;
+                self.demand(
+                    self.running.len() == before,
+                    "a job has started after a slow recording",
+                );
+                self.execute("alter table hookgate.jobs drop constraint no_return")
+                    .await;
             }
         }
         sweep(&self.process.worker, &self.stage.pool).await.unwrap();
@@ -157,7 +210,9 @@ impl World<'_> {
                 return self.reference.searched(free > 0);
             }
             let is_cut = claims.len() == free;
-            claims.into_iter().for_each(|claim| drop(self.process.worker.start(claim)));
+            claims
+                .into_iter()
+                .for_each(|claim| drop(self.process.worker.start(claim)));
             self.settle().await;
             if is_cut {
                 return self.reference.searched(false);
@@ -172,7 +227,9 @@ impl World<'_> {
     }
 
     async fn end(&mut self, task: usize) {
-        let Started { delivery, commands, .. } = self.running.remove(task);
+        let Started {
+            delivery, commands, ..
+        } = self.running.remove(task);
         self.reference.jobs.retain(|job| job.delivery != delivery);
         assert!(commands.send(Command::End(End::Ok)).is_ok());
         self.settle().await;
@@ -202,15 +259,26 @@ impl World<'_> {
     /// After a slow recording, the real writer makes no offer.
     async fn with_a_slow_database(&mut self) {
         let slow = format!("check (pg_sleep({}) is not null)", STALE.as_secs_f64());
-        self.execute(&format!("alter table hookgate.jobs add constraint slow {slow}")).await;
+        self.execute(&format!(
+            "alter table hookgate.jobs add constraint slow {slow}"
+        ))
+        .await;
         for is_first in [true, false] {
-            let arrival = self.stage.arrival(&is_first.to_string(), 0, Subscribers::Ordered, 0).unwrap();
-            self.reference.note([Job::new(arrival.id, 0)].into_iter(), "");
+            let arrival = self
+                .stage
+                .arrival(&is_first.to_string(), 0, Subscribers::Ordered, 0)
+                .unwrap();
+            self.reference
+                .note([Job::new(arrival.id, 0)].into_iter(), "");
             self.stage.send(&self.stage.gateway, arrival).await.unwrap();
             self.settle().await;
-            self.demand(self.running.is_empty(), "a job is handed over although the database is slow");
+            self.demand(
+                self.running.is_empty(),
+                "a job is handed over although the database is slow",
+            );
             if is_first {
-                self.execute("alter table hookgate.jobs drop constraint slow").await;
+                self.execute("alter table hookgate.jobs drop constraint slow")
+                    .await;
             }
             self.work_off().await;
         }
@@ -222,11 +290,23 @@ impl World<'_> {
         // Such a worker makes a claim only when its survey has found work.
         if self.reference.option == "turns" {
             self.send(0, "").await;
-            let polled = self.process.poll().await.unwrap().unwrap().await.unwrap().unwrap();
+            let polled = self
+                .process
+                .poll()
+                .await
+                .unwrap()
+                .unwrap()
+                .await
+                .unwrap()
+                .unwrap();
             self.demand(polled.claims.len() == 1, "the survey has missed a job");
         }
         if self.reference.option == "pull" {
-            self.process.worker.lend("ordered", "claim", 1, Duration::ZERO, || false).await.unwrap();
+            self.process
+                .worker
+                .lend("ordered", "claim", 1, Duration::ZERO, || false)
+                .await
+                .unwrap();
             self.reference.searched(true);
         }
         // The other models run the jobs of such handlers.
@@ -243,9 +323,14 @@ impl World<'_> {
             let key = random.random_range(0..3);
             match random.random_range(0..20) {
                 0..5 => self.send(key, "").await,
-                5..9 => self.send(key, TWISTS[random.random_range(0..TWISTS.len())].0).await,
+                5..9 => {
+                    self.send(key, TWISTS[random.random_range(0..TWISTS.len())].0)
+                        .await
+                }
                 9..11 => self.work_off().await,
-                11..16 if !self.running.is_empty() => self.end(random.random_range(0..self.running.len())).await,
+                11..16 if !self.running.is_empty() => {
+                    self.end(random.random_range(0..self.running.len())).await
+                }
                 _ => self.search_if_told().await,
             }
         }
@@ -256,22 +341,55 @@ impl World<'_> {
 
 #[tokio::test]
 async fn a_job_is_handed_over_exactly_if_nothing_speaks_against_it() {
-    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.unwrap();
+    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+        .await
+        .unwrap();
     let first = from_environment("HOOKGATE_MODEL_SEED", SEED);
-    let histories = from_environment("HOOKGATE_MODEL_HISTORIES", from_environment("HOOKGATE_MODEL_SECONDS", 0).max(40));
+    let histories = from_environment(
+        "HOOKGATE_MODEL_HISTORIES",
+        from_environment("HOOKGATE_MODEL_SECONDS", 0).max(40),
+    );
     let mut decisive = BTreeSet::new();
     for seed in first..first + histories {
-        let (option, has_lanes) = HANDLERS.get(seed as usize % 40).copied().unwrap_or(("", seed % 3 > 0));
+        let (option, has_lanes) = HANDLERS
+            .get(seed as usize % 40)
+            .copied()
+            .unwrap_or(("", seed % 3 > 0));
         let reference = Reference::new(option, has_lanes);
         let handler = reference.handler();
-        registry::declare(&stage.pool, &[stage::source()], &[handler.row()], 1).await.unwrap();
-        let Stage { pool, engines, table, wakes, .. } = &stage;
-        let process =
-            Process::new(pool.clone(), engines[0].clone(), table.clone(), Arc::clone(&wakes[0]), vec![handler]);
+        registry::declare(&stage.pool, &[stage::source()], &[handler.row()], 1)
+            .await
+            .unwrap();
+        let Stage {
+            pool,
+            engines,
+            table,
+            wakes,
+            ..
+        } = &stage;
+        let process = Process::new(
+            pool.clone(),
+            engines[0].clone(),
+            table.clone(),
+            Arc::clone(&wakes[0]),
+            vec![handler],
+        );
         introduce(&process.worker, pool).await.unwrap();
         wakes[0].hand_over_to(&process.worker);
-        World { stage: &mut stage, seed, reference, process, running: Vec::new(), decisive: &mut decisive }.run().await;
+        World {
+            stage: &mut stage,
+            seed,
+            reference,
+            process,
+            running: Vec::new(),
+            decisive: &mut decisive,
+        }
+        .run()
+        .await;
         stage.clear().await.unwrap();
     }
-    assert!(histories < 40 || decisive.len() == OBJECTIONS + 1, "only these have decided: {decisive:?}");
+    assert!(
+        histories < 40 || decisive.len() == OBJECTIONS + 1,
+        "only these have decided: {decisive:?}"
+    );
 }

@@ -29,8 +29,17 @@ pub(super) struct Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "history {:#018x}, {} operations: {}", self.seed, self.length, self.found)?;
-        writeln!(f, "made shorter, {} operations: {}", self.operations.len(), self.violation)?;
+        writeln!(
+            f,
+            "history {:#018x}, {} operations: {}",
+            self.seed, self.length, self.found
+        )?;
+        writeln!(
+            f,
+            "made shorter, {} operations: {}",
+            self.operations.len(),
+            self.violation
+        )?;
         for operation in &self.operations {
             writeln!(f, "  {operation:?}")?;
         }
@@ -43,7 +52,9 @@ pub(super) async fn run(stage: &mut Stage, seed: u64) -> Result<Ledger, Box<Fail
     let mut operations = Vec::new();
     match drawn(stage, seed, &mut operations).await {
         Ok(ledger) => Ok(ledger),
-        Err(violation) => Err(Box::new(shrink(stage.options(), seed, operations, violation).await)),
+        Err(violation) => Err(Box::new(
+            shrink(stage.options(), seed, operations, violation).await,
+        )),
     }
 }
 
@@ -68,7 +79,11 @@ fn comes_to_its_end(seed: u64) -> bool {
     (seed / 24).is_multiple_of(4)
 }
 
-async fn drawn(stage: &mut Stage, seed: u64, operations: &mut Vec<Operation>) -> Result<Ledger, Violation> {
+async fn drawn(
+    stage: &mut Stage,
+    seed: u64,
+    operations: &mut Vec<Operation>,
+) -> Result<Ledger, Violation> {
     let mut random = Random::new(seed);
     let length = SHORTEST + random.below(16);
     let mut world = World::begin(stage, polls(seed), policy(seed)).await?;
@@ -113,7 +128,12 @@ fn ledger(mut world: World<'_>, happened: usize) -> Ledger {
 
 /// Shrinks a failing history by removing operations, as long as the same rule is still broken. Tries large chunks first
 /// and single operations last. Each try uses a new `Stage`, because a failed run may still hold locks.
-async fn shrink(options: PgConnectOptions, seed: u64, all: Vec<Operation>, found: Violation) -> Failure {
+async fn shrink(
+    options: PgConnectOptions,
+    seed: u64,
+    all: Vec<Operation>,
+    found: Violation,
+) -> Failure {
     let began = Instant::now();
     let (mut operations, mut violation) = (all.clone(), found.clone());
     let mut size = operations.len().div_ceil(2);
@@ -123,9 +143,13 @@ async fn shrink(options: PgConnectOptions, seed: u64, all: Vec<Operation>, found
         while at < operations.len() && began.elapsed() < SHRINKING {
             let mut fewer = operations.clone();
             fewer.drain(at..(at + size).min(fewer.len()));
-            let Ok(mut stage) = Stage::set(options.clone()).await else { break };
+            let Ok(mut stage) = Stage::set(options.clone()).await else {
+                break;
+            };
             match run_operations(&mut stage, seed, &fewer).await {
-                Err(other) if rule(&other) == rule(&found) => (operations, violation, shorter) = (fewer, other, true),
+                Err(other) if rule(&other) == rule(&found) => {
+                    (operations, violation, shorter) = (fewer, other, true)
+                }
                 _ => at += size,
             }
         }
@@ -133,7 +157,13 @@ async fn shrink(options: PgConnectOptions, seed: u64, all: Vec<Operation>, found
             size /= 2;
         }
     }
-    Failure { seed, found, length: all.len(), operations, violation }
+    Failure {
+        seed,
+        found,
+        length: all.len(),
+        operations,
+        violation,
+    }
 }
 
 /// Identifies a violation by the start of its message. Shrinking uses this to check that a shorter test case still

@@ -52,7 +52,11 @@ fn random_histories_come_out_as_the_reference_says() {
     let seed = from_environment("HOOKGATE_MODEL_SEED", SEED);
     let asked = std::env::var("HOOKGATE_MODEL_HISTORIES").is_ok();
     let histories = from_environment("HOOKGATE_MODEL_HISTORIES", u64::MAX);
-    let limit = if asked { u64::from(u32::MAX) } else { from_environment("HOOKGATE_MODEL_SECONDS", SECONDS) };
+    let limit = if asked {
+        u64::from(u32::MAX)
+    } else {
+        from_environment("HOOKGATE_MODEL_SECONDS", SECONDS)
+    };
     let run = Run {
         seed,
         histories,
@@ -78,7 +82,11 @@ fn random_histories_come_out_as_the_reference_says() {
         began.elapsed().as_secs_f64()
     );
     assert!(told.is_ok());
-    assert!(failures.is_empty(), "{}", failures.iter().map(Failure::to_string).collect::<String>());
+    assert!(
+        failures.is_empty(),
+        "{}",
+        failures.iter().map(Failure::to_string).collect::<String>()
+    );
     assert!(ledger.histories > 0, "no history came to its end");
 }
 
@@ -97,12 +105,15 @@ impl Run {
     /// Runs random test cases until the limit on cases, time or failures is reached.
     #[tokio::main(flavor = "current_thread")]
     async fn work(&self) {
-        let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.expect("a stage");
+        let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+            .await
+            .expect("a stage");
         let mut own = Ledger::default();
         let began = Instant::now();
         loop {
             let n = self.next.fetch_add(1, Ordering::Relaxed);
-            let failed = self.failures.lock().expect("no thread panicked").len() >= self.most_failures;
+            let failed =
+                self.failures.lock().expect("no thread panicked").len() >= self.most_failures;
             // Ignore the time limit until this thread has completed one test case, so that even a slow machine tests
             // something.
             let is_over = own.histories > 0 && began.elapsed() >= self.limit;
@@ -112,9 +123,14 @@ impl Run {
             match history::run(&mut stage, self.seed.wrapping_add(n)).await {
                 Ok(ledger) => own.add(&ledger),
                 Err(failure) => {
-                    self.failures.lock().expect("no thread panicked").push(*failure);
+                    self.failures
+                        .lock()
+                        .expect("no thread panicked")
+                        .push(*failure);
                     // The failed case may still hold locks, so continue in a new database.
-                    stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.expect("a stage");
+                    stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+                        .await
+                        .expect("a stage");
                 }
             }
             if own.histories.is_multiple_of(VACUUM_EVERY) {
@@ -126,5 +142,8 @@ impl Run {
 }
 
 fn from_environment<T: FromStr>(name: &str, otherwise: T) -> T {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(otherwise)
+    std::env::var(name)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(otherwise)
 }

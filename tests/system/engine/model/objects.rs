@@ -79,9 +79,17 @@ struct World<'a> {
 
 /// Only a forward gets a provider's batch as one job.
 fn handler() -> Handler {
-    let named = || on("s", &["*"]).name("ordered").order(Order::Latest).concurrency(PLACES).timeout(LEASE);
+    let named = || {
+        on("s", &["*"])
+            .name("ordered")
+            .order(Order::Latest)
+            .concurrency(PLACES)
+            .timeout(LEASE)
+    };
     let runner = Arc::clone(named().run(process::ordered).runner());
-    let mut handler = named().complete(HandlerKind::Forward, runner).forwarding(None, false, None, None);
+    let mut handler = named()
+        .complete(HandlerKind::Forward, runner)
+        .forwarding(None, false, None, None);
     handler.policy_mut().attempts = 1000;
     handler.policy_mut().give_up_after = None;
     handler
@@ -106,18 +114,34 @@ impl World<'_> {
         if self.sometimes(Traffic::Keyless) {
             return (Object::Keyless(version), version);
         }
-        let kind = if self.sometimes(Traffic::Siblings) { self.random.random_range(1..3) } else { 0 };
-        (Object::Known { id: self.random.random_range(0..3), kind }, version)
+        let kind = if self.sometimes(Traffic::Siblings) {
+            self.random.random_range(1..3)
+        } else {
+            0
+        };
+        (
+            Object::Known {
+                id: self.random.random_range(0..3),
+                kind,
+            },
+            version,
+        )
     }
 
     async fn send(&mut self) -> Result<(), Violation> {
         let is_batch = self.sometimes(Traffic::Batches);
-        let states: Vec<_> = (0..if is_batch { 3 } else { 1 }).map(|_| self.state()).collect();
+        let states: Vec<_> = (0..if is_batch { 3 } else { 1 })
+            .map(|_| self.state())
+            .collect();
         let events: Vec<Value> = states.iter().map(event).collect();
         let stripe = find("stripe").unwrap();
         let arrival = if is_batch {
-            let batching = Provider { events: Events::Each("/events"), ..*stripe };
-            self.stage.verified(&batching, json!({"events": events}).to_string())?
+            let batching = Provider {
+                events: Events::Each("/events"),
+                ..*stripe
+            };
+            self.stage
+                .verified(&batching, json!({"events": events}).to_string())?
         } else {
             self.stage.verified(stripe, events[0].to_string())?
         };
@@ -130,19 +154,25 @@ impl World<'_> {
         } else if !is_batch && self.random.random_bool(0.2) {
             rows.jobs[0].object = None;
         }
-        record::record(&mut self.stage.observer, self.table.generation, &rows, None).await.unwrap();
+        record::record(&mut self.stage.observer, self.table.generation, &rows, None)
+            .await
+            .unwrap();
         self.reference.sent.insert(arrival.id, states);
         Ok(())
     }
 
     async fn claim(&mut self) -> Result<(), Violation> {
-        let Some(poll) = self.process.poll().await? else { return Ok(()) };
+        let Some(poll) = self.process.poll().await? else {
+            return Ok(());
+        };
         for claim in poll.await.unwrap().unwrap().claims {
             let (task, started) = self.process.start(claim).await?;
             if let [(object, version)] = self.reference.sent[&started.delivery][..]
                 && self.handled_alone.get(&object) >= Some(&version)
             {
-                return Err(format!("version {version} of {object:?} runs again, or after a newer one"));
+                return Err(format!(
+                    "version {version} of {object:?} runs again, or after a newer one"
+                ));
             }
             self.running.push((task, started));
         }
@@ -153,7 +183,9 @@ impl World<'_> {
         if self.running.is_empty() {
             return;
         }
-        let (task, started) = self.running.remove(self.random.random_range(0..self.running.len()));
+        let (task, started) = self
+            .running
+            .remove(self.random.random_range(0..self.running.len()));
         assert!(started.commands.send(Command::End(end)).is_ok());
         task.await.unwrap();
 
@@ -169,7 +201,9 @@ impl World<'_> {
 
     async fn end_waits(&mut self) -> Result<(), Violation> {
         self.stage.run("update hookgate.jobs set due = now(), snoozed_until = null where state = 'waiting'").await?;
-        self.stage.run("update hookgate.lanes set due = now() where state = 'ready'").await
+        self.stage
+            .run("update hookgate.lanes set due = now() where state = 'ready'")
+            .await
     }
 
     async fn has_jobs(&mut self) -> bool {
@@ -212,15 +246,33 @@ impl Reference {
 }
 
 /// Runs histories until one has a violation.
-async fn histories(seeds: std::ops::Range<u64>, traffic: &[Traffic], rule: Rule) -> Result<(), Violation> {
-    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.unwrap();
-    registry::declare(&stage.pool, &[stage::source()], &[handler().row()], 1).await.unwrap();
+async fn histories(
+    seeds: std::ops::Range<u64>,
+    traffic: &[Traffic],
+    rule: Rule,
+) -> Result<(), Violation> {
+    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+        .await
+        .unwrap();
+    registry::declare(&stage.pool, &[stage::source()], &[handler().row()], 1)
+        .await
+        .unwrap();
 
     for seed in seeds {
         let table = registry::load(&stage.pool).await.unwrap();
-        let Stage { pool, engines, wakes, .. } = &stage;
-        let process =
-            Process::new(pool.clone(), engines[0].clone(), table.clone(), Arc::clone(&wakes[0]), vec![handler()]);
+        let Stage {
+            pool,
+            engines,
+            wakes,
+            ..
+        } = &stage;
+        let process = Process::new(
+            pool.clone(),
+            engines[0].clone(),
+            table.clone(),
+            Arc::clone(&wakes[0]),
+            vec![handler()],
+        );
         introduce(&process.worker, pool).await.unwrap();
 
         let mut random = StdRng::seed_from_u64(seed);
@@ -239,7 +291,10 @@ async fn histories(seeds: std::ops::Range<u64>, traffic: &[Traffic], rule: Rule)
             reference,
             handled_alone,
         };
-        world.run().await.map_err(|violation| format!("history {seed}: objects: {violation}"))?;
+        world
+            .run()
+            .await
+            .map_err(|violation| format!("history {seed}: objects: {violation}"))?;
         stage.clear().await?;
     }
     Ok(())
@@ -248,14 +303,22 @@ async fn histories(seeds: std::ops::Range<u64>, traffic: &[Traffic], rule: Rule)
 #[tokio::test]
 async fn the_newest_state_of_every_object_reaches_the_handler() {
     let first = from_environment("HOOKGATE_MODEL_SEED", SEED);
-    let count = from_environment("HOOKGATE_MODEL_HISTORIES", from_environment("HOOKGATE_MODEL_SECONDS", 0).max(20));
-    assert_eq!(histories(first..first + count, &ALL_TRAFFIC, Rule::ByObject).await, Ok(()));
+    let count = from_environment(
+        "HOOKGATE_MODEL_HISTORIES",
+        from_environment("HOOKGATE_MODEL_SECONDS", 0).max(20),
+    );
+    assert_eq!(
+        histories(first..first + count, &ALL_TRAFFIC, Rule::ByObject).await,
+        Ok(())
+    );
 }
 
 #[tokio::test]
 async fn the_check_fails_if_a_job_replaces_all_others_of_its_lane() {
     for traffic in ALL_TRAFFIC {
-        let violation = histories(0..20, &[traffic], Rule::ByLane).await.unwrap_err();
+        let violation = histories(0..20, &[traffic], Rule::ByLane)
+            .await
+            .unwrap_err();
         assert!(violation.contains(LOST), "{traffic:?}: {violation}");
     }
 }

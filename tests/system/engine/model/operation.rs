@@ -40,9 +40,16 @@ pub(super) enum Operation {
     /// Maintenance removes lanes that are idle.
     Purge,
     /// Runs the operation `beside` while the transaction that stores the requests `held` is still open.
-    BesideT1 { held: Vec<Sending>, beside: Box<Operation> },
+    BesideT1 {
+        held: Vec<Sending>,
+        beside: Box<Operation>,
+    },
     /// Runs the operation `beside` while the transaction that stores a job's result is still open.
-    BesideStore { slot: usize, end: End, beside: Box<Operation> },
+    BesideStore {
+        slot: usize,
+        end: End,
+        beside: Box<Operation>,
+    },
     /// A worker stores a result while an uncommitted transaction is revoking the worker's claim.
     BesideRescue { slot: usize, end: End },
     /// A worker stores a result while an uncommitted redrive is returning a dead job to the same lane.
@@ -54,7 +61,11 @@ pub(super) enum Operation {
     /// An operator pauses or resumes the test's ordered handler.
     PauseHandler(bool),
     /// Runs the operation `beside` while an operator's change to a lane is still uncommitted.
-    BesideAct { key: Key, act: LaneAction, beside: Box<Operation> },
+    BesideAct {
+        key: Key,
+        act: LaneAction,
+        beside: Box<Operation>,
+    },
     /// An operator changes a lane while crash recovery is releasing that lane in an uncommitted transaction.
     ActBesideRescue(usize, LaneAction),
     /// Tries to cause a deadlock: two transactions store events for the same lanes in opposite order, while a third
@@ -148,7 +159,11 @@ impl Random {
             1 | 6 => Bent::Vanishing,
             _ => Bent::Nothing,
         };
-        Self { state: seed, bent, has_operator: seed % 5 > 1 }
+        Self {
+            state: seed,
+            bent,
+            has_operator: seed % 5 > 1,
+        }
     }
 
     pub(super) fn next(&mut self) -> u64 {
@@ -185,7 +200,10 @@ impl Random {
             12..13 => Operation::ReceiveReadOnly(self.sending()),
             13..14 => Operation::Purge,
             14..32 => Operation::Poll(self.below(2)),
-            32..34 => Operation::PollInVain { process: self.below(2), later: self.one_in(2) },
+            32..34 => Operation::PollInVain {
+                process: self.below(2),
+                later: self.one_in(2),
+            },
             34..38 => Operation::Write(self.below(64)),
             38..57 => Operation::Store(self.below(64), self.end()),
             57..60 => Operation::Silence(self.below(2)),
@@ -194,12 +212,25 @@ impl Random {
             66..68 => Operation::Crash(self.below(2)),
             68..70 => Operation::LoseTask(self.below(64)),
             70..71 => Operation::Stop(self.below(2)),
-            71..76 => Operation::Replay { event: self.below(64), force: self.one_in(3) },
+            71..76 => Operation::Replay {
+                event: self.below(64),
+                force: self.one_in(3),
+            },
             76..80 => Operation::PassTime,
             80..81 => Operation::Purge,
-            81..87 => Operation::BesideT1 { held: self.new_ones(), beside: Box::new(self.beside()) },
-            87..92 => Operation::BesideStore { slot: self.below(64), end: self.end(), beside: Box::new(self.beside()) },
-            92..94 => Operation::BesideRescue { slot: self.below(64), end: self.end() },
+            81..87 => Operation::BesideT1 {
+                held: self.new_ones(),
+                beside: Box::new(self.beside()),
+            },
+            87..92 => Operation::BesideStore {
+                slot: self.below(64),
+                end: self.end(),
+                beside: Box::new(self.beside()),
+            },
+            92..94 => Operation::BesideRescue {
+                slot: self.below(64),
+                end: self.end(),
+            },
             94..95 => Operation::Cross(self.keys()),
             95..97 => Operation::TwoCopies(self.below(64)),
             97..98 => Operation::CopyAndReplay(self.below(64)),
@@ -213,9 +244,16 @@ impl Random {
         match self.below(12) {
             0..5 => self.act(),
             // This operation often does nothing, because it needs a job that is waiting for approval.
-            5..6 => Operation::Decide { job: self.below(64), approves: !self.one_in(3) },
+            5..6 => Operation::Decide {
+                job: self.below(64),
+                approves: !self.one_in(3),
+            },
             6..7 => Operation::PauseHandler(self.one_in(3)),
-            7..9 => Operation::BesideStore { slot: self.below(64), end: self.end(), beside: Box::new(self.act()) },
+            7..9 => Operation::BesideStore {
+                slot: self.below(64),
+                end: self.end(),
+                beside: Box::new(self.act()),
+            },
             9..10 => Operation::ActBesideRescue(self.below(64), self.act_on_lane()),
             _ => {
                 let beside = match self.below(6) {
@@ -224,7 +262,11 @@ impl Random {
                     4 => Operation::Poll(self.below(2)),
                     _ => Operation::Receive(self.new_ones()),
                 };
-                Operation::BesideAct { key: self.key(), act: self.act_on_lane(), beside: Box::new(beside) }
+                Operation::BesideAct {
+                    key: self.key(),
+                    act: self.act_on_lane(),
+                    beside: Box::new(beside),
+                }
             }
         }
     }
@@ -250,7 +292,10 @@ impl Random {
             5..6 => Operation::Store(self.below(64), self.end()),
             6..7 => Operation::Rescue,
             7..8 => Operation::Receive(vec![Sending::Again(self.below(64))]),
-            _ => Operation::Replay { event: self.below(64), force: self.one_in(3) },
+            _ => Operation::Replay {
+                event: self.below(64),
+                force: self.one_in(3),
+            },
         }
     }
 
@@ -285,7 +330,10 @@ impl Random {
             10 => Subscribers::Free,
             _ => Subscribers::Nobody,
         };
-        Sending::New { key: self.key(), subscribers }
+        Sending::New {
+            key: self.key(),
+            subscribers,
+        }
     }
 
     fn key(&mut self) -> Key {

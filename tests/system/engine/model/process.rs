@@ -92,7 +92,12 @@ impl Process {
             config_hash: String::new(),
             shares: [1; 3],
             // These values don't matter, because the test's handlers use no circuit breaker.
-            breaker: breaker::Policy { failures: 1, within: LEASE, open_for: LEASE, longest: LEASE },
+            breaker: breaker::Policy {
+                failures: 1,
+                within: LEASE,
+                open_for: LEASE,
+                longest: LEASE,
+            },
         };
         let pools = Pools {
             ingest: pool.clone(),
@@ -108,14 +113,30 @@ impl Process {
         let stop = CancellationToken::new();
         // A capacity of zero is enough, because no request in this test waits for a handler's response.
         let answers = Arc::new(Answers::new(0, stop.clone()));
-        let shared = Shared { state: Arc::new(state), wake, answers, data_keys: Arc::default(), stop, tracer: None };
+        let shared = Shared {
+            state: Arc::new(state),
+            wake,
+            answers,
+            data_keys: Arc::default(),
+            stop,
+            tracer: None,
+        };
         let worker = Worker::new(&pools, settings, handlers, shared);
-        Self { worker: Arc::new(worker), table: Some(table), polls: 0, started, slots: Vec::new() }
+        Self {
+            worker: Arc::new(worker),
+            table: Some(table),
+            polls: 0,
+            started,
+            slots: Vec::new(),
+        }
     }
 
     /// Makes the worker find its work as it does for endpoints: by a survey.
     pub(super) fn surveying(self) -> Self {
-        self.worker.survey.serves_all.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.worker
+            .survey
+            .serves_all
+            .store(true, std::sync::atomic::Ordering::Relaxed);
         self
     }
 
@@ -125,32 +146,58 @@ impl Process {
 
     /// Refreshes the worker's registry, as happens before every claim.
     pub(super) async fn read_registry(&mut self) -> Result<&RoutingTable, Violation> {
-        self.worker.routing_table(&mut self.table).await.map_err(|error| error.to_string())
+        self.worker
+            .routing_table(&mut self.table)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Spawns a task that claims work, as a real worker would. Returns `None` if no concurrency slot is free.
-    pub(super) async fn poll(&mut self) -> Result<Option<JoinHandle<sqlx::Result<Polled>>>, Violation> {
+    pub(super) async fn poll(
+        &mut self,
+    ) -> Result<Option<JoinHandle<sqlx::Result<Polled>>>, Violation> {
         let worker = Arc::clone(&self.worker);
         // A worker remembers where its last scan of each queue found a job (the low-water mark). Pass a time far enough
         // in the future that these marks have expired, so that each queue is scanned from the front.
         self.polls += 1;
         let now = Instant::now() + LEASE * self.polls;
         let table = self.read_registry().await?;
-        worker.survey(table.generation, now).await.map_err(|error| error.to_string())?;
+        worker
+            .survey(table.generation, now)
+            .await
+            .map_err(|error| error.to_string())?;
         let (mut requests, _) = worker.claim_requests(table, now);
         if requests.is_empty() {
             // With free slots, this means that the survey has found nothing, which the reference must confirm.
-            let has_slots = worker.handlers.load().all.iter().any(|active| active.free_slots(1) > 0);
-            return Ok(has_slots.then(|| tokio::spawn(async { Ok(Polled { claims: Vec::new(), rests: true }) })));
+            let has_slots = worker
+                .handlers
+                .load()
+                .all
+                .iter()
+                .any(|active| active.free_slots(1) > 0);
+            return Ok(has_slots.then(|| {
+                tokio::spawn(async {
+                    Ok(Polled {
+                        claims: Vec::new(),
+                        rests: true,
+                    })
+                })
+            }));
         }
         Ok(Some(tokio::spawn(async move {
             let (claims, again_in) = claiming::claim(&worker, &mut requests, None).await?;
-            Ok(Polled { claims, rests: again_in.is_none() })
+            Ok(Polled {
+                claims,
+                rests: again_in.is_none(),
+            })
         })))
     }
 
     /// Starts the work on a claim, as a worker does. When this returns, the first job's handler has started.
-    pub(super) async fn start(&mut self, claim: Claim) -> Result<(JoinHandle<()>, Started), Violation> {
+    pub(super) async fn start(
+        &mut self,
+        claim: Claim,
+    ) -> Result<(JoinHandle<()>, Started), Violation> {
         if Arc::strong_count(&claim.active.slots.claims) - 1 > PLACES {
             return Err("more was claimed than there are places".to_owned());
         }
@@ -180,7 +227,11 @@ pub(super) fn handlers(policy: Policy) -> Vec<Handler> {
             .concurrency(PLACES)
             .timeout(DAY)
             .run(ordered),
-        on("s", &["both", "free"]).name("free").concurrency(PLACES).timeout(DAY).run(free),
+        on("s", &["both", "free"])
+            .name("free")
+            .concurrency(PLACES)
+            .timeout(DAY)
+            .run(free),
     ];
     for handler in &mut handlers {
         handler.policy_mut().attempts = Meant::ATTEMPTS as u32;
@@ -214,13 +265,22 @@ async fn free(_: Raw, cx: &mut Context) -> Result<(), HandlerError> {
 async fn obey(handler: reference::Handler, cx: &mut Context) -> Result<(), HandlerError> {
     let (commands, mut given) = unbounded_channel();
     let delivery = cx.delivery().id();
-    let started = Started { delivery, handler, attempt: cx.attempt() as i32, commands };
+    let started = Started {
+        delivery,
+        handler,
+        attempt: cx.attempt() as i32,
+        commands,
+    };
     let told = cx.state::<Stage>()?.0.send(started);
     told.map_err(|_| HandlerError::because("the history has ended"))?;
     loop {
         match given.recv().await {
             Some(Command::Write(done)) => {
-                let name = if handler == reference::Handler::Ordered { "ordered" } else { "free" };
+                let name = if handler == reference::Handler::Ordered {
+                    "ordered"
+                } else {
+                    "free"
+                };
                 sqlx::query("insert into model_effect (delivery, handler) values ($1, $2)")
                     .bind(delivery)
                     .bind(name)

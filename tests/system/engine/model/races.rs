@@ -53,7 +53,12 @@ impl World<'_> {
     }
 
     /// Runs `beside` while the operation `stopped` is blocked and holds the lock on `held`. Then lets both finish.
-    async fn run_beside(&mut self, stopped: Doing, held: Held, beside: &Operation) -> Result<Overlap, Violation> {
+    async fn run_beside(
+        &mut self,
+        stopped: Doing,
+        held: Held,
+        beside: &Operation,
+    ) -> Result<Overlap, Violation> {
         let is_done = self.until_it_waits(&stopped, 1).await?;
         let (mut going_on, mut ran) = (vec![stopped], Overlap::Alone);
         if !is_done && let Some(other) = self.start(beside).await? {
@@ -61,7 +66,14 @@ impl World<'_> {
                 let observed = self.finish(other).await?;
                 // Check the result of `beside` first. That result may refer to a running task by its index in the
                 // process's `slots`. Checking `stopped` may remove a task from that list, which would shift the index.
-                self.judge(observed, &Beside { locked: [held].into(), others: false }).await?;
+                self.judge(
+                    observed,
+                    &Beside {
+                        locked: [held].into(),
+                        others: false,
+                    },
+                )
+                .await?;
                 ran = Overlap::WithoutWaiting;
             } else {
                 going_on.push(other);
@@ -76,12 +88,18 @@ impl World<'_> {
         Ok(ran)
     }
 
-    pub(super) async fn beside_t1(&mut self, held: &[Sending], beside: &Operation) -> Result<bool, Violation> {
+    pub(super) async fn beside_t1(
+        &mut self,
+        held: &[Sending],
+        beside: &Operation,
+    ) -> Result<bool, Violation> {
         let prepared = self.prepare(held)?;
         let (messages, arrivals): (Vec<Message>, Vec<Arrival>) = prepared.into_iter().unzip();
         self.stage.hold("begin").await?;
         write(&mut self.stage.holder, &self.stage.table, &arrivals).await?;
-        let keys = messages.iter().map(|message| &self.reference.events[message.event]);
+        let keys = messages
+            .iter()
+            .map(|message| &self.reference.events[message.event]);
         let ordered = keys.filter(|event| Handler::Ordered.takes(event.subscribers));
         let locked = ordered.map(|event| Held::Lane(event.key)).collect();
         let other = match self.start(beside).await? {
@@ -94,10 +112,19 @@ impl World<'_> {
         match other {
             Some((doing, true)) => {
                 let observed = self.finish(doing).await?;
-                self.judge(observed, &Beside { locked, others: false }).await?;
+                self.judge(
+                    observed,
+                    &Beside {
+                        locked,
+                        others: false,
+                    },
+                )
+                .await?;
                 self.stage.hold("commit").await?;
                 self.judge_new(&messages).await?;
-                self.reference.ledger.hit("beside a recording, without waiting");
+                self.reference
+                    .ledger
+                    .hit("beside a recording, without waiting");
             }
             Some((doing, false)) => {
                 self.stage.hold("commit").await?;
@@ -120,23 +147,37 @@ impl World<'_> {
         Ok(true)
     }
 
-    pub(super) async fn beside_store(&mut self, slot: usize, end: End, beside: &Operation) -> Result<bool, Violation> {
-        let Some((process, at)) = self.find(slot) else { return Ok(false) };
+    pub(super) async fn beside_store(
+        &mut self,
+        slot: usize,
+        end: End,
+        beside: &Operation,
+    ) -> Result<bool, Violation> {
+        let Some((process, at)) = self.find(slot) else {
+            return Ok(false);
+        };
         // Two `Store` operations would block at the same point and resume in an unpredictable order. So replace the
         // second with `Rescue`.
-        let beside = if matches!(beside, Operation::Store(..)) { &Operation::Rescue } else { beside };
+        let beside = if matches!(beside, Operation::Store(..)) {
+            &Operation::Rescue
+        } else {
+            beside
+        };
         let work = self.processes[process].slots[at].work.clone();
         if *beside == Operation::Rescue {
             let lapsed = self.lapsed.clone();
-            let others =
-                self.reference.held_by(|token| lapsed.contains(&token.worker) || token.worker == work.token.worker);
+            let others = self.reference.held_by(|token| {
+                lapsed.contains(&token.worker) || token.worker == work.token.worker
+            });
             if others.iter().any(|(held, _)| *held != work.held) {
                 return Ok(false);
             }
             self.silence(work.token.worker).await?;
         }
         self.stage.hold(STOP_AT_ATTEMPTS).await?;
-        let Some(storing) = self.start(&Operation::Store(slot, end)).await? else { return Ok(false) };
+        let Some(storing) = self.start(&Operation::Store(slot, end)).await? else {
+            return Ok(false);
+        };
         let hit = match (self.run_beside(storing, work.held, beside).await?, beside) {
             (Overlap::Alone, _) => return Ok(true),
             (Overlap::WithoutWaiting, _) => "beside a result, without waiting",
@@ -152,8 +193,9 @@ impl World<'_> {
     /// attempt. Returns `None` if the claim is already lost, or if recovery would also affect another worker.
     async fn stop_a_rescue(&mut self, work: &Work) -> Result<Option<Doing>, Violation> {
         let lapsed = self.lapsed.clone();
-        let others =
-            self.reference.held_by(|token| token.worker != work.token.worker && lapsed.contains(&token.worker));
+        let others = self
+            .reference
+            .held_by(|token| token.worker != work.token.worker && lapsed.contains(&token.worker));
         if !others.is_empty() || !self.reference.holds(work) {
             return Ok(None);
         }
@@ -163,12 +205,22 @@ impl World<'_> {
     }
 
     pub(super) async fn beside_rescue(&mut self, slot: usize, end: End) -> Result<bool, Violation> {
-        let Some((process, at)) = self.find(slot) else { return Ok(false) };
+        let Some((process, at)) = self.find(slot) else {
+            return Ok(false);
+        };
         let work = self.processes[process].slots[at].work.clone();
-        let attempt = self.reference.jobs.get(&work.job).map_or(0, |job| job.attempt);
-        let Some(rescue) = self.stop_a_rescue(&work).await? else { return Ok(false) };
+        let attempt = self
+            .reference
+            .jobs
+            .get(&work.job)
+            .map_or(0, |job| job.attempt);
+        let Some(rescue) = self.stop_a_rescue(&work).await? else {
+            return Ok(false);
+        };
         self.until_it_waits(&rescue, 1).await?;
-        let Some(storing) = self.start(&Operation::Store(slot, end)).await? else { return Ok(false) };
+        let Some(storing) = self.start(&Operation::Store(slot, end)).await? else {
+            return Ok(false);
+        };
         self.until_it_waits(&storing, 2).await?;
         self.stage.hold(GO_ON).await?;
         let rescued = self.finish(rescue).await?;
@@ -188,11 +240,15 @@ impl World<'_> {
         if outcome.as_deref() == Some("lost") {
             self.judge(rescued, &Beside::default()).await?;
             self.judge(stored, &Beside::default()).await?;
-            self.reference.ledger.hit("a result waited for a rescue, and was fenced");
+            self.reference
+                .ledger
+                .hit("a result waited for a rescue, and was fenced");
         } else {
             self.judge(stored, &Beside::default()).await?;
             self.judge(rescued, &Beside::default()).await?;
-            self.reference.ledger.hit("a result was sooner than a rescue");
+            self.reference
+                .ledger
+                .hit("a result was sooner than a rescue");
         }
         Ok(true)
     }
@@ -208,12 +264,19 @@ impl World<'_> {
         }
         let held = Held::Lane(key);
         if *beside == Operation::Rescue
-            && let Some((_, token)) = self.reference.held_by(|_| true).into_iter().find(|(other, _)| *other == held)
+            && let Some((_, token)) = self
+                .reference
+                .held_by(|_| true)
+                .into_iter()
+                .find(|(other, _)| *other == held)
         {
             self.silence(token.worker).await?;
         }
         self.stage.hold(STOP_AT_AUDIT).await?;
-        let acting = self.start(&Operation::Lane(key, act)).await?.ok_or("no lane to act on")?;
+        let acting = self
+            .start(&Operation::Lane(key, act))
+            .await?
+            .ok_or("no lane to act on")?;
         let hit = match (self.run_beside(acting, held, beside).await?, beside) {
             (Overlap::Alone, _) => return Ok(true),
             (Overlap::WithoutWaiting, _) => "beside an operator, without waiting",
@@ -224,26 +287,56 @@ impl World<'_> {
         Ok(true)
     }
 
-    pub(super) async fn act_beside_rescue(&mut self, slot: usize, act: LaneAction) -> Result<bool, Violation> {
-        let Some((process, at)) = self.find(slot) else { return Ok(false) };
+    pub(super) async fn act_beside_rescue(
+        &mut self,
+        slot: usize,
+        act: LaneAction,
+    ) -> Result<bool, Violation> {
+        let Some((process, at)) = self.find(slot) else {
+            return Ok(false);
+        };
         let work = self.processes[process].slots[at].work.clone();
-        let Held::Lane(key) = work.held else { return Ok(false) };
-        let Some(rescue) = self.stop_a_rescue(&work).await? else { return Ok(false) };
-        if let Overlap::After = self.run_beside(rescue, work.held, &Operation::Lane(key, act)).await? {
+        let Held::Lane(key) = work.held else {
+            return Ok(false);
+        };
+        let Some(rescue) = self.stop_a_rescue(&work).await? else {
+            return Ok(false);
+        };
+        if let Overlap::After = self
+            .run_beside(rescue, work.held, &Operation::Lane(key, act))
+            .await?
+        {
             self.reference.ledger.hit("an operator waited for a rescue");
         }
         Ok(true)
     }
 
     pub(super) async fn beside_redrive(&mut self, slot: usize) -> Result<bool, Violation> {
-        let Some((process, at)) = self.find(slot) else { return Ok(false) };
+        let Some((process, at)) = self.find(slot) else {
+            return Ok(false);
+        };
         let held = self.processes[process].slots[at].work.held;
-        let dead = self.reference.dead.iter().find(|(_, dead)| dead.lane.map(Held::Lane) == Some(held));
-        let Some(event) = dead.map(|(id, _)| self.nth_recorded(id.event)) else { return Ok(false) };
+        let dead = self
+            .reference
+            .dead
+            .iter()
+            .find(|(_, dead)| dead.lane.map(Held::Lane) == Some(held));
+        let Some(event) = dead.map(|(id, _)| self.nth_recorded(id.event)) else {
+            return Ok(false);
+        };
         self.stage.hold(STOP_AT_JOBS).await?;
-        let replay = self.start(&Operation::Replay { event, force: false }).await?.ok_or("nothing to replay")?;
+        let replay = self
+            .start(&Operation::Replay {
+                event,
+                force: false,
+            })
+            .await?
+            .ok_or("nothing to replay")?;
         self.until_it_waits(&replay, 1).await?;
-        let storing = self.start(&Operation::Store(slot, End::Ok)).await?.ok_or("nothing to store")?;
+        let storing = self
+            .start(&Operation::Store(slot, End::Ok))
+            .await?
+            .ok_or("nothing to store")?;
         self.until_it_waits(&storing, 2).await?;
         self.stage.hold(GO_ON).await?;
         let (replayed, stored) = (self.finish(replay).await?, self.finish(storing).await?);
@@ -256,11 +349,16 @@ impl World<'_> {
     /// The event's index among the recorded events, which is how `Operation::Replay` selects an event.
     fn nth_recorded(&self, event: usize) -> usize {
         let before = self.reference.events.iter().take(event);
-        before.filter(|event| event.state == EventState::Recorded).count()
+        before
+            .filter(|event| event.state == EventState::Recorded)
+            .count()
     }
 
     pub(super) async fn cross(&mut self, [x, m, y]: [u8; 3]) -> Result<(), Violation> {
-        let new = |key: u8| Sending::New { key, subscribers: Subscribers::Ordered };
+        let new = |key: u8| Sending::New {
+            key,
+            subscribers: Subscribers::Ordered,
+        };
         let held = self.prepare(&[new(m)])?;
         let there = self.prepare(&[new(x), new(m), new(y)])?;
         let back = self.prepare(&[new(y), new(m), new(x)])?;
@@ -271,12 +369,18 @@ impl World<'_> {
         write(&mut self.stage.holder, &self.stage.table, &first).await?;
         let mut tasks = Vec::new();
         for arrivals in [second, third] {
-            let (table, mut conn) =
-                (self.stage.table.clone(), self.stage.crossing.pop().ok_or("no connection is left")?);
-            tasks.push(tokio::spawn(async move { write(&mut conn, &table, &arrivals).await.map(|()| conn) }));
+            let (table, mut conn) = (
+                self.stage.table.clone(),
+                self.stage.crossing.pop().ok_or("no connection is left")?,
+            );
+            tasks.push(tokio::spawn(async move {
+                write(&mut conn, &table, &arrivals).await.map(|()| conn)
+            }));
             // Wait until the transaction that was just spawned blocks or finishes. It has then taken its locks before
             // the loop starts the next transaction.
-            while self.stage.waiting().await? < tasks.len() as i64 && !tasks.iter().any(|task| task.is_finished()) {}
+            while self.stage.waiting().await? < tasks.len() as i64
+                && !tasks.iter().any(|task| task.is_finished())
+            {}
         }
         self.stage.hold("commit").await?;
         for task in tasks {
@@ -284,10 +388,17 @@ impl World<'_> {
         }
         let rows = self.rows().await?;
         let seq = |messages: &[Message]| {
-            let job = rows.jobs.iter().find(|(id, _)| id.event == messages[1].event);
+            let job = rows
+                .jobs
+                .iter()
+                .find(|(id, _)| id.event == messages[1].event);
             job.and_then(|(_, job)| job.seq)
         };
-        let order = if seq(&there) < seq(&back) { [held, there, back] } else { [held, back, there] };
+        let order = if seq(&there) < seq(&back) {
+            [held, there, back]
+        } else {
+            [held, back, there]
+        };
         for messages in order {
             self.judge_new(&messages).await?;
         }
@@ -297,9 +408,13 @@ impl World<'_> {
     }
 
     pub(super) async fn two_copies(&mut self, event: usize) -> Result<bool, Violation> {
-        let Some(event) = self.recorded(event) else { return Ok(false) };
+        let Some(event) = self.recorded(event) else {
+            return Ok(false);
+        };
         let both = Operation::Receive(vec![Sending::Again(event), Sending::Again(event)]);
-        let Some(doing) = self.start(&both).await? else { return Ok(false) };
+        let Some(doing) = self.start(&both).await? else {
+            return Ok(false);
+        };
         let observed = self.finish(doing).await?;
         self.judge(observed, &Beside::default()).await?;
         self.reference.ledger.hit("two redeliveries at once");
@@ -307,50 +422,97 @@ impl World<'_> {
     }
 
     pub(super) async fn copy_and_replay(&mut self, event: usize) -> Result<bool, Violation> {
-        let Some(event) = self.recorded(event) else { return Ok(false) };
+        let Some(event) = self.recorded(event) else {
+            return Ok(false);
+        };
         let nth = self.nth_recorded(event);
-        let copy = self.start(&Operation::Receive(vec![Sending::Again(event)])).await?;
-        let replay = self.start(&Operation::Replay { event: nth, force: false }).await?;
-        let (Some(copy), Some(replay)) = (copy, replay) else { return Ok(false) };
+        let copy = self
+            .start(&Operation::Receive(vec![Sending::Again(event)]))
+            .await?;
+        let replay = self
+            .start(&Operation::Replay {
+                event: nth,
+                force: false,
+            })
+            .await?;
+        let (Some(copy), Some(replay)) = (copy, replay) else {
+            return Ok(false);
+        };
         let (copied, replayed) = (self.finish(copy).await?, self.finish(replay).await?);
         let requeued = matches!(&copied, Observed::Received(answers)
             if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|r| r.status == Status::Requeued)));
-        let Observed::Replayed { event, plan, done } = replayed else { return Ok(false) };
-        let planned = plan.iter().filter(|(_, act)| *act == reference::Act::Redrive).count();
+        let Observed::Replayed { event, plan, done } = replayed else {
+            return Ok(false);
+        };
+        let planned = plan
+            .iter()
+            .filter(|(_, act)| *act == reference::Act::Redrive)
+            .count();
         // Find out from the failure count whether the replay or the duplicate ran first. Whichever runs first cuts
         // short the job's retry delay. If that is the replay, it also lowers the job's failure count by one.
-        let failures: i64 =
-            sqlx::query_scalar("select coalesce(sum(failures), 0)::bigint from hookgate.jobs where delivery = $1")
-                .bind(self.reference.events[event].delivery)
-                .fetch_one(&mut self.stage.observer)
-                .await
-                .map_err(text)?;
-        let jobs: Vec<_> = self.reference.jobs.iter().filter(|(id, _)| id.event == event).map(|(_, job)| job).collect();
-        let tells = jobs.iter().any(|job| job.state == State::Waiting && job.due == When::Later && job.failures > 0);
+        let failures: i64 = sqlx::query_scalar(
+            "select coalesce(sum(failures), 0)::bigint from hookgate.jobs where delivery = $1",
+        )
+        .bind(self.reference.events[event].delivery)
+        .fetch_one(&mut self.stage.observer)
+        .await
+        .map_err(text)?;
+        let jobs: Vec<_> = self
+            .reference
+            .jobs
+            .iter()
+            .filter(|(id, _)| id.event == event)
+            .map(|(_, job)| job)
+            .collect();
+        let tells = jobs
+            .iter()
+            .any(|job| job.state == State::Waiting && job.due == When::Later && job.failures > 0);
         let known: i64 = jobs.iter().map(|job| i64::from(job.failures)).sum();
-        let copy_came_first = if tells { failures == known } else { requeued || planned == 0 };
+        let copy_came_first = if tells {
+            failures == known
+        } else {
+            requeued || planned == 0
+        };
         if copy_came_first {
             self.judge(copied, &Beside::default()).await?;
             // The replay may have read the jobs before or after the duplicate committed.
-            let plan = if done.redriven.len() == planned { plan } else { self.reference.plan(event, false) };
-            self.judge(Observed::Replayed { event, plan, done }, &Beside::default()).await?;
+            let plan = if done.redriven.len() == planned {
+                plan
+            } else {
+                self.reference.plan(event, false)
+            };
+            self.judge(Observed::Replayed { event, plan, done }, &Beside::default())
+                .await?;
         } else {
-            self.judge(Observed::Replayed { event, plan, done }, &Beside::default()).await?;
+            self.judge(Observed::Replayed { event, plan, done }, &Beside::default())
+                .await?;
             self.judge(copied, &Beside::default()).await?;
         }
-        self.reference.ledger.hit("a redelivery and a replay at once");
+        self.reference
+            .ledger
+            .hit("a redelivery and a replay at once");
         Ok(true)
     }
 
     pub(super) async fn two_polls(&mut self) -> Result<bool, Violation> {
-        let (one, two) = (self.start(&Operation::Poll(0)).await?, self.start(&Operation::Poll(1)).await?);
+        let (one, two) = (
+            self.start(&Operation::Poll(0)).await?,
+            self.start(&Operation::Poll(1)).await?,
+        );
         let both = one.is_some() && two.is_some();
         let mut observed = Vec::new();
         for doing in [one, two].into_iter().flatten() {
             observed.push(self.finish(doing).await?);
         }
         for observed in observed {
-            self.judge(observed, &Beside { others: true, ..Beside::default() }).await?;
+            self.judge(
+                observed,
+                &Beside {
+                    others: true,
+                    ..Beside::default()
+                },
+            )
+            .await?;
         }
         // Each worker may have skipped jobs that the other had locked. Mark both as woken, so that they search again.
         self.heard = [true; 2];
@@ -362,7 +524,11 @@ impl World<'_> {
 }
 
 /// Stores these events and their jobs, using the transaction that is open on `conn`.
-async fn write(conn: &mut PgConnection, table: &RoutingTable, arrivals: &[Arrival]) -> Result<(), Violation> {
+async fn write(
+    conn: &mut PgConnection,
+    table: &RoutingTable,
+    arrivals: &[Arrival],
+) -> Result<(), Violation> {
     let source = table.source("s").ok_or("the source is gone")?;
     let mut batch = NewRows::default();
     for arrival in arrivals {
@@ -373,6 +539,10 @@ async fn write(conn: &mut PgConnection, table: &RoutingTable, arrivals: &[Arriva
         .map_err(|error| format!("recording: {error}"))?;
     match written.new.len() == arrivals.len() {
         true => Ok(()),
-        false => Err(format!("recording found {} of {} new", written.new.len(), arrivals.len())),
+        false => Err(format!(
+            "recording found {} of {} new",
+            written.new.len(),
+            arrivals.len()
+        )),
     }
 }

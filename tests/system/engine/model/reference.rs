@@ -165,7 +165,9 @@ pub(super) struct Event {
 impl Event {
     pub(super) fn handlers(&self) -> impl Iterator<Item = Handler> + use<> {
         let subscribers = self.subscribers;
-        Handler::ALL.into_iter().filter(move |handler| handler.takes(subscribers))
+        Handler::ALL
+            .into_iter()
+            .filter(move |handler| handler.takes(subscribers))
     }
 }
 
@@ -251,7 +253,10 @@ pub(super) struct Reference {
 
 impl Reference {
     pub(super) fn new(policy: Policy) -> Self {
-        Self { policy, ..Self::default() }
+        Self {
+            policy,
+            ..Self::default()
+        }
     }
 
     fn hit(&mut self, transition: &'static str) {
@@ -263,12 +268,17 @@ impl Reference {
     }
 
     fn in_lane(&self, key: Key) -> impl Iterator<Item = (&JobId, &Job)> {
-        self.jobs.iter().filter(move |(_, job)| job.lane == Some(key))
+        self.jobs
+            .iter()
+            .filter(move |(_, job)| job.lane == Some(key))
     }
 
     /// The jobs of a lane that are not snoozed, in the order in which they run.
     fn line(&self, key: Key) -> Vec<JobId> {
-        let mut line: Vec<_> = self.in_lane(key).filter(|(_, job)| job.snoozed_until != Some(When::Later)).collect();
+        let mut line: Vec<_> = self
+            .in_lane(key)
+            .filter(|(_, job)| job.snoozed_until != Some(When::Later))
+            .collect();
         line.sort_by_key(|(id, job)| (job.seq, id.run));
         line.into_iter().map(|(id, _)| *id).collect()
     }
@@ -277,30 +287,50 @@ impl Reference {
     /// suspected of crashing workers is only ever returned alone.
     pub(super) fn runnable(&self, key: Key) -> VecDeque<JobId> {
         let line = self.line(key);
-        let suspect = line.iter().position(|id| self.is_suspect(*id)).unwrap_or(Handler::LANE_CLAIM);
+        let suspect = line
+            .iter()
+            .position(|id| self.is_suspect(*id))
+            .unwrap_or(Handler::LANE_CLAIM);
         let limit = suspect.clamp(1, Handler::LANE_CLAIM);
-        line.into_iter().take(limit).take_while(|id| self.jobs[id].due == When::Now).collect()
+        line.into_iter()
+            .take(limit)
+            .take_while(|id| self.jobs[id].due == When::Now)
+            .collect()
     }
 
     /// Whether one more worker crash would mark the job dead as poison. A process runs only one such job at a time.
     fn is_suspect(&self, id: JobId) -> bool {
-        self.jobs.get(&id).is_some_and(|job| job.rescues + 1 >= Handler::RESCUES)
+        self.jobs
+            .get(&id)
+            .is_some_and(|job| job.rescues + 1 >= Handler::RESCUES)
     }
 
     /// The claimable work whose next job is suspected of crashing workers. A process may run only one such job at a
     /// time.
     pub(super) fn suspects(&self) -> Vec<Held> {
-        let all = Handler::ALL.into_iter().flat_map(|handler| self.claimable(handler));
-        all.filter(|held| self.first(*held).is_some_and(|first| self.is_suspect(first))).collect()
+        let all = Handler::ALL
+            .into_iter()
+            .flat_map(|handler| self.claimable(handler));
+        all.filter(|held| {
+            self.first(*held)
+                .is_some_and(|first| self.is_suspect(first))
+        })
+        .collect()
     }
 
     fn is_ready(&self, key: Key) -> bool {
-        self.lanes.get(&key).is_some_and(|lane| lane.state == LaneState::Ready && lane.due == When::Now)
+        self.lanes
+            .get(&key)
+            .is_some_and(|lane| lane.state == LaneState::Ready && lane.due == When::Now)
     }
 
     /// The lanes that are ready to be claimed, but have no job that may run.
     pub(super) fn ready_in_vain(&self) -> Vec<Key> {
-        self.lanes.keys().copied().filter(|key| self.is_ready(*key) && self.runnable(*key).is_empty()).collect()
+        self.lanes
+            .keys()
+            .copied()
+            .filter(|key| self.is_ready(*key) && self.runnable(*key).is_empty())
+            .collect()
     }
 
     /// The handler's lanes and jobs that a worker may claim now.
@@ -308,9 +338,16 @@ impl Reference {
         if self.paused && handler.has_lanes() {
             return Vec::new();
         }
-        let lanes = self.lanes.keys().copied().filter(|key| self.is_ready(*key) && !self.runnable(*key).is_empty());
+        let lanes = self
+            .lanes
+            .keys()
+            .copied()
+            .filter(|key| self.is_ready(*key) && !self.runnable(*key).is_empty());
         let lanes = lanes.filter(|_| handler.has_lanes()).map(Held::Lane);
-        let alone = self.jobs.iter().filter(|(id, job)| id.handler == handler && Self::is_free(job));
+        let alone = self
+            .jobs
+            .iter()
+            .filter(|(id, job)| id.handler == handler && Self::is_free(job));
         lanes.chain(alone.map(|(id, _)| Held::Job(*id))).collect()
     }
 
@@ -341,7 +378,14 @@ impl Job {
 
 impl Lane {
     fn idle() -> Self {
-        Self { state: LaneState::Idle, pausing: false, due: When::Now, holder: None, snoozed: 0, done_seq: 0 }
+        Self {
+            state: LaneState::Idle,
+            pausing: false,
+            due: When::Now,
+            holder: None,
+            snoozed: 0,
+            done_seq: 0,
+        }
     }
 
     fn wake(&mut self) {

@@ -7,7 +7,9 @@ use serde::Deserialize;
 use sqlx::{FromRow, PgConnection};
 use uuid::Uuid;
 
-use super::reference::{Attempt, Dead, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
+use super::reference::{
+    Attempt, Dead, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When,
+};
 use super::stage::Names;
 use hookgate_store::sql::Token;
 
@@ -90,23 +92,48 @@ pub(super) struct Rows {
 
 impl Rows {
     pub(super) async fn read(conn: &mut PgConnection, names: &Names) -> Result<Self, Violation> {
-        let text: String = sqlx::query_scalar(ROWS).fetch_one(conn).await.map_err(|error| error.to_string())?;
-        let found: Found = serde_json::from_str(&text).map_err(|error| format!("{error} in {text}"))?;
-        let mut rows =
-            Self { jobs: BTreeMap::new(), lanes: BTreeMap::new(), dead: BTreeMap::new(), pending: BTreeMap::new() };
+        let text: String = sqlx::query_scalar(ROWS)
+            .fetch_one(conn)
+            .await
+            .map_err(|error| error.to_string())?;
+        let found: Found =
+            serde_json::from_str(&text).map_err(|error| format!("{error} in {text}"))?;
+        let mut rows = Self {
+            jobs: BTreeMap::new(),
+            lanes: BTreeMap::new(),
+            dead: BTreeMap::new(),
+            pending: BTreeMap::new(),
+        };
         for job in found.jobs {
             let id = names.job(job.delivery, job.subscription, job.run)?;
-            rows.jobs.insert(id, job.into_job(names).map_err(|why| format!("{id:?}: {why}"))?);
+            rows.jobs.insert(
+                id,
+                job.into_job(names)
+                    .map_err(|why| format!("{id:?}: {why}"))?,
+            );
         }
         for lane in found.lanes {
             let key = names.key(&lane.lane)?;
             rows.pending.insert(key, lane.pending);
-            rows.lanes.insert(key, lane.into_lane().map_err(|why| format!("lane {key}: {why}"))?);
+            rows.lanes.insert(
+                key,
+                lane.into_lane()
+                    .map_err(|why| format!("lane {key}: {why}"))?,
+            );
         }
         for dead in found.dead {
             let id = names.job(dead.delivery, dead.subscription, dead.run)?;
-            let lane = dead.lane.as_deref().map(|lane| names.key(lane)).transpose()?;
-            let told = Dead { lane, seq: dead.seq, attempt: dead.attempt, reason: "" };
+            let lane = dead
+                .lane
+                .as_deref()
+                .map(|lane| names.key(lane))
+                .transpose()?;
+            let told = Dead {
+                lane,
+                seq: dead.seq,
+                attempt: dead.attempt,
+                reason: "",
+            };
             rows.dead.insert(id, (told, dead.reason));
         }
         Ok(rows)
@@ -116,21 +143,60 @@ impl Rows {
     pub(super) fn compare(&self, reference: &Reference) -> Result<(), Violation> {
         // The due time has no meaning for a running job, or for a lane that isn't ready.
         let job = |(id, job): (&JobId, &Job)| {
-            let due = if job.state == State::Running { When::Now } else { job.due };
+            let due = if job.state == State::Running {
+                When::Now
+            } else {
+                job.due
+            };
             (*id, Job { due, ..job.clone() })
         };
         let lane = |(key, lane): (&Key, &Lane)| {
-            let due = if lane.state == LaneState::Ready { lane.due } else { When::Now };
-            (*key, Lane { due, ..lane.clone() })
+            let due = if lane.state == LaneState::Ready {
+                lane.due
+            } else {
+                When::Now
+            };
+            (
+                *key,
+                Lane {
+                    due,
+                    ..lane.clone()
+                },
+            )
         };
-        same("job", self.jobs.iter().map(job), reference.jobs.iter().map(job))?;
-        same("lane", self.lanes.iter().map(lane), reference.lanes.iter().map(lane))?;
-        let dead = |(id, dead): (&JobId, &Dead)| (*id, (Dead { reason: "", ..dead.clone() }, dead.reason.to_owned()));
-        same("dead job", self.dead.iter().map(|(id, dead)| (*id, dead.clone())), reference.dead.iter().map(dead))?;
+        same(
+            "job",
+            self.jobs.iter().map(job),
+            reference.jobs.iter().map(job),
+        )?;
+        same(
+            "lane",
+            self.lanes.iter().map(lane),
+            reference.lanes.iter().map(lane),
+        )?;
+        let dead = |(id, dead): (&JobId, &Dead)| {
+            (
+                *id,
+                (
+                    Dead {
+                        reason: "",
+                        ..dead.clone()
+                    },
+                    dead.reason.to_owned(),
+                ),
+            )
+        };
+        same(
+            "dead job",
+            self.dead.iter().map(|(id, dead)| (*id, dead.clone())),
+            reference.dead.iter().map(dead),
+        )?;
         for (key, pending) in &self.pending {
             let counted = reference.pending(*key);
             if counted != *pending {
-                return Err(format!("counters: lane {key} says {pending} pending, and {counted} stand in it"));
+                return Err(format!(
+                    "counters: lane {key} says {pending} pending, and {counted} stand in it"
+                ));
             }
         }
         Ok(())
@@ -146,7 +212,11 @@ fn same<K: Ord + Debug, V: PartialEq + Debug>(
     for (key, value) in found {
         match meant.remove(&key) {
             Some(other) if other == value => {}
-            Some(other) => return Err(format!("{what} {key:?}\n  is        {value:?}\n  should be {other:?}")),
+            Some(other) => {
+                return Err(format!(
+                    "{what} {key:?}\n  is        {value:?}\n  should be {other:?}"
+                ));
+            }
             None => return Err(format!("{what} {key:?} should not be there: {value:?}")),
         }
     }
@@ -162,7 +232,9 @@ fn when(seconds: f64) -> Result<When, Violation> {
     match seconds {
         ..=0.0 => Ok(When::Now),
         1800.0.. => Ok(When::Later),
-        _ => Err(format!("something is due in {seconds} s, which nothing asked for")),
+        _ => Err(format!(
+            "something is due in {seconds} s, which nothing asked for"
+        )),
     }
 }
 
@@ -203,14 +275,33 @@ impl FoundLane {
             "paused" => LaneState::Paused,
             other => return Err(format!("a lane is {other}")),
         };
-        let due = if state == LaneState::Ready { when(self.due)? } else { When::Now };
-        let Self { pausing, snoozed, done_seq, .. } = self;
-        Ok(Lane { state, pausing, due, holder: token(self.worker, self.claim), snoozed, done_seq })
+        let due = if state == LaneState::Ready {
+            when(self.due)?
+        } else {
+            When::Now
+        };
+        let Self {
+            pausing,
+            snoozed,
+            done_seq,
+            ..
+        } = self;
+        Ok(Lane {
+            state,
+            pausing,
+            due,
+            holder: token(self.worker, self.claim),
+            snoozed,
+            done_seq,
+        })
     }
 }
 
 fn token(worker: Option<Uuid>, claim: Option<i64>) -> Option<Token> {
-    Some(Token { worker: worker?, n: claim? })
+    Some(Token {
+        worker: worker?,
+        n: claim?,
+    })
 }
 
 #[derive(Debug, FromRow)]
@@ -237,7 +328,11 @@ async fn attempts(conn: &mut PgConnection, names: &Names) -> Result<Vec<Told>, V
     .map_err(|error| error.to_string())?;
     let told = |row: FoundAttempt| {
         let id = names.job(row.delivery, row.subscription, row.run)?;
-        let attempt = Attempt { outcome: "", out_of_order: row.out_of_order, seq: row.seq };
+        let attempt = Attempt {
+            outcome: "",
+            out_of_order: row.out_of_order,
+            seq: row.seq,
+        };
         Ok(((id, row.attempt), (attempt, row.outcome)))
     };
     rows.into_iter().map(told).collect()
@@ -249,21 +344,38 @@ pub(super) async fn compare_what_was_done(
     names: &Names,
     reference: &Reference,
 ) -> Result<(), Violation> {
-    let meant = reference
-        .attempts
-        .iter()
-        .map(|(key, attempt)| (*key, (Attempt { outcome: "", ..attempt.clone() }, attempt.outcome.to_owned())));
+    let meant = reference.attempts.iter().map(|(key, attempt)| {
+        (
+            *key,
+            (
+                Attempt {
+                    outcome: "",
+                    ..attempt.clone()
+                },
+                attempt.outcome.to_owned(),
+            ),
+        )
+    });
     same("attempt", attempts(conn, names).await?.into_iter(), meant)?;
-    let effects: Vec<(Uuid, String, i64)> =
-        sqlx::query_as("select delivery, handler, count(*) from model_effect group by delivery, handler")
-            .fetch_all(conn)
-            .await
-            .map_err(|error| error.to_string())?;
-    let found = effects.into_iter().map(|(delivery, handler, n)| ((delivery, handler), n));
+    let effects: Vec<(Uuid, String, i64)> = sqlx::query_as(
+        "select delivery, handler, count(*) from model_effect group by delivery, handler",
+    )
+    .fetch_all(conn)
+    .await
+    .map_err(|error| error.to_string())?;
+    let found = effects
+        .into_iter()
+        .map(|(delivery, handler, n)| ((delivery, handler), n));
     let mut meant: BTreeMap<(Uuid, String), i64> = BTreeMap::new();
     for id in &reference.effects {
-        let name = if id.handler == Handler::Ordered { "ordered" } else { "free" };
-        *meant.entry((reference.events[id.event].delivery, name.to_owned())).or_default() += 1;
+        let name = if id.handler == Handler::Ordered {
+            "ordered"
+        } else {
+            "free"
+        };
+        *meant
+            .entry((reference.events[id.event].delivery, name.to_owned()))
+            .or_default() += 1;
     }
     same("effect", found, meant.into_iter())
 }

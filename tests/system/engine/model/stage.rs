@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use hookgate_providers::{Headers, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify};
+use hookgate_providers::{
+    Headers, Provider, Request, Secret, Unsigned, Verdict, find, sign, verify,
+};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{ConnectOptions, Executor, PgConnection, PgPool};
 use tokio::sync::Semaphore;
@@ -59,7 +61,10 @@ const FEW_PARTITIONS: &str = "
 
 /// Speeds up the test without changing statements or locks. Query plans are reused, and commits are asynchronous
 /// because no data has to survive a server crash.
-const CHEAP: [(&str, &str); 2] = [("plan_cache_mode", "force_generic_plan"), ("synchronous_commit", "off")];
+const CHEAP: [(&str, &str); 2] = [
+    ("plan_cache_mode", "force_generic_plan"),
+    ("synchronous_commit", "off"),
+];
 
 pub(super) struct Stage {
     options: PgConnectOptions,
@@ -95,22 +100,47 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn job(&self, delivery: Uuid, subscription: i32, run: i32) -> Result<JobId, Violation> {
-        let event = *self.events.get(&delivery).ok_or_else(|| format!("delivery {delivery} was never sent"))?;
-        let handler = *self.subscriptions.get(&subscription).ok_or("a subscription that nobody made")?;
-        Ok(JobId { event, handler, run })
+    pub(super) fn job(
+        &self,
+        delivery: Uuid,
+        subscription: i32,
+        run: i32,
+    ) -> Result<JobId, Violation> {
+        let event = *self
+            .events
+            .get(&delivery)
+            .ok_or_else(|| format!("delivery {delivery} was never sent"))?;
+        let handler = *self
+            .subscriptions
+            .get(&subscription)
+            .ok_or("a subscription that nobody made")?;
+        Ok(JobId {
+            event,
+            handler,
+            run,
+        })
     }
 
     pub(super) fn key(&self, lane: &str) -> Result<Key, Violation> {
-        self.lanes.get(lane).copied().ok_or_else(|| format!("lane {lane} is nobody's"))
+        self.lanes
+            .get(lane)
+            .copied()
+            .ok_or_else(|| format!("lane {lane} is nobody's"))
     }
 
     pub(super) fn subscription(&self, of: Handler) -> i32 {
-        self.subscriptions.iter().find(|(_, handler)| **handler == of).map_or(0, |(id, _)| *id)
+        self.subscriptions
+            .iter()
+            .find(|(_, handler)| **handler == of)
+            .map_or(0, |(id, _)| *id)
     }
 
     pub(super) fn lane(&self, key: Key) -> LaneKey {
-        lane(self.subscription(Handler::Ordered), Some(KEYS[usize::from(key)])).0
+        lane(
+            self.subscription(Handler::Ordered),
+            Some(KEYS[usize::from(key)]),
+        )
+        .0
     }
 
     /// Converts a job's database key to its id in the reference model.
@@ -121,13 +151,23 @@ impl Names {
 
 impl Stage {
     pub(super) async fn set(options: PgConnectOptions) -> sqlx::Result<Self> {
-        let options = options.disable_statement_logging().options(BY_INDEX.into_iter().chain(CHEAP));
+        let options = options
+            .disable_statement_logging()
+            .options(BY_INDEX.into_iter().chain(CHEAP));
         let pool = |n, options: PgConnectOptions| {
-            PgPoolOptions::new().max_connections(n).test_before_acquire(false).connect_lazy_with(options)
+            PgPoolOptions::new()
+                .max_connections(n)
+                .test_before_acquire(false)
+                .connect_lazy_with(options)
         };
         let (ingest, workers) = (pool(2, options.clone()), pool(24, options.clone()));
         let engines = [0, 1].map(|_| pool(ENGINE, options.clone()));
-        let replica = pool(1, options.clone().options([("default_transaction_read_only", "on")]));
+        let replica = pool(
+            1,
+            options
+                .clone()
+                .options([("default_transaction_read_only", "on")]),
+        );
         let mut observer = options.connect().await?;
         // Terminate any sessions that a failed test case left behind in this database.
         observer
@@ -142,7 +182,9 @@ impl Stage {
         observer.execute(FEW_PARTITIONS).await?;
         let holder = options.connect().await?;
         let crossing = vec![options.connect().await?, options.connect().await?];
-        observer.execute("update hookgate.handlers set paused_at = null").await?;
+        observer
+            .execute("update hookgate.handlers set paused_at = null")
+            .await?;
         let policy = Policy::default();
         registry::declare(&workers, &[source()], &process::rows(policy), 1).await?;
         let table = registry::load(&workers).await?;
@@ -158,9 +200,15 @@ impl Stage {
         };
         let recorder = |pool: &PgPool| {
             let day = Duration::from_secs(24 * 3600);
-            let kept = Retention { receipts: 100 * day, short: day, standard: day, long: day };
+            let kept = Retention {
+                receipts: 100 * day,
+                short: day,
+                standard: day,
+                long: day,
+            };
             let (clock, wake) = (Arc::clone(&clock), Arc::clone(&wakes[0]));
-            hookgate_receive::database_timeouts::QUERY_SECONDS.store(60, std::sync::atomic::Ordering::Relaxed);
+            hookgate_receive::database_timeouts::QUERY_SECONDS
+                .store(60, std::sync::atomic::Ordering::Relaxed);
             let writer = Writer::new(
                 pool.clone(),
                 clock,
@@ -206,8 +254,18 @@ impl Stage {
 
     /// Creates simulated worker process `n` (0 or 1). They find their work in different ways.
     pub(super) fn process(&self, n: usize) -> Process {
-        let (pool, engine, wake) = (self.pool.clone(), self.engines[n].clone(), Arc::clone(&self.wakes[n]));
-        let process = Process::new(pool, engine, self.table.clone(), wake, process::handlers(self.policy));
+        let (pool, engine, wake) = (
+            self.pool.clone(),
+            self.engines[n].clone(),
+            Arc::clone(&self.wakes[n]),
+        );
+        let process = Process::new(
+            pool,
+            engine,
+            self.table.clone(),
+            wake,
+            process::handlers(self.policy),
+        );
         if n == 1 { process.surveying() } else { process }
     }
 
@@ -220,7 +278,9 @@ impl Stage {
         body: usize,
     ) -> Result<Arrival, Violation> {
         let (object, kind) = (KEYS[usize::from(key)], subscribers.event_type());
-        let body = format!(r#"{{"id":"{id}","type":"{kind}","data":{{"object":{{"id":"{object}"}}}},"body":{body}}}"#);
+        let body = format!(
+            r#"{{"id":"{id}","type":"{kind}","data":{{"object":{{"id":"{object}"}}}},"body":{body}}}"#
+        );
         self.verified(find("stripe").ok_or("no such provider")?, body)
     }
 
@@ -229,9 +289,21 @@ impl Stage {
         let (stamp, now) = (self.clock.stamp(), chrono::Utc::now().timestamp());
         let secret = Secret::new(SECRET).map_err(|error| format!("{error:?}"))?;
         let (headers, url) = (Headers::new(), "http://localhost/in/s");
-        let unsigned = Unsigned { method: "POST", url, headers: &headers, body: body.as_bytes(), id: "", now };
+        let unsigned = Unsigned {
+            method: "POST",
+            url,
+            headers: &headers,
+            body: body.as_bytes(),
+            id: "",
+            now,
+        };
         let headers = sign(stripe, &unsigned, &secret).map_err(|error| format!("{error:?}"))?;
-        let request = Request { method: "POST", url, headers: &headers, body: body.as_bytes() };
+        let request = Request {
+            method: "POST",
+            url,
+            headers: &headers,
+            body: body.as_bytes(),
+        };
         let Ok(Verdict::Delivery(verified)) = verify(stripe, &request, &[secret], now) else {
             return Err("what was signed does not verify".to_owned());
         };
@@ -242,7 +314,16 @@ impl Stage {
             content_type: None,
             body: body.clone().into(),
         };
-        Ok(Arrival::new(stamp, "s".into(), wire, Verification { verified: &verified, provider: stripe, secret: 0 }))
+        Ok(Arrival::new(
+            stamp,
+            "s".into(),
+            wire,
+            Verification {
+                verified: &verified,
+                provider: stripe,
+                secret: 0,
+            },
+        ))
     }
 
     /// Submits a verified event to a gateway for storage.
@@ -291,12 +372,18 @@ impl Stage {
     }
 
     pub(super) async fn run(&mut self, sql: &'static str) -> Result<(), Violation> {
-        sqlx::query(sql).execute(&mut self.observer).await.map_err(|error| format!("{sql}: {error}"))?;
+        sqlx::query(sql)
+            .execute(&mut self.observer)
+            .await
+            .map_err(|error| format!("{sql}: {error}"))?;
         Ok(())
     }
 
     pub(super) async fn hold(&mut self, sql: &'static str) -> Result<(), Violation> {
-        self.holder.execute(sql).await.map_err(|error| format!("{sql}: {error}"))?;
+        self.holder
+            .execute(sql)
+            .await
+            .map_err(|error| format!("{sql}: {error}"))?;
         Ok(())
     }
 
@@ -341,9 +428,17 @@ pub(super) fn source() -> SourceRow {
 }
 
 fn names(table: &RoutingTable) -> Names {
-    let subscription = |name: &str| table.of_handler(name).next().map_or(0, |subscription| subscription.id);
+    let subscription = |name: &str| {
+        table
+            .of_handler(name)
+            .next()
+            .map_or(0, |subscription| subscription.id)
+    };
     let (ordered, free) = (subscription("ordered"), subscription("free"));
-    let lanes = KEYS.iter().zip(0..).map(|(key, n)| (hex::encode(lane(ordered, Some(key)).0), n));
+    let lanes = KEYS
+        .iter()
+        .zip(0..)
+        .map(|(key, n)| (hex::encode(lane(ordered, Some(key)).0), n));
     Names {
         subscriptions: HashMap::from([(ordered, Handler::Ordered), (free, Handler::Free)]),
         lanes: lanes.collect(),

@@ -13,15 +13,30 @@ use super::stage::Stage;
 
 async fn with_one_job(subscribers: Subscribers) -> (Stage, Process) {
     let stage = Stage::set(database().await.options()).await.unwrap();
-    stage.send(&stage.gateway, stage.arrival("evt_1", 0, subscribers, 0).unwrap()).await.unwrap();
+    stage
+        .send(
+            &stage.gateway,
+            stage.arrival("evt_1", 0, subscribers, 0).unwrap(),
+        )
+        .await
+        .unwrap();
     let process = stage.process(0);
     (stage, process)
 }
 
 async fn returns_untried(Stage { pool, .. }: &Stage, process: &Process) {
-    eventually("the claim has committed", 1, async || count(pool, "jobs where state = 'running'").await).await;
+    eventually("the claim has committed", 1, async || {
+        count(pool, "jobs where state = 'running'").await
+    })
+    .await;
     sweep(&process.worker, pool).await.unwrap();
-    assert_eq!((count(pool, "jobs where attempt = 0").await, count(pool, "attempts").await), (1, 0));
+    assert_eq!(
+        (
+            count(pool, "jobs where attempt = 0").await,
+            count(pool, "attempts").await
+        ),
+        (1, 0)
+    );
 }
 
 #[tokio::test]
@@ -39,7 +54,11 @@ async fn a_claim_that_commits_after_its_timeout_costs_no_attempt() {
         }
         poll.abort();
         assert!(poll.await.is_err());
-        stage.holder.execute("select pg_advisory_unlock(7)").await.unwrap();
+        stage
+            .holder
+            .execute("select pg_advisory_unlock(7)")
+            .await
+            .unwrap();
         returns_untried(&stage, &process).await;
     }
 }
@@ -48,12 +67,31 @@ async fn a_claim_that_commits_after_its_timeout_costs_no_attempt() {
 async fn a_claim_that_could_not_be_handed_back_costs_no_attempt() {
     for subscribers in [Subscribers::Free, Subscribers::Ordered] {
         let (stage, mut process) = with_one_job(subscribers).await;
-        let claim = process.poll().await.unwrap().unwrap().await.unwrap().unwrap().claims.remove(0);
-        execute(&stage.pool, "alter table hookgate.jobs add constraint fault check (false) not valid").await;
+        let claim = process
+            .poll()
+            .await
+            .unwrap()
+            .unwrap()
+            .await
+            .unwrap()
+            .unwrap()
+            .claims
+            .remove(0);
+        execute(
+            &stage.pool,
+            "alter table hookgate.jobs add constraint fault check (false) not valid",
+        )
+        .await;
         // A reload removes the handler.
-        process.worker.set_handlers(Vec::new(), &[].into(), 1, String::new());
+        process
+            .worker
+            .set_handlers(Vec::new(), &[].into(), 1, String::new());
         process.worker.start(claim).await.unwrap();
-        execute(&stage.pool, "alter table hookgate.jobs drop constraint fault").await;
+        execute(
+            &stage.pool,
+            "alter table hookgate.jobs drop constraint fault",
+        )
+        .await;
         returns_untried(&stage, &process).await;
     }
 }

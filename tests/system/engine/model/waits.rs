@@ -46,16 +46,34 @@ struct Options {
 impl Options {
     /// Thirty seeds in a row have every combination.
     fn of(seed: u64) -> Self {
-        let (has_lanes, delay, is_debounced) =
-            [(false, 0, false), (false, DELAY, false), (true, 0, false), (true, DELAY, false), (true, 0, true)]
-                [seed as usize % 5];
+        let (has_lanes, delay, is_debounced) = [
+            (false, 0, false),
+            (false, DELAY, false),
+            (true, 0, false),
+            (true, DELAY, false),
+            (true, 0, true),
+        ][seed as usize % 5];
         let concurrency = [None, Some(1), Some(2)][seed as usize % 3];
-        Self { has_lanes, delay, is_debounced, concurrency, has_rate: seed % 2 == 1 }
+        Self {
+            has_lanes,
+            delay,
+            is_debounced,
+            concurrency,
+            has_rate: seed % 2 == 1,
+        }
     }
 
     fn handler(self) -> Handler {
-        let order = if self.has_lanes { Order::Lane } else { Order::None };
-        let mut named = on("s", &["*"]).name("ordered").order(order).concurrency(PLACES).timeout(LEASE);
+        let order = if self.has_lanes {
+            Order::Lane
+        } else {
+            Order::None
+        };
+        let mut named = on("s", &["*"])
+            .name("ordered")
+            .order(order)
+            .concurrency(PLACES)
+            .timeout(LEASE);
         named = named.delay(self.delay * MINUTE);
         if self.is_debounced {
             named = named.debounce(QUIET * MINUTE, LONGEST * MINUTE);
@@ -98,51 +116,96 @@ struct Reference {
 
 impl Reference {
     fn lane(&self, job: &Job) -> impl Iterator<Item = &Job> {
-        self.jobs.iter().filter(move |other| (other.tenant, other.key) == (job.tenant, job.key))
+        self.jobs
+            .iter()
+            .filter(move |other| (other.tenant, other.key) == (job.tenant, job.key))
     }
 
     fn is_quiet(&self, job: &Job) -> bool {
-        self.lane(job).all(|other| other.sent_at + QUIET <= self.now)
+        self.lane(job)
+            .all(|other| other.sent_at + QUIET <= self.now)
     }
 
     fn release(&mut self) {
         let is_at_bound = |job: &Job| !job.has_run && job.sent_at + LONGEST <= self.now;
-        let ended: Vec<_> = self.jobs.iter().map(|job| self.is_quiet(job) || self.lane(job).any(is_at_bound)).collect();
-        self.jobs.iter_mut().zip(ended).for_each(|(job, has_ended)| job.is_released |= has_ended);
+        let ended: Vec<_> = self
+            .jobs
+            .iter()
+            .map(|job| self.is_quiet(job) || self.lane(job).any(is_at_bound))
+            .collect();
+        self.jobs
+            .iter_mut()
+            .zip(ended)
+            .for_each(|(job, has_ended)| job.is_released |= has_ended);
     }
 
     fn running(&self, tenant: usize) -> impl Iterator<Item = usize> {
-        self.jobs.iter().filter(move |job| job.tenant == tenant).filter_map(|job| job.runs_at)
+        self.jobs
+            .iter()
+            .filter(move |job| job.tenant == tenant)
+            .filter_map(|job| job.runs_at)
     }
 
     fn objection(&self, job: &Job) -> Option<&'static str> {
-        let Options { has_lanes, is_debounced, concurrency, has_rate, .. } = self.options;
+        let Options {
+            has_lanes,
+            is_debounced,
+            concurrency,
+            has_rate,
+            ..
+        } = self.options;
         let objections = [
             ("running", job.runs_at.is_some()),
-            ("order", has_lanes && self.lane(job).next().is_some_and(|head| head.delivery != job.delivery)),
+            (
+                "order",
+                has_lanes
+                    && self
+                        .lane(job)
+                        .next()
+                        .is_some_and(|head| head.delivery != job.delivery),
+            ),
             ("delay", job.due > self.now),
             ("debounce", is_debounced && !job.is_released),
             ("pause", self.paused.contains(&job.tenant)),
-            ("concurrency", concurrency.is_some_and(|most| self.running(job.tenant).count() >= most as usize)),
-            ("rate", has_rate && self.next_token.get(&job.tenant) > Some(&self.now)),
+            (
+                "concurrency",
+                concurrency.is_some_and(|most| self.running(job.tenant).count() >= most as usize),
+            ),
+            (
+                "rate",
+                has_rate && self.next_token.get(&job.tenant) > Some(&self.now),
+            ),
         ];
-        objections.into_iter().find_map(|(name, applies)| applies.then_some(name))
+        objections
+            .into_iter()
+            .find_map(|(name, applies)| applies.then_some(name))
     }
 
     fn position(&self, delivery: Uuid) -> usize {
-        self.jobs.iter().position(|job| job.delivery == delivery).expect("a job that has ended runs again")
+        self.jobs
+            .iter()
+            .position(|job| job.delivery == delivery)
+            .expect("a job that has ended runs again")
     }
 
     fn start(&mut self, delivery: Uuid, process: usize) {
         let at = self.position(delivery);
-        assert_eq!(self.objection(&self.jobs[at]), None, "job {at} has started: {self:#?}");
+        assert_eq!(
+            self.objection(&self.jobs[at]),
+            None,
+            "job {at} has started: {self:#?}"
+        );
         (self.jobs[at].runs_at, self.jobs[at].has_run) = (Some(process), true);
-        self.next_token.insert(self.jobs[at].tenant, self.now + PER_TOKEN);
+        self.next_token
+            .insert(self.jobs[at].tenant, self.now + PER_TOKEN);
     }
 
     fn must_start(&self, job: &Job, process: usize) -> bool {
         self.objection(job).is_none()
-            && (!self.options.is_debounced || job.has_run || self.is_quiet(job) || job.sent_at + LONGEST <= self.now)
+            && (!self.options.is_debounced
+                || job.has_run
+                || self.is_quiet(job)
+                || job.sent_at + LONGEST <= self.now)
             && self.running(job.tenant).all(|at| at != process)
     }
 }
@@ -165,23 +228,51 @@ struct World<'a> {
 
 impl World<'_> {
     async fn process(&self, n: usize) -> Process {
-        let Stage { pool, engines, table, wakes, .. } = &*self.stage;
+        let Stage {
+            pool,
+            engines,
+            table,
+            wakes,
+            ..
+        } = &*self.stage;
         let handlers = vec![self.reference.options.handler()];
-        let process = Process::new(pool.clone(), engines[n].clone(), table.clone(), Arc::clone(&wakes[n]), handlers);
+        let process = Process::new(
+            pool.clone(),
+            engines[n].clone(),
+            table.clone(),
+            Arc::clone(&wakes[n]),
+            handlers,
+        );
         introduce(&process.worker, pool).await.unwrap();
         process
     }
 
     async fn execute(&mut self, sql: String) {
-        self.stage.observer.execute(AssertSqlSafe(sql)).await.unwrap();
+        self.stage
+            .observer
+            .execute(AssertSqlSafe(sql))
+            .await
+            .unwrap();
     }
 
     async fn send(&mut self, step: usize, tenant: usize, key: u8) {
-        let arrival = self.stage.arrival(&format!("evt_{step}"), key, Subscribers::Ordered, tenant).unwrap();
+        let arrival = self
+            .stage
+            .arrival(&format!("evt_{step}"), key, Subscribers::Ordered, tenant)
+            .unwrap();
         let (delivery, sent_at) = (arrival.id, self.reference.now);
         assert!(self.stage.send(&self.stage.gateway, arrival).await.is_ok());
         let due = sent_at + self.reference.options.delay;
-        let job = Job { delivery, tenant, key, sent_at, due, is_released: false, has_run: false, runs_at: None };
+        let job = Job {
+            delivery,
+            tenant,
+            key,
+            sent_at,
+            due,
+            is_released: false,
+            has_run: false,
+            runs_at: None,
+        };
         self.reference.jobs.push(job);
     }
 
@@ -197,16 +288,34 @@ impl World<'_> {
         .await;
     }
 
-    fn started(&mut self, process: usize, handle: JoinHandle<()>, Started { delivery, commands, .. }: Started) {
+    fn started(
+        &mut self,
+        process: usize,
+        handle: JoinHandle<()>,
+        Started {
+            delivery, commands, ..
+        }: Started,
+    ) {
         self.reference.start(delivery, process);
-        self.tasks.push(Task { process, handle, delivery, commands });
+        self.tasks.push(Task {
+            process,
+            handle,
+            delivery,
+            commands,
+        });
     }
 
     /// These processes claim at the same moment. Returns whether all of them would rest.
     async fn race(&mut self, processes: &[usize]) -> bool {
         let (mut polls, mut rests) = (Vec::new(), true);
         for &n in processes {
-            polls.extend(self.processes[n].poll().await.unwrap().map(|poll| (n, poll)));
+            polls.extend(
+                self.processes[n]
+                    .poll()
+                    .await
+                    .unwrap()
+                    .map(|poll| (n, poll)),
+            );
         }
         for (n, poll) in polls {
             let polled = poll.await.unwrap().unwrap();
@@ -228,19 +337,33 @@ impl World<'_> {
         }
         if self.tasks.iter().filter(|task| task.process == n).count() < PLACES {
             let reference = &self.reference;
-            let left = reference.jobs.iter().position(|job| reference.must_start(job, n));
+            let left = reference
+                .jobs
+                .iter()
+                .position(|job| reference.must_start(job, n));
             assert_eq!(left, None, "process {n} leaves a job: {reference:#?}");
-            self.objections.extend(reference.jobs.iter().filter_map(|job| reference.objection(job)));
+            self.objections.extend(
+                reference
+                    .jobs
+                    .iter()
+                    .filter_map(|job| reference.objection(job)),
+            );
         }
     }
 
     async fn end(&mut self, task: usize, end: End) {
-        let Task { process, mut handle, delivery, commands } = self.tasks.remove(task);
+        let Task {
+            process,
+            mut handle,
+            delivery,
+            commands,
+        } = self.tasks.remove(task);
         let at = self.reference.position(delivery);
         if end == End::Ok {
             self.reference.jobs.remove(at);
         } else {
-            (self.reference.jobs[at].runs_at, self.reference.jobs[at].due) = (None, self.reference.now + DAY);
+            (self.reference.jobs[at].runs_at, self.reference.jobs[at].due) =
+                (None, self.reference.now + DAY);
         }
         assert!(commands.send(Command::End(end)).is_ok());
         tokio::select! {
@@ -255,13 +378,18 @@ impl World<'_> {
             task.handle.abort();
             assert!(task.handle.await.is_err());
         }
-        self.reference.jobs.iter_mut().for_each(|job| _ = job.runs_at.take_if(|at| *at == n));
+        self.reference
+            .jobs
+            .iter_mut()
+            .for_each(|job| _ = job.runs_at.take_if(|at| *at == n));
         let id = self.processes[n].id();
         self.execute(format!(
             "update hookgate.workers set heartbeat_at = now() - interval '2 hours' where id = '{id}'"
         ))
         .await;
-        rescue::rescue(&self.stage.pool, LEASE, 3, &mut rescue::Contact::default()).await.unwrap();
+        rescue::rescue(&self.stage.pool, LEASE, 3, &mut rescue::Contact::default())
+            .await
+            .unwrap();
         self.processes[n] = self.process(n).await;
     }
 
@@ -270,7 +398,11 @@ impl World<'_> {
         if self.reference.paused.remove(&tenant) {
             assert!(pauses::lift(conn, Scope::Tenant(&name)).await.unwrap());
         } else {
-            assert!(pauses::set(conn, Scope::Tenant(&name), "model", None).await.unwrap());
+            assert!(
+                pauses::set(conn, Scope::Tenant(&name), "model", None)
+                    .await
+                    .unwrap()
+            );
             self.reference.paused.insert(tenant);
         }
     }
@@ -278,7 +410,10 @@ impl World<'_> {
     async fn run(mut self, mut random: StdRng) {
         self.processes = vec![self.process(0).await, self.process(1).await];
         for step in 0..60 {
-            let (tenant, n) = ([0, 0, 0, 1, 2][random.random_range(0..5)], random.random_range(0..2));
+            let (tenant, n) = (
+                [0, 0, 0, 1, 2][random.random_range(0..5)],
+                random.random_range(0..2),
+            );
             match random.random_range(0..20) {
                 _ if step == 40 => self.crash(n).await,
                 0..5 => self.send(step, tenant, random.random_range(0..3)).await,
@@ -287,7 +422,8 @@ impl World<'_> {
                 10..12 => _ = self.race(&[0, 1]).await,
                 way @ 12..17 if !self.tasks.is_empty() => {
                     let end = if way == 12 { End::Short } else { End::Ok };
-                    self.end(random.random_range(0..self.tasks.len()), end).await;
+                    self.end(random.random_range(0..self.tasks.len()), end)
+                        .await;
                 }
                 _ => self.poll(n).await,
             }
@@ -303,27 +439,52 @@ impl World<'_> {
                 self.end(0, End::Ok).await;
             }
         }
-        self.execute("delete from hookgate.tenant_buckets".to_owned()).await;
+        self.execute("delete from hookgate.tenant_buckets".to_owned())
+            .await;
         self.stage.clear().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn jobs_start_when_waits_and_tenants_limits_allow_it() {
-    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options()).await.unwrap();
+    let mut stage = Stage::set(hookgate_testkit::postgres::database().await.options())
+        .await
+        .unwrap();
     let first = from_environment("HOOKGATE_MODEL_SEED", SEED);
-    let histories = from_environment("HOOKGATE_MODEL_HISTORIES", from_environment("HOOKGATE_MODEL_SECONDS", 0).max(30));
+    let histories = from_environment(
+        "HOOKGATE_MODEL_HISTORIES",
+        from_environment("HOOKGATE_MODEL_SECONDS", 0).max(30),
+    );
     let mut objections = BTreeSet::new();
     for seed in first..first + histories {
         eprintln!("HOOKGATE_MODEL_SEED={seed}");
         let options = Options::of(seed);
-        let source = SourceRow { tenant_from: vec!["json:/body".to_owned()], ..stage::source() };
-        registry::declare(&stage.pool, &[source], &[options.handler().row()], 1).await.unwrap();
-        let reference =
-            Reference { options, now: 0, jobs: Vec::new(), paused: BTreeSet::new(), next_token: BTreeMap::new() };
+        let source = SourceRow {
+            tenant_from: vec!["json:/body".to_owned()],
+            ..stage::source()
+        };
+        registry::declare(&stage.pool, &[source], &[options.handler().row()], 1)
+            .await
+            .unwrap();
+        let reference = Reference {
+            options,
+            now: 0,
+            jobs: Vec::new(),
+            paused: BTreeSet::new(),
+            next_token: BTreeMap::new(),
+        };
         let (processes, tasks) = (Vec::new(), Vec::new());
-        let world = World { stage: &mut stage, reference, processes, tasks, objections: &mut objections };
+        let world = World {
+            stage: &mut stage,
+            reference,
+            processes,
+            tasks,
+            objections: &mut objections,
+        };
         world.run(StdRng::seed_from_u64(seed)).await;
     }
-    assert!(histories < 30 || objections.len() == 7, "only these have held a job back: {objections:?}");
+    assert!(
+        histories < 30 || objections.len() == 7,
+        "only these have held a job back: {objections:?}"
+    );
 }

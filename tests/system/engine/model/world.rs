@@ -16,7 +16,8 @@ use uuid::Uuid;
 use super::operation::{End, Operation, Sending, Subscribers};
 use super::process::{Command, LEASE, PLACES, Polled, Process, Slot, Started};
 use super::reference::{
-    self, Act, Event, EventState, Handler, Held, JobId, Key, Policy, Reference, State, Violation, Went, Work,
+    self, Act, Event, EventState, Handler, Held, JobId, Key, Policy, Reference, State, Violation,
+    Went, Work,
 };
 use super::rows::{self, Rows};
 use super::stage::Stage;
@@ -69,20 +70,50 @@ enum Kind {
 pub(super) enum Doing {
     Receive(Vec<(Message, JoinHandle<Result<Recorded, NotDurable>>)>),
     Poll(usize, JoinHandle<sqlx::Result<Polled>>),
-    Store { process: usize, slot: usize, end: End },
+    Store {
+        process: usize,
+        slot: usize,
+        end: End,
+    },
     Rescue(JoinHandle<sqlx::Result<usize>>),
-    Replay { event: usize, plan: Vec<(Handler, Act)>, task: JoinHandle<Result<Replayed, ReplayError>> },
-    Lane { key: Key, act: lanes::LaneAction, task: JoinHandle<Result<i64, LaneError>> },
+    Replay {
+        event: usize,
+        plan: Vec<(Handler, Act)>,
+        task: JoinHandle<Result<Replayed, ReplayError>>,
+    },
+    Lane {
+        key: Key,
+        act: lanes::LaneAction,
+        task: JoinHandle<Result<i64, LaneError>>,
+    },
 }
 
 /// The result of a finished operation.
 pub(super) enum Observed {
     Received(Vec<(Message, Result<Recorded, NotDurable>)>),
-    Polled { process: usize, places: [usize; 2], found: Vec<(Slot, Started)>, rests: bool },
-    Stored { process: usize, slot: usize, end: End, next: Option<Started> },
+    Polled {
+        process: usize,
+        places: [usize; 2],
+        found: Vec<(Slot, Started)>,
+        rests: bool,
+    },
+    Stored {
+        process: usize,
+        slot: usize,
+        end: End,
+        next: Option<Started>,
+    },
     Rescued,
-    Replayed { event: usize, plan: Vec<(Handler, Act)>, done: Replayed },
-    Lane { key: Key, act: lanes::LaneAction, left: Result<i64, LaneError> },
+    Replayed {
+        event: usize,
+        plan: Vec<(Handler, Act)>,
+        done: Replayed,
+    },
+    Lane {
+        key: Key,
+        act: lanes::LaneAction,
+        left: Result<i64, LaneError>,
+    },
 }
 
 /// Other transactions that ran at the same time as an operation.
@@ -95,7 +126,11 @@ pub(super) struct Beside {
 }
 
 impl<'s> World<'s> {
-    pub(super) async fn begin(stage: &'s mut Stage, polls: bool, policy: Policy) -> Result<Self, Violation> {
+    pub(super) async fn begin(
+        stage: &'s mut Stage,
+        polls: bool,
+        policy: Policy,
+    ) -> Result<Self, Violation> {
         stage.clear().await?;
         stage.declare(policy).await.map_err(text)?;
         for wake in &stage.wakes {
@@ -103,10 +138,21 @@ impl<'s> World<'s> {
         }
         let processes = [0, 1].map(|n: usize| stage.process(n));
         for process in &processes {
-            introduce(&process.worker, &stage.pool).await.map_err(|error| error.to_string())?;
+            introduce(&process.worker, &stage.pool)
+                .await
+                .map_err(|error| error.to_string())?;
         }
         let (reference, lapsed) = (Reference::new(policy), BTreeSet::new());
-        Ok(Self { stage, processes, reference, lapsed, heard: [true; 2], owed: [false; 2], polls, ending: false })
+        Ok(Self {
+            stage,
+            processes,
+            reference,
+            lapsed,
+            heard: [true; 2],
+            owed: [false; 2],
+            polls,
+            ending: false,
+        })
     }
 
     /// Executes one operation, then checks that the right workers were notified and that the database matches the
@@ -122,7 +168,9 @@ impl<'s> World<'s> {
             }
             Ok(happened)
         };
-        tokio::time::timeout(TIME_LIMIT, step).await.map_err(|_| "it hangs".to_owned())?
+        tokio::time::timeout(TIME_LIMIT, step)
+            .await
+            .map_err(|_| "it hangs".to_owned())?
     }
 
     pub(super) async fn rows(&mut self) -> Result<Rows, Violation> {
@@ -131,10 +179,13 @@ impl<'s> World<'s> {
 
     /// Records which processes were notified of new jobs. Fails if an expected notification is missing.
     fn hear(&mut self) -> Result<(), Violation> {
-        let notified = [0, 1].map(|n: usize| self.stage.wakes[n].notified().now_or_never().is_some());
+        let notified =
+            [0, 1].map(|n: usize| self.stage.wakes[n].notified().now_or_never().is_some());
         for n in [0, 1] {
             if std::mem::take(&mut self.owed[n]) && !notified[n] {
-                return Err(format!("wake-up: work was committed, and process {n} was not told"));
+                return Err(format!(
+                    "wake-up: work was committed, and process {n} was not told"
+                ));
             }
             // Assume that waking process 0 also wakes process 1. Production uses LISTEN for this, which is not tested
             // here.
@@ -151,12 +202,16 @@ impl<'s> World<'s> {
             | Operation::Rescue
             | Operation::Replay { .. }
             | Operation::Lane(..) => {
-                let Some(doing) = self.start(operation).await? else { return Ok(false) };
+                let Some(doing) = self.start(operation).await? else {
+                    return Ok(false);
+                };
                 let observed = self.finish(doing).await?;
                 self.judge(observed, &Beside::default()).await?;
             }
             Operation::ReceiveReadOnly(sending) => return self.receive_read_only(*sending).await,
-            Operation::PollInVain { process, later } => return self.poll_in_vain(*process, *later).await,
+            Operation::PollInVain { process, later } => {
+                return self.poll_in_vain(*process, *later).await;
+            }
             Operation::Write(slot) => return self.write(*slot).await,
             Operation::Silence(process) => self.silence(self.processes[*process].id()).await?,
             Operation::Beat(process) => self.beat(*process).await?,
@@ -170,19 +225,30 @@ impl<'s> World<'s> {
                     .execute(&mut self.stage.observer)
                     .await
                     .map_err(text)?;
-                store::lanes::purge_idle(&mut self.stage.observer, 0..1 << 20, (Duration::ZERO, Duration::ZERO), 100)
-                    .await
-                    .map_err(text)?;
+                store::lanes::purge_idle(
+                    &mut self.stage.observer,
+                    0..1 << 20,
+                    (Duration::ZERO, Duration::ZERO),
+                    100,
+                )
+                .await
+                .map_err(text)?;
                 self.reference.purge();
             }
             Operation::BesideT1 { held, beside } => return self.beside_t1(held, beside).await,
-            Operation::BesideStore { slot, end, beside } => return self.beside_store(*slot, *end, beside).await,
+            Operation::BesideStore { slot, end, beside } => {
+                return self.beside_store(*slot, *end, beside).await;
+            }
             Operation::BesideRescue { slot, end } => return self.beside_rescue(*slot, *end).await,
             Operation::BesideRedrive(slot) => return self.beside_redrive(*slot).await,
             Operation::Decide { job, approves } => return self.decide(*job, *approves).await,
             Operation::PauseHandler(pauses) => return self.pause_handler(*pauses).await,
-            Operation::BesideAct { key, act, beside } => return self.beside_act(*key, *act, beside).await,
-            Operation::ActBesideRescue(slot, act) => return self.act_beside_rescue(*slot, *act).await,
+            Operation::BesideAct { key, act, beside } => {
+                return self.beside_act(*key, *act, beside).await;
+            }
+            Operation::ActBesideRescue(slot, act) => {
+                return self.act_beside_rescue(*slot, *act).await;
+            }
             Operation::Cross(keys) => self.cross(*keys).await?,
             Operation::TwoCopies(event) => return self.two_copies(*event).await,
             Operation::CopyAndReplay(event) => return self.copy_and_replay(*event).await,
@@ -209,14 +275,24 @@ impl<'s> World<'s> {
                 return Err(format!("wake-up: nobody was told of {left:?}"));
             }
         }
-        self.reference.ledger.hit("all that was ready was found by whoever was told");
+        self.reference
+            .ledger
+            .hit("all that was ready was found by whoever was told");
         let mut rounds = 0;
         while !self.reference.jobs.is_empty() {
             rounds += 1;
             if rounds > MOST_ROUNDS {
-                return Err(format!("nothing lost: {:?} never end", self.reference.jobs.keys()));
+                return Err(format!(
+                    "nothing lost: {:?} never end",
+                    self.reference.jobs.keys()
+                ));
             }
-            for operation in [Operation::Beat(0), Operation::Beat(1), Operation::Rescue, Operation::PassTime] {
+            for operation in [
+                Operation::Beat(0),
+                Operation::Beat(1),
+                Operation::Rescue,
+                Operation::PassTime,
+            ] {
                 self.step(&operation).await?;
             }
             self.resume_all().await?;
@@ -228,12 +304,17 @@ impl<'s> World<'s> {
 
     /// Aborts the running jobs, and checks that no job was lost or completed twice.
     pub(super) async fn leave(&mut self) -> Result<(), Violation> {
-        for slot in self.processes.iter_mut().flat_map(|process| std::mem::take(&mut process.slots)) {
+        for slot in self
+            .processes
+            .iter_mut()
+            .flat_map(|process| std::mem::take(&mut process.slots))
+        {
             slot.task.abort();
             let _ = slot.task.await;
         }
         self.pause_handler(false).await?;
-        rows::compare_what_was_done(&mut self.stage.observer, &self.stage.names, &self.reference).await?;
+        rows::compare_what_was_done(&mut self.stage.observer, &self.stage.names, &self.reference)
+            .await?;
         self.nothing_lost()
     }
 
@@ -250,15 +331,30 @@ impl<'s> World<'s> {
     /// Checks that each job of an acknowledged event succeeded exactly once, is dead, or is still unfinished.
     fn nothing_lost(&mut self) -> Result<(), Violation> {
         for (n, event) in self.reference.events.iter().enumerate() {
-            for handler in event.handlers().filter(|_| event.state == EventState::Recorded) {
-                let id = JobId { event: n, handler, run: 0 };
-                let ok =
-                    self.reference.attempts.iter().filter(|((of, _), attempt)| *of == id && attempt.outcome == "ok");
-                let left = [self.reference.dead.contains_key(&id), self.reference.jobs.contains_key(&id)];
+            for handler in event
+                .handlers()
+                .filter(|_| event.state == EventState::Recorded)
+            {
+                let id = JobId {
+                    event: n,
+                    handler,
+                    run: 0,
+                };
+                let ok = self
+                    .reference
+                    .attempts
+                    .iter()
+                    .filter(|((of, _), attempt)| *of == id && attempt.outcome == "ok");
+                let left = [
+                    self.reference.dead.contains_key(&id),
+                    self.reference.jobs.contains_key(&id),
+                ];
                 match (ok.count(), left) {
                     (1, [false, false]) | (0, [true, false] | [false, true]) => {}
                     (done, [dead, queued]) => {
-                        return Err(format!("{id:?} was done {done} times; dead: {dead}, queued: {queued}"));
+                        return Err(format!(
+                            "{id:?} was done {done} times; dead: {dead}, queued: {queued}"
+                        ));
                     }
                 }
             }

@@ -38,15 +38,24 @@ fn server(world: &World) -> &S3 {
 pub(super) fn failover(world: &mut World, values: Values) -> Checked {
     adopt(world, &[])?;
     deploying::insist(world, &[])?;
-    if world.second.as_ref().is_none_or(|second| second.file != world.gateway.file) {
+    if world
+        .second
+        .as_ref()
+        .is_none_or(|second| second.file != world.gateway.file)
+    {
         deploying::second(world, &["twin"])?;
     }
     world.settle()?;
-    let send = |world: &mut World| sending::send(world, &[values[0], "acct_10", "ok", "invoice.paid"]);
+    let send =
+        |world: &mut World| sending::send(world, &[values[0], "acct_10", "ok", "invoice.paid"]);
     world.database.cut();
     (0..2).try_for_each(|_| send(world))?;
     match values[1] {
-        "lost" => world.second.take().into_iter().for_each(|mut second| second.lose()),
+        "lost" => world
+            .second
+            .take()
+            .into_iter()
+            .for_each(|mut second| second.lose()),
         "replaced" => {
             world.listener = None;
             world.gateway.lose();
@@ -90,7 +99,11 @@ pub(super) fn bucket_away(world: &mut World, values: Values) -> Checked {
         // A duplicate, because a request that gets 503 may be stored all the same.
         let answer = world.gateway.send_once(&wire::request(&[&event], SECRET));
         world.database.reconnect();
-        Rule::Kept.forbid(answer.code != 503, "a request that nothing can store does not get 503", answer)?;
+        Rule::Kept.forbid(
+            answer.code != 503,
+            "a request that nothing can store does not get 503",
+            answer,
+        )?;
         world.note("refused with both away");
     }
     server(world).resume();
@@ -112,7 +125,11 @@ pub(super) fn expire(world: &mut World, values: Values) -> Checked {
             eventually(world.patience, || {
                 let status = world.gateway.cli(&["status"]);
                 let is_silent = status.code != 1 || !status.text.contains("archive");
-                Rule::Said.forbid(is_silent, "status does not say that days can't be archived", status)
+                Rule::Said.forbid(
+                    is_silent,
+                    "status does not say that days can't be archived",
+                    status,
+                )
             })?;
             eventually(world.patience, || invariants::kept(world))?;
             invariants::archived(world)?;
@@ -135,7 +152,9 @@ fn is_hindered(world: &mut World, how: &'static str) -> Checked<bool> {
     server(world).fault(move |request| {
         let (name, reads) = (&request.name, request.action == Action::Get);
         let fault = match how {
-            "refused" if request.action == Action::Put && is_archived(name) => Fault::Refuse(503, "SlowDown"),
+            "refused" if request.action == Action::Put && is_archived(name) => {
+                Fault::Refuse(503, "SlowDown")
+            }
             "crash-object" if reads && name.ends_with(".zst") => Fault::Hang,
             "crash-manifest" if reads && name.ends_with(".json") => Fault::Hang,
             _ => return None,
@@ -153,7 +172,9 @@ fn is_hindered(world: &mut World, how: &'static str) -> Checked<bool> {
 }
 
 fn day_of(id: Uuid) -> NaiveDate {
-    DateTime::from_timestamp_millis((id.as_u128() >> 80) as i64).unwrap().date_naive()
+    DateTime::from_timestamp_millis((id.as_u128() >> 80) as i64)
+        .unwrap()
+        .date_naive()
 }
 
 /// Restores the source and day of an archived request. The plan, the result and the bucket must agree.
@@ -163,18 +184,44 @@ pub(super) fn restore_day(world: &mut World, values: Values) -> Checked {
         let request = &world.ledger.requests[index];
         (world.events[request.events[0]].sent_to, day_of(request.id))
     };
-    let Some((source, day)) = pick(&archived, values[0]).map(|index| place(world, index)) else { return Ok(()) };
+    let Some((source, day)) = pick(&archived, values[0]).map(|index| place(world, index)) else {
+        return Ok(());
+    };
     let asked = |plan: bool| json!({"source": source, "from": day, "plan": plan});
-    let (plan, started) =
-        (world.gateway.post("archive/restores", &asked(true)), world.gateway.post("archive/restores", &asked(false)));
-    Rule::Kept.forbid(!plan.is_2xx() || !started.is_2xx(), "an archived day can't be restored", &started)?;
+    let (plan, started) = (
+        world.gateway.post("archive/restores", &asked(true)),
+        world.gateway.post("archive/restores", &asked(false)),
+    );
+    Rule::Kept.forbid(
+        !plan.is_2xx() || !started.is_2xx(),
+        "an archived day can't be restored",
+        &started,
+    )?;
     let done = eventually(world.patience, || {
-        let restore = world.gateway.get(&format!("archive/restores/{}", started.json["id"]));
-        Rule::Plan.forbid(restore.json["state"] != "done", "a restore does not end", &restore).map(|()| restore)
+        let restore = world
+            .gateway
+            .get(&format!("archive/restores/{}", started.json["id"]));
+        Rule::Plan
+            .forbid(
+                restore.json["state"] != "done",
+                "a restore does not end",
+                &restore,
+            )
+            .map(|()| restore)
     })?;
     let folder = format!("archive/{source}/{day}/");
-    let lines = world.bucket.as_ref().unwrap().lines().iter().filter(|line| line.object.starts_with(&folder)).count();
-    let brought: u64 = ["restored", "present"].iter().filter_map(|count| done.json[count].as_u64()).sum();
+    let lines = world
+        .bucket
+        .as_ref()
+        .unwrap()
+        .lines()
+        .iter()
+        .filter(|line| line.object.starts_with(&folder))
+        .count();
+    let brought: u64 = ["restored", "present"]
+        .iter()
+        .filter_map(|count| done.json[count].as_u64())
+        .sum();
     let about = format!("{lines} lines; plan {plan}; done {done}");
     Rule::Plan.forbid(
         plan.json["deliveries"] != lines || brought != lines as u64,
@@ -193,14 +240,30 @@ pub(super) fn restore_day(world: &mut World, values: Values) -> Checked {
 
 /// Lets the restored days expire again.
 pub(super) fn release_days(world: &mut World, _: Values) -> Checked {
-    if !world.ledger.requests.iter().any(|request| request.is_restored) {
+    if !world
+        .ledger
+        .requests
+        .iter()
+        .any(|request| request.is_restored)
+    {
         return Ok(());
     }
     for restore in world.gateway.get("archive/restores").items() {
-        let released = world.gateway.post(&format!("archive/restores/{}/release", restore["id"]), &json!({}));
-        Rule::Said.forbid(!released.is_2xx(), "restored days can't be released", released)?;
+        let released = world.gateway.post(
+            &format!("archive/restores/{}/release", restore["id"]),
+            &json!({}),
+        );
+        Rule::Said.forbid(
+            !released.is_2xx(),
+            "restored days can't be released",
+            released,
+        )?;
     }
-    world.ledger.requests.iter_mut().for_each(|request| request.is_restored = false);
+    world
+        .ledger
+        .requests
+        .iter_mut()
+        .for_each(|request| request.is_restored = false);
     world.note("restored days released");
     world.stop_all()?;
     deploying::start(world)

@@ -15,7 +15,11 @@ pub(super) fn read_again(world: &mut World, flags: &[&str]) -> Checked<bool> {
     let done = world.gateway.cli(&[&["--json", "reload"], flags].concat());
     let (file, is_forced) = (&world.gateway.file, flags.contains(&"--force"));
     if done.json["routed_otherwise"] == true {
-        Rule::Said.forbid(is_forced || done.code == 0, "a file that is not in force is taken for applied", &done)?;
+        Rule::Said.forbid(
+            is_forced || done.code == 0,
+            "a file that is not in force is taken for applied",
+            &done,
+        )?;
         world.note("said to be not in force");
     } else if done.code != 0 {
         return Ok(false);
@@ -31,7 +35,8 @@ pub(super) fn read_again(world: &mut World, flags: &[&str]) -> Checked<bool> {
 fn deploy(world: &mut World, file: File) -> Checked {
     world.install(&world.gateway, &file);
     let (asked_at, shop) = (Utc::now(), file.shop);
-    let is_changed = (file.shop, file.repair()) != (world.gateway.file.shop, world.gateway.file.repair());
+    let is_changed =
+        (file.shop, file.repair()) != (world.gateway.file.shop, world.gateway.file.repair());
     let before = std::mem::replace(&mut world.gateway.file, file);
     if !read_again(world, &[])? {
         world.note("asked to confirm");
@@ -40,20 +45,33 @@ fn deploy(world: &mut World, file: File) -> Checked {
         world.settle()?;
         world.gateway.file = file;
         let is_read = read_again(world, &["--yes"])?;
-        Rule::Said.forbid(!is_read, "a valid file can't be loaded", world.gateway.last_words())?;
+        Rule::Said.forbid(
+            !is_read,
+            "a valid file can't be loaded",
+            world.gateway.last_words(),
+        )?;
     }
     if is_changed {
         world.compared_by = asked_at;
     }
-    world.ledger.first_events.entry(shop).or_insert(world.events.len());
+    world
+        .ledger
+        .first_events
+        .entry(shop)
+        .or_insert(world.events.len());
     finish_deploy(world)
 }
 
 /// An operator does not leave a gateway with a source that is not in force. Handlers are put in force by a worker, or
 /// by force.
 fn finish_deploy(world: &mut World) -> Checked {
-    let is_complete = world.gateway.file.shop == world.ledger.in_force.shop && world.gateway.roles == ALL_ROLES;
-    if is_complete { Ok(()) } else { insist(world, &[]) }
+    let is_complete =
+        world.gateway.file.shop == world.ledger.in_force.shop && world.gateway.roles == ALL_ROLES;
+    if is_complete {
+        Ok(())
+    } else {
+        insist(world, &[])
+    }
 }
 
 /// Puts the first gateway's file in force, if it is not.
@@ -66,7 +84,11 @@ pub(super) fn insist(world: &mut World, _: Values) -> Checked {
 
 pub(crate) fn put_in_force(world: &mut World) -> Checked {
     let is_read = read_again(world, &["--force", "--yes"])?;
-    Rule::Said.forbid(!is_read, "a file can't be put in force", world.gateway.last_words())
+    Rule::Said.forbid(
+        !is_read,
+        "a file can't be put in force",
+        world.gateway.last_words(),
+    )
 }
 
 fn change(world: &mut World, release: &str, edit: impl FnOnce(&mut File)) -> Checked {
@@ -81,21 +103,35 @@ fn change(world: &mut World, release: &str, edit: impl FnOnce(&mut File)) -> Che
 
 pub(super) fn reload(world: &mut World, values: Values) -> Checked {
     if values[0] != "broken" {
-        change(world, values[1], |file| file.is_narrow ^= values[0] == "events")?;
+        change(world, values[1], |file| {
+            file.is_narrow ^= values[0] == "events"
+        })?;
         let checked = world.gateway.run(&["check"]);
-        return Rule::Said.forbid(checked.code != 0, "check refuses a file that the gateway accepts", checked);
+        return Rule::Said.forbid(
+            checked.code != 0,
+            "check refuses a file that the gateway accepts",
+            checked,
+        );
     }
     // Two handlers would answer one event. The valid change beside that mistake must not be applied either.
-    let file = File { is_narrow: !world.gateway.file.is_narrow, ..world.gateway.file.clone() };
+    let file = File {
+        is_narrow: !world.gateway.file.is_narrow,
+        ..world.gateway.file.clone()
+    };
     world.install(&world.gateway, &file);
     let mut text = world.gateway.read("hookgate.toml");
     for (name, events) in [("one", "invoice.paid"), ("other", "invoice.*")] {
         let (from, to) = (file.shop, world.destination.address);
-        text += &format!("[[forward]]\nname = '{name}'\nfrom = '{from}'\nto = 'http://{to}/{name}'\nrespond = true\n");
+        text += &format!(
+            "[[forward]]\nname = '{name}'\nfrom = '{from}'\nto = 'http://{to}/{name}'\nrespond = true\n"
+        );
         text += &format!("events = ['{events}']\n");
     }
     world.gateway.write("hookgate.toml", &text);
-    let (checked, reloaded) = (world.gateway.run(&["check"]), world.gateway.cli(&["reload"]));
+    let (checked, reloaded) = (
+        world.gateway.run(&["check"]),
+        world.gateway.cli(&["reload"]),
+    );
     world.install(&world.gateway, &world.gateway.file);
     Rule::Said.forbid(
         checked.code == 0 || reloaded.code == 0,
@@ -112,7 +148,9 @@ pub(super) fn widen(world: &mut World) -> Checked {
 /// Lets some forwards send many events in one request, or one again.
 pub(super) fn batching(world: &mut World, values: Values) -> Checked {
     world.note("batching changed");
-    change(world, values[1], |file| file.has_batches = values[0] == "on")
+    change(world, values[1], |file| {
+        file.has_batches = values[0] == "on"
+    })
 }
 
 /// Gives the handler `digest` another script.
@@ -127,7 +165,9 @@ pub(super) fn method(world: &mut World, values: Values) -> Checked {
 }
 
 pub(super) fn retention(world: &mut World, values: Values) -> Checked {
-    change(world, values[1], |file| file.retention = values[0].trim_end_matches('d').parse().ok())
+    change(world, values[1], |file| {
+        file.retention = values[0].trim_end_matches('d').parse().ok()
+    })
 }
 
 /// Confirms a shorter retention that was announced.
@@ -138,8 +178,14 @@ pub(super) fn confirm(world: &mut World, _: Values) -> Checked {
         return Ok(());
     }
     world.database.add_ancient_day();
-    if world.gateway.post("configuration/confirm", &json!({"code": announced["code"]})).is_2xx() {
-        let seconds = world.gateway.get("configuration").json["retention"]["standard_seconds"].as_u64().unwrap();
+    if world
+        .gateway
+        .post("configuration/confirm", &json!({"code": announced["code"]}))
+        .is_2xx()
+    {
+        let seconds = world.gateway.get("configuration").json["retention"]["standard_seconds"]
+            .as_u64()
+            .unwrap();
         (world.ledger.days_kept, world.ledger.days_announced) = (seconds / 86_400, None);
         world.note("retention confirmed");
         await_expiry(world)?;
@@ -148,14 +194,18 @@ pub(super) fn confirm(world: &mut World, _: Values) -> Checked {
 }
 
 pub(super) fn rename(world: &mut World, values: Values) -> Checked {
-    change(world, values[0], |file| file.shop = if file.shop == "shop" { "store" } else { "shop" })?;
+    change(world, values[0], |file| {
+        file.shop = if file.shop == "shop" { "store" } else { "shop" }
+    })?;
     world.note("renamed");
     Ok(())
 }
 
 /// Goes back to the previous file, by a reload or a restart.
 pub(super) fn rollback(world: &mut World, values: Values) -> Checked {
-    let Some(file) = world.earlier_files.pop() else { return Ok(()) };
+    let Some(file) = world.earlier_files.pop() else {
+        return Ok(());
+    };
     world.note("rolled back");
     if values[0] == "restart" {
         world.stop_all()?;
@@ -164,7 +214,11 @@ pub(super) fn rollback(world: &mut World, values: Values) -> Checked {
         return start(world);
     }
     deploy(world, file)?;
-    if values[0] == "forced" { insist(world, &[]) } else { Ok(()) }
+    if values[0] == "forced" {
+        insist(world, &[])
+    } else {
+        Ok(())
+    }
 }
 
 /// Starts the first gateway, and waits until it has deleted what it takes for expired.
@@ -177,7 +231,11 @@ pub(super) fn start(world: &mut World) -> Checked {
 
 fn await_expiry(world: &mut World) -> Checked {
     eventually(world.patience, || {
-        Rule::Said.forbid(world.database.has_ancient_day(), "nothing expires", world.gateway.last_words())
+        Rule::Said.forbid(
+            world.database.has_ancient_day(),
+            "nothing expires",
+            world.gateway.last_words(),
+        )
     })
 }
 
@@ -185,10 +243,27 @@ fn await_expiry(world: &mut World) -> Checked {
 pub(super) fn second(world: &mut World, values: Values) -> Checked {
     world.stop_second()?;
     let own = world.ledger.in_force.clone();
-    let other = File { is_narrow: !own.is_narrow, retention: None, ..own.clone() };
+    let other = File {
+        is_narrow: !own.is_narrow,
+        retention: None,
+        ..own.clone()
+    };
     let (file, roles) = match values[0] {
-        "bare" => (File { is_bare: true, release: 0, ..other }, "operator"),
-        "older" => (File { release: own.release - 1, ..other }, ALL_ROLES),
+        "bare" => (
+            File {
+                is_bare: true,
+                release: 0,
+                ..other
+            },
+            "operator",
+        ),
+        "older" => (
+            File {
+                release: own.release - 1,
+                ..other
+            },
+            ALL_ROLES,
+        ),
         "rival" => (other, ALL_ROLES),
         "twin" => (own, ALL_ROLES),
         _ => return Ok(()),
@@ -201,7 +276,11 @@ pub(super) fn second(world: &mut World, values: Values) -> Checked {
     }
     if !second.start()? {
         world.note("second process refused");
-        return Rule::Said.forbid(values[0] == "twin", "the file in force is refused", second.last_words());
+        return Rule::Said.forbid(
+            values[0] == "twin",
+            "the file in force is refused",
+            second.last_words(),
+        );
     }
     // Of two files with one release, the later is in force.
     if values[0] == "rival" {
@@ -214,7 +293,11 @@ pub(super) fn second(world: &mut World, values: Values) -> Checked {
 
 /// Restarts the first gateway with or without the role `worker`.
 pub(super) fn worker(world: &mut World, values: Values) -> Checked {
-    let roles = if values[0] == "on" { ALL_ROLES } else { "ingest,operator" };
+    let roles = if values[0] == "on" {
+        ALL_ROLES
+    } else {
+        "ingest,operator"
+    };
     if world.gateway.roles == roles {
         return Ok(());
     }
@@ -227,13 +310,18 @@ pub(super) fn worker(world: &mut World, values: Values) -> Checked {
 pub(super) fn age(world: &mut World, values: Values) -> Checked {
     let (number, unit) = values[0].split_at(values[0].len() - 1);
     let hours = number.parse::<u64>().unwrap() * if unit == "d" { 24 } else { 1 };
-    if let_time_pass(world, hours)? { start(world) } else { Ok(()) }
+    if let_time_pass(world, hours)? {
+        start(world)
+    } else {
+        Ok(())
+    }
 }
 
 /// Stops hookgate and ages its data, or returns `false`. What is in the archive can't be aged, nor can the time in a
 /// provider's signature, which a release checks, or what is sealed.
 pub(super) fn let_time_pass(world: &mut World, hours: u64) -> Checked<bool> {
-    let has_signed_time = world.provider.is_some() && !world.ledger.indexes(Place::Quarantined).is_empty();
+    let has_signed_time =
+        world.provider.is_some() && !world.ledger.indexes(Place::Quarantined).is_empty();
     let is_fixed = !world.archive().is_empty() || has_signed_time || world.is_sealed;
     if world.hours_passed + hours >= RECEIPT_DAYS * 24 || is_fixed {
         return Ok(false);
@@ -242,11 +330,17 @@ pub(super) fn let_time_pass(world: &mut World, hours: u64) -> Checked<bool> {
     world.database.age(hours);
     world.hours_passed += hours;
     world.ledger.ageings.push((world.events.len(), hours));
-    world.keys.retain(|(.., events), _| world.events[events[0]].source != Source::Pay);
+    world
+        .keys
+        .retain(|(.., events), _| world.events[events[0]].source != Source::Pay);
     for request in &mut world.ledger.requests {
         (request.id, request.hours_old) = (aged(request.id, hours), request.hours_old + hours);
     }
-    world.ledger.proxied.iter_mut().for_each(|request| request.hours_old += hours);
+    world
+        .ledger
+        .proxied
+        .iter_mut()
+        .for_each(|request| request.hours_old += hours);
     if let Some(days) = world.ledger.days_announced.filter(|_| hours >= 3 * 24) {
         world.ledger.days_kept = days;
     }

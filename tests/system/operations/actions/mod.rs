@@ -32,14 +32,32 @@ pub(crate) struct Action {
     pub(crate) run: Run,
 }
 
-const fn action(name: &'static str, weight: usize, arguments: &'static [&'static [&'static str]], run: Run) -> Action {
-    Action { name, weight, arguments, run }
+const fn action(
+    name: &'static str,
+    weight: usize,
+    arguments: &'static [&'static [&'static str]],
+    run: Run,
+) -> Action {
+    Action {
+        name,
+        weight,
+        arguments,
+        run,
+    }
 }
 
 // Some keys are prefixes of others.
 const KEYS: &[&str] = &["cus_1", "cus_10", "cus_2"];
 const ACCOUNTS: &[&str] = &["acct_1", "acct_10"];
-const ANY_KEYS: &[&str] = &["cus_1", "cus_10", "cus_2", "acct_1", "acct_10", "tenant:a", "tenant:cus_1"];
+const ANY_KEYS: &[&str] = &[
+    "cus_1",
+    "cus_10",
+    "cus_2",
+    "acct_1",
+    "acct_10",
+    "tenant:a",
+    "tenant:cus_1",
+];
 const FATES: &[&str] = &["ok", "ok", "flaky", "rejected"];
 const TYPES: &[&str] = &["invoice.paid", "invoice.created"];
 /// Counts back from the newest.
@@ -48,59 +66,196 @@ const WHICH: &[&str] = &["0", "1", "2", "5"];
 pub(crate) static ACTIONS: &[Action] = &[
     action("send", 10, &[KEYS, ACCOUNTS, FATES, TYPES], sending::send),
     action("text", 2, &[KEYS, FATES], sending::text),
-    action("batch", 3, &[KEYS, KEYS, FATES, &["new", "overlapping"]], sending::batch),
-    action("command", 4, &[&["ok", "lost", "rejected"], FATES, &["plain", "query", "large", "tool"]], sending::command),
-    action("customer", 4, &[customers::NAMES, KEYS, FATES], customers::customer),
-    action("endpoint", 3, &[customers::NAMES, &["rotate", "disable", "enable", "delete"]], customers::change),
-    action("publish", 3, &[KEYS, FATES, &["commit", "rollback", "stopped"]], publishing::publish),
+    action(
+        "batch",
+        3,
+        &[KEYS, KEYS, FATES, &["new", "overlapping"]],
+        sending::batch,
+    ),
+    action(
+        "command",
+        4,
+        &[
+            &["ok", "lost", "rejected"],
+            FATES,
+            &["plain", "query", "large", "tool"],
+        ],
+        sending::command,
+    ),
+    action(
+        "customer",
+        4,
+        &[customers::NAMES, KEYS, FATES],
+        customers::customer,
+    ),
+    action(
+        "endpoint",
+        3,
+        &[customers::NAMES, &["rotate", "disable", "enable", "delete"]],
+        customers::change,
+    ),
+    action(
+        "publish",
+        3,
+        &[KEYS, FATES, &["commit", "rollback", "stopped"]],
+        publishing::publish,
+    ),
     action("duplicate", 4, &[WHICH], sending::duplicate),
     action("refuse", 4, &[KEYS, ACCOUNTS], sending::refuse),
     action("release", 3, &[], sending::release),
-    action("outage", 2, &[KEYS, &["calm", "crash", "restart"]], sending::outage),
+    action(
+        "outage",
+        2,
+        &[KEYS, &["calm", "crash", "restart"]],
+        sending::outage,
+    ),
     action("listen", 1, &[], sending::listen),
-    action("reload", 3, &[&["unchanged", "events", "broken"], &["raised", "equal"]], deploying::reload),
-    action("script", 3, &[&["good", "picky", "broken"], &["raised", "equal"]], deploying::script),
-    action("batching", 3, &[&["on", "off"], &["raised", "equal"]], deploying::batching),
-    action("retention", 2, &[&["7d", "30d", "365d"], &["raised", "equal"]], deploying::retention),
+    action(
+        "reload",
+        3,
+        &[&["unchanged", "events", "broken"], &["raised", "equal"]],
+        deploying::reload,
+    ),
+    action(
+        "script",
+        3,
+        &[&["good", "picky", "broken"], &["raised", "equal"]],
+        deploying::script,
+    ),
+    action(
+        "batching",
+        3,
+        &[&["on", "off"], &["raised", "equal"]],
+        deploying::batching,
+    ),
+    action(
+        "retention",
+        2,
+        &[&["7d", "30d", "365d"], &["raised", "equal"]],
+        deploying::retention,
+    ),
     action("confirm", 2, &[], deploying::confirm),
     action("rename", 2, &[&["raised", "equal"]], deploying::rename),
-    action("rollback", 3, &[&["forced", "unforced", "restart"]], deploying::rollback),
-    action("second", 3, &[&["bare", "older", "rival", "twin", "none"]], deploying::second),
+    action(
+        "rollback",
+        3,
+        &[&["forced", "unforced", "restart"]],
+        deploying::rollback,
+    ),
+    action(
+        "second",
+        3,
+        &[&["bare", "older", "rival", "twin", "none"]],
+        deploying::second,
+    ),
     action("worker", 1, &[&["on", "off"]], deploying::worker),
     action("age", 4, &[&["3h", "10d", "40d"]], deploying::age),
     action("seal", 0, &[], replacing::seal),
     action("dump", 3, &[&["now", "overnight"]], replacing::dump),
-    action("restore", 3, &[&["stopped", "away", "open"]], replacing::restore),
-    action("rollout", 1, &[&["equal", "raised"], &["stopped", "killed"], &["narrow", "mistyped"]], replacing::rollout),
-    action("erase", 4, &[ANY_KEYS, &["finished", "unfinished"]], erasing::erase),
-    action("delete-tenant", 2, &[&["tenant:a", "tenant:b"], &["erase", "keep"]], erasing::delete_tenant),
+    action(
+        "restore",
+        3,
+        &[&["stopped", "away", "open"]],
+        replacing::restore,
+    ),
+    action(
+        "rollout",
+        1,
+        &[
+            &["equal", "raised"],
+            &["stopped", "killed"],
+            &["narrow", "mistyped"],
+        ],
+        replacing::rollout,
+    ),
+    action(
+        "erase",
+        4,
+        &[ANY_KEYS, &["finished", "unfinished"]],
+        erasing::erase,
+    ),
+    action(
+        "delete-tenant",
+        2,
+        &[&["tenant:a", "tenant:b"], &["erase", "keep"]],
+        erasing::delete_tenant,
+    ),
     action("hold", 2, &[ANY_KEYS], erasing::hold),
     action("unhold", 1, &[], erasing::unhold),
-    action("replay", 4, &[WHICH, &["unfinished", "force"]], steering::replay),
+    action(
+        "replay",
+        4,
+        &[WHICH, &["unfinished", "force"]],
+        steering::replay,
+    ),
     action("replay-dead", 2, &[], steering::replay_dead),
-    action("replay-found", 1, &[&["error", "search"]], steering::replay_found),
+    action(
+        "replay-found",
+        1,
+        &[&["error", "search"]],
+        steering::replay_found,
+    ),
     action(
         "pause",
         2,
-        &[&["all", "app", "books", "mirror", "charge", "source", "tenant:a", "tenant:cus_1"]],
+        &[&[
+            "all",
+            "app",
+            "books",
+            "mirror",
+            "charge",
+            "source",
+            "tenant:a",
+            "tenant:cus_1",
+        ]],
         steering::pause,
     ),
     action("resume", 2, &[], steering::resume),
     action("resume-lanes", 2, &[], steering::resume_lanes),
     action("approve", 2, &[], steering::approve),
-    action("proxied", 3, &[&["ok", "lost"], &["small", "large"]], proxying::request),
-    action("proxied-again", 3, &[WHICH, &["ok", "lost"]], proxying::repeat),
-    action("proxied-decide", 2, &[&["approve", "confirm"]], proxying::decide),
+    action(
+        "proxied",
+        3,
+        &[&["ok", "lost"], &["small", "large"]],
+        proxying::request,
+    ),
+    action(
+        "proxied-again",
+        3,
+        &[WHICH, &["ok", "lost"]],
+        proxying::repeat,
+    ),
+    action(
+        "proxied-decide",
+        2,
+        &[&["approve", "confirm"]],
+        proxying::decide,
+    ),
     action("mend", 1, &[], mend),
 ];
 
 /// The steps that only histories with buckets draw.
 pub(crate) static BUCKET_ACTIONS: &[Action] = &[
     action("buckets", 0, &[], buckets::adopt),
-    action("failover", 4, &[KEYS, &["calm", "lost", "replaced"]], buckets::failover),
+    action(
+        "failover",
+        4,
+        &[KEYS, &["calm", "lost", "replaced"]],
+        buckets::failover,
+    ),
     action("drill", 2, &[], replacing::drill),
-    action("bucket-away", 2, &[&["stopped", "frozen"], &["calm", "restart", "both"]], buckets::bucket_away),
-    action("expire", 4, &[&["calm", "refused", "crash-object", "crash-manifest"]], buckets::expire),
+    action(
+        "bucket-away",
+        2,
+        &[&["stopped", "frozen"], &["calm", "restart", "both"]],
+        buckets::bucket_away,
+    ),
+    action(
+        "expire",
+        4,
+        &[&["calm", "refused", "crash-object", "crash-manifest"]],
+        buckets::expire,
+    ),
     action("restore-day", 5, &[WHICH], buckets::restore_day),
     action("release-days", 2, &[], buckets::release_days),
     action("erase-away", 2, &[ANY_KEYS], erasing::erase_without_bucket),
@@ -116,8 +271,18 @@ pub(crate) static QUEUE_ACTIONS: &[Action] = &[
 pub(crate) static REPAIR_ACTIONS: &[Action] = &[
     action("lose", 12, &[KEYS, ACCOUNTS, FATES, TYPES], repairing::lose),
     action("late", 4, &[WHICH], repairing::late),
-    action("repair", 6, &[&["cursor", "400d"], &["calm", "outage", "crash"]], repairing::repair),
-    action("method", 4, &[&["resend", "fetch", "auto", "off"], &["raised", "equal"]], deploying::method),
+    action(
+        "repair",
+        6,
+        &[&["cursor", "400d"], &["calm", "outage", "crash"]],
+        repairing::repair,
+    ),
+    action(
+        "method",
+        4,
+        &[&["resend", "fetch", "auto", "off"], &["raised", "equal"]],
+        deploying::method,
+    ),
 ];
 
 /// Does what the manual says to get everything flowing again. Afterwards no event may be missing, and `status` must be
@@ -141,29 +306,62 @@ pub(crate) fn mend(world: &mut World, _: Values) -> Checked {
         let id = world.ledger.request_of(*event).id.to_string();
         dead.items().iter().any(|job| job["delivery"] == id)
     };
-    if world.ledger.recorded.keys().filter(|event| world.events[**event].kind != "invoice.paid").any(is_dead) {
+    if world
+        .ledger
+        .recorded
+        .keys()
+        .filter(|event| world.events[**event].kind != "invoice.paid")
+        .any(is_dead)
+    {
         deploying::widen(world)?;
         retry_all(world)?;
     }
 
-    let (open, quarantined) = (world.ledger.open(&world.events), world.ledger.indexes(Place::Quarantined));
-    Rule::Reached.forbid(!open.is_empty(), "no command brings an event to its handler", format!("{open:?}"))?;
-    Rule::Reached.forbid(!quarantined.is_empty(), "a request can't be released", format!("{quarantined:?}"))?;
+    let (open, quarantined) = (
+        world.ledger.open(&world.events),
+        world.ledger.indexes(Place::Quarantined),
+    );
+    Rule::Reached.forbid(
+        !open.is_empty(),
+        "no command brings an event to its handler",
+        format!("{open:?}"),
+    )?;
+    Rule::Reached.forbid(
+        !quarantined.is_empty(),
+        "a request can't be released",
+        format!("{quarantined:?}"),
+    )?;
     // Events that a narrower file left out are named once a wider one is back. They were not owed.
     world.settle()?;
-    if world.gateway.cli(&["status"]).text.contains("handlers catch-up") {
-        world.gateway.cli(&["handlers", "catch-up", "app", "--dismiss"]);
+    if world
+        .gateway
+        .cli(&["status"])
+        .text
+        .contains("handlers catch-up")
+    {
+        world
+            .gateway
+            .cli(&["handlers", "catch-up", "app", "--dismiss"]);
         world.note("missed events dismissed");
     }
     // A restart can drop a source. `status` then asks whether that was meant.
-    if world.gateway.cli(&["status"]).to_string().contains("If you removed them on purpose") {
+    if world
+        .gateway
+        .cli(&["status"])
+        .to_string()
+        .contains("If you removed them on purpose")
+    {
         deploying::read_again(world, &["--force", "--yes"])?;
     }
     // A retention that waits for its confirmation needs attention.
     if world.gateway.get("configuration").json["announced"].is_null() {
         eventually(world.patience, || {
             let status = world.gateway.cli(&["--json", "status"]);
-            Rule::Said.forbid(status.code != 0, "status stays red when all is done", status)
+            Rule::Said.forbid(
+                status.code != 0,
+                "status stays red when all is done",
+                status,
+            )
         })?;
     }
     Ok(())
@@ -181,5 +379,9 @@ fn retry_all(world: &mut World) -> Checked {
 
 /// Picks from the end of a list.
 fn pick<T: Copy>(list: &[T], which: &str) -> Option<T> {
-    list.iter().rev().cycle().nth(which.parse().unwrap()).copied()
+    list.iter()
+        .rev()
+        .cycle()
+        .nth(which.parse().unwrap())
+        .copied()
 }

@@ -18,8 +18,14 @@ pub(super) fn lose(world: &mut World, values: Values) -> Checked {
 
 /// A lost webhook arrives after all, before or after its repair.
 pub(super) fn late(world: &mut World, values: Values) -> Checked {
-    let Some(event) = pick(&world.lost, values[0]) else { return Ok(()) };
-    world.note(if world.ledger.recorded.contains_key(&event) { "came after its repair" } else { "came late" });
+    let Some(event) = pick(&world.lost, values[0]) else {
+        return Ok(());
+    };
+    world.note(if world.ledger.recorded.contains_key(&event) {
+        "came after its repair"
+    } else {
+        "came late"
+    });
     sending::deliver(world, &[event])
 }
 
@@ -37,12 +43,21 @@ pub(super) fn repair(world: &mut World, values: Values) -> Checked {
         world.settle()?;
     }
     let owed = missing(world);
-    let is_steady = owed.iter().all(|event| !could_be_erased(world, event.number));
-    let owed: Vec<Value> = owed.iter().map(|event| format!("evt_{}", event.number).into()).collect();
+    let is_steady = owed
+        .iter()
+        .all(|event| !could_be_erased(world, event.number));
+    let owed: Vec<Value> = owed
+        .iter()
+        .map(|event| format!("evt_{}", event.number).into())
+        .collect();
 
     let (plan, recorded) = (ask(world, values[0], true)?, world.ledger.recorded.len());
     let planned = found(world, &plan, false)?;
-    Rule::Plan.forbid(world.ledger.recorded.len() != recorded, "a plan recovers events", &plan)?;
+    Rule::Plan.forbid(
+        world.ledger.recorded.len() != recorded,
+        "a plan recovers events",
+        &plan,
+    )?;
     let started = ask(world, values[0], false)?;
     if is_disturbed && is_steady && !planned.is_empty() {
         resend_in_outage(world, values[1] == "crash")?;
@@ -51,17 +66,33 @@ pub(super) fn repair(world: &mut World, values: Values) -> Checked {
 
     let done = world.gateway.get(&format!("repairs/{started}"));
     let about = format!("{owed:?} were missing; plan {planned:?}; repair {repaired:?}: {done}");
-    Rule::Plan.forbid(is_steady && planned != owed, "a plan does not list the missing events", &about)?;
-    let differs = repaired != owed || done.json["recovered"] != owed.len() || !missing(world).is_empty();
-    Rule::Plan.forbid(is_steady && differs, "a repair differs from its plan", &about)?;
-    world.note(if owed.is_empty() { "found nothing missing" } else { "repaired on command" });
+    Rule::Plan.forbid(
+        is_steady && planned != owed,
+        "a plan does not list the missing events",
+        &about,
+    )?;
+    let differs =
+        repaired != owed || done.json["recovered"] != owed.len() || !missing(world).is_empty();
+    Rule::Plan.forbid(
+        is_steady && differs,
+        "a repair differs from its plan",
+        &about,
+    )?;
+    world.note(if owed.is_empty() {
+        "found nothing missing"
+    } else {
+        "repaired on command"
+    });
     Ok(())
 }
 
 /// Returns the number of a new repair.
 fn ask(world: &World, since: &str, plan: bool) -> Checked<Value> {
     let request = json!({"since": (since != "cursor").then_some(since), "plan": plan});
-    let queued = world.gateway.post(&format!("sources/{}/repair", world.gateway.file.shop), &request);
+    let queued = world.gateway.post(
+        &format!("sources/{}/repair", world.gateway.file.shop),
+        &request,
+    );
     Rule::Said.forbid(!queued.is_2xx(), "a repair is refused", &queued)?;
     Ok(queued.json["id"].clone())
 }
@@ -71,8 +102,14 @@ fn ask(world: &World, since: &str, plan: bool) -> Checked<Value> {
 fn found(world: &mut World, repair: &Value, may_fail: bool) -> Checked<Vec<Value>> {
     world.await_rest()?;
     let ended = world.gateway.get(&format!("repairs/{repair}"));
-    Rule::Plan.forbid(!may_fail && ended.json["state"] != "done", "a repair fails", ended)?;
-    let events = world.gateway.get(&format!("repairs/{repair}/events?limit=200"));
+    Rule::Plan.forbid(
+        !may_fail && ended.json["state"] != "done",
+        "a repair fails",
+        ended,
+    )?;
+    let events = world
+        .gateway
+        .get(&format!("repairs/{repair}/events?limit=200"));
     Ok(events
         .items()
         .iter()
@@ -85,11 +122,18 @@ fn resend_in_outage(world: &mut World, crashes: bool) -> Checked {
     let provider = world.provider.as_ref().unwrap();
     provider.open(completeness::listed(world));
     eventually(world.patience, || {
-        Rule::Reached.forbid(!provider.has_resends(), "no resend is asked for", world.gateway.last_words())
+        Rule::Reached.forbid(
+            !provider.has_resends(),
+            "no resend is asked for",
+            world.gateway.last_words(),
+        )
     })?;
     provider.close();
     world.database.cut();
-    if completeness::resend(world).iter().any(|answer| answer["status"] == "spooled") {
+    if completeness::resend(world)
+        .iter()
+        .any(|answer| answer["status"] == "spooled")
+    {
         world.note("resent into the intake log");
     }
     if crashes {
@@ -113,6 +157,9 @@ pub(super) fn mend(world: &mut World) -> Checked {
     if !missing(world).is_empty() {
         repair(world, &["cursor", "calm"])?;
     }
-    world.gateway.post(&format!("sources/{}/gaps/dismiss", world.gateway.file.shop), &json!({}));
+    world.gateway.post(
+        &format!("sources/{}/gaps/dismiss", world.gateway.file.shop),
+        &json!({}),
+    );
     Ok(())
 }

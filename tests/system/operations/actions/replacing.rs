@@ -26,7 +26,9 @@ pub(super) fn dump(world: &mut World, values: Values) -> Checked {
     let begins_day = values[0] == "overnight" && world.is_sealed;
     if begins_day {
         world.stop_all()?;
-        world.database.execute("update hookgate.data_keys set made_at = made_at - interval '25 hours'");
+        world
+            .database
+            .execute("update hookgate.data_keys set made_at = made_at - interval '25 hours'");
     }
     world.database.dump();
     world.backup = Some((world.ledger.clone(), world.archive()));
@@ -40,7 +42,11 @@ pub(super) fn dump(world: &mut World, values: Values) -> Checked {
 /// Restores the last backup, unless the archive has changed since. As the manual advises, senders then send again what
 /// they have sent since. What a provider lists is left to repair.
 pub(super) fn restore(world: &mut World, values: Values) -> Checked {
-    let Some((backup, _)) = world.backup.clone().filter(|(_, archive)| *archive == world.archive()) else {
+    let Some((backup, _)) = world
+        .backup
+        .clone()
+        .filter(|(_, archive)| *archive == world.archive())
+    else {
         return Ok(());
     };
     let lost = if values[0] == "stopped" {
@@ -54,8 +60,14 @@ pub(super) fn restore(world: &mut World, values: Values) -> Checked {
     };
     world.note("restored");
     proxying::doubt_parked(world)?;
-    for request in lost.requests.iter().filter(|request| request.place == Place::Stored) {
-        let is_lost = |event: &usize| !world.ledger.recorded.contains_key(event) && !world.events[*event].is_listed;
+    for request in lost
+        .requests
+        .iter()
+        .filter(|request| request.place == Place::Stored)
+    {
+        let is_lost = |event: &usize| {
+            !world.ledger.recorded.contains_key(event) && !world.events[*event].is_listed
+        };
         if request.events.iter().any(is_lost) {
             sending::deliver(world, &request.events)?;
         }
@@ -74,7 +86,12 @@ fn restore_under_gateways(world: &mut World, backup: Ledger, is_away: bool) -> C
     sending::send(world, PAID)?;
     world.settle()?;
     world.listener = None;
-    let starts = |world: &World| world.gateways().map(|it| it.read("log").matches("start.complete").count()).collect();
+    let starts = |world: &World| {
+        world
+            .gateways()
+            .map(|it| it.read("log").matches("start.complete").count())
+            .collect()
+    };
     let before: Vec<usize> = starts(world);
     let (file, shop) = (world.gateway.file.clone(), world.gateway.file.shop);
     // Otherwise the backup's file stays in force for a while, or has handlers that this process can't put back.
@@ -85,7 +102,11 @@ fn restore_under_gateways(world: &mut World, backup: Ledger, is_away: bool) -> C
     world.database.restore();
     let lost = std::mem::replace(&mut world.ledger, backup);
     world.compared_by = Utc::now();
-    world.ledger.first_events.entry(shop).or_insert(world.events.len());
+    world
+        .ledger
+        .first_events
+        .entry(shop)
+        .or_insert(world.events.len());
     if is_put_back {
         world.ledger.adopt(&file);
     }
@@ -97,10 +118,24 @@ fn restore_under_gateways(world: &mut World, backup: Ledger, is_away: bool) -> C
     }
     // With its connections open, a gateway needs a moment to notice.
     eventually(world.patience, || {
-        let is_unaware = !is_away && starts(world).iter().zip(&before).any(|(now, before)| now == before);
-        Rule::Said.forbid(is_unaware, "a gateway does not notice that its database was restored", world.logs())?;
-        let is_back = world.gateways().all(|gateway| gateway.get("handlers").is_2xx());
-        Rule::Said.forbid(!is_back, "a gateway does not use a restored database", world.logs())
+        let is_unaware = !is_away
+            && starts(world)
+                .iter()
+                .zip(&before)
+                .any(|(now, before)| now == before);
+        Rule::Said.forbid(
+            is_unaware,
+            "a gateway does not notice that its database was restored",
+            world.logs(),
+        )?;
+        let is_back = world
+            .gateways()
+            .all(|gateway| gateway.get("handlers").is_2xx());
+        Rule::Said.forbid(
+            !is_back,
+            "a gateway does not use a restored database",
+            world.logs(),
+        )
     })?;
     world.database.outwait_repairing();
     if !is_put_back {
@@ -117,7 +152,11 @@ fn restore_under_gateways(world: &mut World, backup: Ledger, is_away: bool) -> C
     }
     let status = world.gateway.cli(&["status"]);
     let is_silent = status.code != 1 || !status.text.contains("lacks deliveries");
-    Rule::Said.forbid(is_silent, "status does not say that deliveries were lost", status)?;
+    Rule::Said.forbid(
+        is_silent,
+        "status does not say that deliveries were lost",
+        status,
+    )?;
     world.database.outwait_going_back();
     world.note("restored under a gateway");
     Ok(lost)
@@ -132,23 +171,44 @@ pub(super) fn drill(world: &mut World, _: Values) -> Checked {
     let mut copy = Database::new(folder.path());
     copy.load(&mut world.database);
     // It has no worker and no repair, because their calls would be the copy's own.
-    let file = File { method: world.gateway.file.method.map(|_| "drill"), ..world.gateway.file.clone() };
+    let file = File {
+        method: world.gateway.file.method.map(|_| "drill"),
+        ..world.gateway.file.clone()
+    };
     let mut drill = Gateway::new(folder.path().join("drill"), file, "ingest,operator");
     world.install_on(&copy, &drill, &drill.file);
-    Rule::Said.forbid(!drill.start()?, "no gateway starts on a copy", drill.last_words())?;
-    let copied = copy.look("select id::text from hookgate.deliveries").unwrap();
+    Rule::Said.forbid(
+        !drill.start()?,
+        "no gateway starts on a copy",
+        drill.last_words(),
+    )?;
+    let copied = copy
+        .look("select id::text from hookgate.deliveries")
+        .unwrap();
     world.database.cut();
     (0..2).try_for_each(|_| sending::send(world, PAID))?;
     eventually(world.patience, || {
         let status = drill.cli(&["status"]);
-        let is_silent = !["`intake.url`", "`archive.url`"].iter().all(|store| status.text.contains(store));
-        Rule::Said.forbid(is_silent, "a copy does not say that the log and the archive are not its own", status)
+        let is_silent = !["`intake.url`", "`archive.url`"]
+            .iter()
+            .all(|store| status.text.contains(store));
+        Rule::Said.forbid(
+            is_silent,
+            "a copy does not say that the log and the archive are not its own",
+            status,
+        )
     })?;
     world.database.reconnect();
     sending::await_recording(world)?;
-    let mut taken = copy.look("select id::text from hookgate.deliveries").unwrap();
+    let mut taken = copy
+        .look("select id::text from hookgate.deliveries")
+        .unwrap();
     taken.retain(|id| !copied.contains(id));
-    Rule::Kept.forbid(!taken.is_empty(), "a copy of the database takes spooled requests", format!("{taken:?}"))?;
+    Rule::Kept.forbid(
+        !taken.is_empty(),
+        "a copy of the database takes spooled requests",
+        format!("{taken:?}"),
+    )?;
     world.note("drilled");
     drill.stop()
 }
@@ -165,7 +225,12 @@ pub(super) fn rollout(world: &mut World, values: Values) -> Checked {
     world.settle()?;
     let own = world.gateway.file.clone();
     let release = own.release + u32::from(values[0] == "raised");
-    let file = File { is_narrow: true, is_mistyped: values[2] == "mistyped", release, ..own };
+    let file = File {
+        is_narrow: true,
+        is_mistyped: values[2] == "mistyped",
+        release,
+        ..own
+    };
     let mut new = Gateway::new(world.folder.path().join("second"), file, ALL_ROLES);
     world.install(&new, &new.file);
     Rule::Said.forbid(!new.start()?, "a valid file is refused", new.last_words())?;
@@ -180,7 +245,11 @@ pub(super) fn rollout(world: &mut World, values: Values) -> Checked {
     }
     world.settle()?;
     if values[1] == "killed" {
-        world.second.take().into_iter().for_each(|mut new| new.kill());
+        world
+            .second
+            .take()
+            .into_iter()
+            .for_each(|mut new| new.kill());
         world.database.outwait_archiving();
         world.database.outwait_repairing();
     }

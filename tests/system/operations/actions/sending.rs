@@ -17,14 +17,22 @@ use crate::world::{Listener, SPARE_SECRET, World};
 /// If a second process receives webhooks, it gets every other new event. Senders use the name that their receiver
 /// knows, so after a rename the second process gets events under the old one.
 fn receiver(world: &World) -> &Gateway {
-    let second = world.second.as_ref().filter(|second| second.roles.contains("ingest"));
-    second.filter(|_| world.events.len() % 2 == 1).unwrap_or(&world.gateway)
+    let second = world
+        .second
+        .as_ref()
+        .filter(|second| second.roles.contains("ingest"));
+    second
+        .filter(|_| world.events.len() % 2 == 1)
+        .unwrap_or(&world.gateway)
 }
 
 /// Makes an event whose first call to each handler has this fate.
 pub(super) fn event(world: &mut World, source: Source, key: &'static str, fate: &str) -> usize {
     let number = world.events.len();
-    let (happened_at, is_listed) = (Utc::now(), source == Source::Shop && world.provider.is_some());
+    let (happened_at, is_listed) = (
+        Utc::now(),
+        source == Source::Shop && world.provider.is_some(),
+    );
     let kind = "invoice.paid";
     let event = Event {
         number,
@@ -47,11 +55,19 @@ pub(super) fn event(world: &mut World, source: Source, key: &'static str, fate: 
 }
 
 fn id(value: &Value) -> Uuid {
-    value.as_str().and_then(|id| id.parse().ok()).unwrap_or_else(|| panic!("{value} is no id"))
+    value
+        .as_str()
+        .and_then(|id| id.parse().ok())
+        .unwrap_or_else(|| panic!("{value} is no id"))
 }
 
 pub(super) fn enter(world: &mut World, id: Uuid, events: &[usize]) -> usize {
-    world.ledger.requests.push(Request { id, events: events.to_vec(), sent_at: Utc::now(), ..Request::default() });
+    world.ledger.requests.push(Request {
+        id,
+        events: events.to_vec(),
+        sent_at: Utc::now(),
+        ..Request::default()
+    });
     world.ledger.requests.len() - 1
 }
 
@@ -66,17 +82,28 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
         Source::Customer => first.sent_to,
         Source::App => return publishing::commit(world, events[0]),
     };
-    let endpoint = world.ledger.endpoints.get(name).filter(|endpoint| endpoint.is_enabled);
+    let endpoint = world
+        .ledger
+        .endpoints
+        .get(name)
+        .filter(|endpoint| endpoint.is_enabled);
     if first.source == Source::Customer && endpoint.is_none() {
         return Ok(());
     }
     // Under another name it would be an event of another source.
     let is_bound = first.is_listed && !first.sent_to.is_empty();
-    if name != first.sent_to && (is_bound || world.ledger.requests_with(first.number).next().is_some()) {
+    if name != first.sent_to
+        && (is_bound || world.ledger.requests_with(first.number).next().is_some())
+    {
         return Ok(());
     }
-    let named: Vec<Event> =
-        events.iter().map(|event| Event { sent_to: name, ..world.events[*event].clone() }).collect();
+    let named: Vec<Event> = events
+        .iter()
+        .map(|event| Event {
+            sent_to: name,
+            ..world.events[*event].clone()
+        })
+        .collect();
     let secret = endpoint.map_or(SECRET, |endpoint| endpoint.secret.as_str());
     let mut request = wire::request(&named.iter().collect::<Vec<_>>(), secret);
     if let Some(endpoint) = endpoint {
@@ -86,15 +113,28 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     Rule::Reached.forbid(!answer.is_2xx(), "a genuine request is refused", &answer)?;
     if first.is_call {
         let outcome = answer.json["result"]["structuredContent"].take();
-        Rule::Reached.forbid(outcome["id"].is_null(), "a genuine call of a tool is refused", &answer)?;
-        let status = if outcome["repeated"] == true { "duplicate" } else { "accepted" };
+        Rule::Reached.forbid(
+            outcome["id"].is_null(),
+            "a genuine call of a tool is refused",
+            &answer,
+        )?;
+        let status = if outcome["repeated"] == true {
+            "duplicate"
+        } else {
+            "accepted"
+        };
         answer.json = json!({"id": outcome["id"], "status": status});
     }
-    events.iter().for_each(|event| world.events[*event].sent_to = name);
+    events
+        .iter()
+        .for_each(|event| world.events[*event].sent_to = name);
     if world.events[events[0]].source == Source::Shop && name != world.ledger.in_force.shop {
         world.note("sent to the old name");
     }
-    if events.iter().all(|event| world.ledger.recorded.contains_key(event)) {
+    if events
+        .iter()
+        .all(|event| world.ledger.recorded.contains_key(event))
+    {
         world.note("duplicates");
         return Ok(());
     }
@@ -103,7 +143,11 @@ pub(super) fn deliver(world: &mut World, events: &[usize]) -> Checked {
     let index = enter(world, id(&answer.json["id"]), events);
     world.ledger.record(index, &world.events);
     world.recorded_by = Utc::now().timestamp_millis();
-    world.note(if answer.json["status"] == "spooled" { "spooled" } else { "accepted" });
+    world.note(if answer.json["status"] == "spooled" {
+        "spooled"
+    } else {
+        "accepted"
+    });
     Ok(())
 }
 
@@ -127,7 +171,10 @@ pub(super) fn text(world: &mut World, values: Values) -> Checked {
 
 /// Two events in one request. In an overlapping batch, the first has come before.
 pub(super) fn batch(world: &mut World, values: Values) -> Checked {
-    let earlier = world.events.iter().rposition(|event| event.source == Source::Bank);
+    let earlier = world
+        .events
+        .iter()
+        .rposition(|event| event.source == Source::Bank);
     let earlier = earlier.filter(|_| values[3] == "overlapping");
     let first = earlier.unwrap_or_else(|| event(world, Source::Bank, values[0], "ok"));
     let second = event(world, Source::Bank, values[1], values[2]);
@@ -136,7 +183,9 @@ pub(super) fn batch(world: &mut World, values: Values) -> Checked {
 
 pub(super) fn command(world: &mut World, values: Values) -> Checked {
     let number = event(world, Source::Pay, "", values[1]);
-    world.destination.plan("charge", number, Fate::named(values[0]));
+    world
+        .destination
+        .plan("charge", number, Fate::named(values[0]));
     world.events[number].has_query = matches!(values[2], "query" | "large");
     world.events[number].is_call = values[2] == "tool";
     world.events[number].is_large = values[2] == "large";
@@ -146,20 +195,31 @@ pub(super) fn command(world: &mut World, values: Values) -> Checked {
 /// Sends an earlier request again, even one that is quarantined, erased or expired.
 pub(super) fn duplicate(world: &mut World, values: Values) -> Checked {
     let indexes: Vec<usize> = (0..world.ledger.requests.len()).collect();
-    let Some(index) = pick(&indexes, values[0]) else { return Ok(()) };
+    let Some(index) = pick(&indexes, values[0]) else {
+        return Ok(());
+    };
     deliver(world, &world.ledger.requests[index].events.clone())
 }
 
 /// Sends an event with a secret that the gateway does not know yet.
 pub(super) fn refuse(world: &mut World, values: Values) -> Checked {
     let number = event(world, Source::Shop, values[0], "ok");
-    (world.events[number].account, world.events[number].sent_to) = (values[1], world.gateway.file.shop);
-    let answer = world.gateway.send(&wire::request(&[&world.events[number]], LATE_SECRET));
+    (world.events[number].account, world.events[number].sent_to) =
+        (values[1], world.gateway.file.shop);
+    let answer = world
+        .gateway
+        .send(&wire::request(&[&world.events[number]], LATE_SECRET));
     Rule::Said.forbid(answer.is_2xx(), "a wrong signature is accepted", answer)?;
     let id = eventually(world.patience, || {
         let kept = world.gateway.get("refusals/kept");
         let mut ids = kept.items().iter().map(|refusal| id(&refusal["id"]));
-        let new = ids.find(|id| world.ledger.requests.iter().all(|request| request.id != *id));
+        let new = ids.find(|id| {
+            world
+                .ledger
+                .requests
+                .iter()
+                .all(|request| request.id != *id)
+        });
         new.ok_or_else(|| Rule::Kept.broken("a refused request is not quarantined", &kept))
     })?;
     let index = enter(world, id, &[number]);
@@ -177,11 +237,23 @@ pub(super) fn release(world: &mut World, _: Values) -> Checked {
     }
     world.gateway.write("spare-secret", LATE_SECRET);
     deploying::read_again(world, &[])?;
-    let done = world.gateway.post("refusals/release", &json!({"filter": {"reason": "signature_mismatch"}}));
-    for item in done.items().iter().filter(|item| item["status"] != "refused") {
+    let done = world.gateway.post(
+        "refusals/release",
+        &json!({"filter": {"reason": "signature_mismatch"}}),
+    );
+    for item in done
+        .items()
+        .iter()
+        .filter(|item| item["status"] != "refused")
+    {
         let is_it = |index: &usize| world.ledger.requests[*index].id == id(&item["id"]);
-        let index = world.ledger.indexes(Place::Quarantined).into_iter().find(is_it);
-        let index = index.ok_or_else(|| Rule::Plan.broken("a request that was gone is released", &done))?;
+        let index = world
+            .ledger
+            .indexes(Place::Quarantined)
+            .into_iter()
+            .find(is_it);
+        let index =
+            index.ok_or_else(|| Rule::Plan.broken("a request that was gone is released", &done))?;
         world.ledger.requests[index].is_late = true;
         world.ledger.record(index, &world.events);
         world.note("released");
@@ -233,12 +305,30 @@ pub(super) fn await_recording(world: &mut World) -> Checked {
 pub(super) fn listen(world: &mut World, _: Values) -> Checked {
     let (gateway, source) = (&world.gateway, world.gateway.file.shop);
     let mut listen = gateway::command(&gateway.folder);
-    listen.args(["listen", "--source", source, "--api", &gateway.operator, "--to"]);
+    listen.args([
+        "listen",
+        "--source",
+        source,
+        "--api",
+        &gateway.operator,
+        "--to",
+    ]);
     listen.arg(format!("http://{}/listen", world.destination.address));
-    listen.stdout(std::fs::File::create(gateway.folder.join("listen")).unwrap()).stderr(Stdio::null());
+    listen
+        .stdout(std::fs::File::create(gateway.folder.join("listen")).unwrap())
+        .stderr(Stdio::null());
     let process = Process::spawn(&mut listen);
-    eventually(world.patience, || Rule::Said.forbid(gateway.read("listen").is_empty(), "listen does not start", ""))?;
-    world.listener =
-        Some(Listener { source, seen: world.ledger.recorded.keys().copied().collect(), _process: process });
+    eventually(world.patience, || {
+        Rule::Said.forbid(
+            gateway.read("listen").is_empty(),
+            "listen does not start",
+            "",
+        )
+    })?;
+    world.listener = Some(Listener {
+        source,
+        seen: world.ledger.recorded.keys().copied().collect(),
+        _process: process,
+    });
     Ok(())
 }

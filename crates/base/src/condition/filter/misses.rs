@@ -43,13 +43,17 @@ impl Filter {
     /// parameters are credentials.
     pub fn misses(&self, subject: Subject<'_>, provider: &Provider) -> Option<Vec<Miss>> {
         let mut misses = Vec::new();
-        self.tests.iter().for_each(|test| test.blame(true, subject, provider, &mut misses));
+        self.tests
+            .iter()
+            .for_each(|test| test.blame(true, subject, provider, &mut misses));
         self.excludes(subject).then_some(misses)
     }
 
     /// A credential whose value a test compares. Whoever may choose such tests can find the value out.
     pub fn compared_credential(&self, provider: &Provider) -> Option<&Field> {
-        self.tests.iter().find_map(|test| test.compared_credential(provider))
+        self.tests
+            .iter()
+            .find_map(|test| test.compared_credential(provider))
     }
 }
 
@@ -57,21 +61,31 @@ impl Test {
     fn compared_credential(&self, provider: &Provider) -> Option<&Field> {
         match self {
             Self::Not(test) => test.compared_credential(provider),
-            Self::Any(tests) | Self::All(tests) => tests.iter().find_map(|test| test.compared_credential(provider)),
+            Self::Any(tests) | Self::All(tests) => tests
+                .iter()
+                .find_map(|test| test.compared_credential(provider)),
             Self::Event(_) | Self::Field(_, Is::There(_), _) => None,
             Self::Field(field, ..) => is_secret(field, provider).then_some(field),
         }
     }
 
     /// Adds the innermost tests because of which this one is not as `wanted`.
-    fn blame(&self, wanted: bool, subject: Subject<'_>, provider: &Provider, misses: &mut Vec<Miss>) {
+    fn blame(
+        &self,
+        wanted: bool,
+        subject: Subject<'_>,
+        provider: &Provider,
+        misses: &mut Vec<Miss>,
+    ) {
         if self.verdict(subject) != Some(!wanted) {
             return;
         }
         let Miss { test, flaw, found } = match self {
             Self::Not(test) => return test.blame(!wanted, subject, provider, misses),
             Self::Any(tests) | Self::All(tests) => {
-                return tests.iter().for_each(|test| test.blame(wanted, subject, provider, misses));
+                return tests
+                    .iter()
+                    .for_each(|test| test.blame(wanted, subject, provider, misses));
             }
             Self::Event(patterns) => {
                 let patterns: Vec<&str> = patterns.iter().map(Pattern::as_str).collect();
@@ -79,19 +93,33 @@ impl Test {
                     "" => "the event has no type".to_owned(),
                     name => format!("the event's type is {}", cut(&json!(name).to_string())),
                 };
-                Miss { test: format!("{{ event = {} }}", cut(&json!(patterns).to_string())), flaw: None, found }
+                Miss {
+                    test: format!("{{ event = {} }}", cut(&json!(patterns).to_string())),
+                    flaw: None,
+                    found,
+                }
             }
             Self::Field(field, is, written) => {
                 let is_secret = is_secret(field, provider);
                 let (flaw, found) = described(is, &subject.find(field), is_secret);
-                let masked = written.split_once(" = ").filter(|_| is_secret && !matches!(is, Is::There(_)));
+                let masked = written
+                    .split_once(" = ")
+                    .filter(|_| is_secret && !matches!(is, Is::There(_)));
                 let masked = masked.map(|(operator, _)| format!("{operator} = {MASK}"));
-                Miss { test: shown(field, masked.as_ref().unwrap_or(written)), flaw, found }
+                Miss {
+                    test: shown(field, masked.as_ref().unwrap_or(written)),
+                    flaw,
+                    found,
+                }
             }
         };
         misses.push(match wanted {
             true => Miss { test, flaw, found },
-            false => Miss { test: format!("{{ not = {test} }}"), flaw: None, found },
+            false => Miss {
+                test: format!("{{ not = {test} }}"),
+                flaw: None,
+                found,
+            },
         });
     }
 }
@@ -99,7 +127,9 @@ impl Test {
 fn is_secret(field: &Field, provider: &Provider) -> bool {
     match field {
         Field::Header(name) => is_credential(name, Some(provider)),
-        Field::Query(name) | Field::Form(name) => is_sensitive(name) || provider.vouches_in_query(name),
+        Field::Query(name) | Field::Form(name) => {
+            is_sensitive(name) || provider.vouches_in_query(name)
+        }
         _ => false,
     }
 }
@@ -112,7 +142,11 @@ pub(super) fn shown(field: &Field, comparison: &str) -> String {
 }
 
 fn described(is: &Is, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, String) {
-    let absent = Some(if matches!(is, Is::There(_)) { Flaw::Awaited } else { Flaw::Absent });
+    let absent = Some(if matches!(is, Is::There(_)) {
+        Flaw::Awaited
+    } else {
+        Flaw::Absent
+    });
     let show = |value: &Sent<'_>| match value {
         _ if is_secret => MASK.to_owned(),
         Sent::Json(json) if json.starts_with(['{', '[']) => kind(json).to_owned(),
@@ -122,19 +156,32 @@ fn described(is: &Is, found: &Found<'_>, is_secret: bool) -> (Option<Flaw>, Stri
     match found {
         Found::Absent => (absent, "the event has no such field".to_owned()),
         Found::Value(value) => match other_type(is, value) {
-            Some(kind) if kind != show(value) => {
-                (Some(Flaw::Type(kind)), format!("the value is {}, which is {kind}", show(value)))
-            }
-            kind => (kind.map(Flaw::Type), format!("the value is {}", show(value))),
+            Some(kind) if kind != show(value) => (
+                Some(Flaw::Type(kind)),
+                format!("the value is {}, which is {kind}", show(value)),
+            ),
+            kind => (
+                kind.map(Flaw::Type),
+                format!("the value is {}", show(value)),
+            ),
         },
-        Found::Unclear(doubt) if doubt.cause == Cause::OtherFormat => (absent, doubt.cause.to_string()),
+        Found::Unclear(doubt) if doubt.cause == Cause::OtherFormat => {
+            (absent, doubt.cause.to_string())
+        }
         Found::Unclear(doubt) => {
             let values = doubt.readings.iter().filter_map(|reading| match reading {
                 Reading::Value(value) => Some(format!(" {}", show(value))),
                 Reading::Absent | Reading::Unreadable => None,
             });
             let values = values.take(5).collect::<Vec<_>>().join(",");
-            (None, format!("{}{}{values}", doubt.cause, if values.is_empty() { "" } else { ":" }))
+            (
+                None,
+                format!(
+                    "{}{}{values}",
+                    doubt.cause,
+                    if values.is_empty() { "" } else { ":" }
+                ),
+            )
         }
     }
 }
@@ -158,5 +205,7 @@ fn kind(json: &str) -> &'static str {
 }
 
 fn cut(text: &str) -> String {
-    text.char_indices().nth(SHOWN).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+    text.char_indices()
+        .nth(SHOWN)
+        .map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }

@@ -9,19 +9,31 @@ fn conditions(json: serde_json::Value) -> Vec<Condition> {
     serde_json::from_value(json).expect("conditions")
 }
 
-fn holds(condition: serde_json::Value, event_type: Option<&str>, headers: &[(&str, &str)], body: &str) -> bool {
-    let filter = Filter::of("when", &conditions(serde_json::json!([condition]))).expect("a good condition");
-    let headers: Headers = headers.iter().map(|(name, value)| (*name, *value)).collect();
+fn holds(
+    condition: serde_json::Value,
+    event_type: Option<&str>,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> bool {
+    let filter =
+        Filter::of("when", &conditions(serde_json::json!([condition]))).expect("a good condition");
+    let headers: Headers = headers
+        .iter()
+        .map(|(name, value)| (*name, *value))
+        .collect();
     let pointers: Vec<&str> = filter.pointers().collect();
     let fields = Fields::new(std::borrow::Cow::Owned(headers), None, body.as_bytes());
-    let json: Vec<_> = pointers.iter().copied().zip(fields.last_values(&pointers)).collect();
+    let json: Vec<_> = pointers
+        .iter()
+        .copied()
+        .zip(fields.last_values(&pointers))
+        .collect();
     !filter.excludes(Subject::literal(event_type, &fields, &json))
 }
 
 #[test]
 fn each_operator_on_json_means_what_is_written_down() {
-    let body =
-        r#"{"n":1.0,"big":9007199254740993,"s":"caf\u00e9","t":true,"z":null,"o":{"a/b":[10,{"x":"y"}]},"d":1,"d":2}"#;
+    let body = r#"{"n":1.0,"big":9007199254740993,"s":"caf\u00e9","t":true,"z":null,"o":{"a/b":[10,{"x":"y"}]},"d":1,"d":2}"#;
     let table = [
         (r#"{"json":"/n","equals":1}"#, true),
         (r#"{"json":"/n","equals":"1"}"#, false),
@@ -53,9 +65,18 @@ fn each_operator_on_json_means_what_is_written_down() {
         // If a key is repeated, its last occurrence counts.
         (r#"{"json":"/d","equals":2}"#, true),
         (r#"{"json":"/d","equals":1}"#, false),
-        (r#"{"any":[{"json":"/n","equals":3},{"json":"/t","equals":true}]}"#, true),
-        (r#"{"all":[{"json":"/n","equals":3},{"json":"/t","equals":true}]}"#, false),
-        (r#"{"not":{"all":[{"json":"/n","equals":1},{"json":"/t","equals":true}]}}"#, false),
+        (
+            r#"{"any":[{"json":"/n","equals":3},{"json":"/t","equals":true}]}"#,
+            true,
+        ),
+        (
+            r#"{"all":[{"json":"/n","equals":3},{"json":"/t","equals":true}]}"#,
+            false,
+        ),
+        (
+            r#"{"not":{"all":[{"json":"/n","equals":1},{"json":"/t","equals":true}]}}"#,
+            false,
+        ),
     ];
     for (condition, expected) in table {
         let written = serde_json::from_str(condition).expect("JSON");
@@ -66,18 +87,66 @@ fn each_operator_on_json_means_what_is_written_down() {
 #[test]
 fn an_object_that_can_not_be_parsed_is_not_excluded() {
     for body in [r#"{"a":1"#, r#"{"a":1} x"#] {
-        assert!(holds(serde_json::json!({"json": "/a", "equals": 1}), None, &[], body), "{body}");
-        assert!(holds(serde_json::json!({"json": "/a", "exists": false}), None, &[], body), "{body}");
+        assert!(
+            holds(
+                serde_json::json!({"json": "/a", "equals": 1}),
+                None,
+                &[],
+                body
+            ),
+            "{body}"
+        );
+        assert!(
+            holds(
+                serde_json::json!({"json": "/a", "exists": false}),
+                None,
+                &[],
+                body
+            ),
+            "{body}"
+        );
     }
 }
 
 #[test]
 fn what_is_not_json_has_nothing_anywhere() {
     for body in ["", "a=1", "[1"] {
-        assert!(!holds(serde_json::json!({"json": "/a", "equals": 1}), None, &[], body), "{body}");
-        assert!(!holds(serde_json::json!({"json": "/a", "exists": true}), None, &[], body), "{body}");
-        assert!(holds(serde_json::json!({"not": {"json": "/a", "equals": 1}}), None, &[], body), "{body}");
-        assert!(holds(serde_json::json!({"json": "/a", "exists": false}), None, &[], body), "{body}");
+        assert!(
+            !holds(
+                serde_json::json!({"json": "/a", "equals": 1}),
+                None,
+                &[],
+                body
+            ),
+            "{body}"
+        );
+        assert!(
+            !holds(
+                serde_json::json!({"json": "/a", "exists": true}),
+                None,
+                &[],
+                body
+            ),
+            "{body}"
+        );
+        assert!(
+            holds(
+                serde_json::json!({"not": {"json": "/a", "equals": 1}}),
+                None,
+                &[],
+                body
+            ),
+            "{body}"
+        );
+        assert!(
+            holds(
+                serde_json::json!({"json": "/a", "exists": false}),
+                None,
+                &[],
+                body
+            ),
+            "{body}"
+        );
     }
 }
 
@@ -97,7 +166,11 @@ fn of_a_repeated_header_any_value_may_fulfil_it_and_the_names_case_does_not_coun
     ];
     for (condition, expected) in table {
         let written = serde_json::from_str(condition).expect("JSON");
-        assert_eq!(holds(written, None, &headers, "{}"), expected, "{condition}");
+        assert_eq!(
+            holds(written, None, &headers, "{}"),
+            expected,
+            "{condition}"
+        );
     }
 }
 
@@ -106,14 +179,26 @@ fn an_event_condition_is_a_pattern_or_several() {
     let table = [
         (r#"{"event":"invoice.paid"}"#, Some("invoice.paid"), true),
         (r#"{"event":"invoice.*"}"#, Some("invoice.paid"), true),
-        (r#"{"event":["charge.*","invoice.paid"]}"#, Some("invoice.paid"), true),
-        (r#"{"event":["charge.*","refund"]}"#, Some("invoice.paid"), false),
+        (
+            r#"{"event":["charge.*","invoice.paid"]}"#,
+            Some("invoice.paid"),
+            true,
+        ),
+        (
+            r#"{"event":["charge.*","refund"]}"#,
+            Some("invoice.paid"),
+            false,
+        ),
         (r#"{"event":"invoice.paid"}"#, None, false),
         (r#"{"event":"*"}"#, None, true),
     ];
     for (condition, event_type, expected) in table {
         let written = serde_json::from_str(condition).expect("JSON");
-        assert_eq!(holds(written, event_type, &[], "{}"), expected, "{condition} {event_type:?}");
+        assert_eq!(
+            holds(written, event_type, &[], "{}"),
+            expected,
+            "{condition} {event_type:?}"
+        );
     }
 }
 
@@ -126,50 +211,118 @@ fn what_cannot_be_meant_is_refused_with_its_place_and_what_to_write() {
     let many = |n: usize| serde_json::json!(vec![serde_json::json!({"event": "a"}); n]);
     let table = [
         (serde_json::json!([]), "`when` is an empty list"),
-        (serde_json::json!([{}]), "`when[0]` says nothing about the event"),
-        (serde_json::json!([{"json": "/a"}]), "add equals, in, prefix, above, below or exists"),
-        (serde_json::json!([{"json": "/a", "equals": 1, "prefix": "x"}]), "has both `equals` and `prefix`"),
-        (serde_json::json!([{"json": "/a", "header": "b", "equals": "1"}]), "has both `header` and `json`"),
+        (
+            serde_json::json!([{}]),
+            "`when[0]` says nothing about the event",
+        ),
+        (
+            serde_json::json!([{"json": "/a"}]),
+            "add equals, in, prefix, above, below or exists",
+        ),
+        (
+            serde_json::json!([{"json": "/a", "equals": 1, "prefix": "x"}]),
+            "has both `equals` and `prefix`",
+        ),
+        (
+            serde_json::json!([{"json": "/a", "header": "b", "equals": "1"}]),
+            "has both `header` and `json`",
+        ),
         (
             serde_json::json!([{"event": "a"}, {"json": "a", "exists": true}]),
             "`when[1].json` is not a JSON pointer (`a`)",
         ),
-        (serde_json::json!([{"json": "", "exists": true}]), "must begin with a slash"),
-        (serde_json::json!([{"json": "/a~2", "exists": true}]), "~ is written ~0"),
-        (serde_json::json!([{"json": "/a~", "exists": true}]), "~ is written ~0"),
-        (serde_json::json!([{"json": "/a", "in": []}]), "`when[0].in` is an empty list"),
-        (serde_json::json!([{"json": "/a", "prefix": ""}]), "`when[0].prefix` is empty"),
+        (
+            serde_json::json!([{"json": "", "exists": true}]),
+            "must begin with a slash",
+        ),
+        (
+            serde_json::json!([{"json": "/a~2", "exists": true}]),
+            "~ is written ~0",
+        ),
+        (
+            serde_json::json!([{"json": "/a~", "exists": true}]),
+            "~ is written ~0",
+        ),
+        (
+            serde_json::json!([{"json": "/a", "in": []}]),
+            "`when[0].in` is an empty list",
+        ),
+        (
+            serde_json::json!([{"json": "/a", "prefix": ""}]),
+            "`when[0].prefix` is empty",
+        ),
         (serde_json::json!([{"json": "/a", "equals": "a\0b"}]), "NUL"),
-        (serde_json::json!([{"header": "x y", "exists": true}]), "not a header name"),
-        (serde_json::json!([{"header": "x", "equals": 1}]), "write it in quotes"),
-        (serde_json::json!([{"header": "x", "null": true}]), "applies only to JSON"),
-        (serde_json::json!([{"event": []}]), "`when[0].event` is an empty list"),
+        (
+            serde_json::json!([{"header": "x y", "exists": true}]),
+            "not a header name",
+        ),
+        (
+            serde_json::json!([{"header": "x", "equals": 1}]),
+            "write it in quotes",
+        ),
+        (
+            serde_json::json!([{"header": "x", "null": true}]),
+            "applies only to JSON",
+        ),
+        (
+            serde_json::json!([{"event": []}]),
+            "`when[0].event` is an empty list",
+        ),
         (serde_json::json!([{"event": "a b"}]), "is not a pattern"),
-        (serde_json::json!([{"event": "a", "equals": "b"}]), "`event` is itself a pattern"),
-        (serde_json::json!([{"not": {"event": "a"}, "equals": "b"}]), "has `not` and `equals`"),
-        (serde_json::json!([{"any": []}]), "`when[0].any` is an empty list"),
-        (serde_json::json!([{"not": {"all": [{"json": "x", "exists": true}]}}]), "`when[0].not.all[0].json`"),
+        (
+            serde_json::json!([{"event": "a", "equals": "b"}]),
+            "`event` is itself a pattern",
+        ),
+        (
+            serde_json::json!([{"not": {"event": "a"}, "equals": "b"}]),
+            "has `not` and `equals`",
+        ),
+        (
+            serde_json::json!([{"any": []}]),
+            "`when[0].any` is an empty list",
+        ),
+        (
+            serde_json::json!([{"not": {"all": [{"json": "x", "exists": true}]}}]),
+            "`when[0].not.all[0].json`",
+        ),
         (serde_json::json!([nested(9)]), "nested more than 8 deep"),
         (many(65), "one condition too many"),
-        (serde_json::json!([{"json": format!("/{}", "x".repeat(2000)), "exists": true}]), "at most 1024"),
-        (serde_json::json!([{"json": "/a", "in": vec![1; 300]}]), "at most 256"),
+        (
+            serde_json::json!([{"json": format!("/{}", "x".repeat(2000)), "exists": true}]),
+            "at most 1024",
+        ),
+        (
+            serde_json::json!([{"json": "/a", "in": vec![1; 300]}]),
+            "at most 256",
+        ),
     ];
     for (written, expected) in table {
-        let refused = Filter::of("when", &conditions(written.clone())).expect_err(expected).to_string();
+        let refused = Filter::of("when", &conditions(written.clone()))
+            .expect_err(expected)
+            .to_string();
         assert!(refused.contains(expected), "{written}: {refused}");
     }
     assert!(Filter::of("when", &conditions(serde_json::json!([nested(8)]))).is_ok());
     assert!(Filter::of("when", &conditions(many(64))).is_ok());
     let infinite = Condition::json("/a").equals(f64::INFINITY);
-    assert!(Filter::of("when", &[infinite]).is_err_and(|why| why.to_string().contains("JSON can't represent")));
+    assert!(
+        Filter::of("when", &[infinite])
+            .is_err_and(|why| why.to_string().contains("JSON can't represent"))
+    );
 }
 
 #[test]
 fn a_condition_is_stored_as_it_is_written() {
     let written = [
         Condition::json("/a").is_in([1, 2]),
-        Condition::any([Condition::event("a.*"), Condition::header("x-shop").starts_with("b")]),
-        Condition::not(Condition::all([Condition::json("/b").exists(), Condition::json("/b").is_null()])),
+        Condition::any([
+            Condition::event("a.*"),
+            Condition::header("x-shop").starts_with("b"),
+        ]),
+        Condition::not(Condition::all([
+            Condition::json("/b").exists(),
+            Condition::json("/b").is_null(),
+        ])),
     ];
     let stored = serde_json::to_value(&written).expect("JSON");
     assert_eq!(
@@ -180,7 +333,10 @@ fn a_condition_is_stored_as_it_is_written() {
             {"not": {"all": [{"json": "/b", "exists": true}, {"json": "/b", "null": true}]}},
         ])
     );
-    assert_eq!(Filter::stored(&stored), Filter::of("when", &written).expect("good conditions"));
+    assert_eq!(
+        Filter::stored(&stored),
+        Filter::of("when", &written).expect("good conditions")
+    );
 }
 
 #[test]

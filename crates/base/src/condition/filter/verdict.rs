@@ -16,20 +16,39 @@ pub struct Subject<'a> {
 impl<'a> Subject<'a> {
     /// For `when`, which asks what the sender wrote. A value that is absent or has another type does not match. A field
     /// with several readings leaves doubt only if their results differ. `json` is from [`Fields::last_values`].
-    pub fn literal(event_type: Option<&'a str>, fields: &'a Fields<'a>, json: &'a [(&'a str, Found<'a>)]) -> Self {
-        Self { event_type: Some(event_type.unwrap_or_default()), fields, json: Some(json) }
+    pub fn literal(
+        event_type: Option<&'a str>,
+        fields: &'a Fields<'a>,
+        json: &'a [(&'a str, Found<'a>)],
+    ) -> Self {
+        Self {
+            event_type: Some(event_type.unwrap_or_default()),
+            fields,
+            json: Some(json),
+        }
     }
 
     /// For `hold_when`, which asks what another program may make of the request. That may have a default for an absent
     /// value, convert one of another type, or join several. So each of these leaves doubt.
     pub(crate) fn wary(event_type: Option<&'a str>, fields: &'a Fields<'a>) -> Self {
-        Self { event_type, fields, json: None }
+        Self {
+            event_type,
+            fields,
+            json: None,
+        }
     }
 
     pub(super) fn find(self, field: &Field) -> Found<'a> {
-        let Some(json) = self.json else { return self.fields.find(field) };
-        let read = json.iter().find(|(known, _)| matches!(field, Field::Json(pointer) if pointer == known));
-        read.map_or_else(|| self.fields.find_in_place(field), |(_, found)| found.clone())
+        let Some(json) = self.json else {
+            return self.fields.find(field);
+        };
+        let read = json
+            .iter()
+            .find(|(known, _)| matches!(field, Field::Json(pointer) if pointer == known));
+        read.map_or_else(
+            || self.fields.find_in_place(field),
+            |(_, found)| found.clone(),
+        )
     }
 }
 
@@ -44,7 +63,9 @@ impl Test {
     pub(super) fn verdict(&self, subject: Subject<'_>) -> Option<bool> {
         let of = |test: &Self| test.verdict(subject);
         match self {
-            Self::Event(patterns) => subject.event_type.map(|it| patterns.iter().any(|pattern| pattern.matches(it))),
+            Self::Event(patterns) => subject
+                .event_type
+                .map(|it| patterns.iter().any(|pattern| pattern.matches(it))),
             Self::Field(field, is, _) => is.verdict(field, subject),
             Self::Not(test) => of(test).map(|holds| !holds),
             Self::Any(tests) => combined(true, tests.iter().map(of)),
@@ -84,13 +105,23 @@ impl Is {
             Found::Value(value) => of(&Reading::Value(value)),
             Found::Unclear(_) if !is_literal => None,
             // The lines of a header are a list, of which one value is enough.
-            Found::Unclear(doubt) if matches!(field, Field::Header(_)) => combined(true, doubt.readings.iter().map(of)),
-            Found::Unclear(doubt) => doubt.readings.iter().map(of).reduce(|one, other| one.filter(|_| one == other))?,
+            Found::Unclear(doubt) if matches!(field, Field::Header(_)) => {
+                combined(true, doubt.readings.iter().map(of))
+            }
+            Found::Unclear(doubt) => doubt
+                .readings
+                .iter()
+                .map(of)
+                .reduce(|one, other| one.filter(|_| one == other))?,
         }
     }
 
     /// `None` if the value is no valid text. With `is_literal`, a JSON string equals only a string.
-    pub(super) fn compare(&self, value: &Sent<'_>, is_literal: bool) -> Result<Option<bool>, OtherType> {
+    pub(super) fn compare(
+        &self,
+        value: &Sent<'_>,
+        is_literal: bool,
+    ) -> Result<Option<bool>, OtherType> {
         let (is_text, is_typed) = match value {
             Sent::Json(json) => (json.starts_with('"'), is_literal && json.starts_with('"')),
             Sent::Text(_) => (true, false),

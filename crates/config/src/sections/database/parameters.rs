@@ -64,7 +64,9 @@ fn without_effect(name: &str) -> Option<&'static str> {
         "application_name" | "fallback_application_name" => "hookgate names its sessions itself",
         "client_encoding" => "hookgate always talks UTF8",
         "krbsrvname" | "gsslib" | "gssdelegation" => "hookgate has no GSSAPI",
-        "oauth_issuer" | "oauth_client_id" | "oauth_client_secret" | "oauth_scope" => "hookgate has no OAuth login",
+        "oauth_issuer" | "oauth_client_id" | "oauth_client_secret" | "oauth_scope" => {
+            "hookgate has no OAuth login"
+        }
         "scram_client_key" | "scram_server_key" => "hookgate logs in with `password`",
         "sslcompression" => "hookgate does not compress",
         "sslkeylogfile" => "hookgate writes no session keys",
@@ -72,13 +74,18 @@ fn without_effect(name: &str) -> Option<&'static str> {
         "schema" | "currentSchema" | "search_path" => {
             "hookgate's own tables are in the schema `hookgate`. For other tables, write `options=-csearch_path%3DNAME`"
         }
-        "connection_limit" | "pool_timeout" | "pool" => "hookgate sizes its pools itself: see `[database]`",
+        "connection_limit" | "pool_timeout" | "pool" => {
+            "hookgate sizes its pools itself: see `[database]`"
+        }
         _ => return None,
     })
 }
 
 pub(super) fn is_known(name: &str) -> bool {
-    HEEDED.iter().chain(&ALIASES).any(|(known, _)| *known == name)
+    HEEDED
+        .iter()
+        .chain(&ALIASES)
+        .any(|(known, _)| *known == name)
         || without_effect(name).is_some()
         || name.starts_with("options[")
 }
@@ -87,7 +94,11 @@ pub(super) fn is_known(name: &str) -> bool {
 /// words.
 fn may_protect(name: &str, value: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    ["ssl", "tls", "cert", "crypt", "auth", "channel", "gss", "verify"].iter().any(|part| name.contains(part))
+    [
+        "ssl", "tls", "cert", "crypt", "auth", "channel", "gss", "verify",
+    ]
+    .iter()
+    .any(|part| name.contains(part))
         || ["require", "verify-ca", "verify-full"].contains(&value)
 }
 
@@ -109,20 +120,28 @@ impl Parameters {
         let mut least_mode = None;
         let mut follows_secret = false;
         for (name, value) in &written.pairs {
-            let name = ALIASES.iter().find(|(alias, _)| alias == name).map_or(name.as_str(), |(_, name)| name);
-            let setting = name.strip_prefix("options[").and_then(|rest| rest.strip_suffix(']'));
+            let name = ALIASES
+                .iter()
+                .find(|(alias, _)| alias == name)
+                .map_or(name.as_str(), |(_, name)| name);
+            let setting = name
+                .strip_prefix("options[")
+                .and_then(|rest| rest.strip_suffix(']'));
             match (name, value.as_str()) {
                 // JDBC, node-postgres and asyncpg write `ssl`, and Prisma `sslaccept`.
                 ("ssl" | "requiressl", "true" | "1" | "require" | "no-verify") => {
                     least_mode = least_mode.or(Some("require"))
                 }
-                ("ssl", "verify-full") | ("sslaccept", "strict") => least_mode = Some("verify-full"),
+                ("ssl", "verify-full") | ("sslaccept", "strict") => {
+                    least_mode = Some("verify-full")
+                }
                 ("ssl" | "requiressl", "false" | "0" | "disable" | "prefer")
                 | ("sslaccept", "accept_invalid_certs") => {}
                 ("sslmode", "no-verify") => this.set("sslmode", "require"),
                 ("pgbouncer", _) => this.names_pooler = value == "true",
                 _ if setting.is_some() => {
-                    let escaped = format!("{}={value}", setting.unwrap_or_default()).replace('\\', "\\\\");
+                    let escaped =
+                        format!("{}={value}", setting.unwrap_or_default()).replace('\\', "\\\\");
                     this.add_options(&format!("-c {}", escaped.replace(' ', "\\ ")));
                 }
                 ("options", _) if written.is_url => this.add_options(value),
@@ -146,18 +165,36 @@ impl Parameters {
     }
 
     fn add_options(&mut self, more: &str) {
-        let all = self.get("options").map_or_else(|| more.to_owned(), |earlier| format!("{earlier} {more}"));
+        let all = self
+            .get("options")
+            .map_or_else(|| more.to_owned(), |earlier| format!("{earlier} {more}"));
         self.set("options", &all);
     }
 
-    fn take(&mut self, name: &str, value: &str, follows_secret: bool, is_url: bool) -> Result<(), String> {
-        let is_plain = !follows_secret && name.chars().all(|c| c.is_ascii_alphabetic() || c == '_' || c == '-');
-        let shown = if is_plain { format!("the parameter `{name}`") } else { "a parameter".to_owned() };
+    fn take(
+        &mut self,
+        name: &str,
+        value: &str,
+        follows_secret: bool,
+        is_url: bool,
+    ) -> Result<(), String> {
+        let is_plain = !follows_secret
+            && name
+                .chars()
+                .all(|c| c.is_ascii_alphabetic() || c == '_' || c == '-');
+        let shown = if is_plain {
+            format!("the parameter `{name}`")
+        } else {
+            "a parameter".to_owned()
+        };
         if let Some((name, _)) = HEEDED.iter().find(|(known, _)| *known == name) {
             self.set(name, value);
         } else if let Some(why) = without_effect(name) {
-            let is_so_anyway = name == "client_encoding" && value.replace('-', "").eq_ignore_ascii_case("utf8");
-            self.remarks.extend((!is_so_anyway).then(|| format!("has `{name}`, which has no effect: {why}")));
+            let is_so_anyway =
+                name == "client_encoding" && value.replace('-', "").eq_ignore_ascii_case("utf8");
+            self.remarks.extend(
+                (!is_so_anyway).then(|| format!("has `{name}`, which has no effect: {why}")),
+            );
         } else if !is_url {
             return Err(format!(
                 "has {shown} that libpq does not know: write `host=… port=… dbname=… user=… password='…'`, with spaces \
@@ -169,7 +206,9 @@ impl Parameters {
                  connection: remove it, and use libpq's `sslmode`, `sslrootcert`, `sslcert`, `sslkey` or `channel_binding`"
             ));
         } else {
-            self.remarks.push(format!("has {shown} that libpq does not know, and that has no effect: remove it"));
+            self.remarks.push(format!(
+                "has {shown} that libpq does not know, and that has no effect: remove it"
+            ));
         }
         Ok(())
     }
@@ -179,14 +218,20 @@ impl Parameters {
         let given = |name, variable| self.get(name).map(str::to_owned).or_else(|| env(variable));
         if let Some(service) = given("service", "PGSERVICE") {
             let pairs = user_files::service(&service, given("servicefile", "PGSERVICEFILE"), env)?;
-            let service =
-                Self::of(&Written { pairs, is_url: false }).map_err(|why| format!("names a service that {why}"))?;
+            let service = Self::of(&Written {
+                pairs,
+                is_url: false,
+            })
+            .map_err(|why| format!("names a service that {why}"))?;
             self.remarks.extend(service.remarks);
             for (name, value) in service.values {
                 self.values.entry(name).or_insert(value);
             }
         }
-        for (name, variable) in HEEDED.into_iter().filter(|(_, variable)| !variable.is_empty()) {
+        for (name, variable) in HEEDED
+            .into_iter()
+            .filter(|(_, variable)| !variable.is_empty())
+        {
             if !self.values.contains_key(name)
                 && let Some(value) = env(variable)
             {
@@ -194,7 +239,9 @@ impl Parameters {
             }
         }
         if env("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
-            self.values.entry("sslmode").or_insert(("require".into(), Some("PGREQUIRESSL")));
+            self.values
+                .entry("sslmode")
+                .or_insert(("require".into(), Some("PGREQUIRESSL")));
         }
         Ok(())
     }
@@ -206,30 +253,49 @@ impl Parameters {
 
     /// An empty value asks for the default.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(|(value, _)| value.as_str()).filter(|value| !value.is_empty())
+        self.values
+            .get(name)
+            .map(|(value, _)| value.as_str())
+            .filter(|value| !value.is_empty())
     }
 
     /// The items of a value with commas.
     pub(super) fn list(&self, name: &str) -> Vec<&str> {
-        self.get(name).map(|list| list.split(',').map(str::trim).collect()).unwrap_or_default()
+        self.get(name)
+            .map(|list| list.split(',').map(str::trim).collect())
+            .unwrap_or_default()
     }
 
     /// An error about a parameter, which says where its value came from.
     pub(super) fn refusal(&self, name: &str, why: &str) -> String {
         match self.values.get(name) {
-            Some((_, Some(variable))) => format!("takes `{name}` from the variable {variable}, and it {why}"),
+            Some((_, Some(variable))) => {
+                format!("takes `{name}` from the variable {variable}, and it {why}")
+            }
             _ => format!("has `{name}`, which {why}"),
         }
     }
 
     pub(super) fn refuse_if(&self, is_wrong: bool, name: &str, why: &str) -> Result<(), String> {
-        if is_wrong { Err(self.refusal(name, why)) } else { Ok(()) }
+        if is_wrong {
+            Err(self.refusal(name, why))
+        } else {
+            Ok(())
+        }
     }
 
     /// An empty value is refused here: it may be what is left of `sslmode=$MODE`.
-    pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
-        let Some((value, _)) = self.values.get(name) else { return Ok(None) };
-        let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value));
+    pub(super) fn choice<T: Copy>(
+        &self,
+        name: &str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, String> {
+        let Some((value, _)) = self.values.get(name) else {
+            return Ok(None);
+        };
+        let found = choices
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(value));
         found.map(|(_, choice)| Some(*choice)).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
             self.refusal(name, &format!("must be one of: {}", words.join(", ")))
@@ -238,7 +304,10 @@ impl Parameters {
 
     /// As for libpq, a negative number is the same as zero.
     pub(super) fn number(&self, name: &str) -> Result<Option<u32>, String> {
-        let number = self.get(name).map(|value| value.trim().parse::<i32>()).transpose();
+        let number = self
+            .get(name)
+            .map(|value| value.trim().parse::<i32>())
+            .transpose();
         let number = number.map_err(|_| self.refusal(name, "must be a whole number"))?;
         Ok(number.map(|number| number.max(0).unsigned_abs()))
     }

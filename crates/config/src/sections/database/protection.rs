@@ -10,7 +10,15 @@ use super::parameters::Parameters;
 use super::user_files::{Environment, in_home};
 
 /// The ways to log in that `require_auth` can name.
-const METHODS: [&str; 7] = ["password", "md5", "scram-sha-256", "gss", "sspi", "oauth", "none"];
+const METHODS: [&str; 7] = [
+    "password",
+    "md5",
+    "scram-sha-256",
+    "gss",
+    "sspi",
+    "oauth",
+    "none",
+];
 
 #[derive(Debug)]
 pub struct Protection {
@@ -72,43 +80,69 @@ pub enum Pem {
 
 impl Protection {
     pub(super) fn of(parameters: &mut Parameters, env: &Environment<'_>) -> Result<Self, String> {
-        let wishes = [("disable", Wish::Disable), ("prefer", Wish::Prefer), ("require", Wish::Require)];
+        let wishes = [
+            ("disable", Wish::Disable),
+            ("prefer", Wish::Prefer),
+            ("require", Wish::Require),
+        ];
         let needs_gss = parameters.choice("gssencmode", &wishes)? == Some(Wish::Require);
         let why = "requires GSSAPI, and hookgate has none: use `sslmode=verify-full`";
         parameters.refuse_if(needs_gss, "gssencmode", why)?;
         let mode = mode(parameters)?;
-        let is_direct = parameters.choice("sslnegotiation", &[("postgres", false), ("direct", true)])? == Some(true);
+        let is_direct = parameters
+            .choice("sslnegotiation", &[("postgres", false), ("direct", true)])?
+            == Some(true);
         let is_too_weak = is_direct && mode < SslMode::Require;
-        parameters.refuse_if(is_too_weak, "sslnegotiation", "needs `sslmode=require` or stricter")?;
-        let usual =
-            |file: &str| in_home(env, ".postgresql").map(|folder| folder.join(file)).filter(|file| file.exists());
+        parameters.refuse_if(
+            is_too_weak,
+            "sslnegotiation",
+            "needs `sslmode=require` or stricter",
+        )?;
+        let usual = |file: &str| {
+            in_home(env, ".postgresql")
+                .map(|folder| folder.join(file))
+                .filter(|file| file.exists())
+        };
         let pem = |name, file| match parameters.get(name) {
-            Some(text) if text.trim_start().starts_with("-----BEGIN") => Some(Pem::Text(text.into())),
+            Some(text) if text.trim_start().starts_with("-----BEGIN") => {
+                Some(Pem::Text(text.into()))
+            }
             Some(path) => Some(Pem::File(path.into())),
             None => usual(file).map(Pem::File),
         };
         let roots = match parameters.get("sslrootcert") {
             Some("system") => Some(Roots::System),
-            _ => {
-                pem("sslrootcert", "root.crt").map(Roots::Own).or((mode >= SslMode::VerifyCa).then_some(Roots::Public))
-            }
+            _ => pem("sslrootcert", "root.crt")
+                .map(Roots::Own)
+                .or((mode >= SslMode::VerifyCa).then_some(Roots::Public)),
         };
-        let mut revocations: Vec<PathBuf> =
-            ["sslcrl", "sslcrldir"].into_iter().filter_map(|name| parameters.get(name)).map(Into::into).collect();
+        let mut revocations: Vec<PathBuf> = ["sslcrl", "sslcrldir"]
+            .into_iter()
+            .filter_map(|name| parameters.get(name))
+            .map(Into::into)
+            .collect();
         if revocations.is_empty() {
             revocations.extend(usual("root.crl"));
         } else if roots.is_none() {
             return Err("has `sslcrl` or `sslcrldir`, but the certificate is not checked: add `sslrootcert`".into());
         }
-        let certificate_modes = [("disable", Wish::Disable), ("allow", Wish::Prefer), ("require", Wish::Require)];
+        let certificate_modes = [
+            ("disable", Wish::Disable),
+            ("allow", Wish::Prefer),
+            ("require", Wish::Require),
+        ];
         let certificate_mode = parameters.choice("sslcertmode", &certificate_modes)?;
-        let identity = match (pem("sslcert", "postgresql.crt"), pem("sslkey", "postgresql.key")) {
+        let identity = match (
+            pem("sslcert", "postgresql.crt"),
+            pem("sslkey", "postgresql.key"),
+        ) {
             _ if mode == SslMode::Disable || certificate_mode == Some(Wish::Disable) => None,
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (Some(_), None) if parameters.get("sslcert").is_some() => {
-                return Err(
-                    parameters.refusal("sslcert", "needs `sslkey`; the server's certificate goes into `sslrootcert`")
-                );
+                return Err(parameters.refusal(
+                    "sslcert",
+                    "needs `sslkey`; the server's certificate goes into `sslrootcert`",
+                ));
             }
             (None, Some(_)) if parameters.get("sslkey").is_some() => {
                 return Err(parameters.refusal("sslkey", "needs `sslcert`"));
@@ -129,7 +163,9 @@ impl Protection {
             sends_name: parameters.choice("sslsni", &[("0", false), ("1", true)])? != Some(false),
             is_direct,
             minor_versions: minor_versions(parameters)?,
-            channel_binding: parameters.choice("channel_binding", &wishes)?.unwrap_or(Wish::Prefer),
+            channel_binding: parameters
+                .choice("channel_binding", &wishes)?
+                .unwrap_or(Wish::Prefer),
             methods: methods(parameters)?,
             peer: parameters.get("requirepeer").map(str::to_owned),
         })
@@ -137,7 +173,10 @@ impl Protection {
 
     /// Whether anything is asked of the login. The parameters of TLS are not meant: a Unix socket has no TLS.
     pub fn restricts_login(&self) -> bool {
-        self.channel_binding == Wish::Require || self.must_identify || self.methods.is_some() || self.peer.is_some()
+        self.channel_binding == Wish::Require
+            || self.must_identify
+            || self.methods.is_some()
+            || self.peer.is_some()
     }
 }
 
@@ -150,7 +189,10 @@ fn mode(parameters: &Parameters) -> Result<SslMode, String> {
         ("verify-ca", SslMode::VerifyCa),
         ("verify-full", SslMode::VerifyFull),
     ];
-    match (parameters.choice("sslmode", &modes)?, parameters.get("sslrootcert")) {
+    match (
+        parameters.choice("sslmode", &modes)?,
+        parameters.get("sslrootcert"),
+    ) {
         (None | Some(SslMode::VerifyFull), Some("system")) => Ok(SslMode::VerifyFull),
         (Some(_), Some("system")) => {
             Err(parameters.refusal("sslmode", "must be `verify-full` with `sslrootcert=system`"))
@@ -161,11 +203,14 @@ fn mode(parameters: &Parameters) -> Result<SslMode, String> {
 
 fn minor_versions(parameters: &Parameters) -> Result<RangeInclusive<u8>, String> {
     let version = |name| match parameters.get(name) {
-        Some(_) => parameters.choice(name, &[("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)]),
+        Some(_) => parameters.choice(
+            name,
+            &[("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)],
+        ),
         None => Ok(None),
     };
-    let versions =
-        version("ssl_min_protocol_version")?.unwrap_or(2).max(2)..=version("ssl_max_protocol_version")?.unwrap_or(3);
+    let versions = version("ssl_min_protocol_version")?.unwrap_or(2).max(2)
+        ..=version("ssl_max_protocol_version")?.unwrap_or(3);
     let why = "must be at least TLSv1.2, and not below the minimum";
     parameters.refuse_if(versions.is_empty(), "ssl_max_protocol_version", why)?;
     Ok(versions)
@@ -173,14 +218,25 @@ fn minor_versions(parameters: &Parameters) -> Result<RangeInclusive<u8>, String>
 
 fn methods(parameters: &Parameters) -> Result<Option<Vec<&'static str>>, String> {
     let list = parameters.list("require_auth");
-    let Some(first) = list.first() else { return Ok(None) };
+    let Some(first) = list.first() else {
+        return Ok(None);
+    };
     let excludes = first.starts_with('!');
-    let named = list
-        .iter()
-        .map(|item| item.strip_prefix(if excludes { "!" } else { "" }).filter(|name| METHODS.contains(name)));
+    let named = list.iter().map(|item| {
+        item.strip_prefix(if excludes { "!" } else { "" })
+            .filter(|name| METHODS.contains(name))
+    });
     let Some(named) = named.collect::<Option<Vec<_>>>() else {
-        let why = format!("must list some of {}, either all or none with `!` in front", METHODS.join(", "));
+        let why = format!(
+            "must list some of {}, either all or none with `!` in front",
+            METHODS.join(", ")
+        );
         return Err(parameters.refusal("require_auth", &why));
     };
-    Ok(Some(METHODS.into_iter().filter(|method| named.contains(method) != excludes).collect()))
+    Ok(Some(
+        METHODS
+            .into_iter()
+            .filter(|method| named.contains(method) != excludes)
+            .collect(),
+    ))
 }

@@ -10,7 +10,14 @@ use super::parameters::is_known;
 
 const ESCAPE: &str = "in a user name or password write @ as %40, : as %3A, / as %2F, ? as %3F, # as %23 and % as %25";
 /// <https://docs.sqlalchemy.org/en/20/dialects/postgresql.html>
-const DRIVERS: [&str; 6] = ["psycopg", "psycopg_async", "psycopg2", "psycopg2cffi", "asyncpg", "pg8000"];
+const DRIVERS: [&str; 6] = [
+    "psycopg",
+    "psycopg_async",
+    "psycopg2",
+    "psycopg2cffi",
+    "asyncpg",
+    "pg8000",
+];
 
 /// The parameters of a connection string, in their order. The parts of a URL have the names of their keywords.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,24 +29,43 @@ pub(super) struct Written {
 /// An error continues a sentence that begins with the option's name.
 pub(super) fn split(text: &str) -> Result<Written, String> {
     let text = text.trim_start();
-    let is_keyword = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let is_keyword = |word: &str| {
+        !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+    };
     // SQLAlchemy's URLs name its driver. Any other suffix, such as `+ssl`, may ask for something.
     let is_postgres = |scheme: &str| {
         let scheme = scheme.to_ascii_lowercase();
-        let plain = scheme.split_once('+').filter(|(_, driver)| DRIVERS.contains(driver));
-        matches!(plain.map_or(scheme.as_str(), |(plain, _)| plain), "postgres" | "postgresql")
+        let plain = scheme
+            .split_once('+')
+            .filter(|(_, driver)| DRIVERS.contains(driver));
+        matches!(
+            plain.map_or(scheme.as_str(), |(plain, _)| plain),
+            "postgres" | "postgresql"
+        )
     };
     let written = match (text.split_once("://"), text.split_once('=')) {
-        (Some((scheme, rest)), _) if is_postgres(scheme) => Written { pairs: url(rest.trim_end())?, is_url: true },
-        (_, Some((word, _))) if is_keyword(word.trim_end()) => Written { pairs: keywords(text)?, is_url: false },
-        (Some(_), _) => return Err("is not a Postgres URL: write postgres:// in place of its scheme".into()),
+        (Some((scheme, rest)), _) if is_postgres(scheme) => Written {
+            pairs: url(rest.trim_end())?,
+            is_url: true,
+        },
+        (_, Some((word, _))) if is_keyword(word.trim_end()) => Written {
+            pairs: keywords(text)?,
+            is_url: false,
+        },
+        (Some(_), _) => {
+            return Err("is not a Postgres URL: write postgres:// in place of its scheme".into());
+        }
         _ => {
             return Err(format!(
                 "is not a Postgres URL: write postgres://user:password@host:5432/database, or `host=… dbname=…`; {ESCAPE}"
             ));
         }
     };
-    if written.pairs.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
+    if written
+        .pairs
+        .iter()
+        .any(|(name, value)| name.contains('\0') || value.contains('\0'))
+    {
         return Err("holds a NUL character (%00), which Postgres can't take: remove it".into());
     }
     Ok(written)
@@ -49,9 +75,14 @@ pub(super) fn split(text: &str) -> Result<Written, String> {
 fn url(text: &str) -> Result<Vec<(String, String)>, String> {
     let (front, query) = text.split_once('?').unwrap_or((text, ""));
     let (authority, path) = front.split_once('/').unwrap_or((front, ""));
-    let query = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let query = query
+        .split('&')
+        .filter(|pair| !pair.is_empty())
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     // An `@` in the value of a known parameter, such as `user=me@tenant`, is no sign of a spilled password.
-    let has_spilled = |(name, value): (&str, &str)| (name.contains('@') || value.contains('@')) && !is_known(name);
+    let has_spilled = |(name, value): (&str, &str)| {
+        (name.contains('@') || value.contains('@')) && !is_known(name)
+    };
     if path.contains('@') || query.clone().any(has_spilled) {
         return Err(format!(
             "has an @ after its host, so its password probably contains an unescaped special character: {ESCAPE}"
@@ -59,25 +90,42 @@ fn url(text: &str) -> Result<Vec<(String, String)>, String> {
     }
     let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
-    let (hosts, ports): (Vec<_>, Vec<_>) = hosts.split(',').map(host_and_port).collect::<Result<_, _>>()?;
+    let (hosts, ports): (Vec<_>, Vec<_>) = hosts
+        .split(',')
+        .map(host_and_port)
+        .collect::<Result<_, _>>()?;
     let hosts = hosts.join(",");
     let ports = ports.join(",");
     let dbname = path.trim_start_matches('/');
-    let parts = [("user", user), ("password", password), ("host", &hosts), ("port", &ports), ("dbname", dbname)];
+    let parts = [
+        ("user", user),
+        ("password", password),
+        ("host", &hosts),
+        ("port", &ports),
+        ("dbname", dbname),
+    ];
     let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
     let pair = |(name, value): (&str, &str)| {
         // For libpq, `+` is no space. But form encoders write `options=-c+name=value`, which can mean nothing else.
         let is_form = name == "options" && (value.starts_with("-c+") || value.contains("+-"));
-        Ok((decode(name)?, if is_form { decode(&value.replace('+', " "))? } else { decode(value)? }))
+        Ok((
+            decode(name)?,
+            if is_form {
+                decode(&value.replace('+', " "))?
+            } else {
+                decode(value)?
+            },
+        ))
     };
     parts.chain(query).map(pair).collect()
 }
 
 fn host_and_port(text: &str) -> Result<(&str, &str), String> {
     let split = match text.strip_prefix('[') {
-        Some(rest) => {
-            rest.split_once("]:").or_else(|| Some((rest.strip_suffix(']')?, ""))).filter(|(ip, _)| !ip.is_empty())
-        }
+        Some(rest) => rest
+            .split_once("]:")
+            .or_else(|| Some((rest.strip_suffix(']')?, "")))
+            .filter(|(ip, _)| !ip.is_empty()),
         None => Some(text.split_once(':').unwrap_or((text, ""))),
     };
     split.filter(|(_, port)| port.chars().all(|c| c.is_ascii_digit())).ok_or_else(|| {
@@ -88,17 +136,24 @@ fn host_and_port(text: &str) -> Result<(&str, &str), String> {
 /// A `%` without two hexadecimal digits stands for itself.
 fn decode(text: &str) -> Result<String, String> {
     let decoded = percent_decode_str(text).decode_utf8();
-    decoded.map(Into::into).map_err(|_| format!("has a % sequence that is not UTF-8 text: {ESCAPE}"))
+    decoded
+        .map(Into::into)
+        .map_err(|_| format!("has a % sequence that is not UTF-8 text: {ESCAPE}"))
 }
 
 /// Reads `name=value name = 'a value'`. In a value, a backslash takes the next character literally.
 fn keywords(text: &str) -> Result<Vec<(String, String)>, String> {
-    const QUOTE: &str = "put a value with spaces in single quotes, and write ' as \\' and \\ as \\\\";
+    const QUOTE: &str =
+        "put a value with spaces in single quotes, and write ' as \\' and \\ as \\\\";
     let mut pairs = Vec::new();
     let mut rest = text;
     while !rest.is_empty() {
-        let pair = rest.split_once('=').map(|(name, value)| (name.trim_ascii_end(), value.trim_ascii_start()));
-        let Some((name, value)) = pair.filter(|(name, _)| !name.contains(|c: char| c.is_ascii_whitespace())) else {
+        let pair = rest
+            .split_once('=')
+            .map(|(name, value)| (name.trim_ascii_end(), value.trim_ascii_start()));
+        let Some((name, value)) =
+            pair.filter(|(name, _)| !name.contains(|c: char| c.is_ascii_whitespace()))
+        else {
             return Err(format!("has a word without `=` after it: {QUOTE}"));
         };
         let quoted = value.strip_prefix('\'');
@@ -132,20 +187,51 @@ mod tests {
         for (text, expected) in [
             ("postgresql://", ""),
             ("postgresql+psycopg2://u@h/d", "user=u|host=h|dbname=d"),
-            ("postgres://u:p%40@h:1/d%2Fb", "user=u|password=p@|host=h|port=1|dbname=d/b"),
-            ("postgres://u:a#b@c+50%@h", "user=u|password=a#b@c+50%|host=h"),
-            ("postgres://[::1]:1,h,[fe80::1%25eth0]/d", "host=::1,h,fe80::1%eth0|port=1,,|dbname=d"),
-            ("postgres://u:p@/d?host=/cloudsql/a:b:c", "user=u|password=p|dbname=d|host=/cloudsql/a:b:c"),
-            ("postgres://%2Frun:5?user=me@tenant&password=a+b&", "host=/run|port=5|user=me@tenant|password=a+b"),
-            ("postgres://?options=-c+a=b&options=-c%20a%3D+1", "options=-c a=b|options=-c a=+1"),
-            (" host = h\tpassword='a \\'b'user=c\\ d dbname=", "host=h|password=a 'b|user=c d|dbname="),
+            (
+                "postgres://u:p%40@h:1/d%2Fb",
+                "user=u|password=p@|host=h|port=1|dbname=d/b",
+            ),
+            (
+                "postgres://u:a#b@c+50%@h",
+                "user=u|password=a#b@c+50%|host=h",
+            ),
+            (
+                "postgres://[::1]:1,h,[fe80::1%25eth0]/d",
+                "host=::1,h,fe80::1%eth0|port=1,,|dbname=d",
+            ),
+            (
+                "postgres://u:p@/d?host=/cloudsql/a:b:c",
+                "user=u|password=p|dbname=d|host=/cloudsql/a:b:c",
+            ),
+            (
+                "postgres://%2Frun:5?user=me@tenant&password=a+b&",
+                "host=/run|port=5|user=me@tenant|password=a+b",
+            ),
+            (
+                "postgres://?options=-c+a=b&options=-c%20a%3D+1",
+                "options=-c a=b|options=-c a=+1",
+            ),
+            (
+                " host = h\tpassword='a \\'b'user=c\\ d dbname=",
+                "host=h|password=a 'b|user=c d|dbname=",
+            ),
             ("password=a://b", "password=a://b"),
         ] {
-            let pairs = split(text).unwrap().pairs.into_iter().map(|(name, value)| format!("{name}={value}"));
+            let pairs = split(text)
+                .unwrap()
+                .pairs
+                .into_iter()
+                .map(|(name, value)| format!("{name}={value}"));
             assert_eq!(pairs.collect::<Vec<_>>().join("|"), expected, "{text}");
         }
-        for text in ["db", "jdbc:postgresql://h/d?a=b", "postgres://::1/d", "postgres://[::1/d", "host='h", "host=h d"]
-        {
+        for text in [
+            "db",
+            "jdbc:postgresql://h/d?a=b",
+            "postgres://::1/d",
+            "postgres://[::1/d",
+            "host='h",
+            "host=h d",
+        ] {
             assert!(split(text).is_err(), "{text}");
         }
     }

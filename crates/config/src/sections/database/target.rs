@@ -68,26 +68,37 @@ impl Target {
         let owned = |name| parameters.get(name).map(str::to_owned);
         let user = owned("user").or_else(|| user_files::user_name(env));
         let user = user.ok_or("names no user, and this process's account has no name: add one")?;
-        let positive = |name| parameters.number(name).map(|number| number.filter(|number| *number > 0));
-        let seconds = |name| positive(name).map(|number| number.map(|number| Duration::from_secs(number.into())));
+        let positive = |name| {
+            parameters
+                .number(name)
+                .map(|number| number.filter(|number| *number > 0))
+        };
+        let seconds = |name| {
+            positive(name).map(|number| number.map(|number| Duration::from_secs(number.into())))
+        };
         Ok(Self {
             hosts,
             database: owned("dbname").unwrap_or_else(|| user.clone()),
             user,
             password: owned("password").map(Into::into),
-            passfile: owned("passfile").map(Into::into).or_else(|| user_files::in_home(env, ".pgpass")),
+            passfile: owned("passfile")
+                .map(Into::into)
+                .or_else(|| user_files::in_home(env, ".pgpass")),
             options: owned("options"),
             statement_cache: parameters.number("statement-cache-capacity")?,
             seeks_primary,
-            is_shuffled: parameters.choice("load_balance_hosts", &[("disable", false), ("random", true)])?
-                == Some(true),
+            is_shuffled: parameters.choice(
+                "load_balance_hosts",
+                &[("disable", false), ("random", true)],
+            )? == Some(true),
             connect_timeout: seconds("connect_timeout")?.unwrap_or(CONNECT_TIMEOUT),
             tcp: Tcp {
                 keepalives: parameters.number("keepalives")? != Some(0),
                 idle: seconds("keepalives_idle")?,
                 interval: seconds("keepalives_interval")?,
                 count: positive("keepalives_count")?,
-                user_timeout: positive("tcp_user_timeout")?.map(|number| Duration::from_millis(number.into())),
+                user_timeout: positive("tcp_user_timeout")?
+                    .map(|number| Duration::from_millis(number.into())),
             },
             protection,
         })
@@ -99,10 +110,23 @@ impl Target {
             return Ok(password.clone());
         }
         let file = self.passfile.as_deref().ok_or("the URL has none")?;
-        let alias = if SOCKET_FOLDERS.contains(&host.name.as_str()) { "localhost" } else { &host.name };
-        user_files::password(file, &[&host.name, alias], [&host.port.to_string(), &self.database, &self.user])
-            .map(Into::into)
-            .map_err(|why| Invalid::caused(format!("`database.url` and PGPASSWORD have none, and {why}"), why))
+        let alias = if SOCKET_FOLDERS.contains(&host.name.as_str()) {
+            "localhost"
+        } else {
+            &host.name
+        };
+        user_files::password(
+            file,
+            &[&host.name, alias],
+            [&host.port.to_string(), &self.database, &self.user],
+        )
+        .map(Into::into)
+        .map_err(|why| {
+            Invalid::caused(
+                format!("`database.url` and PGPASSWORD have none, and {why}"),
+                why,
+            )
+        })
     }
 }
 
@@ -113,7 +137,9 @@ impl Host {
             Some(name) => Some(format!("\0{name}")),
             None => self.name.starts_with('/').then(|| self.name.clone()),
         };
-        folder.filter(|_| self.address.is_none()).map(|folder| socket_in(&folder, self.port))
+        folder
+            .filter(|_| self.address.is_none())
+            .map(|folder| socket_in(&folder, self.port))
     }
 }
 
@@ -134,39 +160,72 @@ fn socket_in(folder: &str, port: u16) -> PathBuf {
 }
 
 fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
-    let (names, addresses, ports) = (parameters.list("host"), parameters.list("hostaddr"), parameters.list("port"));
+    let (names, addresses, ports) = (
+        parameters.list("host"),
+        parameters.list("hostaddr"),
+        parameters.list("port"),
+    );
     let is_uneven = !names.is_empty() && !addresses.is_empty() && names.len() != addresses.len();
     parameters.refuse_if(is_uneven, "hostaddr", "must have one address for each host")?;
     let count = names.len().max(addresses.len()).max(1);
     let why = "must have one port for all hosts, or one for each";
     parameters.refuse_if(ports.len() > 1 && ports.len() != count, "port", why)?;
-    let item =
-        |list: &[&str], index: usize| list.get(index).filter(|item| !item.is_empty()).map(|item| (*item).to_owned());
+    let item = |list: &[&str], index: usize| {
+        list.get(index)
+            .filter(|item| !item.is_empty())
+            .map(|item| (*item).to_owned())
+    };
     let host = |index| {
-        let port = item(&ports, if ports.len() > 1 { index } else { 0 }).map_or(Some(5432), |port| port.parse().ok());
-        let port =
-            port.filter(|port| *port > 0).ok_or_else(|| parameters.refusal("port", "must be from 1 to 65535"))?;
-        let address = item(&addresses, index).map(|address| address.parse::<IpAddr>()).transpose();
-        let address =
-            address.map_err(|_| parameters.refusal("hostaddr", "must be an IP address: put a name into `host`"))?;
-        let name = item(&names, index).or_else(|| address.map(|address| address.to_string())).unwrap_or_else(|| {
-            SOCKET_FOLDERS.into_iter().find(|folder| socket_in(folder, port).exists()).unwrap_or("localhost").to_owned()
-        });
-        Ok(Host { name, address, port })
+        let port = item(&ports, if ports.len() > 1 { index } else { 0 })
+            .map_or(Some(5432), |port| port.parse().ok());
+        let port = port
+            .filter(|port| *port > 0)
+            .ok_or_else(|| parameters.refusal("port", "must be from 1 to 65535"))?;
+        let address = item(&addresses, index)
+            .map(|address| address.parse::<IpAddr>())
+            .transpose();
+        let address = address.map_err(|_| {
+            parameters.refusal("hostaddr", "must be an IP address: put a name into `host`")
+        })?;
+        let name = item(&names, index)
+            .or_else(|| address.map(|address| address.to_string()))
+            .unwrap_or_else(|| {
+                SOCKET_FOLDERS
+                    .into_iter()
+                    .find(|folder| socket_in(folder, port).exists())
+                    .unwrap_or("localhost")
+                    .to_owned()
+            });
+        Ok(Host {
+            name,
+            address,
+            port,
+        })
     };
     (0..count).map(host).collect()
 }
 
 fn seeks_primary(parameters: &mut Parameters) -> Result<bool, String> {
     const NAME: &str = "target_session_attrs";
-    let words = ["any", "read-write", "primary", "prefer-standby", "read-only", "standby"];
+    let words = [
+        "any",
+        "read-write",
+        "primary",
+        "prefer-standby",
+        "read-only",
+        "standby",
+    ];
     match parameters.choice(NAME, &words.map(|word| (word, word)))? {
         None | Some("any") => Ok(false),
-        Some("read-only" | "standby") => {
-            Err(parameters.refusal(NAME, "asks for a standby, but hookgate writes: use `read-write`"))
-        }
+        Some("read-only" | "standby") => Err(parameters.refusal(
+            NAME,
+            "asks for a standby, but hookgate writes: use `read-write`",
+        )),
         Some("prefer-standby") => {
-            let remark = parameters.refusal(NAME, "prefers a standby, but hookgate writes: it takes the primary");
+            let remark = parameters.refusal(
+                NAME,
+                "prefers a standby, but hookgate writes: it takes the primary",
+            );
             parameters.remarks.push(remark);
             Ok(true)
         }
@@ -175,10 +234,23 @@ fn seeks_primary(parameters: &mut Parameters) -> Result<bool, String> {
 }
 
 fn refuse_other_protocols(parameters: &Parameters) -> Result<(), String> {
-    let replicates = parameters.get("replication").is_some_and(|value| !["0", "false", "off", "no"].contains(&value));
-    parameters.refuse_if(replicates, "replication", "asks for a session that can't run hookgate's SQL: remove it")?;
-    let is_newer = parameters.get("min_protocol_version").is_some_and(|version| version != "3.0");
+    let replicates = parameters
+        .get("replication")
+        .is_some_and(|value| !["0", "false", "off", "no"].contains(&value));
+    parameters.refuse_if(
+        replicates,
+        "replication",
+        "asks for a session that can't run hookgate's SQL: remove it",
+    )?;
+    let is_newer = parameters
+        .get("min_protocol_version")
+        .is_some_and(|version| version != "3.0");
     let why = "is above 3.0, the version that hookgate speaks: remove it";
     parameters.refuse_if(is_newer, "min_protocol_version", why)?;
-    parameters.choice("max_protocol_version", &[("3.0", ()), ("3.2", ()), ("latest", ())]).map(drop)
+    parameters
+        .choice(
+            "max_protocol_version",
+            &[("3.0", ()), ("3.2", ()), ("latest", ())],
+        )
+        .map(drop)
 }

@@ -62,7 +62,10 @@ pub impl DatabaseUrl {
     /// never used to connect.
     fn of_pool(options: &PgConnectOptions) -> Self {
         let (host, port) = (options.get_host(), options.get_port());
-        let shown = format!("postgres://{host}:{port}/{}", options.get_database().unwrap_or_default());
+        let shown = format!(
+            "postgres://{host}:{port}/{}",
+            options.get_database().unwrap_or_default()
+        );
         Self {
             secret: Secret::of_program(shown.clone()),
             shown,
@@ -80,10 +83,13 @@ pub impl DatabaseUrl {
 
     /// A sentence for each parameter that does not do what its user may expect. `pooler` is `database.pooler`.
     fn remarks(&self, pooler: bool) -> impl Iterator<Item = String> {
-        let prisma =
-            "has `pgbouncer=true`, which has no effect: behind a pooler in transaction mode, set `database.pooler`";
+        let prisma = "has `pgbouncer=true`, which has no effect: behind a pooler in transaction mode, set `database.pooler`";
         let prisma = (self.names_pooler && !pooler).then_some(prisma);
-        self.remarks.iter().map(String::as_str).chain(prisma).map(|remark| format!("`database.url` {remark}"))
+        self.remarks
+            .iter()
+            .map(String::as_str)
+            .chain(prisma)
+            .map(|remark| format!("`database.url` {remark}"))
     }
 }
 
@@ -98,14 +104,26 @@ pub struct ForwardDatabase {
 impl ForwardDatabase {
     /// Reads a connection string, as if the parameters `before` and `after` stood around its own. Of two values, the
     /// later counts. An error continues a sentence that begins with the option's name.
-    pub(crate) fn read(text: &str, before: &[(&str, String)], after: &[(&str, String)]) -> Result<Self, String> {
+    pub(crate) fn read(
+        text: &str,
+        before: &[(&str, String)],
+        after: &[(&str, String)],
+    ) -> Result<Self, String> {
         let owned = |(name, value): &(&str, String)| ((*name).to_owned(), value.clone());
         let mut written = split(text)?;
-        written.pairs = before.iter().map(owned).chain(written.pairs).chain(after.iter().map(owned)).collect();
+        written.pairs = before
+            .iter()
+            .map(owned)
+            .chain(written.pairs)
+            .chain(after.iter().map(owned))
+            .collect();
         let mut parameters = Parameters::of(&written)?;
         parameters.complete(&user_files::bare)?;
         let target = Arc::new(Target::of(&mut parameters, &user_files::bare)?);
-        Ok(Self { target, remarks: parameters.remarks })
+        Ok(Self {
+            target,
+            remarks: parameters.remarks,
+        })
     }
 }
 
@@ -128,16 +146,35 @@ fn shown(parameters: &Parameters) -> String {
         (_, Some(_)) => format!("{}:hidden@", part("user")),
     };
     let ports = parameters.list("port");
-    let names = parameters.list(if parameters.get("host").is_some() { "host" } else { "hostaddr" });
+    let names = parameters.list(if parameters.get("host").is_some() {
+        "host"
+    } else {
+        "hostaddr"
+    });
     let hosts = names.into_iter().enumerate().map(|(index, name)| {
-        let name = if name.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{name}]") } else { escaped(name) };
-        match ports.get(index).or(ports.first()).filter(|port| !port.is_empty()) {
+        let name = if name.parse::<std::net::Ipv6Addr>().is_ok() {
+            format!("[{name}]")
+        } else {
+            escaped(name)
+        };
+        match ports
+            .get(index)
+            .or(ports.first())
+            .filter(|port| !port.is_empty())
+        {
             Some(port) => format!("{name}:{}", escaped(port)),
             None => name,
         }
     });
-    let service = parameters.get("service").map(|name| format!("?service={}", escaped(name))).unwrap_or_default();
-    format!("postgres://{login}{}/{}{service}", hosts.collect::<Vec<_>>().join(","), part("dbname"))
+    let service = parameters
+        .get("service")
+        .map(|name| format!("?service={}", escaped(name)))
+        .unwrap_or_default();
+    format!(
+        "postgres://{login}{}/{}{service}",
+        hosts.collect::<Vec<_>>().join(","),
+        part("dbname")
+    )
 }
 
 impl fmt::Display for DatabaseUrl {
@@ -169,10 +206,16 @@ pub(super) fn fetch(keyring: &Keyring<'_>, setting: WrittenSecret) -> Result<Dat
     let unreadable = OnceCell::new();
     // The `PG*` variables of the process also count for a program that passes only some variables to the loader.
     let env = |name: &str| {
-        let value = env_file::variable(keyring.env, name).map_err(|error| unreadable.set(error.to_string())).ok()?;
-        value.map(str::to_owned).or_else(|| std::env::var(name).ok()).filter(|it| !it.is_empty())
+        let value = env_file::variable(keyring.env, name)
+            .map_err(|error| unreadable.set(error.to_string()))
+            .ok()?;
+        value
+            .map(str::to_owned)
+            .or_else(|| std::env::var(name).ok())
+            .filter(|it| !it.is_empty())
     };
-    let url = DatabaseUrl::read(secret, &env).map_err(|why| format!("`database.url` ({from}) {why}"));
+    let url =
+        DatabaseUrl::read(secret, &env).map_err(|why| format!("`database.url` ({from}) {why}"));
     unreadable.into_inner().map_or(url, Err)
 }
 
@@ -183,7 +226,12 @@ mod tests {
 
     fn read(text: &str, variables: &[(&str, &str)]) -> Result<DatabaseUrl, String> {
         let variables = [variables, &[("HOME", "/nowhere"), ("USER", "app")]].concat();
-        let env = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned());
+        let env = |name: &str| {
+            variables
+                .iter()
+                .find(|(known, _)| *known == name)
+                .map(|(_, value)| (*value).to_owned())
+        };
         DatabaseUrl::read(Secret::of_program(text.into()), &env)
     }
 
@@ -193,12 +241,21 @@ mod tests {
             ("postgres://app:p@MARK/MARK@h/app", "%40"),
             ("postgres://app:12?a=b&MARK@h/app", "%40"),
             ("postgres://app:MARK/1@h/app", "%40"),
-            ("host=h password=my MARK=1", "has a parameter that libpq does not know"),
-            ("postgres://h?password=a&MARKssl=1", "has a parameter that hookgate does not know"),
+            (
+                "host=h password=my MARK=1",
+                "has a parameter that libpq does not know",
+            ),
+            (
+                "postgres://h?password=a&MARKssl=1",
+                "has a parameter that hookgate does not know",
+            ),
             ("postgres://h?sslmod=require", "`sslmod`"),
             ("postgres://h?channelBinding=require", "`channel_binding`"),
             ("postgres://h?sslmode=", "one of: disable"),
-            ("postgres://h?sslmode=require&sslrootcert=system", "must be `verify-full`"),
+            (
+                "postgres://h?sslmode=require&sslrootcert=system",
+                "must be `verify-full`",
+            ),
             ("postgres://h?sslcert=ca.pem", "`sslrootcert`"),
             ("postgres://h?sslcrl=list", "add `sslrootcert`"),
             ("postgres://h?gssencmode=require", "`sslmode=verify-full`"),
@@ -209,9 +266,16 @@ mod tests {
             ("service=nope", "/nowhere/.pg_service.conf"),
         ] {
             let refused = read(text, &[]).expect_err(text);
-            assert!(refused.contains(expected) && !refused.contains("MARK"), "{text}: {refused}");
+            assert!(
+                refused.contains(expected) && !refused.contains("MARK"),
+                "{text}: {refused}"
+            );
         }
-        assert!(read("host=h", &[("PGSSLMODE", "strict")]).unwrap_err().contains("the variable PGSSLMODE"));
+        assert!(
+            read("host=h", &[("PGSSLMODE", "strict")])
+                .unwrap_err()
+                .contains("the variable PGSSLMODE")
+        );
     }
 
     #[test]
@@ -238,12 +302,17 @@ mod tests {
 
     #[test]
     fn what_has_no_effect_is_named_and_secrets_are_not_shown() {
-        let url =
-            read("postgres://app:MARK@a:1,[::1]/db?schema=x&pgbouncer=true&supa=MARK&sslpassword=MARK", &[]).unwrap();
+        let url = read(
+            "postgres://app:MARK@a:1,[::1]/db?schema=x&pgbouncer=true&supa=MARK&sslpassword=MARK",
+            &[],
+        )
+        .unwrap();
         assert_eq!(url.to_string(), "postgres://app:hidden@a:1,[::1]/db");
         let said = url.remarks(false).collect::<String>();
         assert!(
-            ["`schema`", "`pgbouncer=true`", "`supa`", "`sslpassword`"].iter().all(|name| said.contains(name)),
+            ["`schema`", "`pgbouncer=true`", "`supa`", "`sslpassword`"]
+                .iter()
+                .all(|name| said.contains(name)),
             "{said}"
         );
         assert!(!format!("{said}{:?}", url.target()).contains("MARK"));

@@ -10,10 +10,15 @@ pub(crate) type Environment<'a> = dyn Fn(&str) -> Option<String> + 'a;
 
 /// The name and home folder of a user of the operating system.
 pub fn account(uid: u32) -> Option<(String, PathBuf)> {
-    read(Path::new("/etc/passwd")).ok()?.lines().find_map(|line| match line.split(':').collect::<Vec<_>>()[..] {
-        [name, _, id, _, _, home, ..] if id.parse() == Ok(uid) => Some((name.to_owned(), home.into())),
-        _ => None,
-    })
+    read(Path::new("/etc/passwd"))
+        .ok()?
+        .lines()
+        .find_map(|line| match line.split(':').collect::<Vec<_>>()[..] {
+            [name, _, id, _, _, home, ..] if id.parse() == Ok(uid) => {
+                Some((name.to_owned(), home.into()))
+            }
+            _ => None,
+        })
 }
 
 fn own_account() -> Option<(String, PathBuf)> {
@@ -25,11 +30,15 @@ pub(super) fn user_name(env: &Environment<'_>) -> Option<String> {
 }
 
 pub(crate) fn home(env: &Environment<'_>) -> Option<PathBuf> {
-    env("HOME").map(PathBuf::from).or_else(|| Some(own_account()?.1))
+    env("HOME")
+        .map(PathBuf::from)
+        .or_else(|| Some(own_account()?.1))
 }
 
 pub(super) fn in_home(env: &Environment<'_>, file: &str) -> Option<PathBuf> {
-    home(env).filter(|home| !home.as_os_str().is_empty()).map(|home| home.join(file))
+    home(env)
+        .filter(|home| !home.as_os_str().is_empty())
+        .map(|home| home.join(file))
 }
 
 /// An environment without the `PG*` variables, and without the home folder with its passwords and certificates.
@@ -42,7 +51,9 @@ pub(super) fn bare(name: &str) -> Option<String> {
 }
 
 fn read(file: &Path) -> std::io::Result<String> {
-    Ok(String::from_utf8_lossy(&std::fs::read(file)?).trim_start_matches('\u{feff}').to_owned())
+    Ok(String::from_utf8_lossy(&std::fs::read(file)?)
+        .trim_start_matches('\u{feff}')
+        .to_owned())
 }
 
 /// The parameters of a service, from the first file that has it.
@@ -52,16 +63,20 @@ pub(super) fn service(
     file: Option<String>,
     env: &Environment<'_>,
 ) -> Result<Vec<(String, String)>, String> {
-    let own = file.map(PathBuf::from).or_else(|| in_home(env, ".pg_service.conf"));
-    let shared =
-        Path::new(&env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".into())).join("pg_service.conf");
+    let own = file
+        .map(PathBuf::from)
+        .or_else(|| in_home(env, ".pg_service.conf"));
+    let shared = Path::new(&env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".into()))
+        .join("pg_service.conf");
     let mut searched = Vec::new();
     for file in own.into_iter().chain([shared]) {
         let shown = file.display();
-        let text = read(&file).inspect_err(|error| searched.push(format!("{shown} ({})", error.kind())));
+        let text =
+            read(&file).inspect_err(|error| searched.push(format!("{shown} ({})", error.kind())));
         let Ok(text) = text else { continue };
-        let mut lines =
-            (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+        let mut lines = (1..)
+            .zip(text.lines().map(str::trim))
+            .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
         if !lines.any(|(_, line)| line.starts_with(&format!("[{name}]"))) {
             searched.push(shown.to_string());
             continue;
@@ -75,8 +90,10 @@ pub(super) fn service(
                  another service"
             )),
         };
-        let mut pairs: Vec<_> =
-            lines.take_while(|(_, line)| !line.starts_with('[')).map(pair).collect::<Result<_, _>>()?;
+        let mut pairs: Vec<_> = lines
+            .take_while(|(_, line)| !line.starts_with('['))
+            .map(pair)
+            .collect::<Result<_, _>>()?;
         // In a service, the first of two values counts.
         pairs.reverse();
         return Ok(pairs);
@@ -91,21 +108,39 @@ pub(super) fn service(
 /// <https://www.postgresql.org/docs/current/libpq-pgpass.html>
 pub(super) fn password(file: &Path, hosts: &[&str], rest: [&str; 3]) -> Result<String, Invalid> {
     let shown = file.display();
-    let unreadable =
-        |error: std::io::Error| Invalid::caused(format!("{shown} can't be read ({})", error.kind()), error);
-    if std::fs::metadata(file).map_err(unreadable)?.permissions().mode() & 0o077 != 0 {
-        return Err(format!("{shown} is not used, because others may access it (run `chmod 600` on it)").into());
+    let unreadable = |error: std::io::Error| {
+        Invalid::caused(format!("{shown} can't be read ({})", error.kind()), error)
+    };
+    if std::fs::metadata(file)
+        .map_err(unreadable)?
+        .permissions()
+        .mode()
+        & 0o077
+        != 0
+    {
+        return Err(format!(
+            "{shown} is not used, because others may access it (run `chmod 600` on it)"
+        )
+        .into());
     }
     let text = read(file).map_err(unreadable)?;
-    let found = text.lines().filter(|line| !line.starts_with('#')).find_map(|line| match &fields(line)[..] {
-        [host, port, database, user, password, ..] => {
-            let matches = |field: &String, wanted: &str| field == "*" || field == wanted;
-            let is_rest = [port, database, user].into_iter().zip(rest).all(|(field, wanted)| matches(field, wanted));
-            (is_rest && hosts.iter().any(|wanted| matches(host, wanted))).then(|| password.clone())
-        }
-        _ => None,
-    });
-    found.ok_or_else(|| format!("{shown} has no line for this host, port, database and user").into())
+    let found = text
+        .lines()
+        .filter(|line| !line.starts_with('#'))
+        .find_map(|line| match &fields(line)[..] {
+            [host, port, database, user, password, ..] => {
+                let matches = |field: &String, wanted: &str| field == "*" || field == wanted;
+                let is_rest = [port, database, user]
+                    .into_iter()
+                    .zip(rest)
+                    .all(|(field, wanted)| matches(field, wanted));
+                (is_rest && hosts.iter().any(|wanted| matches(host, wanted)))
+                    .then(|| password.clone())
+            }
+            _ => None,
+        });
+    found
+        .ok_or_else(|| format!("{shown} has no line for this host, port, database and user").into())
 }
 
 fn fields(line: &str) -> Vec<String> {

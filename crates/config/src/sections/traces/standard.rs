@@ -77,21 +77,32 @@ impl Read for Standard {
     fn read(table: &Table<'_>, reader: &mut Reader<'_>) -> Result<Self, Stop> {
         let mut standard = Self::default();
         let mut variables = Variables::new(reader.keyring.env);
-        let written = table.entry("otlp").and_then(|otlp| Url::parse(&otlp.deserialize::<String>().ok()?).ok());
+        let written = table
+            .entry("otlp")
+            .and_then(|otlp| Url::parse(&otlp.deserialize::<String>().ok()?).ok());
         let endpoint = variables.of_exporter("ENDPOINT");
         let has_endpoint = variables.get(&endpoint).is_some();
-        let is_asked_for = variables.get("OTEL_TRACES_EXPORTER").is_some_and(names_otlp);
+        let is_asked_for = variables
+            .get("OTEL_TRACES_EXPORTER")
+            .is_some_and(names_otlp);
         if written.is_none() && !has_endpoint && !is_asked_for {
-            return Ok(Self { warnings: variables.warnings, ..standard });
+            return Ok(Self {
+                warnings: variables.warnings,
+                ..standard
+            });
         }
         if let Some(switch) = switched_off(&mut variables) {
             standard.otlp = Some(None);
-            standard.notes.push(format!("nothing is traced, because of {switch}"));
+            standard
+                .notes
+                .push(format!("nothing is traced, because of {switch}"));
         } else {
             let named = variables.get(&endpoint).and_then(collector);
             match written {
                 // The other collector's credentials must not be sent to this one.
-                Some(written) if has_endpoint && named.is_none_or(|url| url.origin() != written.origin()) => {
+                Some(written)
+                    if has_endpoint && named.is_none_or(|url| url.origin() != written.origin()) =>
+                {
                     variables.warnings.push(format!(
                         "`traces.otlp` and {endpoint} name different collectors, so every OTEL_EXPORTER_OTLP_ variable \
                          is ignored: remove one of the two"
@@ -106,12 +117,18 @@ impl Read for Standard {
             if table.entry("sample").is_none() {
                 standard.read_sampler(&mut variables);
             } else if variables.get("OTEL_TRACES_SAMPLER").is_some() {
-                standard.notes.push("OTEL_TRACES_SAMPLER is ignored, because `traces.sample` is set".to_owned());
+                standard.notes.push(
+                    "OTEL_TRACES_SAMPLER is ignored, because `traces.sample` is set".to_owned(),
+                );
             }
             standard.read_resource(&mut variables);
             standard.read_batches(&mut variables);
         }
-        Ok(Self { used: variables.used, warnings: variables.warnings, ..standard })
+        Ok(Self {
+            used: variables.used,
+            warnings: variables.warnings,
+            ..standard
+        })
     }
 }
 
@@ -122,19 +139,27 @@ fn switched_off(variables: &mut Variables<'_>) -> Option<&'static str> {
     if variables.word(DISABLED, &[("true", true), ("false", false)]) == Some(true) {
         return Some(DISABLED);
     }
-    let is_none = variables.parsed(EXPORTER, "hookgate exports only OTLP, so set it to otlp or none", |text| {
-        let is_none = text.eq_ignore_ascii_case("none");
-        (is_none || names_otlp(text)).then_some(is_none)
-    });
+    let is_none = variables.parsed(
+        EXPORTER,
+        "hookgate exports only OTLP, so set it to otlp or none",
+        |text| {
+            let is_none = text.eq_ignore_ascii_case("none");
+            (is_none || names_otlp(text)).then_some(is_none)
+        },
+    );
     is_none?.then_some(EXPORTER)
 }
 
 fn names_otlp(exporters: &str) -> bool {
-    exporters.split(',').any(|exporter| exporter.trim().eq_ignore_ascii_case("otlp"))
+    exporters
+        .split(',')
+        .any(|exporter| exporter.trim().eq_ignore_ascii_case("otlp"))
 }
 
 fn collector(text: &str) -> Option<Url> {
-    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && !has_credentials(url))
+    Url::parse(text)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https") && !has_credentials(url))
 }
 
 impl Standard {
@@ -151,17 +176,25 @@ impl Standard {
 
     fn read_connection(&mut self, variables: &mut Variables<'_>, keyring: &Keyring<'_>) {
         let protocol = variables.of_exporter("PROTOCOL");
-        if variables.get(&protocol).is_some_and(|text| text.eq_ignore_ascii_case("grpc")) {
+        if variables
+            .get(&protocol)
+            .is_some_and(|text| text.eq_ignore_ascii_case("grpc"))
+        {
             variables.warnings.push(format!(
                 "{protocol} is grpc, which hookgate does not speak, so it sends OTLP over HTTP: name the collector's \
                  HTTP port (usually 4318, not 4317), and set OTEL_EXPORTER_OTLP_TRACES_PROTOCOL=http/protobuf"
             ));
         } else {
-            self.protobuf = variables.word(&protocol, &[("http/protobuf", true), ("http/json", false)]);
+            self.protobuf =
+                variables.word(&protocol, &[("http/protobuf", true), ("http/json", false)]);
         }
         let compression = variables.of_exporter("COMPRESSION");
-        self.gzip = variables.word(&compression, &[("gzip", true), ("none", false)]).unwrap_or(self.gzip);
-        self.timeout = variables.timeout(&variables.of_exporter("TIMEOUT")).unwrap_or(self.timeout);
+        self.gzip = variables
+            .word(&compression, &[("gzip", true), ("none", false)])
+            .unwrap_or(self.gzip);
+        self.timeout = variables
+            .timeout(&variables.of_exporter("TIMEOUT"))
+            .unwrap_or(self.timeout);
         self.read_headers(variables);
         self.read_certificates(variables, keyring);
     }
@@ -169,14 +202,24 @@ impl Standard {
     /// No message quotes the variable, because even a mistyped entry may hold a credential.
     fn read_headers(&mut self, variables: &mut Variables<'_>) {
         let variable = variables.of_exporter("HEADERS");
-        let Some(text) = variables.get(&variable) else { return };
-        variables.used.insert(variable.clone(), format!("(set, {} bytes)", text.len()));
+        let Some(text) = variables.get(&variable) else {
+            return;
+        };
+        variables
+            .used
+            .insert(variable.clone(), format!("(set, {} bytes)", text.len()));
         for (place, pair) in (1..).zip(pairs(text)) {
-            let parsed = |(name, value): (String, String)| name.parse::<HeaderName>().ok().zip(value.parse().ok());
+            let parsed = |(name, value): (String, String)| {
+                name.parse::<HeaderName>().ok().zip(value.parse().ok())
+            };
             let header: Option<(HeaderName, HeaderValue)> = pair.and_then(parsed);
             let why = match header {
-                None => "write name=value, separate entries with commas, and percent-encode other commas",
-                Some((name, _)) if is_of_a_hop(name.as_str()) || name.as_str().starts_with("content-") => {
+                None => {
+                    "write name=value, separate entries with commas, and percent-encode other commas"
+                }
+                Some((name, _))
+                    if is_of_a_hop(name.as_str()) || name.as_str().starts_with("content-") =>
+                {
                     "hookgate sets that header itself"
                 }
                 Some((name, mut value)) => {
@@ -187,7 +230,9 @@ impl Standard {
                     "there are too many"
                 }
             };
-            variables.warnings.push(format!("entry {place} of {variable} is ignored: {why}"));
+            variables
+                .warnings
+                .push(format!("entry {place} of {variable} is ignored: {why}"));
         }
     }
 
@@ -200,16 +245,30 @@ impl Standard {
             return;
         }
         // A key that was pasted in place of its path must not be shown.
-        if let Some((_, name)) = files.iter().find(|(path, _)| path.is_some_and(|path| path.contains("-----BEGIN"))) {
-            let sentence = format!("the collector's certificates are ignored: set {name} to the path of a PEM file");
+        if let Some((_, name)) = files
+            .iter()
+            .find(|(path, _)| path.is_some_and(|path| path.contains("-----BEGIN")))
+        {
+            let sentence = format!(
+                "the collector's certificates are ignored: set {name} to the path of a PEM file"
+            );
             return variables.warnings.push(sentence);
         }
-        match ForwardTls::of_files(files.each_ref().map(|(path, name)| (name.as_str(), *path)), keyring) {
+        match ForwardTls::of_files(
+            files.each_ref().map(|(path, name)| (name.as_str(), *path)),
+            keyring,
+        ) {
             Ok(tls) => {
                 self.tls = Some(tls);
-                variables.used.extend(files.into_iter().filter_map(|(path, name)| Some((name, path?.to_owned()))));
+                variables.used.extend(
+                    files
+                        .into_iter()
+                        .filter_map(|(path, name)| Some((name, path?.to_owned()))),
+                );
             }
-            Err(why) => variables.warnings.push(format!("the collector's certificates are ignored: {why}")),
+            Err(why) => variables
+                .warnings
+                .push(format!("the collector's certificates are ignored: {why}")),
         }
     }
 
@@ -222,29 +281,50 @@ impl Standard {
             ("parentbased_always_off", (true, Some(0.0))),
             ("parentbased_traceidratio", (true, None)),
         ];
-        let Some((follows_sender, share)) = variables.word("OTEL_TRACES_SAMPLER", &samplers) else { return };
+        let Some((follows_sender, share)) = variables.word("OTEL_TRACES_SAMPLER", &samplers) else {
+            return;
+        };
         self.follows_sender = follows_sender;
         self.sample = share.or_else(|| {
-            variables.parsed("OTEL_TRACES_SAMPLER_ARG", "set it to a share from 0 to 1, such as 0.1", |text| {
-                text.parse::<f64>().ok().filter(|share| super::from_0_to_1(share).is_ok())
-            })
+            variables.parsed(
+                "OTEL_TRACES_SAMPLER_ARG",
+                "set it to a share from 0 to 1, such as 0.1",
+                |text| {
+                    text.parse::<f64>()
+                        .ok()
+                        .filter(|share| super::from_0_to_1(share).is_ok())
+                },
+            )
         });
     }
 
     /// <https://opentelemetry.io/docs/specs/otel/resource/sdk/#specifying-resource-information-via-an-environment-variable>
     fn read_resource(&mut self, variables: &mut Variables<'_>) {
-        let advice = "write key=value, separate entries with commas, and percent-encode other commas";
-        let attributes = variables.parsed("OTEL_RESOURCE_ATTRIBUTES", advice, |text| pairs(text).collect());
+        let advice =
+            "write key=value, separate entries with commas, and percent-encode other commas";
+        let attributes = variables.parsed("OTEL_RESOURCE_ATTRIBUTES", advice, |text| {
+            pairs(text).collect()
+        });
         self.resource = attributes.unwrap_or_default();
         let name = variables.parsed("OTEL_SERVICE_NAME", "", Some);
-        self.resource.extend(name.map(|name| ("service.name".to_owned(), name.to_owned())));
+        self.resource
+            .extend(name.map(|name| ("service.name".to_owned(), name.to_owned())));
     }
 
     fn read_batches(&mut self, variables: &mut Variables<'_>) {
-        self.delay = variables.duration("OTEL_BSP_SCHEDULE_DELAY").unwrap_or(self.delay);
-        self.patience = variables.timeout("OTEL_BSP_EXPORT_TIMEOUT").unwrap_or(self.patience);
-        self.queue = variables.count("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(self.queue);
-        self.batch = variables.count("OTEL_BSP_MAX_EXPORT_BATCH_SIZE").unwrap_or(self.batch).min(self.queue);
+        self.delay = variables
+            .duration("OTEL_BSP_SCHEDULE_DELAY")
+            .unwrap_or(self.delay);
+        self.patience = variables
+            .timeout("OTEL_BSP_EXPORT_TIMEOUT")
+            .unwrap_or(self.patience);
+        self.queue = variables
+            .count("OTEL_BSP_MAX_QUEUE_SIZE")
+            .unwrap_or(self.queue);
+        self.batch = variables
+            .count("OTEL_BSP_MAX_EXPORT_BATCH_SIZE")
+            .unwrap_or(self.batch)
+            .min(self.queue);
     }
 }
 
@@ -257,7 +337,10 @@ impl Serialize for Standard {
 
 impl Group for Standard {
     fn secret_values(&self) -> SecretValues {
-        let lines = self.headers.iter().map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()].join(&b':'));
+        let lines = self
+            .headers
+            .iter()
+            .map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()].join(&b':'));
         SecretValues::from([("OTEL_EXPORTER_OTLP_HEADERS", lines.collect())])
     }
 }

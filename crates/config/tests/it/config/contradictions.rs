@@ -6,7 +6,11 @@ use super::{BILLING, SECRETS, STRIPE, load};
 
 fn found(text: &str) -> Vec<(Severity, String)> {
     let config: Config = load(text, &SECRETS).unwrap();
-    config.contradictions().into_iter().map(|problem| (problem.severity, problem.sentence)).collect()
+    config
+        .contradictions()
+        .into_iter()
+        .map(|problem| (problem.severity, problem.sentence))
+        .collect()
 }
 
 #[test]
@@ -30,7 +34,10 @@ fn each_contradiction_names_both_settings() {
         (
             format!("{STRIPE}{db}pooler = true\n"),
             Error,
-            &["`database.listen` and `database.pooler` are both on", "set `database.listen` to false"],
+            &[
+                "`database.listen` and `database.pooler` are both on",
+                "set `database.listen` to false",
+            ],
         ),
         (
             format!("{STRIPE}[database]\npooler = true\nlisten = false\n"),
@@ -42,13 +49,33 @@ fn each_contradiction_names_both_settings() {
             Error,
             &["`secrets.seal_payloads` is on and `secrets.sealing_key` is not set"],
         ),
-        (of("okta"), Warning, &["Okta does not sign the whole body", "set `source.stripe.url_key`"]),
-        (of("github"), Note, &["`source.stripe`: the delivery id is not signed", "`replay_guard = \"park\"`"]),
-        (of("sentry"), Note, &["`source.stripe`: the event type is not signed"]),
+        (
+            of("okta"),
+            Warning,
+            &[
+                "Okta does not sign the whole body",
+                "set `source.stripe.url_key`",
+            ],
+        ),
+        (
+            of("github"),
+            Note,
+            &[
+                "`source.stripe`: the delivery id is not signed",
+                "`replay_guard = \"park\"`",
+            ],
+        ),
+        (
+            of("sentry"),
+            Note,
+            &["`source.stripe`: the event type is not signed"],
+        ),
         (
             of("twilio"),
             Warning,
-            &["`server.public_url` or `source.stripe.public_url`, or else `server.trusted_proxies`"],
+            &[
+                "`server.public_url` or `source.stripe.public_url`, or else `server.trusted_proxies`",
+            ],
         ),
         (
             format!("[server]\npublic_url = \"https://x/?a\"\n{STRIPE}"),
@@ -65,63 +92,135 @@ fn each_contradiction_names_both_settings() {
             Warning,
             &["`server.trusted_proxies` includes every IP address"],
         ),
-        ("[worker]\nlease = \"14s\"".into(), Error, &["`worker.lease` (14s)", "`worker.heartbeat` (5s)"]),
+        (
+            "[worker]\nlease = \"14s\"".into(),
+            Error,
+            &["`worker.lease` (14s)", "`worker.heartbeat` (5s)"],
+        ),
         (
             "[handler_defaults]\ntimeout = \"2m\"".into(),
             Warning,
-            &["`handler_defaults.timeout` (2m)", "`server.shutdown_grace` (30s)"],
+            &[
+                "`handler_defaults.timeout` (2m)",
+                "`server.shutdown_grace` (30s)",
+            ],
         ),
         (
             forward("respond = true\norder = \"lane\""),
             Error,
-            &["`forward.billing.respond` is true", "`forward.billing.order` is not \"none\""],
+            &[
+                "`forward.billing.respond` is true",
+                "`forward.billing.order` is not \"none\"",
+            ],
         ),
         (
-            forward(&format!("respond = true\n{}", BILLING.replace("billing", "other"))) + "respond = true\n",
+            forward(&format!(
+                "respond = true\n{}",
+                BILLING.replace("billing", "other")
+            )) + "respond = true\n",
             Error,
             &["`forward.billing.respond` and `forward.other.respond` are both true"],
         ),
-        (format!("{STRIPE}respond_within = \"0s\""), Error, &["`source.stripe.respond_within` is 0"]),
+        (
+            format!("{STRIPE}respond_within = \"0s\""),
+            Error,
+            &["`source.stripe.respond_within` is 0"],
+        ),
         (
             format!("{STRIPE}respond_within = \"1h\""),
             Warning,
-            &["`source.stripe.respond_within` (1h)", "waits for a response"],
+            &[
+                "`source.stripe.respond_within` (1h)",
+                "waits for a response",
+            ],
         ),
-        (forward("timeout = \"2m\""), Warning, &["`forward.billing.timeout` (2m)", "`server.shutdown_grace` (30s)"]),
+        (
+            forward("timeout = \"2m\""),
+            Warning,
+            &[
+                "`forward.billing.timeout` (2m)",
+                "`server.shutdown_grace` (30s)",
+            ],
+        ),
         (
             forward("backoff_base = \"2h\""),
             Error,
-            &["`forward.billing.backoff_base` (2h)", "`forward.billing.backoff_cap` (1h)"],
+            &[
+                "`forward.billing.backoff_base` (2h)",
+                "`forward.billing.backoff_cap` (1h)",
+            ],
         ),
         (
             "[retention]\nreceipts = \"60d\"".into(),
             Error,
-            &["`retention.receipts` (60d)", "`retention.long` (90d)", "keep receipts at least as long as payloads"],
+            &[
+                "`retention.receipts` (60d)",
+                "`retention.long` (90d)",
+                "keep receipts at least as long as payloads",
+            ],
         ),
-        ("[recorder]\nbatch = 5000".into(), Error, &["`recorder.batch` (5000)", "`recorder.queue` (4096)"]),
+        (
+            "[recorder]\nbatch = 5000".into(),
+            Error,
+            &["`recorder.batch` (5000)", "`recorder.queue` (4096)"],
+        ),
         (
             "[recorder]\nbatch_bytes = \"65MB\"".into(),
             Error,
-            &["`recorder.batch_bytes` (65MB)", "`recorder.queue_bytes` (64MB)"],
+            &[
+                "`recorder.batch_bytes` (65MB)",
+                "`recorder.queue_bytes` (64MB)",
+            ],
         ),
-        ("[recorder]\nwriters = 9".into(), Warning, &["`recorder.writers` (9)", "`database.ingest_connections` (3)"]),
+        (
+            "[recorder]\nwriters = 9".into(),
+            Warning,
+            &[
+                "`recorder.writers` (9)",
+                "`database.ingest_connections` (3)",
+            ],
+        ),
         (
             "[server]\nbytes_in_flight = \"40MB\"".into(),
             Error,
             &["`server.max_body` (25MB) is more than half of `server.bytes_in_flight` (40MB)"],
         ),
-        ("[server]\nmax_head = \"4kB\"".into(), Error, &["`server.max_head` is 4kB", "at least 8kB"]),
-        ("[server]\nconnections = 0".into(), Error, &["`server.connections` is 0"]),
+        (
+            "[server]\nmax_head = \"4kB\"".into(),
+            Error,
+            &["`server.max_head` is 4kB", "at least 8kB"],
+        ),
+        (
+            "[server]\nconnections = 0".into(),
+            Error,
+            &["`server.connections` is 0"],
+        ),
         (
             "[server]\nconnections = 1000".into(),
             Warning,
-            &["`server.connections_per_peer` (2048)", "`server.connections` (1000)"],
+            &[
+                "`server.connections_per_peer` (2048)",
+                "`server.connections` (1000)",
+            ],
         ),
-        ("[intake]\noverload = true".into(), Error, &["`intake.overload` is on and `intake.log` is \"off\""]),
-        ("[server]\nkeep_alive = \"0s\"".into(), Error, &["`server.keep_alive` is 0"]),
-        (format!("{STRIPE}peer_rate = \"0/s\""), Error, &["`source.stripe.peer_rate` is 0"]),
         (
-            "[server.tls]\ncert = { file = \"/nowhere.crt\" }\nkey = { file = \"/nowhere.key\" }".into(),
+            "[intake]\noverload = true".into(),
+            Error,
+            &["`intake.overload` is on and `intake.log` is \"off\""],
+        ),
+        (
+            "[server]\nkeep_alive = \"0s\"".into(),
+            Error,
+            &["`server.keep_alive` is 0"],
+        ),
+        (
+            format!("{STRIPE}peer_rate = \"0/s\""),
+            Error,
+            &["`source.stripe.peer_rate` is 0"],
+        ),
+        (
+            "[server.tls]\ncert = { file = \"/nowhere.crt\" }\nkey = { file = \"/nowhere.key\" }"
+                .into(),
             Error,
             &["`server.tls.cert` (/nowhere.crt) cannot be read"],
         ),
@@ -131,72 +230,172 @@ fn each_contradiction_names_both_settings() {
             &["`source.stripe.allow_from` includes every IP address"],
         ),
         (
-            format!("[server]\ntrusted_proxies = [\"0.0.0.0/0\"]\n{STRIPE}allow_from = [\"192.0.2.1\"]"),
+            format!(
+                "[server]\ntrusted_proxies = [\"0.0.0.0/0\"]\n{STRIPE}allow_from = [\"192.0.2.1\"]"
+            ),
             Error,
-            &["`source.stripe.allow_from` is set and `server.trusted_proxies` includes every IP address"],
+            &[
+                "`source.stripe.allow_from` is set and `server.trusted_proxies` includes every IP address",
+            ],
         ),
         (
             format!("[server]\ningest = \"127.0.0.1:8080\"\n{STRIPE}allow_from = [\"192.0.2.1\"]"),
             Warning,
-            &["`source.stripe.allow_from` is set", "`server.trusted_proxies` is empty"],
+            &[
+                "`source.stripe.allow_from` is set",
+                "`server.trusted_proxies` is empty",
+            ],
         ),
         (
             "[server]\nmax_body = \"300MB\"".into(),
             Error,
-            &["`server.max_body` (300MB)", "`server.bytes_in_flight` (256MB)"],
+            &[
+                "`server.max_body` (300MB)",
+                "`server.bytes_in_flight` (256MB)",
+            ],
         ),
-        ("[server]\nmax_body = \"65MB\"".into(), Error, &["`server.max_body` (65MB)", "`recorder.queue_bytes` (64MB)"]),
+        (
+            "[server]\nmax_body = \"65MB\"".into(),
+            Error,
+            &["`server.max_body` (65MB)", "`recorder.queue_bytes` (64MB)"],
+        ),
         (
             format!("{STRIPE}max_body = \"65MB\""),
             Error,
-            &["`source.stripe.max_body` (65MB)", "`recorder.queue_bytes` (64MB)"],
+            &[
+                "`source.stripe.max_body` (65MB)",
+                "`recorder.queue_bytes` (64MB)",
+            ],
         ),
         (
             "[server]\nroles = [\"ingest\"]".into(),
             Error,
-            &["`server.roles` leaves out worker and operator", "`database.url` is not set"],
+            &[
+                "`server.roles` leaves out worker and operator",
+                "`database.url` is not set",
+            ],
         ),
-        ("[server]\nroles = []".into(), Error, &["`server.roles` is empty"]),
+        (
+            "[server]\nroles = []".into(),
+            Error,
+            &["`server.roles` is empty"],
+        ),
         (
             "[server]\noperator = \"0.0.0.0:8081\"".into(),
             Error,
-            &["`server.operator` (0.0.0.0:8081)", "`operator.token` is empty"],
+            &[
+                "`server.operator` (0.0.0.0:8081)",
+                "`operator.token` is empty",
+            ],
         ),
-        ("[server]\ningest = \"127.0.0.1:8081\"".into(), Error, &["`server.ingest`", "`server.operator`"]),
+        (
+            "[server]\ningest = \"127.0.0.1:8081\"".into(),
+            Error,
+            &["`server.ingest`", "`server.operator`"],
+        ),
         (
             "[server]\npublic_url = \"hooks.example.com\"".into(),
             Error,
             &["`server.public_url` is not an http or https URL"],
         ),
-        (format!("{STRIPE}{BILLING}{BILLING}"), Error, &["two [[forward]]s", "\"billing\""]),
-        (BILLING.into(), Error, &["`forward.billing.from` is \"stripe\"", "[source.stripe]"]),
-        (forward("").replace("from = \"stripe\"", "from = \"strip\""), Error, &["did you mean \"stripe\"?"]),
+        (
+            format!("{STRIPE}{BILLING}{BILLING}"),
+            Error,
+            &["two [[forward]]s", "\"billing\""],
+        ),
+        (
+            BILLING.into(),
+            Error,
+            &["`forward.billing.from` is \"stripe\"", "[source.stripe]"],
+        ),
+        (
+            forward("").replace("from = \"stripe\"", "from = \"strip\""),
+            Error,
+            &["did you mean \"stripe\"?"],
+        ),
         (
             forward("").replace("from = \"stripe\"", "from = \"git*\""),
             Warning,
             &["`forward.billing.from` is \"git*\"", "[source.NAME]"],
         ),
-        (to("http://127.0.0.1:8080/x"), Error, &["`forward.billing.to`", "`server.ingest`"]),
-        (to("http://localhost:8080/in/stripe"), Error, &["`forward.billing.to`", "`server.ingest`"]),
-        (to("http://[::1]:8080/in/stripe"), Error, &["`forward.billing.to`", "`server.ingest`"]),
         (
-            format!("[server]\npublic_url = \"https://h.example\"\n{}", to("https://h.example/in/x")),
+            to("http://127.0.0.1:8080/x"),
+            Error,
+            &["`forward.billing.to`", "`server.ingest`"],
+        ),
+        (
+            to("http://localhost:8080/in/stripe"),
+            Error,
+            &["`forward.billing.to`", "`server.ingest`"],
+        ),
+        (
+            to("http://[::1]:8080/in/stripe"),
+            Error,
+            &["`forward.billing.to`", "`server.ingest`"],
+        ),
+        (
+            format!(
+                "[server]\npublic_url = \"https://h.example\"\n{}",
+                to("https://h.example/in/x")
+            ),
             Error,
             &["`forward.billing.to`", "`server.public_url`"],
         ),
-        (to("http://127.0.0.1:8081/api/v1/replays"), Error, &["`forward.billing.to`", "`server.operator`"]),
-        (to("http://169.254.169.254/"), Error, &["`forward.billing.to` leads to 169.254.169.254", "`outbound.allow`"]),
-        ("[outbound]\nallow = [\"::/0\"]".into(), Warning, &["`outbound.allow` includes every IP address"]),
-        ("[recorder]\nbatch = 0".into(), Error, &["`recorder.batch` is 0"]),
-        ("[handler_defaults]\nattempts = 0".into(), Error, &["`handler_defaults.attempts` is 0"]),
-        ("[worker]\npoll = \"0s\"".into(), Error, &["`worker.poll` is 0"]),
-        ("[log]\nlevel = \"info,=,\"".into(), Error, &["`log.level` is \"info,=,\""]),
-        ("[log]\nlevel = \"infos\"".into(), Error, &["`log.level` is \"infos\"", "debug"]),
-        ("[retention]\nreceipts = \"99999999d\"".into(), Error, &["`retention.receipts` (99999999d)"]),
+        (
+            to("http://127.0.0.1:8081/api/v1/replays"),
+            Error,
+            &["`forward.billing.to`", "`server.operator`"],
+        ),
+        (
+            to("http://169.254.169.254/"),
+            Error,
+            &[
+                "`forward.billing.to` leads to 169.254.169.254",
+                "`outbound.allow`",
+            ],
+        ),
+        (
+            "[outbound]\nallow = [\"::/0\"]".into(),
+            Warning,
+            &["`outbound.allow` includes every IP address"],
+        ),
+        (
+            "[recorder]\nbatch = 0".into(),
+            Error,
+            &["`recorder.batch` is 0"],
+        ),
+        (
+            "[handler_defaults]\nattempts = 0".into(),
+            Error,
+            &["`handler_defaults.attempts` is 0"],
+        ),
+        (
+            "[worker]\npoll = \"0s\"".into(),
+            Error,
+            &["`worker.poll` is 0"],
+        ),
+        (
+            "[log]\nlevel = \"info,=,\"".into(),
+            Error,
+            &["`log.level` is \"info,=,\""],
+        ),
+        (
+            "[log]\nlevel = \"infos\"".into(),
+            Error,
+            &["`log.level` is \"infos\"", "debug"],
+        ),
+        (
+            "[retention]\nreceipts = \"99999999d\"".into(),
+            Error,
+            &["`retention.receipts` (99999999d)"],
+        ),
         (
             "[server]\ningest = \"0.0.0.0:9000\"\noperator = \"127.0.0.1:9000\"".into(),
             Error,
-            &["`server.ingest` (0.0.0.0:9000)", "`server.operator` (127.0.0.1:9000)"],
+            &[
+                "`server.ingest` (0.0.0.0:9000)",
+                "`server.operator` (127.0.0.1:9000)",
+            ],
         ),
         (
             format!(
@@ -210,7 +409,11 @@ fn each_contradiction_names_both_settings() {
             Error,
             &["`retention.receipts` (20d)", "`source.stripe`", "(30d)"],
         ),
-        (format!("[recorder]\ntimeout = \"10s\"\n{STRIPE}"), Warning, &["`recorder.timeout` (10s)", "`source.stripe`"]),
+        (
+            format!("[recorder]\ntimeout = \"10s\"\n{STRIPE}"),
+            Warning,
+            &["`recorder.timeout` (10s)", "`source.stripe`"],
+        ),
         (
             format!("[server]\nmax_body = \"1MB\"\n{github}"),
             Warning,
@@ -219,7 +422,10 @@ fn each_contradiction_names_both_settings() {
         (
             github.clone(),
             Warning,
-            &["`source.github`: GitHub does not retry automatically", "set `intake.log` to \"local\""],
+            &[
+                "`source.github`: GitHub does not retry automatically",
+                "set `intake.log` to \"local\"",
+            ],
         ),
         (
             format!("[intake]\nlog = \"local\"\n{github}"),
@@ -231,52 +437,97 @@ fn each_contradiction_names_both_settings() {
             Error,
             &["`server.max_body` (25MB)", "`intake.size` (1MB)"],
         ),
-        (bare.into(), Warning, &["`source.stripe` has no `delivery_id`"]),
+        (
+            bare.into(),
+            Warning,
+            &["`source.stripe` has no `delivery_id`"],
+        ),
         (
             format!("{bare}{BILLING}order = \"lane\""),
             Warning,
-            &["`forward.billing.order` is \"lane\"", "`source.stripe` has no `ordering_key`"],
+            &[
+                "`forward.billing.order` is \"lane\"",
+                "`source.stripe` has no `ordering_key`",
+            ],
         ),
         (
             forward("order = \"latest\"\non_failure = \"halt\""),
             Error,
-            &["`forward.billing.on_failure` is \"halt\"", "`forward.billing.order` is \"latest\""],
+            &[
+                "`forward.billing.on_failure` is \"halt\"",
+                "`forward.billing.order` is \"latest\"",
+            ],
         ),
         (
             forward("order = \"latest\"") + "[handler_defaults]\non_failure = \"skip\"\n",
             Error,
-            &["`forward.billing.on_failure` is \"skip\"", "`forward.billing.order` is \"latest\""],
+            &[
+                "`forward.billing.on_failure` is \"skip\"",
+                "`forward.billing.order` is \"latest\"",
+            ],
         ),
         (
             forward("on_failure = \"skip\""),
             Error,
-            &["`forward.billing.on_failure`", "`forward.billing.order` is \"none\""],
+            &[
+                "`forward.billing.on_failure`",
+                "`forward.billing.order` is \"none\"",
+            ],
         ),
-        (forward("block_for = \"1m\""), Error, &["`forward.billing.block_for`", "`forward.billing.order` is \"none\""]),
+        (
+            forward("block_for = \"1m\""),
+            Error,
+            &[
+                "`forward.billing.block_for`",
+                "`forward.billing.order` is \"none\"",
+            ],
+        ),
         (
             forward("order = \"latest\"\nblock_for = \"1m\""),
             Error,
-            &["`forward.billing.block_for`", "`forward.billing.order` is \"latest\""],
+            &[
+                "`forward.billing.block_for`",
+                "`forward.billing.order` is \"latest\"",
+            ],
         ),
-        (forward("reorder_window = \"1s\""), Error, &["`forward.billing.reorder_window`", "is \"none\""]),
+        (
+            forward("reorder_window = \"1s\""),
+            Error,
+            &["`forward.billing.reorder_window`", "is \"none\""],
+        ),
         (
             forward("order = \"lane\"\nreorder_window = \"5001ms\""),
             Error,
             &["`forward.billing.reorder_window` (5001ms) is longer than 5s"],
         ),
-        (forward("version = \"json:/rev\""), Error, &["`forward.billing.version`", "is \"none\""]),
+        (
+            forward("version = \"json:/rev\""),
+            Error,
+            &["`forward.billing.version`", "is \"none\""],
+        ),
         (
             forward("order = \"lane\"\nordering_key = [\"rev\"]"),
             Error,
-            &["`forward.billing.ordering_key` cannot be read", "header:NAME"],
+            &[
+                "`forward.billing.ordering_key` cannot be read",
+                "header:NAME",
+            ],
         ),
-        (forward("order = \"lane\"\nversion = []"), Error, &["`forward.billing.version` is an empty list"]),
+        (
+            forward("order = \"lane\"\nversion = []"),
+            Error,
+            &["`forward.billing.version` is an empty list"],
+        ),
     ];
     for (text, severity, naming) in table {
         let problems = found(&text);
-        let told =
-            problems.iter().any(|(s, sentence)| *s == severity && naming.iter().all(|part| sentence.contains(part)));
-        assert!(told, "{text}\n  expected {severity:?} naming {naming:?}\n  found {problems:#?}");
+        let told = problems.iter().any(|(s, sentence)| {
+            *s == severity && naming.iter().all(|part| sentence.contains(part))
+        });
+        assert!(
+            told,
+            "{text}\n  expected {severity:?} naming {naming:?}\n  found {problems:#?}"
+        );
     }
 }
 
@@ -294,24 +545,38 @@ fn what_only_looks_like_a_contradiction_is_left_alone() {
         ),
         format!("[worker]\nlease = \"15s\"\n{forward}"),
         // Options that have no effect are not reported if a forward inherits them from `handler_defaults`.
-        format!("{forward}[handler_defaults]\non_failure = \"halt\"\nblock_for = \"1m\"\nreorder_window = \"1s\"\n"),
+        format!(
+            "{forward}[handler_defaults]\non_failure = \"halt\"\nblock_for = \"1m\"\nreorder_window = \"1s\"\n"
+        ),
         format!("{forward}order = \"lane\"\non_failure = \"halt\"\nordering_key = \"json:/id\"\n"),
     ];
     for text in table {
         let problems = found(&text);
-        assert!(problems.iter().all(|(severity, _)| *severity == Severity::Note), "{text}\n{problems:#?}");
+        assert!(
+            problems
+                .iter()
+                .all(|(severity, _)| *severity == Severity::Note),
+            "{text}\n{problems:#?}"
+        );
     }
 }
 
 #[test]
 fn errors_stop_the_start_and_warnings_do_not() {
-    let config = load("[worker]\nlease = \"1s\"\n[recorder]\nbatch = 5000\nwriters = 9", &SECRETS).unwrap();
+    let config = load(
+        "[worker]\nlease = \"1s\"\n[recorder]\nbatch = 5000\nwriters = 9",
+        &SECRETS,
+    )
+    .unwrap();
     let refused = config.refuse_contradictions().unwrap_err();
     assert_eq!(refused.sentences().count(), 2, "{refused}");
 
     let config = load("[recorder]\nwriters = 9", &SECRETS).unwrap();
     let bearable = config.refuse_contradictions().unwrap();
-    assert_eq!(bearable.iter().map(|p| p.severity).collect::<Vec<_>>(), [Severity::Warning, Severity::Note]);
+    assert_eq!(
+        bearable.iter().map(|p| p.severity).collect::<Vec<_>>(),
+        [Severity::Warning, Severity::Note]
+    );
 }
 
 /// A warning about a provider's weak authentication disappears once the configuration follows the warning's advice.
@@ -327,7 +592,9 @@ fn what_protects_a_weak_provider_quiets_its_warning() {
         format!("[server]\ntrusted_proxies = [\"10.0.0.1\"]\n{twilio}"),
     ] {
         let problems = load(&text, &variables).unwrap().contradictions();
-        let said = problems.iter().any(|p| p.sentence.contains("url_key") || p.sentence.contains("public_url"));
+        let said = problems
+            .iter()
+            .any(|p| p.sentence.contains("url_key") || p.sentence.contains("public_url"));
         assert!(!said, "{text}: {problems:?}");
     }
 }
@@ -337,7 +604,10 @@ fn an_unknown_placeholder_in_a_subject_is_a_warning() {
     let severities = |subject: &str| -> Vec<Severity> {
         let forward = "[[forward]]\nname = 'stream'\nfrom = 'stripe'\nto = 'nats://127.0.0.1'";
         let problems = found(&format!("{STRIPE}{forward}\nsubject = '{subject}'")).into_iter();
-        problems.filter(|(_, said)| said.contains("`forward.stream.subject`")).map(|(severity, _)| severity).collect()
+        problems
+            .filter(|(_, said)| said.contains("`forward.stream.subject`"))
+            .map(|(severity, _)| severity)
+            .collect()
     };
     assert_eq!(severities("hooks.{evnt}"), [Severity::Warning]);
     assert!(severities("hooks.{source}.{event}").is_empty());
@@ -345,26 +615,50 @@ fn an_unknown_placeholder_in_a_subject_is_a_warning() {
 
 #[test]
 fn a_streams_braces_are_a_hash_tag_unless_they_name_a_part_of_the_event() {
-    for (stream, is_doubted) in [("hooks:{type}", true), ("{event.type}", true), ("{hooks}:{event}", false)] {
+    for (stream, is_doubted) in [
+        ("hooks:{type}", true),
+        ("{event.type}", true),
+        ("{hooks}:{event}", false),
+    ] {
         let forward = "[[forward]]\nname = 'app'\nfrom = 'stripe'\nto = 'redis://127.0.0.1'";
         let text = format!("{STRIPE}{forward}\nstream = '{stream}'");
-        let problems = super::load_for_dev(&text, &SECRETS).unwrap().contradictions();
-        assert_eq!(problems.iter().any(|it| it.sentence.contains("`forward.app.stream`")), is_doubted, "{stream}");
+        let problems = super::load_for_dev(&text, &SECRETS)
+            .unwrap()
+            .contradictions();
+        assert_eq!(
+            problems
+                .iter()
+                .any(|it| it.sentence.contains("`forward.app.stream`")),
+            is_doubted,
+            "{stream}"
+        );
     }
 }
 
 #[test]
 fn other_programs_words_for_a_queue_lead_to_ours() {
     for (theirs, ours) in [("queue", "routing_key"), ("brokers", "to")] {
-        let refused = load(&format!("{STRIPE}{BILLING}{theirs} = 'a'"), &SECRETS).unwrap_err().to_string();
-        assert!(refused.contains(&format!("did you mean `{ours}`?")), "{refused}");
+        let refused = load(&format!("{STRIPE}{BILLING}{theirs} = 'a'"), &SECRETS)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refused.contains(&format!("did you mean `{ours}`?")),
+            "{refused}"
+        );
     }
 }
 
 #[test]
 fn a_pull_timeout_may_be_longer_than_the_shutdown_grace() {
-    let problems = found(&format!("{STRIPE}[[pull]]\nname = 'jobs'\nfrom = 'stripe'\ntimeout = '2m'"));
-    assert!(problems.iter().all(|(_, said)| !said.contains("shutdown_grace")), "{problems:?}");
+    let problems = found(&format!(
+        "{STRIPE}[[pull]]\nname = 'jobs'\nfrom = 'stripe'\ntimeout = '2m'"
+    ));
+    assert!(
+        problems
+            .iter()
+            .all(|(_, said)| !said.contains("shutdown_grace")),
+        "{problems:?}"
+    );
 }
 
 #[test]
@@ -380,7 +674,12 @@ fn two_forwards_that_send_one_event_to_one_url_are_reported() {
         ("", LIVE, SAME, Some(Warning)),
         (LIVE, LIVE, SAME, Some(Warning)),
         (LIVE, SUBSCRIPTIONS, SAME, Some(Note)),
-        ("when = [{ not = { event = 'customer.subscription.*' } }]", SUBSCRIPTIONS, SAME, Some(Note)),
+        (
+            "when = [{ not = { event = 'customer.subscription.*' } }]",
+            SUBSCRIPTIONS,
+            SAME,
+            Some(Note),
+        ),
         ("events = ['invoice.*']", SUBSCRIPTIONS, SAME, None),
         ("", "", "127.0.0.1:3000/hooks/mirror", None),
         ("", "", "127.0.0.1:3001/hooks/stripe", None),
@@ -389,7 +688,9 @@ fn two_forwards_that_send_one_event_to_one_url_are_reported() {
         let mirror = BILLING.replace("billing", "mirror").replace(SAME, url);
         let text = format!("{STRIPE}{BILLING}{first}\n{mirror}{second}\n");
 
-        let problem = found(&text).into_iter().find(|(_, it)| it.contains("`forward.billing` and `forward.mirror`"));
+        let problem = found(&text)
+            .into_iter()
+            .find(|(_, it)| it.contains("`forward.billing` and `forward.mirror`"));
         assert_eq!(problem.map(|(severity, _)| severity), expected, "{text}");
     }
 }

@@ -30,7 +30,10 @@ fn with_examples() -> String {
 }
 
 fn keys(tables: &[&Value]) -> BTreeSet<String> {
-    tables.iter().flat_map(|table| table.as_object().unwrap().keys().cloned()).collect()
+    tables
+        .iter()
+        .flat_map(|table| table.as_object().unwrap().keys().cloned())
+        .collect()
 }
 
 fn elements(value: &Value) -> Vec<&Value> {
@@ -44,11 +47,16 @@ fn elements(value: &Value) -> Vec<&Value> {
 #[test]
 fn the_default_file_and_the_reference_are_those_that_the_code_declares() {
     let files = [
-        ("crates/config/hookgate.default.toml", reference::default_file()),
+        (
+            "crates/config/hookgate.default.toml",
+            reference::default_file(),
+        ),
         ("docs/reference/configuration.md", reference::page()),
     ];
     for (name, generated) in files {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../..")
+            .join(name);
         if std::env::var_os("HOOKGATE_RENEW").is_some() {
             std::fs::write(&path, &generated).unwrap();
         }
@@ -67,7 +75,11 @@ fn the_default_file_shows_every_key_there_is() {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(vec!["ledger".to_owned()]).unwrap();
     let (certificate, key) = (cert.pem(), signing_key.serialize_pem());
-    for (name, pem) in [("ledger.crt", &certificate), ("ledger.key", &key), ("ledger_ca.crt", &certificate)] {
+    for (name, pem) in [
+        ("ledger.crt", &certificate),
+        ("ledger.key", &key),
+        ("ledger_ca.crt", &certificate),
+    ] {
         std::fs::write(folder.path().join(name), pem).unwrap();
     }
     std::fs::write(folder.path().join("hookgate.creds"), nats_credentials()).unwrap();
@@ -77,36 +89,67 @@ fn the_default_file_shows_every_key_there_is() {
     let mut variables = env(&[
         ("DATABASE_URL", "postgres://127.0.0.1/hookgate"),
         ("STRIPE_SECRET", "whsec_new_example_0123456789abcdefgh"),
-        ("HOOKGATE_SEALING_KEY", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="),
+        (
+            "HOOKGATE_SEALING_KEY",
+            "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=",
+        ),
         ("BILLING_SECRET", WHSEC),
         ("NATS_SEED", NATS_SEED),
     ]);
     // Any other variable of an example takes a secret of any form.
-    for name in text.split("env = \"").skip(1).filter_map(|rest| rest.split('"').next()) {
-        variables.entry(name.to_owned()).or_insert_with(|| "0123456789abcdef0123456789abcdef".to_owned());
+    for name in text
+        .split("env = \"")
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next())
+    {
+        variables
+            .entry(name.to_owned())
+            .or_insert_with(|| "0123456789abcdef0123456789abcdef".to_owned());
     }
-    let resolved = Settings::from_toml(&text, &variables, Mode::Serve).unwrap_or_else(|refused| panic!("{refused}"));
+    let resolved = Settings::from_toml(&text, &variables, Mode::Serve)
+        .unwrap_or_else(|refused| panic!("{refused}"));
     let resolved = resolved.to_json();
-    let written: Value = serde_json::to_value(toml::from_str::<toml::Table>(&text).unwrap()).unwrap();
+    let written: Value =
+        serde_json::to_value(toml::from_str::<toml::Table>(&text).unwrap()).unwrap();
 
     let inherited = BTreeSet::from(["forward_defaults".to_owned(), "source_defaults".to_owned()]);
     assert_eq!(&keys(&[&written]) - &inherited, keys(&[&resolved]));
     for section in keys(&[&resolved]) {
         match section.as_str() {
             "source" | "proxy" | "forward" | "pull" | "tool" => {
-                assert_eq!(keys(&elements(&written[&section])), keys(&elements(&resolved[&section])), "{section}")
+                assert_eq!(
+                    keys(&elements(&written[&section])),
+                    keys(&elements(&resolved[&section])),
+                    "{section}"
+                )
             }
-            _ => assert_eq!(keys(&[&written[&section]]), keys(&[&resolved[&section]]), "{section}"),
+            _ => assert_eq!(
+                keys(&[&written[&section]]),
+                keys(&[&resolved[&section]]),
+                "{section}"
+            ),
         }
     }
     // The default file must show every key of the `hmac` table. To get the list of these keys, cause the error for an
     // unknown key, which names all valid keys.
-    let refused = load("[source.x]\nprovider = \"hmac\"\nsecrets = [\"x\"]\nhmac = { zzzzzzzzz = 1 }", &[]);
+    let refused = load(
+        "[source.x]\nprovider = \"hmac\"\nsecrets = [\"x\"]\nhmac = { zzzzzzzzz = 1 }",
+        &[],
+    );
     let refused = refused.unwrap_err().to_string();
     let (_, known) = refused.split_once("known here: ").unwrap();
-    let known: BTreeSet<String> = known.lines().next().unwrap().split(", ").map(str::to_owned).collect();
+    let known: BTreeSet<String> = known
+        .lines()
+        .next()
+        .unwrap()
+        .split(", ")
+        .map(str::to_owned)
+        .collect();
     assert_eq!(keys(&[&written["source"]["inhouse"]["hmac"]]), known);
-    assert_eq!(keys(&elements(&written["operator"]["token"])), keys(&elements(&resolved["operator"]["token"])));
+    assert_eq!(
+        keys(&elements(&written["operator"]["token"])),
+        keys(&elements(&resolved["operator"]["token"]))
+    );
 }
 
 #[test]
@@ -145,11 +188,22 @@ fn the_defaults_are_those_the_design_promises() {
         version: None,
     };
     assert_eq!(config.handler_defaults, expected);
-    assert_eq!((config.worker.heartbeat, config.worker.lease), (Duration::from_secs(5), Duration::from_secs(20)));
-    assert_eq!((config.recorder.batch, config.recorder.batch_bytes), (128, 1 << 20));
-    assert_eq!((config.recorder.queue, config.recorder.queue_bytes), (4096, 64 << 20));
+    assert_eq!(
+        (config.worker.heartbeat, config.worker.lease),
+        (Duration::from_secs(5), Duration::from_secs(20))
+    );
+    assert_eq!(
+        (config.recorder.batch, config.recorder.batch_bytes),
+        (128, 1 << 20)
+    );
+    assert_eq!(
+        (config.recorder.queue, config.recorder.queue_bytes),
+        (4096, 64 << 20)
+    );
     assert_eq!(config.retention.receipts, Duration::from_secs(100 * 86_400));
     assert_eq!(config.server.ingest.to_string(), "0.0.0.0:8080");
     assert!(config.server.operator.ip().is_loopback());
-    assert!(config.sources.is_empty() && config.forwards.is_empty() && config.database.url.is_none());
+    assert!(
+        config.sources.is_empty() && config.forwards.is_empty() && config.database.url.is_none()
+    );
 }

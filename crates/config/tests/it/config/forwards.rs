@@ -13,10 +13,19 @@ fn forward(line: &str) -> String {
 #[test]
 fn an_address_of_no_known_kind_gets_the_scheme_that_was_meant() {
     for (to, advice) in [
-        ("rabbitmq://u:t0ken@mq/", "for RabbitMQ, begin it with amqp://"),
-        ("kafka+ssl://a:9093", "for Kafka, begin it with kafka+tls://"),
+        (
+            "rabbitmq://u:t0ken@mq/",
+            "for RabbitMQ, begin it with amqp://",
+        ),
+        (
+            "kafka+ssl://a:9093",
+            "for Kafka, begin it with kafka+tls://",
+        ),
         ("Valkey://cache", "for Redis, begin it with redis://"),
-        ("a:9092,b:9092", "is not a URL: for Kafka, begin it with kafka://"),
+        (
+            "a:9092,b:9092",
+            "is not a URL: for Kafka, begin it with kafka://",
+        ),
         ("redis:6379", "for Redis, begin it with redis://"),
         ("./deploy.sh", "write command = "),
         ("u:t0ken@app", "is not a URL: write one such as https://"),
@@ -24,16 +33,28 @@ fn an_address_of_no_known_kind_gets_the_scheme_that_was_meant() {
     ] {
         let text = format!("{STRIPE}[[forward]]\nname = 'a'\nfrom = 'stripe'\nto = '{to}'");
         let refused = load(&text, &SECRETS).map(drop).unwrap_err().to_string();
-        assert!(refused.contains(advice) && !refused.contains("t0ken"), "{refused}");
-        assert!(["https, ", "nats, ", "amqps", "kafka+tls"].iter().all(|known| refused.contains(known)), "{refused}");
+        assert!(
+            refused.contains(advice) && !refused.contains("t0ken"),
+            "{refused}"
+        );
+        assert!(
+            ["https, ", "nats, ", "amqps", "kafka+tls"]
+                .iter()
+                .all(|known| refused.contains(known)),
+            "{refused}"
+        );
     }
 }
 
 #[test]
 fn what_cannot_work_is_refused_with_what_to_change() {
-    let secure = |line: &str| forward(line).replace("http://127.0.0.1:3000", "https://app.internal");
+    let secure =
+        |line: &str| forward(line).replace("http://127.0.0.1:3000", "https://app.internal");
     let table = [
-        (forward("auth = { bearer = \"t0ken\" }"), "`forward.billing.auth.bearer` contains a plaintext secret"),
+        (
+            forward("auth = { bearer = \"t0ken\" }"),
+            "`forward.billing.auth.bearer` contains a plaintext secret",
+        ),
         (
             forward("auth = { basic = { user = \"u\", password = \"t0ken\" } }"),
             "`forward.billing.auth.basic.password` contains a plaintext secret",
@@ -42,39 +63,93 @@ fn what_cannot_work_is_refused_with_what_to_change() {
             forward("auth = { basic = { user = \"u:v\", password = { env = \"T\" } } }"),
             "`forward.billing.auth.basic.user`",
         ),
-        (forward("auth = { bearer = { env = \"LINES\" } }"), "`forward.billing.auth.bearer` has a line break"),
         (
-            forward("auth = { bearer = { env = \"T\" } }\nheaders = { Authorization = { env = \"T\" } }"),
+            forward("auth = { bearer = { env = \"LINES\" } }"),
+            "`forward.billing.auth.bearer` has a line break",
+        ),
+        (
+            forward(
+                "auth = { bearer = { env = \"T\" } }\nheaders = { Authorization = { env = \"T\" } }",
+            ),
             "`forward.billing.auth` and `forward.billing.headers.authorization`",
         ),
-        (forward("tls = { ca = { env = \"CA\" } }"), "`forward.billing.tls` needs https:// in"),
-        (secure("tls = { ca = { env = \"T\" } }"), "`forward.billing.tls.ca` is not a PEM certificate"),
-        (secure("tls = { ca = \"t0ken\" }"), "`forward.billing.tls.ca` contains a plaintext secret"),
-        (secure("tls = { client_cert = { env = \"T\" } }"), "has no `forward.billing.tls.client_key`"),
-        (secure("tls = { client_key = { env = \"T\" } }"), "has no `forward.billing.tls.client_cert`"),
-        (forward("proxy = \"socks5://127.0.0.1\""), "`forward.billing.proxy` has the scheme `socks5`"),
-        (forward("proxy = \"127.0.0.1\""), "`forward.billing.proxy` is not a URL"),
-        (forward("proxy = \"http://u:t0ken@proxy\""), "`forward.billing.proxy` has credentials in it"),
+        (
+            forward("tls = { ca = { env = \"CA\" } }"),
+            "`forward.billing.tls` needs https:// in",
+        ),
+        (
+            secure("tls = { ca = { env = \"T\" } }"),
+            "`forward.billing.tls.ca` is not a PEM certificate",
+        ),
+        (
+            secure("tls = { ca = \"t0ken\" }"),
+            "`forward.billing.tls.ca` contains a plaintext secret",
+        ),
+        (
+            secure("tls = { client_cert = { env = \"T\" } }"),
+            "has no `forward.billing.tls.client_key`",
+        ),
+        (
+            secure("tls = { client_key = { env = \"T\" } }"),
+            "has no `forward.billing.tls.client_cert`",
+        ),
+        (
+            forward("proxy = \"socks5://127.0.0.1\""),
+            "`forward.billing.proxy` has the scheme `socks5`",
+        ),
+        (
+            forward("proxy = \"127.0.0.1\""),
+            "`forward.billing.proxy` is not a URL",
+        ),
+        (
+            forward("proxy = \"http://u:t0ken@proxy\""),
+            "`forward.billing.proxy` has credentials in it",
+        ),
         (
             forward("proxy_auth = { user = \"u\", password = { env = \"T\" } }"),
             "`forward.billing.proxy_auth` is set without `forward.billing.proxy`",
         ),
-        (forward("connect_timeout = \"0s\""), "`forward.billing.connect_timeout` is 0"),
-        (forward("http2 = \"always\""), "unknown value `always`; known here: auto, never, prior-knowledge"),
-        (forward("permanent = \"5xx\""), "\"5xx\" indicates a temporary failure"),
-        (forward("permanent = [429]"), "429 indicates a temporary failure"),
-        (forward("permanent = [\"5xx\"]"), "\"5xx\" indicates a temporary failure"),
+        (
+            forward("connect_timeout = \"0s\""),
+            "`forward.billing.connect_timeout` is 0",
+        ),
+        (
+            forward("http2 = \"always\""),
+            "unknown value `always`; known here: auto, never, prior-knowledge",
+        ),
+        (
+            forward("permanent = \"5xx\""),
+            "\"5xx\" indicates a temporary failure",
+        ),
+        (
+            forward("permanent = [429]"),
+            "429 indicates a temporary failure",
+        ),
+        (
+            forward("permanent = [\"5xx\"]"),
+            "\"5xx\" indicates a temporary failure",
+        ),
         (forward("permanent = [200]"), "200 is a success"),
-        (forward("permanent = [\"40x\"]"), "`40x` is not an HTTP status"),
+        (
+            forward("permanent = [\"40x\"]"),
+            "`40x` is not an HTTP status",
+        ),
         (forward("retry = [\"5\"]"), "`5` is not a duration"),
         (
             forward("retry = \"5s\""),
             "hookgate.toml:11: expected a list in [ ] or a section in [[ ]], but found a string",
         ),
     ];
-    let variables = [&SECRETS[..], &[("T", "t0ken"), ("LINES", "a\nb"), ("CA", "t0ken")]].concat();
+    let variables = [
+        &SECRETS[..],
+        &[("T", "t0ken"), ("LINES", "a\nb"), ("CA", "t0ken")],
+    ]
+    .concat();
     for (text, said) in table {
-        let refused = load(&text, &variables).map(|config| config.to_toml()).expect_err(&text).to_string();
+        let refused = load(&text, &variables)
+            .map(|config| config.to_toml())
+            .expect_err(&text)
+            .to_string();
         assert!(refused.contains(said), "{text}\n{refused}");
         assert!(!refused.contains("t0ken"), "{refused}");
     }
@@ -83,12 +158,20 @@ fn what_cannot_work_is_refused_with_what_to_change() {
 #[test]
 fn a_horizon_that_allows_no_retry_is_refused_at_boot() {
     for (line, said) in [
-        ("give_up_after = \"0s\"", "`forward.billing.give_up_after` is 0"),
-        ("retry = [\"5m\"]\ngive_up_after = \"1m\"", "the first wait of `forward.billing.retry` (5m)"),
+        (
+            "give_up_after = \"0s\"",
+            "`forward.billing.give_up_after` is 0",
+        ),
+        (
+            "retry = [\"5m\"]\ngive_up_after = \"1m\"",
+            "the first wait of `forward.billing.retry` (5m)",
+        ),
     ] {
         let problems = load(&forward(line), &SECRETS).unwrap().contradictions();
         assert!(
-            problems.iter().any(|one| one.severity == Severity::Error && one.sentence.contains(said)),
+            problems
+                .iter()
+                .any(|one| one.severity == Severity::Error && one.sentence.contains(said)),
             "{problems:?}"
         );
     }
@@ -104,19 +187,33 @@ fn a_list_of_waits_counts_the_attempts_unless_a_number_stands_beside_it() {
     assert_eq!(attempts(forward(&format!("{list}\nattempts = 9"))), 9);
     assert_eq!(attempts(defaults(list) + &forward("")), 4);
     assert_eq!(attempts(defaults(list) + &forward("attempts = 9")), 9);
-    assert_eq!(attempts(defaults(&format!("{list}\nattempts = 9")) + &forward("")), 9);
+    assert_eq!(
+        attempts(defaults(&format!("{list}\nattempts = 9")) + &forward("")),
+        9
+    );
     assert_eq!(attempts(defaults("attempts = 9") + &forward(list)), 4);
-    let config = load(&(defaults(list) + &forward("retry = []\nattempts = 7")), &SECRETS).unwrap();
+    let config = load(
+        &(defaults(list) + &forward("retry = []\nattempts = 7")),
+        &SECRETS,
+    )
+    .unwrap();
     assert_eq!(config.handler_defaults.attempts, 4);
     assert!(config.forwards[0].policy.retry.is_empty());
-    assert_eq!(config.handler_defaults.retry, [5, 60, 3600].map(Duration::from_secs));
+    assert_eq!(
+        config.handler_defaults.retry,
+        [5, 60, 3600].map(Duration::from_secs)
+    );
 }
 
 #[test]
 fn a_job_is_tried_for_three_days_unless_its_attempts_are_counted() {
     let days = |days: u64| Some(Duration::from_secs(days * 86_400));
     let bounds = |defaults: &str, own: &str| {
-        let config = load(&format!("[handler_defaults]\n{defaults}\n{}", forward(own)), &SECRETS).unwrap();
+        let config = load(
+            &format!("[handler_defaults]\n{defaults}\n{}", forward(own)),
+            &SECRETS,
+        )
+        .unwrap();
         let policy = &config.forwards[0].policy;
         (policy.attempts, policy.give_up_after)
     };
@@ -136,7 +233,10 @@ fn a_job_is_tried_for_three_days_unless_its_attempts_are_counted() {
     }
     let shown = load(&forward(""), &SECRETS).unwrap().to_json();
     let shown = &shown["forward"][0];
-    assert_eq!((&shown["give_up_after"], &shown["attempts"]), (&"3d".into(), &u32::MAX.into()));
+    assert_eq!(
+        (&shown["give_up_after"], &shown["attempts"]),
+        (&"3d".into(), &u32::MAX.into())
+    );
 }
 
 #[test]
@@ -145,19 +245,40 @@ fn credentials_of_a_forward_are_shown_by_where_they_are() {
         "auth = { bearer = { env = \"T\" } }\nproxy = \"http://proxy:3128\"\n\
          proxy_auth = { user = \"gate\", password = { env = \"P\" } }",
     );
-    let config = load(&text, &[&SECRETS[..], &[("T", "d0wnstream"), ("P", "pa55word")]].concat()).unwrap();
-    for shown in [format!("{config:?}"), config.to_toml(), config.to_json().to_string()] {
+    let config = load(
+        &text,
+        &[&SECRETS[..], &[("T", "d0wnstream"), ("P", "pa55word")]].concat(),
+    )
+    .unwrap();
+    for shown in [
+        format!("{config:?}"),
+        config.to_toml(),
+        config.to_json().to_string(),
+    ] {
         for secret in ["d0wnstream", "pa55word", "Z2F0ZTpwYTU1d29yZA"] {
             assert!(!shown.contains(secret), "{shown}");
         }
     }
-    assert!(config.to_toml().contains("auth = \"env:T (set"), "{}", config.to_toml());
+    assert!(
+        config.to_toml().contains("auth = \"env:T (set"),
+        "{}",
+        config.to_toml()
+    );
 }
 
 #[test]
 fn permanent_may_be_one_status_or_class_alone() {
-    for (written, holds) in [("\"4xx\"", true), ("[\"4xx\"]", true), ("422", true), ("[410]", false)] {
-        let config = load(&format!("{STRIPE}{BILLING}permanent = {written}\n"), &SECRETS).unwrap();
+    for (written, holds) in [
+        ("\"4xx\"", true),
+        ("[\"4xx\"]", true),
+        ("422", true),
+        ("[410]", false),
+    ] {
+        let config = load(
+            &format!("{STRIPE}{BILLING}permanent = {written}\n"),
+            &SECRETS,
+        )
+        .unwrap();
         assert_eq!(config.forwards[0].permanent.holds(422), holds, "{written}");
     }
 }

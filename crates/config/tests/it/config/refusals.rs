@@ -17,8 +17,16 @@ fn each_refusal_says_where_and_what_to_write() {
             &[],
             "hookgate.toml:3: unknown key `hearbeat`; did you mean `heartbeat`?",
         ),
-        ("\n[wroker]\npoll = \"1s\"".into(), &[], "hookgate.toml:2: unknown key `wroker`; did you mean `worker`?"),
-        ("[log]\ncolour = true".into(), &[], "hookgate.toml:2: unknown key `colour`; known here: format, level"),
+        (
+            "\n[wroker]\npoll = \"1s\"".into(),
+            &[],
+            "hookgate.toml:2: unknown key `wroker`; did you mean `worker`?",
+        ),
+        (
+            "[log]\ncolour = true".into(),
+            &[],
+            "hookgate.toml:2: unknown key `colour`; known here: format, level",
+        ),
         (
             String::new(),
             &[("HOOKGATE__WORKER__HEARBEAT", "5s")],
@@ -29,16 +37,36 @@ fn each_refusal_says_where_and_what_to_write() {
             &[("HOOKGATE__WROKER__POLL", "5s")],
             "environment variable HOOKGATE__WROKER__POLL: unknown key `wroker`; did you mean `worker`?",
         ),
-        (source("tolerence = \"5m\""), &[], "hookgate.toml:5: unknown key `tolerence`; did you mean `tolerance`?"),
-        (forward("event = [\"*\"]"), &[], "unknown key `event`; did you mean `events`?"),
-        ("[source_defaults]\nreceipts = \"1d\"".into(), &[], "unknown key `receipts`"),
+        (
+            source("tolerence = \"5m\""),
+            &[],
+            "hookgate.toml:5: unknown key `tolerence`; did you mean `tolerance`?",
+        ),
+        (
+            forward("event = [\"*\"]"),
+            &[],
+            "unknown key `event`; did you mean `events`?",
+        ),
+        (
+            "[source_defaults]\nreceipts = \"1d\"".into(),
+            &[],
+            "unknown key `receipts`",
+        ),
         (
             "[forward_defaults]\norder = \"lane\"".into(),
             &[],
             "hookgate.toml:2: unknown key `order` here; it belongs to [handler_defaults]",
         ),
-        ("[traces]\nsample = 10".into(), &[], "`traces.sample` is 10: write a share from 0 to 1, such as 0.1"),
-        ("[traces]\notlp = \"127.0.0.1:4318\"".into(), &[], "`traces.otlp` is not a URL"),
+        (
+            "[traces]\nsample = 10".into(),
+            &[],
+            "`traces.sample` is 10: write a share from 0 to 1, such as 0.1",
+        ),
+        (
+            "[traces]\notlp = \"127.0.0.1:4318\"".into(),
+            &[],
+            "`traces.otlp` is not a URL",
+        ),
         // Invalid syntax, types and units.
         ("[worker]\npoll = ".into(), &[], "hookgate.toml:2: "),
         (
@@ -66,14 +94,26 @@ fn each_refusal_says_where_and_what_to_write() {
             &[],
             "hookgate.toml:2: unknown value `ingets`; did you mean `ingest`?",
         ),
-        ("[server]\ningest = \"8080\"".into(), &[], "hookgate.toml:2: "),
-        ("worker = 3".into(), &[], "hookgate.toml:1: expected a table of settings, but found an integer"),
+        (
+            "[server]\ningest = \"8080\"".into(),
+            &[],
+            "hookgate.toml:2: ",
+        ),
+        (
+            "worker = 3".into(),
+            &[],
+            "hookgate.toml:1: expected a table of settings, but found an integer",
+        ),
         (
             String::new(),
             &[("HOOKGATE__LOG__LEVEL", "5")],
             "environment variable HOOKGATE__LOG__LEVEL: expected a string, but found an integer",
         ),
-        (String::new(), &[("HOOKGATE__LOG__LEVEL__X", "5")], "`level` is a single value"),
+        (
+            String::new(),
+            &[("HOOKGATE__LOG__LEVEL__X", "5")],
+            "`level` is a single value",
+        ),
         (
             String::new(),
             &[("HOOKGATE__FORWARD__BILLING__ORDER", "lane")],
@@ -90,34 +130,70 @@ fn each_refusal_says_where_and_what_to_write() {
             &[],
             "hookgate.toml:2: `Stripe` is not a name: use 1 to 64 of a-z, 0-9, _ and -",
         ),
-        (forward("").replace("\"billing\"", "\"bill ing\""), &[], "`bill ing` is not a name"),
+        (
+            forward("").replace("\"billing\"", "\"bill ing\""),
+            &[],
+            "`bill ing` is not a name",
+        ),
         // Invalid source settings.
-        ("[source.x]\nsecrets = [{ env = \"STRIPE_SECRET\" }]".into(), &[], "the key `provider` is missing here"),
-        ("[source.x]\nprovider = \"stripe\"".into(), &[], "hookgate.toml:1: the key `secrets` is missing here"),
+        (
+            "[source.x]\nsecrets = [{ env = \"STRIPE_SECRET\" }]".into(),
+            &[],
+            "the key `provider` is missing here",
+        ),
+        (
+            "[source.x]\nprovider = \"stripe\"".into(),
+            &[],
+            "hookgate.toml:1: the key `secrets` is missing here",
+        ),
         (
             "[source.x]\nprovider = \"stripe\"\nsecrets = []".into(),
             &[],
             "`source.x.secrets` is empty: without a secret anyone could post to /in/x",
         ),
-        (source("on_conflict = \"drop\""), &[], "unknown value `drop`; known here: park, process"),
-        (source("retention = \"forever\""), &[], "unknown value `forever`; known here: short, standard, long"),
+        (
+            source("on_conflict = \"drop\""),
+            &[],
+            "unknown value `drop`; known here: park, process",
+        ),
+        (
+            source("retention = \"forever\""),
+            &[],
+            "unknown value `forever`; known here: short, standard, long",
+        ),
         // Invalid forward settings.
-        (to("localhost:3000/x"), &[], "`forward.billing.to` is not a URL: for HTTP, begin it with http://"),
+        (
+            to("localhost:3000/x"),
+            &[],
+            "`forward.billing.to` is not a URL: for HTTP, begin it with http://",
+        ),
         (to("/hooks"), &[], "`forward.billing.to` is not a URL"),
         (
             to("ftp://h/x"),
             &[],
             "has the unknown scheme `ftp`: write one such as https://host/path. The schemes are http, ",
         ),
-        (to("https://u:hunter2@h/x"), &[], "`forward.billing.to` has credentials in it"),
+        (
+            to("https://u:hunter2@h/x"),
+            &[],
+            "`forward.billing.to` has credentials in it",
+        ),
         (to("https://h/x#y"), &[], "has a fragment"),
         (
             forward("").replace("secret = { env = \"BILLING_SECRET\" }", ""),
             &[],
             "`forward.billing.secret` is missing: write secret = { env = \"VARIABLE\" }",
         ),
-        (forward("sign = \"none\""), &[], "`forward.billing.sign` is \"none\" and `forward.billing.secret` is set"),
-        (forward("secret_key = 1").replace("secret_key = 1", "events = []"), &[], "`forward.billing.events` is empty"),
+        (
+            forward("sign = \"none\""),
+            &[],
+            "`forward.billing.sign` is \"none\" and `forward.billing.secret` is set",
+        ),
+        (
+            forward("secret_key = 1").replace("secret_key = 1", "events = []"),
+            &[],
+            "`forward.billing.events` is empty",
+        ),
         (forward("events = [\"a b\"]"), &[], "`a b` is not a pattern"),
         (forward("events = [\"\"]"), &[], "a pattern is empty"),
         (
@@ -131,17 +207,30 @@ fn each_refusal_says_where_and_what_to_write() {
             "`forward.billing.headers.Webhook-Id` is a header that hookgate or HTTP sets itself",
         ),
         (forward("headers = { host = \"x\" }"), &[], "sets itself"),
-        (forward("headers = { \"a b\" = \"x\" }"), &[], "is not a header name"),
-        (forward("headers = { x = \"a\\r\\nb: c\" }"), &[], "`forward.billing.headers.x` (literal) has a line break"),
+        (
+            forward("headers = { \"a b\" = \"x\" }"),
+            &[],
+            "is not a header name",
+        ),
+        (
+            forward("headers = { x = \"a\\r\\nb: c\" }"),
+            &[],
+            "`forward.billing.headers.x` (literal) has a line break",
+        ),
         (
             forward("headers = { authorization = \"Bearer x\" }"),
             &[],
             "`forward.billing.headers.authorization` contains a plaintext credential",
         ),
-        (forward("order = \"lanes\""), &[], "unknown value `lanes`; did you mean `lane`?"),
+        (
+            forward("order = \"lanes\""),
+            &[],
+            "unknown value `lanes`; did you mean `lane`?",
+        ),
         // Invalid operator API settings.
         (
-            "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = { env = \"SHORT\" }".into(),
+            "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = { env = \"SHORT\" }"
+                .into(),
             &[("SHORT", "hunter2")],
             "`operator.token.a.secret` (env:SHORT) is shorter than 16 bytes",
         ),
@@ -151,12 +240,14 @@ fn each_refusal_says_where_and_what_to_write() {
             "`operator.token.a.secret` (literal) is not a valid hash",
         ),
         (
-            "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = \"sixteen-bytes-or-more\"".into(),
+            "[[operator.token]]\nname = \"a\"\nrole = \"read\"\nsecret = \"sixteen-bytes-or-more\""
+                .into(),
             &[],
             "`operator.token.a.secret` contains a plaintext secret",
         ),
         (
-            "[[operator.token]]\nname = \"a\"\nrole = \"root\"\nsecret = { env = \"SHORT\" }".into(),
+            "[[operator.token]]\nname = \"a\"\nrole = \"root\"\nsecret = { env = \"SHORT\" }"
+                .into(),
             &[],
             "hookgate.toml:3: unknown value `root`; known here: read, work, operate, admin",
         ),
@@ -177,8 +268,14 @@ fn each_refusal_says_where_and_what_to_write() {
             Ok(_) => panic!("accepted: {text} {variables:?}"),
             Err(refused) => refused.to_string(),
         };
-        assert!(refused.contains(expected), "{text}\n{variables:?}\n  said: {refused}\n  not:  {expected}");
-        assert!(!refused.contains("hunter2") && !refused.contains(SECRETS[0].1), "leaked: {refused}");
+        assert!(
+            refused.contains(expected),
+            "{text}\n{variables:?}\n  said: {refused}\n  not:  {expected}"
+        );
+        assert!(
+            !refused.contains("hunter2") && !refused.contains(SECRETS[0].1),
+            "leaked: {refused}"
+        );
     }
 }
 

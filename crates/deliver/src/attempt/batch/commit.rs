@@ -24,20 +24,33 @@ impl Attempt<'_> {
     ) -> Result<Vec<Option<Applied>>, NotStored> {
         let Self { worker, claim, .. } = *self;
         let _storing = claim.active.stages.enter(Stage::Storing);
-        for row in members.iter_mut().filter_map(|member| member.done.attempt.as_mut()) {
+        for row in members
+            .iter_mut()
+            .filter_map(|member| member.done.attempt.as_mut())
+        {
             (row.started_at, row.called) = (Some(ran.started_at), ran.called);
         }
         let largest_payload = Some(payload::largest(worker, members.len()));
-        for next in members.iter_mut().filter_map(|member| member.done.next.as_mut()) {
+        for next in members
+            .iter_mut()
+            .filter_map(|member| member.done.next.as_mut())
+        {
             next.largest_payload = largest_payload;
         }
         let updates: Vec<&JobUpdate> = members.iter().map(|member| &member.done).collect();
-        let keys: Vec<LaneKey> = members.iter().filter_map(|member| member.job.lane).collect();
+        let keys: Vec<LaneKey> = members
+            .iter()
+            .filter_map(|member| member.job.lane)
+            .collect();
         let committing = async move {
             if !handler_tx::take_back(&mut tx, claim.token, IDLE_AT_MOST).await? {
                 return Err(NotStored::Escaped);
             }
-            let held = if keys.is_empty() { Vec::new() } else { lanes::lock_all(&mut tx, &keys, worker.id).await? };
+            let held = if keys.is_empty() {
+                Vec::new()
+            } else {
+                lanes::lock_all(&mut tx, &keys, worker.id).await?
+            };
             let applied = savepoints::apply(&mut tx, &updates).await?;
             if applied.iter().all(Option::is_some) {
                 worker.handlers_pool.commit(tx).await?;
@@ -46,10 +59,16 @@ impl Attempt<'_> {
             }
             tx.rollback().await?;
             let lost = |update: &JobUpdate| match update.target {
-                ClaimTarget::Lane(lane) if held.contains(&(lane, update.token.n)) => Applied::Unchanged,
+                ClaimTarget::Lane(lane) if held.contains(&(lane, update.token.n)) => {
+                    Applied::Unchanged
+                }
                 _ => Applied::Fenced,
             };
-            Ok(applied.iter().zip(updates).map(|(applied, update)| applied.is_none().then(|| lost(update))).collect())
+            Ok(applied
+                .iter()
+                .zip(updates)
+                .map(|(applied, update)| applied.is_none().then(|| lost(update)))
+                .collect())
         };
         with_timeout::<Vec<Option<Applied>>, NotStored>(worker.timeout(), committing).await
     }

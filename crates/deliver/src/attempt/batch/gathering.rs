@@ -55,7 +55,9 @@ pub(super) struct Admission {
 
 impl<M> Default for Gathering<M> {
     fn default() -> Self {
-        Self { open: Mutex::default() }
+        Self {
+            open: Mutex::default(),
+        }
     }
 }
 
@@ -67,11 +69,25 @@ impl<M> std::fmt::Debug for Gathering<M> {
 
 impl<M> Gathering<M> {
     /// Adds a member to the open batch of its group. If it has to begin a new one, returns that to lead.
-    pub(super) fn join(&self, member: M, entry: Admission, limits: &Batch) -> Option<Arc<Forming<M>>> {
-        let Admission { group, bytes, deadline, runs_alone } = entry;
+    pub(super) fn join(
+        &self,
+        member: M,
+        entry: Admission,
+        limits: &Batch,
+    ) -> Option<Arc<Forming<M>>> {
+        let Admission {
+            group,
+            bytes,
+            deadline,
+            runs_alone,
+        } = entry;
         let is_full = runs_alone || limits.events == 1 || bytes >= limits.bytes;
         let mut open = locked(&self.open);
-        if let Some(forming) = open.get(&group).filter(|_| !is_full).and_then(Weak::upgrade) {
+        if let Some(forming) = open
+            .get(&group)
+            .filter(|_| !is_full)
+            .and_then(Weak::upgrade)
+        {
             let mut state = locked(&forming.state);
             let fits = !state.is_full && state.bytes + bytes <= limits.bytes;
             state.is_full = !fits || state.members.len() + 1 >= limits.events;
@@ -85,8 +101,17 @@ impl<M> Gathering<M> {
                 return None;
             }
         }
-        let state = Mutex::new(State { members: vec![member], bytes, deadline, is_full });
-        let forming = Arc::new(Forming { group, state, changed: Notify::new() });
+        let state = Mutex::new(State {
+            members: vec![member],
+            bytes,
+            deadline,
+            is_full,
+        });
+        let forming = Arc::new(Forming {
+            group,
+            state,
+            changed: Notify::new(),
+        });
         if !is_full {
             open.insert(group, Arc::downgrade(&forming));
         }
@@ -96,7 +121,10 @@ impl<M> Gathering<M> {
     /// Takes the members of a batch, which none can join any more. Also says whether it was full.
     pub(super) fn close(&self, forming: &Arc<Forming<M>>) -> (Vec<M>, bool) {
         let mut open = locked(&self.open);
-        if open.get(&forming.group).is_some_and(|it| it.ptr_eq(&Arc::downgrade(forming))) {
+        if open
+            .get(&forming.group)
+            .is_some_and(|it| it.ptr_eq(&Arc::downgrade(forming)))
+        {
             open.remove(&forming.group);
         }
         let mut state = locked(&forming.state);
@@ -128,7 +156,10 @@ impl<M> Forming<M> {
         let began = Instant::now();
         let mut before = 0;
         let mut joined_at = began;
-        while let Some((members, _)) = self.unless_full().filter(|(members, _)| *members < claimed() && is_reading()) {
+        while let Some((members, _)) = self
+            .unless_full()
+            .filter(|(members, _)| *members < claimed() && is_reading())
+        {
             if members > before {
                 (before, joined_at) = (members, Instant::now());
             }
@@ -158,24 +189,60 @@ mod tests {
     #[test]
     fn a_batch_keeps_to_its_limits_and_to_one_subscription() {
         let (gathering, limits) = (Gathering::default(), Batch::new().events(3).bytes(100));
-        let jobs = [(1, 10), (2, 10), (1, 500), (1, 0), (1, 10), (1, 10), (1, 60), (1, 60), (1, 40)];
-        let led = jobs.into_iter().enumerate().filter_map(|(n, (subscription, bytes))| {
-            gathering.join(
-                n,
-                Admission { group: (subscription, None, 0), bytes, deadline: Instant::now(), runs_alone: n == 3 },
-                &limits,
-            )
-        });
+        let jobs = [
+            (1, 10),
+            (2, 10),
+            (1, 500),
+            (1, 0),
+            (1, 10),
+            (1, 10),
+            (1, 60),
+            (1, 60),
+            (1, 40),
+        ];
+        let led = jobs
+            .into_iter()
+            .enumerate()
+            .filter_map(|(n, (subscription, bytes))| {
+                gathering.join(
+                    n,
+                    Admission {
+                        group: (subscription, None, 0),
+                        bytes,
+                        deadline: Instant::now(),
+                        runs_alone: n == 3,
+                    },
+                    &limits,
+                )
+            });
         let led: Vec<_> = led.collect();
-        let batches: Vec<Vec<usize>> = led.iter().map(|forming| gathering.close(forming).0).collect();
-        assert_eq!(batches, [vec![0, 4, 5], vec![1], vec![2], vec![3], vec![6], vec![7, 8]]);
+        let batches: Vec<Vec<usize>> = led
+            .iter()
+            .map(|forming| gathering.close(forming).0)
+            .collect();
+        assert_eq!(
+            batches,
+            [
+                vec![0, 4, 5],
+                vec![1],
+                vec![2],
+                vec![3],
+                vec![6],
+                vec![7, 8]
+            ]
+        );
         assert!(locked(&gathering.open).is_empty());
     }
 
     /// The size of an overdue batch for 50 claimed jobs, which join this many milliseconds apart.
     async fn size(apart: u64, is_reading: bool) -> usize {
         let (gathering, limits) = (Gathering::default(), Batch::new().events(25));
-        let entry = Admission { group: (1, None, 1), bytes: 1, deadline: Instant::now(), runs_alone: false };
+        let entry = Admission {
+            group: (1, None, 1),
+            bytes: 1,
+            deadline: Instant::now(),
+            runs_alone: false,
+        };
         let forming = gathering.join(0, entry, &limits).unwrap();
         let joining = async {
             for n in 1..50 {

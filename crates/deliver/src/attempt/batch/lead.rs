@@ -45,22 +45,36 @@ impl Attempt<'_> {
             () = worker.stop.cancelled() => {}
         }
         let has_waited = opened.elapsed() > UNCHECKED;
-        let slot = active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
+        let slot = active
+            .slots
+            .acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop)
+            .await;
         let (members, is_full) = active.batches.close(&forming);
         if slot.is_some() {
             active.slots.note_batch(is_full.then_some(members.len()));
         } else {
-            active.slots.note_requeued_batch(claim.own_slots.as_deref(), members.len());
+            active
+                .slots
+                .note_requeued_batch(claim.own_slots.as_deref(), members.len());
         }
-        let keys = members.iter().map(|member| member.job.key()).collect::<Vec<_>>();
+        let keys = members
+            .iter()
+            .map(|member| member.job.key())
+            .collect::<Vec<_>>();
         if slot.is_none() || (has_waited && !self.are_still_wanted(keys).await.unwrap_or(false)) {
             return tell(members, None, || Storing::Own);
         }
         let began = Instant::now();
         let mut untried = vec![(members, None::<Ran>)];
         while let Some((members, failure)) = untried.pop() {
-            let is_covered = members.iter().all(|member| worker.heartbeats.cover(member.claimed_at));
-            let may_call = if failure.is_some() { self.may_go_on(began) } else { may_start(worker, claim) };
+            let is_covered = members
+                .iter()
+                .all(|member| worker.heartbeats.cover(member.claimed_at));
+            let may_call = if failure.is_some() {
+                self.may_go_on(began)
+            } else {
+                may_start(worker, claim)
+            };
             if is_covered && may_call {
                 untried.extend(self.try_batch(members, failure, batching).await);
             } else {
@@ -73,7 +87,9 @@ impl Attempt<'_> {
     /// Whether the search for a bad event may make another call. It holds a slot, so it ends with the handler's timeout.
     pub(super) fn may_go_on(&self, began: Instant) -> bool {
         let Self { worker, claim, .. } = *self;
-        began.elapsed() < claim.active.handler.timeout && !worker.stop.is_cancelled() && may_start(worker, claim)
+        began.elapsed() < claim.active.handler.timeout
+            && !worker.stop.is_cancelled()
+            && may_start(worker, claim)
     }
 
     /// Returns when the database says that one of the members may not run. An outage ends no wait.
@@ -89,23 +105,43 @@ impl Attempt<'_> {
 
     /// Whether no operator has paused or cancelled one of these jobs while it waited.
     async fn are_still_wanted(&self, keys: Vec<JobKey>) -> sqlx::Result<bool> {
-        let asking = async { jobs::all_may_run(&mut *single(&self.worker.pool).await?, &keys).await };
+        let asking =
+            async { jobs::all_may_run(&mut *single(&self.worker.pool).await?, &keys).await };
         with_timeout(self.worker.timeout(), asking).await
     }
 
     /// Calls the handler once. Returns the members that get no verdict from this call, the next to be tried last.
-    async fn try_batch(&self, mut members: Vec<Member>, before: Option<Ran>, batching: &Batching) -> Vec<Untried> {
+    async fn try_batch(
+        &self,
+        mut members: Vec<Member>,
+        before: Option<Ran>,
+        batching: &Batching,
+    ) -> Vec<Untried> {
         let kind = self.claim.active.handler.kind;
         let count = members.len();
-        let started_at = before.as_ref().map_or_else(Utc::now, |before| before.started_at);
+        let started_at = before
+            .as_ref()
+            .map_or_else(Utc::now, |before| before.started_at);
         let first = &members[0];
-        let parts = members.iter().map(|member| member.part.clone()).collect::<Vec<_>>();
-        let call = Call::Many { batching, parts: &parts, is_half: before.is_some() && count > 1 };
-        let mut result = self.call_batch(&first.job, &first.delivery, first.span, call).await;
+        let parts = members
+            .iter()
+            .map(|member| member.part.clone())
+            .collect::<Vec<_>>();
+        let call = Call::Many {
+            batching,
+            parts: &parts,
+            is_half: before.is_some() && count > 1,
+        };
+        let mut result = self
+            .call_batch(&first.job, &first.delivery, first.span, call)
+            .await;
         let transaction = result.transaction.take();
         let has_published = result.has_published;
         let mut ran = Ran::of(result, started_at);
-        ran.called = before.and_then(|before| before.called).filter(|called| *called).or(ran.called);
+        ran.called = before
+            .and_then(|before| before.called)
+            .filter(|called| *called)
+            .or(ran.called);
         let mut may_split = may_split(kind, &ran);
         if let Some(transaction) = transaction {
             let committed = self.commit_batch(&mut members, &ran, transaction).await;
@@ -139,22 +175,38 @@ impl Attempt<'_> {
         span: Option<SpanContext>,
         call: Call<'_>,
     ) -> AttemptResult {
-        let Self { worker, claim, started_at, .. } = *self;
+        let Self {
+            worker,
+            claim,
+            started_at,
+            ..
+        } = *self;
         let _running = claim.active.stages.enter(Stage::Running);
-        let attempt = Attempt { worker, claim, job, started_at };
+        let attempt = Attempt {
+            worker,
+            claim,
+            job,
+            started_at,
+        };
         worker.note_progress();
         let called_at = Utc::now();
         let result = attempt.call_handler(call, Arc::clone(delivery), span).await;
         worker.note_progress();
         attempt.tell_breaker(&result).await;
-        Attempt { started_at: called_at, ..attempt }.tell_slots(&result);
+        Attempt {
+            started_at: called_at,
+            ..attempt
+        }
+        .tell_slots(&result);
         result
     }
 }
 
 fn tell(members: Vec<Member>, ran: Option<Ran>, storing: impl Fn() -> Storing) {
     for (position, member) in members.into_iter().enumerate() {
-        let _stopped = member.reply.send(ran.as_ref().map(|ran| (ran.for_job(position), storing())));
+        let _stopped = member
+            .reply
+            .send(ran.as_ref().map(|ran| (ran.for_job(position), storing())));
     }
 }
 
@@ -168,15 +220,29 @@ fn settle(members: Vec<Member>, applied: Vec<Option<Applied>>, ran: Ran) -> Vec<
     let mut rolled_back = Vec::new();
     for (member, applied) in members.into_iter().zip(applied) {
         match applied {
-            Some(applied) => drop(member.reply.send(Some((ran.clone(), Storing::Over(applied))))),
+            Some(applied) => drop(
+                member
+                    .reply
+                    .send(Some((ran.clone(), Storing::Over(applied)))),
+            ),
             None => rolled_back.push(member),
         }
     }
     if rolled_back.is_empty() {
         return Vec::new();
     }
-    let error = Some("its batch was rolled back, because another of its jobs was cancelled or taken over".to_owned());
-    vec![(rolled_back, Some(Ran { outcome: Outcome::Failed { retry_after: None }, error, ..ran }))]
+    let error = Some(
+        "its batch was rolled back, because another of its jobs was cancelled or taken over"
+            .to_owned(),
+    );
+    vec![(
+        rolled_back,
+        Some(Ran {
+            outcome: Outcome::Failed { retry_after: None },
+            error,
+            ..ran
+        }),
+    )]
 }
 
 /// Whether one event may have caused this failure, and trying again at once is safe and can find it. The statuses are
@@ -185,9 +251,18 @@ pub(super) fn may_split(kind: HandlerKind, ran: &Ran) -> bool {
     if kind == HandlerKind::Forward {
         // Unless a user's rule explains it, a 409 may mean that this very batch is being stored.
         return ran.is_handler_failure
-            || matches!((ran.status, ran.called), (Some(400 | 413 | 422), _) | (Some(409), Some(false)));
+            || matches!(
+                (ran.status, ran.called),
+                (Some(400 | 413 | 422), _) | (Some(409), Some(false))
+            );
     }
-    !matches!(ran.outcome, Outcome::Timeout | Outcome::Failed { retry_after: Some(_) })
+    !matches!(
+        ran.outcome,
+        Outcome::Timeout
+            | Outcome::Failed {
+                retry_after: Some(_)
+            }
+    )
 }
 
 /// Words the end of a batch for each of its events. What the handler or the destination said is left out: it may quote
@@ -204,10 +279,16 @@ pub(super) fn for_all(kind: HandlerKind, ran: Ran, count: usize) -> Ran {
         _ => "the handler failed".to_owned(),
     };
     let outcome = match ran.outcome {
-        Outcome::Permanent | Outcome::Undecodable | Outcome::Snoozed { .. } | Outcome::Held { .. } => {
-            Outcome::Failed { retry_after: None }
-        }
+        Outcome::Permanent
+        | Outcome::Undecodable
+        | Outcome::Snoozed { .. }
+        | Outcome::Held { .. } => Outcome::Failed { retry_after: None },
         outcome => outcome,
     };
-    Ran { outcome, error: Some(format!("in a batch of {count}: {why}")), failure_details: None, ..ran }
+    Ran {
+        outcome,
+        error: Some(format!("in a batch of {count}: {why}")),
+        failure_details: None,
+        ..ran
+    }
 }

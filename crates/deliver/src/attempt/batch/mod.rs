@@ -74,17 +74,41 @@ struct Ran {
 
 impl Ran {
     fn of(
-        AttemptResult { outcome, error, status, called, answer, unhandled, is_handler_failure, output, .. }: AttemptResult,
+        AttemptResult {
+            outcome,
+            error,
+            status,
+            called,
+            answer,
+            unhandled,
+            is_handler_failure,
+            output,
+            ..
+        }: AttemptResult,
         started_at: DateTime<Utc>,
     ) -> Self {
         let failure_details = output.filter(|_| outcome != Outcome::Ok);
-        Self { started_at, outcome, error, status, called, answer, unhandled, is_handler_failure, failure_details }
+        Self {
+            started_at,
+            outcome,
+            error,
+            status,
+            called,
+            answer,
+            unhandled,
+            is_handler_failure,
+            failure_details,
+        }
     }
 
     /// The result for the job at this position in the call.
     fn for_job(&self, position: usize) -> Self {
         if self.outcome == Outcome::Ok && self.unhandled.contains(position) {
-            return Self { outcome: Outcome::Unhandled, answer: None, ..self.clone() };
+            return Self {
+                outcome: Outcome::Unhandled,
+                answer: None,
+                ..self.clone()
+            };
         }
         self.clone()
     }
@@ -97,7 +121,11 @@ impl Ran {
             return false;
         };
         outage::failed("settle", &error);
-        let why = if count == 1 { error.to_string() } else { without_rows(&error) };
+        let why = if count == 1 {
+            error.to_string()
+        } else {
+            without_rows(&error)
+        };
         self.outcome = Outcome::Failed { retry_after: None };
         self.error = Some(format!("the job's transaction did not commit: {why}"));
         // Without an answer it may have committed. Storing the failure then changes nothing.
@@ -124,8 +152,11 @@ pub(super) async fn run_claim(worker: &Worker, claim: &mut Claim, batching: &Bat
     let mut reach = usize::MAX;
     while let Some(job) = claim.jobs.pop_front() {
         let row = claim.payload.take();
-        let (applied, taken) = perform(worker, claim, &job, row, (turn_began, reach), batching).await;
-        let Some(Applied::Next(started, row)) = applied else { return };
+        let (applied, taken) =
+            perform(worker, claim, &job, row, (turn_began, reach), batching).await;
+        let Some(Applied::Next(started, row)) = applied else {
+            return;
+        };
         // Where stretches end early, as with large events, most payloads would be read in vain.
         reach = taken.map_or(reach, |taken| 2 * taken + 2);
         claim.jobs.drain(..taken.unwrap_or(0));
@@ -145,48 +176,103 @@ async fn perform(
     (turn_began, reach): (Instant, usize),
     batching: &Batching,
 ) -> (Option<Applied>, Option<usize>) {
-    let Some(Admitted { slot, payload, memory }) = admit(worker, claim, job, row).await else { return (None, None) };
-    let attempt = Attempt { worker, claim, job, started_at: Utc::now() };
+    let Some(Admitted {
+        slot,
+        payload,
+        memory,
+    }) = admit(worker, claim, job, row).await
+    else {
+        return (None, None);
+    };
+    let attempt = Attempt {
+        worker,
+        claim,
+        job,
+        started_at: Utc::now(),
+    };
     let delivery = match attempt.delivery(payload).await {
         Ok(delivery) => delivery,
         Err(error) => {
             drop((slot, memory));
-            return (Box::pin(attempt.conclude(error.into(), turn_began)).await, None);
+            return (
+                Box::pin(attempt.conclude(error.into(), turn_began)).await,
+                None,
+            );
         }
     };
     let (mut ready, part) = prepare(worker.tracer.as_ref(), &attempt, delivery, batching).await;
     let Some(part) = part else {
         drop((slot, memory));
         attempt.end_span(&mut ready);
-        return (Box::pin(attempt.conclude(ready.result, turn_began)).await, None);
+        return (
+            Box::pin(attempt.conclude(ready.result, turn_began)).await,
+            None,
+        );
     };
-    let memory = worker.memory.keep(memory, ready.delivery.facts.body.len() + part.bytes).await;
+    let memory = worker
+        .memory
+        .keep(memory, ready.delivery.facts.body.len() + part.bytes)
+        .await;
     drop(slot);
     let runs_alone = attempt.runs_alone(&ready.delivery);
-    let (behind, limits) = if runs_alone { (0, batching.limits) } else { attempt.to_take_along(reach, batching) };
+    let (behind, limits) = if runs_alone {
+        (0, batching.limits)
+    } else {
+        attempt.to_take_along(reach, batching)
+    };
     if let Some(lane) = job.lane.filter(|_| behind > 0) {
-        let stretch = Stretch { lane, limits, jobs: vec![ready], parts: vec![part] };
-        let (applied, taken) = Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
+        let stretch = Stretch {
+            lane,
+            limits,
+            jobs: vec![ready],
+            parts: vec![part],
+        };
+        let (applied, taken) =
+            Box::pin(attempt.run_stretch(stretch, behind, turn_began, batching)).await;
         return (applied, Some(taken));
     }
     let deadline = tokio::time::Instant::now() + attempt.left_to_wait(batching.limits.wait);
     let runs_alone = runs_alone || attempt.is_of_burst();
-    let entry =
-        Admission { group: (job.subscription, job.tenant_key, job.failures), bytes: part.bytes, deadline, runs_alone };
-    let done = attempt.update(&ready.result, Transition::Done, next_in_turn(worker, claim, turn_began));
+    let entry = Admission {
+        group: (job.subscription, job.tenant_key, job.failures),
+        bytes: part.bytes,
+        deadline,
+        runs_alone,
+    };
+    let done = attempt.update(
+        &ready.result,
+        Transition::Done,
+        next_in_turn(worker, claim, turn_began),
+    );
     let (reply, verdict) = oneshot::channel();
     let delivery = Arc::clone(&ready.delivery);
     let span = ready.span();
     let claimed_at = claim.made_at;
-    let member = Member { part, job: job.clone(), delivery, span, claimed_at, done, reply };
-    let limits = limits_after(job.failures, job, batching.limits, &claim.active.handler.policy);
+    let member = Member {
+        part,
+        job: job.clone(),
+        delivery,
+        span,
+        claimed_at,
+        done,
+        reply,
+    };
+    let limits = limits_after(
+        job.failures,
+        job,
+        batching.limits,
+        &claim.active.handler.policy,
+    );
     let forming = claim.active.batches.join(member, entry, &limits);
     let leading = async {
         if let Some(forming) = forming {
             Box::pin(attempt.lead(forming, batching)).await;
         }
     };
-    (tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began)).1, None)
+    (
+        tokio::join!(leading, attempt.follow(ready, verdict, memory, turn_began)).1,
+        None,
+    )
 }
 
 impl Attempt<'_> {
@@ -198,14 +284,25 @@ impl Attempt<'_> {
         memory: Option<Reserved>,
         turn_began: Instant,
     ) -> Option<Applied> {
-        let Self { worker, claim, job, .. } = *self;
+        let Self {
+            worker, claim, job, ..
+        } = *self;
         match verdict.await {
             Ok(Some((ran, storing))) => {
-                let attempt = Attempt { started_at: ran.started_at, ..*self };
+                let attempt = Attempt {
+                    started_at: ran.started_at,
+                    ..*self
+                };
                 ready.note(ran);
                 self.end_span(&mut ready);
                 drop((ready.delivery, memory));
-                return attempt.store_member(ready.result, storing, next_in_turn(worker, claim, turn_began)).await;
+                return attempt
+                    .store_member(
+                        ready.result,
+                        storing,
+                        next_in_turn(worker, claim, turn_began),
+                    )
+                    .await;
             }
             Ok(None) => Box::pin(requeue(worker, claim, job, Duration::ZERO)).await,
             // The leader was stopped, perhaps during the call.
@@ -221,7 +318,8 @@ impl Attempt<'_> {
     /// The mark of a test event is on its request, which so must have no real event.
     fn runs_alone(&self, delivery: &Delivery) -> bool {
         let Self { claim, job, .. } = *self;
-        let wants_answer = claim.active.handler.kind == HandlerKind::Forward && delivery.is_command();
+        let wants_answer =
+            claim.active.handler.kind == HandlerKind::Forward && delivery.is_command();
         job.rescues > 0 || claim.is_probe || wants_answer || delivery.facts.envelope.test
     }
 
@@ -234,13 +332,21 @@ impl Attempt<'_> {
         wait.saturating_sub((Utc::now() - self.job.due).to_std().unwrap_or_default())
     }
 
-    async fn store_member(&self, result: AttemptResult, storing: Storing, next: Option<&Job>) -> Option<Applied> {
+    async fn store_member(
+        &self,
+        result: AttemptResult,
+        storing: Storing,
+        next: Option<&Job>,
+    ) -> Option<Applied> {
         let Self { claim, job, .. } = *self;
         let _storing = claim.active.stages.enter(Stage::Storing);
         let transition = match storing {
-            Storing::Shared { jitter } => {
-                job::decide_shared(&result.outcome, job.failures.unsigned_abs(), &claim.active.handler.policy, jitter)
-            }
+            Storing::Shared { jitter } => job::decide_shared(
+                &result.outcome,
+                job.failures.unsigned_abs(),
+                &claim.active.handler.policy,
+                jitter,
+            ),
             Storing::Own | Storing::Over(_) => self.decide(&result),
         };
         self.measure(&result, transition);

@@ -29,15 +29,34 @@ pub(super) async fn prepare<'w>(
     let span = tracer.map(|tracer| AttemptSpan::begin(tracer, &delivery));
     let context = span.as_ref().map(|span| span.context);
     let mut part = None;
-    let result = attempt.call_handler(Call::Prepare(batching, &mut part), Arc::clone(&delivery), context).await;
-    (Ready { job: attempt.job.clone(), delivery, result, span }, part)
+    let result = attempt
+        .call_handler(
+            Call::Prepare(batching, &mut part),
+            Arc::clone(&delivery),
+            context,
+        )
+        .await;
+    (
+        Ready {
+            job: attempt.job.clone(),
+            delivery,
+            result,
+            span,
+        },
+        part,
+    )
 }
 
 impl Attempt<'_> {
     /// Ends the span of a job of this claim.
     pub(super) fn end_span(&self, ready: &mut Ready<'_>) {
         if let Some(span) = ready.span.take() {
-            span.end(&self.claim.active.handler, &ready.delivery, &ready.job, &ready.result);
+            span.end(
+                &self.claim.active.handler,
+                &ready.delivery,
+                &ready.job,
+                &ready.result,
+            );
         }
     }
 }
@@ -48,9 +67,21 @@ impl Ready<'_> {
     }
 
     /// Takes over the end of a call that had this event. That an earlier call reached another system stays noted.
-    pub(super) fn note(&mut self, Ran { outcome, error, status, called, answer, failure_details, .. }: Ran) {
+    pub(super) fn note(
+        &mut self,
+        Ran {
+            outcome,
+            error,
+            status,
+            called,
+            answer,
+            failure_details,
+            ..
+        }: Ran,
+    ) {
         let result = &mut self.result;
-        (result.outcome, result.error, result.status, result.answer) = (outcome, error, status, answer);
+        (result.outcome, result.error, result.status, result.answer) =
+            (outcome, error, status, answer);
         result.called = result.called.filter(|called| *called).or(called);
         if let Some(details) = failure_details {
             result.output.get_or_insert_default().push_str(&details);

@@ -23,9 +23,13 @@ pub(super) fn limits_after(failures: i32, job: &Job, limits: Batch, policy: &Pol
     let failing = Duration::from_millis(job.failing_ms.unwrap_or(0).unsigned_abs());
     let then = failing.saturating_add(job::scheduled(failures + 1, policy, 1.0));
     let times = [policy.give_up_after, job.lane.map(|_| policy.block_for)];
-    if failures >= policy.attempts.div_ceil(2) || times.into_iter().flatten().any(|time| then > time / 2) {
+    if failures >= policy.attempts.div_ceil(2)
+        || times.into_iter().flatten().any(|time| then > time / 2)
+    {
         return limits.events(1);
     }
     let by = SHRINK.saturating_pow(failures);
-    limits.events(limits.events.div_ceil(by)).bytes(limits.bytes.div_ceil(by))
+    limits
+        .events(limits.events.div_ceil(by))
+        .bytes(limits.bytes.div_ceil(by))
 }

@@ -46,20 +46,37 @@ impl<'w> Attempt<'w> {
         let tried = self.tried_behind();
         let is_burst = self.is_of_burst();
         // Crash recovery would bury a job behind the first without counting it in its lane.
-        if claim.sequence != Sequence::Received && !is_burst || policy.rescues < 2 || (job.failures > 0 && tried == 0) {
+        if claim.sequence != Sequence::Received && !is_burst
+            || policy.rescues < 2
+            || (job.failures > 0 && tried == 0)
+        {
             return (0, batching.limits);
         }
         // Only the first job of a stretch counts a failure. The others remember it by their attempts.
-        let failures = if tried == 0 { 0 } else { tried.max(job.attempt - 1) };
+        let failures = if tried == 0 {
+            0
+        } else {
+            tried.max(job.attempt - 1)
+        };
         let limits = limits_after(failures, job, batching.limits, policy);
         let next = claim.jobs.iter().take(reach.min(limits.events - 1));
-        let behind = next.take_while(|job| job.attempt == tried && job.failures == 0 && job.elements.is_none()).count();
-        (if is_burst || behind >= claim.active.slots.claimed() { behind } else { 0 }, limits)
+        let behind = next
+            .take_while(|job| job.attempt == tried && job.failures == 0 && job.elements.is_none())
+            .count();
+        (
+            if is_burst || behind >= claim.active.slots.claimed() {
+                behind
+            } else {
+                0
+            },
+            limits,
+        )
     }
 
     /// Whether the job's batch is its key's burst, and so has no other key's events.
     pub(super) fn is_of_burst(&self) -> bool {
-        self.claim.sequence == Sequence::Sorted && self.claim.active.handler.waiting.debounce.is_some()
+        self.claim.sequence == Sequence::Sorted
+            && self.claim.active.handler.waiting.debounce.is_some()
     }
 
     /// How many attempts the claim's next job has had. All that are taken along have had as many.
@@ -76,14 +93,29 @@ impl<'w> Attempt<'w> {
         turn_began: Instant,
         batching: &Batching,
     ) -> (Option<Applied>, usize) {
-        let Self { worker, claim, job, .. } = *self;
-        let slot = claim.active.slots.acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop).await;
-        let _memory = if slot.is_some() { self.take_along(&mut stretch, behind, batching).await } else { None };
+        let Self {
+            worker, claim, job, ..
+        } = *self;
+        let slot = claim
+            .active
+            .slots
+            .acquire_for(claim.own_slots.as_deref(), SLOT_WAIT, &worker.stop)
+            .await;
+        let _memory = if slot.is_some() {
+            self.take_along(&mut stretch, behind, batching).await
+        } else {
+            None
+        };
         let keys: Vec<JobKey> = stretch.jobs.iter().map(|one| one.job.key()).collect();
-        let own = |key: &JobKey| worker.own_claims.register(claim.token.n, Some(ClaimTarget::Job(*key)));
+        let own = |key: &JobKey| {
+            worker
+                .own_claims
+                .register(claim.token.n, Some(ClaimTarget::Job(*key)))
+        };
         let _in_use: Vec<InUse> = keys.iter().map(own).collect();
         let started = if slot.is_some() && may_start(worker, claim) {
-            let started = with_timeout(worker.timeout(), self.start_stretch(&stretch.lane, &keys)).await;
+            let started =
+                with_timeout(worker.timeout(), self.start_stretch(&stretch.lane, &keys)).await;
             outage::noted("claim", &started);
             started.unwrap_or(0)
         } else {
@@ -103,36 +135,75 @@ impl<'w> Attempt<'w> {
 
     /// Adds the claim's next jobs for as long as they fit, and have a small payload and a part. Whichever does not is
     /// left as it is, and gets its own attempt in its turn. Returns the memory for their payloads.
-    async fn take_along(&self, stretch: &mut Stretch<'w>, behind: usize, batching: &Batching) -> Option<Reserved> {
-        let Self { worker, claim, started_at, .. } = *self;
+    async fn take_along(
+        &self,
+        stretch: &mut Stretch<'w>,
+        behind: usize,
+        batching: &Batching,
+    ) -> Option<Reserved> {
+        let Self {
+            worker,
+            claim,
+            started_at,
+            ..
+        } = *self;
         let (behind, memory) = worker.memory.for_small_payloads(behind)?;
         let handler = &claim.active.handler;
         let began = Instant::now();
         let jobs: Vec<&Job> = claim.jobs.iter().take(behind).collect();
-        let reading =
-            async { deliveries::small_payloads(&mut *single(&worker.pool).await?, &jobs, SMALL as i32).await };
+        let reading = async {
+            deliveries::small_payloads(&mut *single(&worker.pool).await?, &jobs, SMALL as i32).await
+        };
         let rows = with_timeout(worker.timeout(), reading).await.ok()?;
         let mut bytes: usize = stretch.parts.iter().map(|part| part.bytes).sum();
         for job in jobs {
-            let job = Job { attempt: job.attempt + 1, ..job.clone() };
-            let stored = rows.get(&job.delivery).and_then(|row| row.open(&worker.data_keys));
+            let job = Job {
+                attempt: job.attempt + 1,
+                ..job.clone()
+            };
+            let stored = rows
+                .get(&job.delivery)
+                .and_then(|row| row.open(&worker.data_keys));
             let Some(mut stored) = stored else { break };
-            if Packed::of_stored(&stored.headers, &stored.body).is_some_and(|it| it.size_up_to(SMALL + 1) > SMALL) {
+            if Packed::of_stored(&stored.headers, &stored.body)
+                .is_some_and(|it| it.size_up_to(SMALL + 1) > SMALL)
+            {
                 break;
             }
-            if (job.run, job.attempt) != (0, 1) && keep_first_key(worker, &job, &mut stored).await.is_err() {
+            if (job.run, job.attempt) != (0, 1)
+                && keep_first_key(worker, &job, &mut stored).await.is_err()
+            {
                 break;
             }
-            let mut delivery = claim.active.under_hold_in_force(event::delivery(stored, &job, handler));
-            if remote::has_history(&job, handler) && remote::add_history(worker, &job, &mut delivery).await.is_err() {
+            let mut delivery = claim
+                .active
+                .under_hold_in_force(event::delivery(stored, &job, handler));
+            if remote::has_history(&job, handler)
+                && remote::add_history(worker, &job, &mut delivery)
+                    .await
+                    .is_err()
+            {
                 break;
             }
-            let attempt = Attempt { worker, claim, job: &job, started_at };
+            let attempt = Attempt {
+                worker,
+                claim,
+                job: &job,
+                started_at,
+            };
             if attempt.runs_alone(&delivery) || began.elapsed() > handler.timeout {
                 break;
             }
-            let (ready, part) = prepare(worker.tracer.as_ref(), &attempt, Arc::new(delivery), batching).await;
-            let Some(part) = part.filter(|part| bytes + part.bytes <= stretch.limits.bytes) else { break };
+            let (ready, part) = prepare(
+                worker.tracer.as_ref(),
+                &attempt,
+                Arc::new(delivery),
+                batching,
+            )
+            .await;
+            let Some(part) = part.filter(|part| bytes + part.bytes <= stretch.limits.bytes) else {
+                break;
+            };
             bytes += part.bytes;
             stretch.jobs.push(ready);
             stretch.parts.push(part);
@@ -145,8 +216,11 @@ impl<'w> Attempt<'w> {
         let mut tx = begin(&self.worker.pool).await?;
         let token = self.claim.token;
         let is_held = lanes::lock_held(&mut tx, lane, token).await?;
-        let started =
-            if is_held { stretches::start(&mut tx, lane, keys, token, self.tried_behind()).await? } else { 0 };
+        let started = if is_held {
+            stretches::start(&mut tx, lane, keys, token, self.tried_behind()).await?
+        } else {
+            0
+        };
         tx.commit().await.map(|()| started as usize)
     }
 
@@ -166,8 +240,14 @@ impl<'w> Attempt<'w> {
         loop {
             let size = most.min(stretch.jobs.len());
             let first = &stretch.jobs[0];
-            let call = Call::Many { batching, parts: &stretch.parts[..size], is_half: most <= behind && size > 1 };
-            let mut result = self.call_batch(&first.job, &first.delivery, first.span(), call).await;
+            let call = Call::Many {
+                batching,
+                parts: &stretch.parts[..size],
+                is_half: most <= behind && size > 1,
+            };
+            let mut result = self
+                .call_batch(&first.job, &first.delivery, first.span(), call)
+                .await;
             let transaction = result.transaction.take();
             let has_published = result.has_published;
             let mut ran = Ran::of(result, self.started_at);
@@ -185,36 +265,75 @@ impl<'w> Attempt<'w> {
                 match done {
                     Ok(applied) if !applied.is_stored() => {
                         let why = "it was not stored, because a job of its batch was cancelled or taken over";
-                        return self.give_up(&stretch, UnclaimReason::Interrupted(why), applied).await;
+                        return self
+                            .give_up(&stretch, UnclaimReason::Interrupted(why), applied)
+                            .await;
                     }
-                    Ok(applied) if stretch.jobs.is_empty() => return self.after_storing(Some(applied)).await,
+                    Ok(applied) if stretch.jobs.is_empty() => {
+                        return self.after_storing(Some(applied)).await;
+                    }
                     Ok(_) if is_last => return self.end_first(stretch, Storing::Own, next).await,
                     Ok(_) if self.may_go_on(began) => continue,
-                    Ok(_) => return self.end_first(stretch, Storing::Shared { jitter }, None).await,
+                    Ok(_) => {
+                        return self
+                            .end_first(stretch, Storing::Shared { jitter }, None)
+                            .await;
+                    }
                     Err(error) => may_split = ran.did_not_commit(error, size),
                 }
             }
-            let is_own = size == 1 || matches!(ran.outcome, Outcome::Deferred { .. } | Outcome::Escaped);
-            let ran = if size == 1 { ran } else { for_all(kind, ran, size) };
-            stretch.jobs[..size].iter_mut().for_each(|one| one.note(ran.clone()));
+            let is_own =
+                size == 1 || matches!(ran.outcome, Outcome::Deferred { .. } | Outcome::Escaped);
+            let ran = if size == 1 {
+                ran
+            } else {
+                for_all(kind, ran, size)
+            };
+            stretch.jobs[..size]
+                .iter_mut()
+                .for_each(|one| one.note(ran.clone()));
             if !is_own && may_split && self.may_go_on(began) {
                 most = size / 2;
                 continue;
             }
             // Events that were only turned away can be taken along again.
             let tried =
-                if matches!(ran.outcome, Outcome::Deferred { .. }) || ran.called == Some(false) { 1 } else { size };
+                if matches!(ran.outcome, Outcome::Deferred { .. }) || ran.called == Some(false) {
+                    1
+                } else {
+                    size
+                };
             self.put_back(&mut stretch, tried).await;
-            return self.end_first(stretch, if is_own { Storing::Own } else { Storing::Shared { jitter } }, None).await;
+            return self
+                .end_first(
+                    stretch,
+                    if is_own {
+                        Storing::Own
+                    } else {
+                        Storing::Shared { jitter }
+                    },
+                    None,
+                )
+                .await;
         }
     }
 
     /// Stores the end of the first job as that of any job in a lane, which ends the claim unless `next` starts.
-    async fn end_first(&self, mut stretch: Stretch<'w>, storing: Storing, next: Option<&Job>) -> Option<Applied> {
+    async fn end_first(
+        &self,
+        mut stretch: Stretch<'w>,
+        storing: Storing,
+        next: Option<&Job>,
+    ) -> Option<Applied> {
         self.put_back(&mut stretch, 1).await;
         let mut first = stretch.jobs.pop()?;
         self.end_span(&mut first);
-        Attempt { job: &first.job, ..*self }.store_member(first.result, storing, next).await
+        Attempt {
+            job: &first.job,
+            ..*self
+        }
+        .store_member(first.result, storing, next)
+        .await
     }
 
     /// Ends the attempts of all jobs but the first. The first `tried` were in the call that failed. A job keeps no
@@ -226,22 +345,35 @@ impl<'w> Attempt<'w> {
             let token = self.claim.token;
             updates.push(if n < tried || one.result.called == Some(true) {
                 let has_escaped = one.result.outcome == Outcome::Escaped;
-                let to =
-                    if has_escaped { Transition::Dead(Death::TransactionEscaped) } else { Transition::Interrupted };
+                let to = if has_escaped {
+                    Transition::Dead(Death::TransactionEscaped)
+                } else {
+                    Transition::Interrupted
+                };
                 self.observe(&mut one, to);
                 self.by_own_claim(&one, to)
             } else {
-                UnclaimReason::NotStarted(Duration::ZERO).update(ClaimTarget::Job(key), token, Some(key))
+                UnclaimReason::NotStarted(Duration::ZERO).update(
+                    ClaimTarget::Job(key),
+                    token,
+                    Some(key),
+                )
             });
         }
         self.insist(&stretch.lane, &updates).await;
     }
 
     /// Requeues all jobs that are left, and ends the claim.
-    async fn give_up(&self, stretch: &Stretch<'w>, reason: UnclaimReason, applied: Applied) -> Option<Applied> {
+    async fn give_up(
+        &self,
+        stretch: &Stretch<'w>,
+        reason: UnclaimReason,
+        applied: Applied,
+    ) -> Option<Applied> {
         let keys = stretch.jobs.iter().map(|one| one.job.key());
-        let updates: Vec<JobUpdate> =
-            keys.map(|key| reason.update(ClaimTarget::Job(key), self.claim.token, Some(key))).collect();
+        let updates: Vec<JobUpdate> = keys
+            .map(|key| reason.update(ClaimTarget::Job(key), self.claim.token, Some(key)))
+            .collect();
         self.insist(&stretch.lane, &updates).await;
         self.after_storing(Some(applied)).await
     }

@@ -30,14 +30,26 @@ impl<'w> Attempt<'w> {
     ) -> Result<Applied, NotStored> {
         let _storing = self.claim.active.stages.enter(Stage::Storing);
         let ahead = size.min(stretch.jobs.len() - 1);
-        let mut updates: Vec<JobUpdate> =
-            stretch.jobs[..ahead].iter().map(|one| self.by_own_claim(one, Transition::Done)).collect();
+        let mut updates: Vec<JobUpdate> = stretch.jobs[..ahead]
+            .iter()
+            .map(|one| self.by_own_claim(one, Transition::Done))
+            .collect();
         let applied = match transaction {
             Some(tx) => {
                 if let Some(last) = stretch.jobs[..size].get(ahead) {
-                    updates.push(Attempt { job: &last.job, ..*self }.update(&last.result, Transition::Done, next));
+                    updates.push(
+                        Attempt {
+                            job: &last.job,
+                            ..*self
+                        }
+                        .update(&last.result, Transition::Done, next),
+                    );
                 }
-                with_timeout(self.worker.timeout(), self.commit_lent(&stretch.lane, &updates, tx)).await?
+                with_timeout(
+                    self.worker.timeout(),
+                    self.commit_lent(&stretch.lane, &updates, tx),
+                )
+                .await?
             }
             None => self.insist(&stretch.lane, &updates).await,
         };
@@ -46,7 +58,11 @@ impl<'w> Attempt<'w> {
             for mut one in stretch.jobs.drain(..updates.len()) {
                 self.observe(&mut one, Transition::Done);
                 self.tell_streak(&one.result.outcome, Transition::Done);
-                Attempt { job: &one.job, ..*self }.tell_waiting(None);
+                Attempt {
+                    job: &one.job,
+                    ..*self
+                }
+                .tell_waiting(None);
             }
         }
         Ok(applied)
@@ -54,18 +70,34 @@ impl<'w> Attempt<'w> {
 
     /// The update that ends a job of a stretch, and leaves its lane claimed.
     pub(super) fn by_own_claim(&self, one: &Ready<'_>, transition: Transition) -> JobUpdate {
-        let update = Attempt { job: &one.job, ..*self }.update(&one.result, transition, None);
-        JobUpdate { target: ClaimTarget::Job(one.job.key()), ..update }
+        let update = Attempt {
+            job: &one.job,
+            ..*self
+        }
+        .update(&one.result, transition, None);
+        JobUpdate {
+            target: ClaimTarget::Job(one.job.key()),
+            ..update
+        }
     }
 
     /// Tells the trace, the metrics and the log how a job's attempt ended.
     pub(super) fn observe(&self, one: &mut Ready<'_>, transition: Transition) {
         self.end_span(one);
-        Attempt { job: &one.job, ..*self }.measure(&one.result, transition);
+        Attempt {
+            job: &one.job,
+            ..*self
+        }
+        .measure(&one.result, transition);
     }
 
     /// Transaction: the handler's writes commit together with all updates.
-    async fn commit_lent(&self, lane: &LaneKey, updates: &[JobUpdate], mut tx: Lent) -> Result<Applied, NotStored> {
+    async fn commit_lent(
+        &self,
+        lane: &LaneKey,
+        updates: &[JobUpdate],
+        mut tx: Lent,
+    ) -> Result<Applied, NotStored> {
         if !handler_tx::take_back(&mut tx, self.claim.token, IDLE_AT_MOST).await? {
             return Err(NotStored::Escaped);
         }
@@ -90,7 +122,9 @@ impl<'w> Attempt<'w> {
                 match self.apply_all(&mut tx, lane, updates).await? {
                     (applied, _) if applied.is_stored() => tx.commit().await.map(|()| applied),
                     // The last try has committed, and its confirmation was lost.
-                    (Applied::Unchanged, 0) if is_retry => tx.rollback().await.map(|()| Applied::Unclaimed),
+                    (Applied::Unchanged, 0) if is_retry => {
+                        tx.rollback().await.map(|()| Applied::Unclaimed)
+                    }
                     (applied, _) => tx.rollback().await.map(|()| applied),
                 }
             };
@@ -98,7 +132,9 @@ impl<'w> Attempt<'w> {
             outage::noted("settle", &stored);
             match stored {
                 Ok(applied) => return applied,
-                Err(error) => refusals += u32::from(ErrorClass::of(&error).is_some_and(ErrorClass::is_final)),
+                Err(error) => {
+                    refusals += u32::from(ErrorClass::of(&error).is_some_and(ErrorClass::is_final))
+                }
             }
             if refusals == REFUSALS {
                 return Applied::Unchanged;
@@ -111,17 +147,36 @@ impl<'w> Attempt<'w> {
 
     /// Returns the state of the claim, and how many updates were applied. The caller must roll back unless that state
     /// is stored. A job leaves the queue only under its lane's claim and with all others, but may always return to it.
-    async fn apply_all(&self, tx: &mut Lent, lane: &LaneKey, updates: &[JobUpdate]) -> sqlx::Result<(Applied, usize)> {
-        let leaves = |update: &&JobUpdate| matches!(update.job, Some((_, Transition::Done | Transition::Dead(_))));
+    async fn apply_all(
+        &self,
+        tx: &mut Lent,
+        lane: &LaneKey,
+        updates: &[JobUpdate],
+    ) -> sqlx::Result<(Applied, usize)> {
+        let leaves = |update: &&JobUpdate| {
+            matches!(
+                update.job,
+                Some((_, Transition::Done | Transition::Dead(_)))
+            )
+        };
         let is_held = lanes::lock_held(tx, lane, self.claim.token).await?;
         let has_leavers = updates.iter().any(|update| leaves(&update));
         if has_leavers && !is_held {
             return Ok((Applied::Fenced, 0));
         }
-        let own = |update: &JobUpdate| if let ClaimTarget::Job(key) = update.target { Some(key) } else { None };
+        let own = |update: &JobUpdate| {
+            if let ClaimTarget::Job(key) = update.target {
+                Some(key)
+            } else {
+                None
+            }
+        };
         let (unhandled, others): (Vec<&JobUpdate>, Vec<&JobUpdate>) =
             updates.iter().filter(leaves).partition(|update| {
-                update.attempt.as_ref().is_some_and(|attempt| attempt.outcome == Outcome::Unhandled.as_str())
+                update
+                    .attempt
+                    .as_ref()
+                    .is_some_and(|attempt| attempt.outcome == Outcome::Unhandled.as_str())
             });
         let unhandled = unhandled.into_iter().filter_map(own).count();
         if unhandled > 0 {
@@ -129,7 +184,9 @@ impl<'w> Attempt<'w> {
         }
         let leaving: Vec<JobKey> = others.into_iter().filter_map(own).collect();
         if !leaving.is_empty() {
-            let die = updates.iter().any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
+            let die = updates
+                .iter()
+                .any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
             stretches::leave(tx, lane, &leaving, die).await?;
         }
         let mut applied = savepoints::apply(tx, &updates.iter().collect::<Vec<_>>()).await?;

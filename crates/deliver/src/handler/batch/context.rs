@@ -68,7 +68,9 @@ impl<E> BatchEvent<E> {
 /// Leaves out the payload, so that it does not get into logs.
 impl<E> fmt::Debug for BatchEvent<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BatchEvent").field("delivery", &self.0.delivery).finish_non_exhaustive()
+        f.debug_struct("BatchEvent")
+            .field("delivery", &self.0.delivery)
+            .finish_non_exhaustive()
     }
 }
 
@@ -135,7 +137,9 @@ impl BatchContext {
 
 impl fmt::Debug for BatchContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BatchContext").field("handler", &self.cx.parts.handler).finish_non_exhaustive()
+        f.debug_struct("BatchContext")
+            .field("handler", &self.cx.parts.handler)
+            .finish_non_exhaustive()
     }
 }
 
@@ -150,7 +154,13 @@ impl<'a> Loan<'a> {
     pub(super) fn of(owner: &'a mut Context) -> Self {
         let stand_in = Context::new(owner.parts.clone());
         let cx = mem::replace(owner, stand_in);
-        Self { owner, batch: BatchContext { cx, published: HashMap::new() } }
+        Self {
+            owner,
+            batch: BatchContext {
+                cx,
+                published: HashMap::new(),
+            },
+        }
     }
 }
 

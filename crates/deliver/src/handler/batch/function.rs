@@ -68,15 +68,27 @@ impl Named {
         E: FromDelivery<Via> + Send + Sync + 'static,
         Via: 'static,
     {
-        let runner = Arc::new(Function::<F, E, Via> { call: function, takes: PhantomData });
-        let batching = Batching { limits, runner: runner.clone() };
-        Handler { batching: Some(batching), ..self.complete(HandlerKind::Rust, runner) }
+        let runner = Arc::new(Function::<F, E, Via> {
+            call: function,
+            takes: PhantomData,
+        });
+        let batching = Batching {
+            limits,
+            runner: runner.clone(),
+        };
+        Handler {
+            batching: Some(batching),
+            ..self.complete(HandlerKind::Rust, runner)
+        }
     }
 
     /// Like [`Named::run_batch`], for a closure that captures values and returns its future in a box.
     pub fn run_batch_boxed<F, E, Via>(self, limits: Batch, closure: F) -> Handler
     where
-        F: for<'a> Fn(&'a [BatchEvent<E>], &'a mut BatchContext) -> BoxFuture<'a, Result<(), HandlerError>>,
+        F: for<'a> Fn(
+            &'a [BatchEvent<E>],
+            &'a mut BatchContext,
+        ) -> BoxFuture<'a, Result<(), HandlerError>>,
         F: Send + Sync + 'static,
         E: FromDelivery<Via> + Send + Sync + 'static,
         Via: 'static,
@@ -97,24 +109,41 @@ where
     E: FromDelivery<Via> + Send + Sync + 'static,
     Via: 'static,
 {
-    fn prepare<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
+    fn prepare<'a>(
+        &'a self,
+        cx: &'a mut Context,
+    ) -> BoxFuture<'a, Result<Option<Part>, HandlerError>> {
         Box::pin(async move {
             let value = Arc::new(Prepared::new(E::from_delivery(cx.delivery())?, cx));
             Ok(Some(Part {
                 value,
-                bytes: hookgate_base::unpack::size(&cx.delivery().facts.headers, &cx.delivery().facts.body),
+                bytes: hookgate_base::unpack::size(
+                    &cx.delivery().facts.headers,
+                    &cx.delivery().facts.body,
+                ),
             }))
         })
     }
 
-    fn run_many<'a>(&'a self, parts: &'a [Part], cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>> {
+    fn run_many<'a>(
+        &'a self,
+        parts: &'a [Part],
+        cx: &'a mut Context,
+    ) -> BoxFuture<'a, Result<(), HandlerError>> {
         Box::pin(async move {
-            let events: Vec<BatchEvent<E>> = Part::values::<Prepared<E>>(parts)?.into_iter().map(BatchEvent).collect();
+            let events: Vec<BatchEvent<E>> = Part::values::<Prepared<E>>(parts)?
+                .into_iter()
+                .map(BatchEvent)
+                .collect();
             let mut loan = Loan::of(cx);
-            let running: BoxFuture<'_, Result<(), HandlerError>> = Box::pin(self.call.call(&events, &mut loan.batch));
+            let running: BoxFuture<'_, Result<(), HandlerError>> =
+                Box::pin(self.call.call(&events, &mut loan.batch));
             let ended = running.await;
             drop(loan);
-            if events.iter().any(|event| event.0.reaches_out.load(Ordering::Relaxed)) {
+            if events
+                .iter()
+                .any(|event| event.0.reaches_out.load(Ordering::Relaxed))
+            {
                 // Taking the key is how a context learns that another system may have been called.
                 cx.idempotency_key();
             }

@@ -27,14 +27,22 @@ pub struct Batch {
 
 impl Default for Batch {
     fn default() -> Self {
-        Self { events: 100, bytes: 1 << 20, wait: Duration::from_millis(100) }
+        Self {
+            events: 100,
+            bytes: 1 << 20,
+            wait: Duration::from_millis(100),
+        }
     }
 }
 
 #[doc(hidden)]
 impl From<&BatchSettings> for Batch {
     fn from(settings: &BatchSettings) -> Self {
-        Self { events: settings.events, bytes: settings.bytes.0, wait: settings.wait }
+        Self {
+            events: settings.events,
+            bytes: settings.bytes.0,
+            wait: settings.wait,
+        }
     }
 }
 
@@ -63,7 +71,11 @@ impl Batch {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         batch_events(&self.events).map_err(|why| ("the batch's `events`", why.into()))?;
         batch_wait(&self.wait).map_err(|why| ("the batch's `wait`", why.into()))?;
-        if self.bytes == 0 { Err(("the batch's `bytes`", "must not be zero".to_owned())) } else { Ok(()) }
+        if self.bytes == 0 {
+            Err(("the batch's `bytes`", "must not be zero".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -79,7 +91,10 @@ impl Part {
     /// The values of these parts.
     pub fn values<T: Any + Send + Sync>(parts: &[Self]) -> Result<Vec<Arc<T>>, HandlerError> {
         let foreign = |_| HandlerError::because("another handler prepared this event");
-        parts.iter().map(|part| Arc::clone(&part.value).downcast::<T>().map_err(foreign)).collect()
+        parts
+            .iter()
+            .map(|part| Arc::clone(&part.value).downcast::<T>().map_err(foreign))
+            .collect()
     }
 }
 
@@ -87,10 +102,17 @@ impl Part {
 /// guard.
 pub trait RunMany: Send + Sync {
     /// Does all that concerns the context's event alone, and has no effect. `None` if the event needs no more.
-    fn prepare<'a>(&'a self, cx: &'a mut Context) -> BoxFuture<'a, Result<Option<Part>, HandlerError>>;
+    fn prepare<'a>(
+        &'a self,
+        cx: &'a mut Context,
+    ) -> BoxFuture<'a, Result<Option<Part>, HandlerError>>;
 
     /// Handles all of these parts, or fails. They are of one source, and the context is that of the first.
-    fn run_many<'a>(&'a self, parts: &'a [Part], cx: &'a mut Context) -> BoxFuture<'a, Result<(), HandlerError>>;
+    fn run_many<'a>(
+        &'a self,
+        parts: &'a [Part],
+        cx: &'a mut Context,
+    ) -> BoxFuture<'a, Result<(), HandlerError>>;
 }
 
 /// How a handler takes many events.
@@ -107,5 +129,9 @@ pub enum Call<'a> {
     /// To prepare the context's event, and to leave the part here.
     Prepare(&'a Batching, &'a mut Option<Part>),
     /// To handle these parts. With `is_half`, they are several events of a batch that has just failed.
-    Many { batching: &'a Batching, parts: &'a [Part], is_half: bool },
+    Many {
+        batching: &'a Batching,
+        parts: &'a [Part],
+        is_half: bool,
+    },
 }

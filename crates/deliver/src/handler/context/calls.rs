@@ -30,11 +30,23 @@ impl Context {
     pub fn dependency(&self, name: impl Into<String>) -> Dependency {
         self.reaches_out.store(true, Ordering::Relaxed);
         let name = names::of_dependency(name.into());
-        let endpoint = self.parts.delivery.facts.envelope.customer(&self.parts.delivery.facts.source);
+        let endpoint = self
+            .parts
+            .delivery
+            .facts
+            .envelope
+            .customer(&self.parts.delivery.facts.source);
         let breakers = self.parts.breakers.clone();
         let by = self.parts.token;
         let repeats_failure = self.repeats_failure;
-        Dependency { name, breakers, by, endpoint, left: self.left(), repeats_failure }
+        Dependency {
+            name,
+            breakers,
+            by,
+            endpoint,
+            left: self.left(),
+            repeats_failure,
+        }
     }
 
     /// Registers a step. Fails if its name is invalid or already used in this run, or if `cx.tx()` was called before.
@@ -70,9 +82,14 @@ impl Context {
 
     /// Whether a person has allowed this job to run. That says nothing about a call whose outcome is unknown.
     pub(in crate::handler) async fn is_approved(&self) -> Result<bool, HandlerError> {
-        let Some(pool) = &self.parts.pool else { return Ok(false) };
-        let is_approved =
-            self.patiently(async { holds::is_approved(&mut *single(pool).await?, self.parts.job).await }).await?;
+        let Some(pool) = &self.parts.pool else {
+            return Ok(false);
+        };
+        let is_approved = self
+            .patiently(async {
+                holds::is_approved(&mut *single(pool).await?, self.parts.job).await
+            })
+            .await?;
         if is_approved {
             self.use_approval().await?;
         }
@@ -81,7 +98,9 @@ impl Context {
 
     /// Call this before acting on an approval, so that a failover or a restore can't revive the approval unnoticed.
     pub(in crate::handler) async fn use_approval(&self) -> Result<(), HandlerError> {
-        let (Some(continuity), Some(pool)) = (&self.parts.continuity, &self.parts.pool) else { return Ok(()) };
+        let (Some(continuity), Some(pool)) = (&self.parts.continuity, &self.parts.pool) else {
+            return Ok(());
+        };
         self.patiently(Box::pin(continuity.raise(pool))).await
     }
 
@@ -92,7 +111,8 @@ impl Context {
             return self.notes.sent;
         }
         let has_steps = !locked(&self.steps).is_empty();
-        (has_steps || (self.reaches_out.load(Ordering::Relaxed) && *outcome != Outcome::Permanent)).then_some(true)
+        (has_steps || (self.reaches_out.load(Ordering::Relaxed) && *outcome != Outcome::Permanent))
+            .then_some(true)
     }
 }
 
@@ -101,17 +121,24 @@ impl Context {
 pub impl Context {
     /// Tells `status` that a forward repeats a call which may have taken effect, because its lookup found nothing.
     async fn note_resent(&self, handler: &str) -> Result<(), HandlerError> {
-        let Some(pool) = &self.parts.pool else { return Ok(()) };
-        self.patiently(async { notices::note_resent(&mut *single(pool).await?, handler, &self.idempotency_key).await })
-            .await
+        let Some(pool) = &self.parts.pool else {
+            return Ok(());
+        };
+        self.patiently(async {
+            notices::note_resent(&mut *single(pool).await?, handler, &self.idempotency_key).await
+        })
+        .await
     }
 
     /// Summarizes this job's earlier attempts. If the job was approved, only the attempts since the last approval
     /// count.
     async fn earlier(&self) -> Result<attempts::EarlierAttempts, HandlerError> {
-        let Some(pool) = &self.parts.pool else { return Ok(attempts::EarlierAttempts::default()) };
-        let earlier =
-            self.patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await }).await?;
+        let Some(pool) = &self.parts.pool else {
+            return Ok(attempts::EarlierAttempts::default());
+        };
+        let earlier = self
+            .patiently(async { attempts::earlier(&mut *single(pool).await?, self.parts.job).await })
+            .await?;
         if earlier.is_approved {
             self.use_approval().await?;
         }
@@ -121,7 +148,13 @@ pub impl Context {
 
 /// Derives the idempotency key.
 pub fn downstream_key(delivery: &Delivery, handler: &str, intent: u32) -> Uuid {
-    keys::downstream(delivery.facts.origin, delivery.facts.id, delivery.facts.event, handler, intent)
+    keys::downstream(
+        delivery.facts.origin,
+        delivery.facts.id,
+        delivery.facts.event,
+        handler,
+        intent,
+    )
 }
 
 #[cfg(test)]
@@ -132,14 +165,32 @@ mod tests {
     #[test]
     fn the_downstream_key_hangs_on_the_work_and_on_nothing_else() {
         let key = downstream_key(&sample(), "credit", 0);
-        let replayed = Delivery::of(DeliveryFacts { replay: true, sequence: Some(9), ..sample().into_facts() });
-        assert_eq!(key, downstream_key(&replayed, "credit", 0), "a replay is the same work");
+        let replayed = Delivery::of(DeliveryFacts {
+            replay: true,
+            sequence: Some(9),
+            ..sample().into_facts()
+        });
+        assert_eq!(
+            key,
+            downstream_key(&replayed, "credit", 0),
+            "a replay is the same work"
+        );
         let others = [
             downstream_key(&sample(), "credit2", 0),
             downstream_key(&sample(), "credit", 1),
-            downstream_key(&Delivery::of(DeliveryFacts { event: 1, ..sample().into_facts() }), "credit", 0),
             downstream_key(
-                &Delivery::of(DeliveryFacts { id: Uuid::from_u128(7), ..sample().into_facts() }),
+                &Delivery::of(DeliveryFacts {
+                    event: 1,
+                    ..sample().into_facts()
+                }),
+                "credit",
+                0,
+            ),
+            downstream_key(
+                &Delivery::of(DeliveryFacts {
+                    id: Uuid::from_u128(7),
+                    ..sample().into_facts()
+                }),
                 "credit",
                 0,
             ),
@@ -149,6 +200,9 @@ mod tests {
 
     #[test]
     fn the_downstream_key_never_changes_between_releases() {
-        assert_eq!(downstream_key(&sample(), "credit", 0).to_string(), "ff691bb1-9d39-863e-9103-9a7d14692a77");
+        assert_eq!(
+            downstream_key(&sample(), "credit", 0).to_string(),
+            "ff691bb1-9d39-863e-9103-9a7d14692a77"
+        );
     }
 }

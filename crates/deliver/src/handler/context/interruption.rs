@@ -19,7 +19,9 @@ impl Interruption {
     /// Waits for the request, for ever if there can be none. Once this has returned, the attempt is recorded as
     /// interrupted, whatever the handler returns.
     pub async fn heed(this: Option<&Self>) {
-        let Some(this) = this else { return std::future::pending().await };
+        let Some(this) = this else {
+            return std::future::pending().await;
+        };
         this.asked.cancelled().await;
         this.is_heeded.store(true, Ordering::Relaxed);
     }

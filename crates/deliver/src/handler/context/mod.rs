@@ -88,7 +88,9 @@ pub struct Notes {
 impl Notes {
     /// Whether another process may have taken the job since this attempt began, as after a freeze.
     pub fn may_have_lost_claim(&self) -> bool {
-        self.lease.as_ref().is_some_and(|(heartbeats, began)| !heartbeats.cover(*began))
+        self.lease
+            .as_ref()
+            .is_some_and(|(heartbeats, began)| !heartbeats.cover(*began))
     }
 }
 
@@ -179,7 +181,10 @@ where
 
     /// A context with a transaction that the caller has opened.
     fn within(parts: ContextParts, transaction: sqlx::Transaction<'static, Postgres>) -> Self {
-        Self { transaction: Some(transaction), ..Self::new(parts) }
+        Self {
+            transaction: Some(transaction),
+            ..Self::new(parts)
+        }
     }
 
     fn notes(&self) -> &Notes {
@@ -196,7 +201,9 @@ where
 
     /// The time left until the attempt times out.
     fn left(&self) -> Duration {
-        self.parts.deadline.saturating_duration_since(Instant::now())
+        self.parts
+            .deadline
+            .saturating_duration_since(Instant::now())
     }
 
     /// Leaves at least this much time for queries, after a script has used up the attempt's.

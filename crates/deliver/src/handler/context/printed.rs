@@ -45,15 +45,25 @@ impl Printed {
     /// The output as text that Postgres can store, or `None` if there is none. What is not UTF-8 becomes U+FFFD.
     pub fn text(&self) -> Option<String> {
         let mut tail = locked(&self.0);
-        let Tail { bytes, left_out, .. } = &mut *tail;
+        let Tail {
+            bytes, left_out, ..
+        } = &mut *tail;
         let bytes = &*bytes.make_contiguous();
         let text = |bytes: &[u8]| storable(&String::from_utf8_lossy(bytes), usize::MAX);
         if *left_out == 0 {
             return (!bytes.is_empty()).then(|| text(bytes));
         }
         // The cut may have split a character.
-        let split = bytes.iter().take(3).take_while(|byte| **byte & 0xc0 == 0x80).count();
-        Some(format!("[{} earlier bytes are left out]\n{}", left_out.saturating_add(split), text(&bytes[split..])))
+        let split = bytes
+            .iter()
+            .take(3)
+            .take_while(|byte| **byte & 0xc0 == 0x80)
+            .count();
+        Some(format!(
+            "[{} earlier bytes are left out]\n{}",
+            left_out.saturating_add(split),
+            text(&bytes[split..])
+        ))
     }
 }
 
@@ -79,13 +89,20 @@ mod tests {
     #[test]
     fn any_bytes_become_text() {
         assert_eq!(text_of(&[b""]), None);
-        assert_eq!(text_of(&[b"a\0\xff\xc3", b"\xa9"]).as_deref(), Some("a\u{2400}\u{fffd}é"));
+        assert_eq!(
+            text_of(&[b"a\0\xff\xc3", b"\xa9"]).as_deref(),
+            Some("a\u{2400}\u{fffd}é")
+        );
     }
 
     #[test]
     fn the_end_is_kept_from_a_whole_character_on() {
         let long = "é".repeat(KEPT);
-        let expected = format!("[{} earlier bytes are left out]\n{}!", KEPT + 5, "é".repeat(KEPT / 2 - 1));
+        let expected = format!(
+            "[{} earlier bytes are left out]\n{}!",
+            KEPT + 5,
+            "é".repeat(KEPT / 2 - 1)
+        );
         assert_eq!(text_of(&[b"abc", long.as_bytes(), b"!"]), Some(expected));
     }
 }

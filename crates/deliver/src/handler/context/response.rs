@@ -22,13 +22,19 @@ impl Context {
     /// - The body has more than 256 kB.
     ///
     /// If the status is 400 or above, most providers send the event again. They then get the same response.
-    pub fn respond(&mut self, status: u16, content_type: &str, body: impl Into<Bytes>) -> Result<(), HandlerError> {
+    pub fn respond(
+        &mut self,
+        status: u16,
+        content_type: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<(), HandlerError> {
         if !self.parts.responds {
             return Err(HandlerError::permanently(
                 "cx.respond in a handler that does not respond: add .respond() to the handler's definition",
             ));
         }
-        self.notes.answer = Some(answer(status, content_type, body.into()).map_err(HandlerError::permanently)?);
+        self.notes.answer =
+            Some(answer(status, content_type, body.into()).map_err(HandlerError::permanently)?);
         Ok(())
     }
 
@@ -53,13 +59,25 @@ fn answer(status: u16, content_type: &str, body: Bytes) -> Result<Answer, String
     let status = StatusCode::from_u16(status)
         .ok()
         .filter(|status| status.is_success() || status.is_client_error())
-        .ok_or_else(|| format!("cx.respond with status {status}: the status must be 200 to 299 or 400 to 499"))?;
+        .ok_or_else(|| {
+            format!("cx.respond with status {status}: the status must be 200 to 299 or 400 to 499")
+        })?;
     if body.len() > LARGEST {
-        return Err(format!("cx.respond with {} bytes: the body may have at most {} kB", body.len(), LARGEST / 1024));
+        return Err(format!(
+            "cx.respond with {} bytes: the body may have at most {} kB",
+            body.len(),
+            LARGEST / 1024
+        ));
     }
     let content_type = HeaderValue::from_str(content_type)
         .ok()
         .filter(|text| text.as_bytes().contains(&b'/'))
-        .ok_or_else(|| "cx.respond with an invalid content type: write one such as application/json".to_owned())?;
-    Ok(Answer { status, headers: [(CONTENT_TYPE, content_type)].into_iter().collect(), body })
+        .ok_or_else(|| {
+            "cx.respond with an invalid content type: write one such as application/json".to_owned()
+        })?;
+    Ok(Answer {
+        status,
+        headers: [(CONTENT_TYPE, content_type)].into_iter().collect(),
+        body,
+    })
 }

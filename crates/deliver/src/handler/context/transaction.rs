@@ -42,7 +42,9 @@ impl Context {
     async fn open(&self) -> Result<sqlx::Transaction<'static, Postgres>, HandlerError> {
         let parts = &self.parts;
         let Some(pool) = &parts.pool else {
-            return Err(HandlerError::permanently("this handler runs without a database"));
+            return Err(HandlerError::permanently(
+                "this handler runs without a database",
+            ));
         };
         let mark = handler_tx::mark(parts.token, self.left());
         match &self.handlers_pool {
@@ -57,11 +59,17 @@ impl Context {
         &self,
         work: impl Future<Output = sqlx::Result<T>>,
     ) -> Result<T, HandlerError> {
-        let _demand = self.handlers_pool.as_ref().map(|handlers| handlers.demand());
+        let _demand = self
+            .handlers_pool
+            .as_ref()
+            .map(|handlers| handlers.demand());
         self.in_time(work).await
     }
 
-    async fn in_time<T>(&self, work: impl Future<Output = sqlx::Result<T>>) -> Result<T, HandlerError> {
+    async fn in_time<T>(
+        &self,
+        work: impl Future<Output = sqlx::Result<T>>,
+    ) -> Result<T, HandlerError> {
         let Ok(done) = tokio::time::timeout(self.left().mul_f64(TX_SHARE), work).await else {
             outage::failed("transaction", &sqlx::Error::PoolTimedOut);
             let why = "no connection for `cx.tx()` or `cx.step()` became available in time: raise \

@@ -42,9 +42,16 @@ impl Draft {
     ) -> Result<Self, DraftError> {
         let is_usable = |c: char| !c.is_control() && !c.is_whitespace();
         if topic.is_empty() || topic.len() > LONGEST_TOPIC || !topic.chars().all(is_usable) {
-            return Err(DraftError::Topic(topic[..topic.floor_char_boundary(2 * LONGEST_TOPIC)].to_owned()));
+            return Err(DraftError::Topic(
+                topic[..topic.floor_char_boundary(2 * LONGEST_TOPIC)].to_owned(),
+            ));
         }
-        Ok(Self { topic, payload, key, name })
+        Ok(Self {
+            topic,
+            payload,
+            key,
+            name,
+        })
     }
 
     /// A pull worker's message. Such a worker must not start the compensations of other handlers.
@@ -64,7 +71,11 @@ impl Draft {
     }
 
     /// Completes the messages of one run of a pull handler's job.
-    pub fn all(drafts: Vec<Self>, cause: &Delivery, handler: &str) -> Result<Vec<Message>, HandlerError> {
+    pub fn all(
+        drafts: Vec<Self>,
+        cause: &Delivery,
+        handler: &str,
+    ) -> Result<Vec<Message>, HandlerError> {
         let job = downstream_key(cause, handler, 0);
         let mut ids = MessageIds::default();
         let complete = |draft: Self| {
@@ -75,18 +86,43 @@ impl Draft {
     }
 
     pub(super) fn content(&self) -> MessageContent<'_> {
-        let Self { topic, payload, key, name } = self;
-        MessageContent { topic, key: key.as_deref(), payload, name: name.as_deref() }
+        let Self {
+            topic,
+            payload,
+            key,
+            name,
+        } = self;
+        MessageContent {
+            topic,
+            key: key.as_deref(),
+            payload,
+            name: name.as_deref(),
+        }
     }
 
     /// Adds what a message inherits from the event that is being handled. Fails if the chain of messages gets too long.
     pub(super) fn complete(self, id: Uuid, cause: &Delivery) -> Result<Message, HandlerError> {
-        let Self { topic, payload, key, .. } = self;
-        let received = || cause.facts.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
+        let Self {
+            topic,
+            payload,
+            key,
+            ..
+        } = self;
+        let received = || {
+            cause
+                .facts
+                .headers
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_bytes()))
+        };
         // Handling a message can publish another message, and so on. To detect endless loops, a header counts the
         // messages in such a chain. Trust the header only on outbox messages, where hookgate wrote it. On a webhook,
         // the sender could forge the header.
-        let before = if cause.facts.source == OUTBOX { hops::messages_so_far(received()) } else { 0 };
+        let before = if cause.facts.source == OUTBOX {
+            hops::messages_so_far(received())
+        } else {
+            0
+        };
         if before >= hops::MOST_MESSAGES {
             let why = format!(
                 "`{topic}` would be message {} in a row, each published while handling the previous message. The \

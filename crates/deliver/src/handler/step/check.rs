@@ -35,7 +35,10 @@ tokio::task_local! {
 /// What a step's `verify` has found.
 pub(crate) enum Finding {
     /// The call took effect. `undo` is the message that undoes it.
-    Effect { result: Vec<u8>, undo: Option<Message> },
+    Effect {
+        result: Vec<u8>,
+        undo: Option<Message>,
+    },
     /// The call had no effect, and can't have one any more.
     NoEffect,
     /// The call may still be at work. Ask again after this time.
@@ -61,19 +64,31 @@ pub(crate) async fn check_call(
 ) -> Result<Finding, HandlerError> {
     let (findings, mut found) = unbounded_channel();
     let left = cx.left();
-    let run = CHECK.scope(Check { step, quiet, findings }, async move {
-        tokio::select! {
-            biased;
-            Some(finding) = found.recv() => finding,
-            ended = handler.runner.run(&mut cx) => {
-                ended?;
-                Err(HandlerError::permanently("the handler no longer reaches the step"))
+    let run = CHECK.scope(
+        Check {
+            step,
+            quiet,
+            findings,
+        },
+        async move {
+            tokio::select! {
+                biased;
+                Some(finding) = found.recv() => finding,
+                ended = handler.runner.run(&mut cx) => {
+                    ended?;
+                    Err(HandlerError::permanently("the handler no longer reaches the step"))
+                }
             }
-        }
-    });
-    match AssertUnwindSafe(tokio::time::timeout(left, run)).catch_unwind().await {
+        },
+    );
+    match AssertUnwindSafe(tokio::time::timeout(left, run))
+        .catch_unwind()
+        .await
+    {
         Ok(Ok(finding)) => finding,
-        Ok(Err(_)) => Err(HandlerError::because("`.verify(…)` was not reached, or did not answer in time")),
+        Ok(Err(_)) => Err(HandlerError::because(
+            "`.verify(…)` was not reached, or did not answer in time",
+        )),
         Err(_) => Err(HandlerError::because("the handler panicked")),
     }
 }
@@ -95,18 +110,26 @@ impl Check {
     ) -> Result<T, HandlerError> {
         while wanted.key != self.step {
             match cx.patiently(cx.journal().peek(wanted)).await? {
-                StepState::Ended(result) | StepState::Undone(result) => return read(wanted.name, &result),
+                StepState::Ended(result) | StepState::Undone(result) => {
+                    return read(wanted.name, &result);
+                }
                 StepState::Spent => wanted.key = next_key(wanted.key),
                 // Don't fail: the step in question may run beside this one, as in `try_join!`.
-                StepState::Begun(_) | StepState::Busy | StepState::OtherInput => return pending().await,
+                StepState::Begun(_) | StepState::Busy | StepState::OtherInput => {
+                    return pending().await;
+                }
             }
         }
         let answer = match verify {
             Some(verify) => verify(wanted.key.to_string()).await,
-            None => Err(HandlerError::permanently("the step no longer has `.verify(…)`")),
+            None => Err(HandlerError::permanently(
+                "the step no longer has `.verify(…)`",
+            )),
         };
         // The receiver is gone only if this run is being dropped.
-        let _ = self.findings.send(answer.and_then(|found| self.finding(found, wanted, undo, wait)));
+        let _ = self
+            .findings
+            .send(answer.and_then(|found| self.finding(found, wanted, undo, wait)));
         pending().await
     }
 
@@ -118,12 +141,19 @@ impl Check {
         wait: Duration,
     ) -> Result<Finding, HandlerError> {
         let Some(found) = found else {
-            let pause = if self.quiet < 0.0 { Some(RUNNING) } else { lookup_wait::pause(wait, self.quiet) };
+            let pause = if self.quiet < 0.0 {
+                Some(RUNNING)
+            } else {
+                lookup_wait::pause(wait, self.quiet)
+            };
             return Ok(pause.map_or(Finding::NoEffect, Finding::TooEarly));
         };
         let unwritable = |error| unwritable(wanted.name, &error);
         let result = serde_json::to_vec(&found).map_err(unwritable)?;
-        let undo = undo.map(|undo| undo.message(wanted, &result)).transpose().map_err(unwritable)?;
+        let undo = undo
+            .map(|undo| undo.message(wanted, &result))
+            .transpose()
+            .map_err(unwritable)?;
         Ok(Finding::Effect { result, undo })
     }
 }

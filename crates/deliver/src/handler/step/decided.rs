@@ -23,8 +23,11 @@ pub(super) async fn about<T: DeserializeOwned>(
     name: &str,
     key: Uuid,
 ) -> Result<Option<Decided<T>>, HandlerError> {
-    let Journal::Stored { pool, data_keys } = cx.journal() else { return Ok(None) };
-    let reading = async { decisions::about_step(&mut *single(pool).await?, data_keys, cx.job(), key).await };
+    let Journal::Stored { pool, data_keys } = cx.journal() else {
+        return Ok(None);
+    };
+    let reading =
+        async { decisions::about_step(&mut *single(pool).await?, data_keys, cx.job(), key).await };
     let result = match cx.patiently(reading).await? {
         None => return Ok(None),
         Some(Decided::Repeat) => {

@@ -14,7 +14,10 @@ use crate::internal::*;
 const BUSY: Duration = Duration::from_secs(1);
 
 pub(super) fn busy(name: &str) -> HandlerError {
-    HandlerError::deferred(BUSY, format!("another job makes the call of step `{name}` now"))
+    HandlerError::deferred(
+        BUSY,
+        format!("another job makes the call of step `{name}` now"),
+    )
 }
 
 pub(super) fn unknown(name: &str, key: Uuid, begun: Begun) -> HandlerError {
@@ -45,7 +48,10 @@ pub(super) fn undone(name: &str) -> HandlerError {
 }
 
 pub(super) fn being_undone(name: &str, pause: Duration) -> HandlerError {
-    HandlerError::deferred(pause, format!("step `{name}` waits until the compensation of its earlier call has ended"))
+    HandlerError::deferred(
+        pause,
+        format!("step `{name}` waits until the compensation of its earlier call has ended"),
+    )
 }
 
 /// `message` is the delivery of the compensation whose job is dead.

@@ -26,7 +26,17 @@ const UNDOING: (f64, f64) = (1.0, 60.0);
 
 impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
     pub(super) async fn run(self) -> Result<T, HandlerError> {
-        let Self { cx, name, call, verify, undo, intent, input, key_ttl, verify_wait } = self;
+        let Self {
+            cx,
+            name,
+            call,
+            verify,
+            undo,
+            intent,
+            input,
+            key_ttl,
+            verify_wait,
+        } = self;
         cx.enter(&name)?;
         let undo = match undo {
             Some((handler, payload)) => Some(undoable(cx, &name, handler, payload).await?),
@@ -39,10 +49,17 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             None => None,
         };
         let key = first_key(cx, &name, intent.as_ref());
-        let input = input.transpose().map_err(|error| errors::unwritable_input(&name, &error))?;
+        let input = input
+            .transpose()
+            .map_err(|error| errors::unwritable_input(&name, &error))?;
         let mut wanted = StepRequest {
             key,
-            owner: keys::of_job(cx.delivery().id(), cx.delivery().facts.event, &cx.parts.handler, cx.parts.intent),
+            owner: keys::of_job(
+                cx.delivery().id(),
+                cx.delivery().facts.event,
+                &cx.parts.handler,
+                cx.parts.intent,
+            ),
             job: cx.job(),
             name: &name,
             input: input.map(|input| fingerprint(key, input)),
@@ -51,7 +68,9 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
             verifies: verify.is_some(),
         };
         if let Some(check) = Check::current() {
-            return check.step(cx, wanted, undo.as_ref(), verify, verify_wait).await;
+            return check
+                .step(cx, wanted, undo.as_ref(), verify, verify_wait)
+                .await;
         }
         let begun = loop {
             match cx.patiently(cx.journal().begin(wanted, cx.left())).await? {
@@ -59,7 +78,10 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 StepState::Spent => wanted.key = after_compensation(cx, wanted).await?,
                 StepState::Ended(result) => {
                     let state = match &undo {
-                        Some(undo) => cx.patiently(cx.journal().rely(wanted, result, undo)).await?,
+                        Some(undo) => {
+                            cx.patiently(cx.journal().rely(wanted, result, undo))
+                                .await?
+                        }
                         None => StepState::Ended(result),
                     };
                     return ended(wanted, state);
@@ -80,7 +102,8 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
                 Err(error) => Some(Err(error)),
             },
             (true, Some(verify)) => match verify(key.to_string()).await.transpose() {
-                None => lookup_wait::pause(verify_wait, begun.quiet).map(|pause| Err(errors::too_early(&name, pause))),
+                None => lookup_wait::pause(verify_wait, begun.quiet)
+                    .map(|pause| Err(errors::too_early(&name, pause))),
                 found => found,
             },
         };
@@ -96,12 +119,16 @@ impl<T: Serialize + DeserializeOwned + Send> Step<'_, T> {
         };
         match made {
             Ok(value) => {
-                let result = serde_json::to_vec(&value).map_err(|error| unwritable(&name, &error))?;
-                let state = cx.patiently(cx.journal().finish(wanted, result, undo.as_ref())).await?;
+                let result =
+                    serde_json::to_vec(&value).map_err(|error| unwritable(&name, &error))?;
+                let state = cx
+                    .patiently(cx.journal().finish(wanted, result, undo.as_ref()))
+                    .await?;
                 ended(wanted, state)
             }
             Err(error) => {
-                let is_refused = begun.starts == 1 && !wanted.verifies && error.outcome() == Outcome::Permanent;
+                let is_refused =
+                    begun.starts == 1 && !wanted.verifies && error.outcome() == Outcome::Permanent;
                 let left = match (is_called, is_refused) {
                     (false, _) => Left::Uncalled,
                     (true, false) => Left::Unanswered,
@@ -122,7 +149,15 @@ fn first_key(cx: &Context, name: &str, intent: Option<&(String, String)>) -> Uui
         None => keys::of_step(cx.downstream_key, name),
         Some((scope, business_key)) => {
             let number = cx.parts.intent.to_be_bytes();
-            keys::derived("hookgate intent 1", &[scope.as_bytes(), business_key.as_bytes(), name.as_bytes(), &number])
+            keys::derived(
+                "hookgate intent 1",
+                &[
+                    scope.as_bytes(),
+                    business_key.as_bytes(),
+                    name.as_bytes(),
+                    &number,
+                ],
+            )
         }
     }
 }
@@ -137,8 +172,15 @@ pub(super) fn next_key(undone: Uuid) -> Uuid {
 /// compensation that goes by the business key could undo the wrong one.
 async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uuid, HandlerError> {
     match cx.patiently(cx.journal().undoing(wanted.key)).await? {
-        Undoing { dead: Some(message), .. } => Err(errors::not_undone(wanted.name, message)),
-        Undoing { is_unfinished: true, ago, .. } => {
+        Undoing {
+            dead: Some(message),
+            ..
+        } => Err(errors::not_undone(wanted.name, message)),
+        Undoing {
+            is_unfinished: true,
+            ago,
+            ..
+        } => {
             let pause = Duration::from_secs_f64((ago / 10.0).clamp(UNDOING.0, UNDOING.1));
             Err(errors::being_undone(wanted.name, pause))
         }
@@ -149,7 +191,10 @@ async fn after_compensation(cx: &Context, wanted: StepRequest<'_>) -> Result<Uui
 fn fingerprint(key: Uuid, mut input: serde_json::Value) -> Uuid {
     // A `HashMap` has another order in each process, and a feature of serde_json would keep that order.
     input.sort_all_objects();
-    keys::derived("hookgate input 1", &[key.as_bytes(), input.to_string().as_bytes()])
+    keys::derived(
+        "hookgate input 1",
+        &[key.as_bytes(), input.to_string().as_bytes()],
+    )
 }
 
 /// Prepares a step's compensation, and fails if the compensation handler is not registered. This runs before the step
@@ -178,19 +223,28 @@ async fn undoable(
     Ok(undo)
 }
 
-fn ended<T: DeserializeOwned>(wanted: StepRequest<'_>, state: StepState) -> Result<T, HandlerError> {
+fn ended<T: DeserializeOwned>(
+    wanted: StepRequest<'_>,
+    state: StepState,
+) -> Result<T, HandlerError> {
     let name = wanted.name;
     match state {
         StepState::Ended(result) => read(name, &result),
         StepState::Undone(_) | StepState::Spent => Err(undone(name)),
-        StepState::OtherInput => Err(errors::other_input(name, wanted.key, wanted.shared_since.is_some())),
+        StepState::OtherInput => Err(errors::other_input(
+            name,
+            wanted.key,
+            wanted.shared_since.is_some(),
+        )),
         StepState::Begun(_) | StepState::Busy => Err(errors::busy(name)),
     }
 }
 
 pub(super) fn read<T: DeserializeOwned>(name: &str, result: &[u8]) -> Result<T, HandlerError> {
     if result.is_empty() {
-        let why = format!("the result of step `{name}` was erased with its delivery, and the call is not made again");
+        let why = format!(
+            "the result of step `{name}` was erased with its delivery, and the call is not made again"
+        );
         return Err(HandlerError::permanently(why));
     }
     from_json(result, "").map_err(|why| {

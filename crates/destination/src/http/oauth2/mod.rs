@@ -41,7 +41,10 @@ impl Tokens {
         forward: &ForwardSettings,
         dialer: &Dialer,
     ) -> Result<Arc<Self>, BoxError> {
-        Ok(Arc::new(Self { grant: Grant::new(oauth2, forward, dialer)?, state: Mutex::default() }))
+        Ok(Arc::new(Self {
+            grant: Grant::new(oauth2, forward, dialer)?,
+            state: Mutex::default(),
+        }))
     }
 
     /// The value of the header `authorization`. While a token is valid, the next one is fetched in the background.
@@ -60,12 +63,17 @@ impl Tokens {
                     return Ok(header);
                 }
                 None if asking.is_none() && pause > PATIENCE => {
-                    return Err(format!("{why} (the next token is asked for in {} s)", pause.as_secs()));
+                    return Err(format!(
+                        "{why} (the next token is asked for in {} s)",
+                        pause.as_secs()
+                    ));
                 }
                 None => asking.get_or_insert_with(|| self.ask_after(pause)).clone(),
             }
         };
-        tokio::time::timeout(limit, asking).await.unwrap_or_else(|_| Err("none came in time".to_owned()))
+        tokio::time::timeout(limit, asking)
+            .await
+            .unwrap_or_else(|_| Err("none came in time".to_owned()))
     }
 
     /// The request is a task, so that it goes on if the job that caused it has less time than the endpoint takes.
@@ -83,12 +91,16 @@ impl Tokens {
                     Ok(header)
                 }
                 Err(NotGranted { why, retry_after }) => {
-                    state.schedule.not_granted(why.clone(), retry_after, Instant::now());
+                    state
+                        .schedule
+                        .not_granted(why.clone(), retry_after, Instant::now());
                     Err(why)
                 }
             }
         });
-        task.map(|ended| ended.unwrap_or_else(|error| Err(error.to_string()))).boxed().shared()
+        task.map(|ended| ended.unwrap_or_else(|error| Err(error.to_string())))
+            .boxed()
+            .shared()
     }
 
     pub(super) fn accepted(&self) {

@@ -47,20 +47,40 @@ impl Schedule {
 
     /// How long it is until a token may be asked for, and why.
     pub(super) fn pause(&self, now: Instant) -> (Duration, &str) {
-        self.pause.as_ref().map_or((Duration::ZERO, ""), |(until, why)| (until.saturating_duration_since(now), why))
+        self.pause
+            .as_ref()
+            .map_or((Duration::ZERO, ""), |(until, why)| {
+                (until.saturating_duration_since(now), why)
+            })
     }
 
     /// The lifetime counts from the request, which was sent at `asked`.
-    pub(super) fn granted(&mut self, header: HeaderValue, lifetime: Option<Duration>, asked: Instant) {
+    pub(super) fn granted(
+        &mut self,
+        header: HeaderValue,
+        lifetime: Option<Duration>,
+        asked: Instant,
+    ) {
         let lifetime = lifetime.unwrap_or(UNSTATED).min(LONGEST_KEPT);
         let end = asked + lifetime;
-        let (renew_at, expires) = (end - RENEW_BEFORE.min(lifetime / 4), end - MARGIN.min(lifetime / 10));
-        self.token = Some(Token { header, asked, renew_at, expires });
+        let (renew_at, expires) = (
+            end - RENEW_BEFORE.min(lifetime / 4),
+            end - MARGIN.min(lifetime / 10),
+        );
+        self.token = Some(Token {
+            header,
+            asked,
+            renew_at,
+            expires,
+        });
         self.pause = Some((asked + PAUSE, "the last token has expired".to_owned()));
     }
 
     pub(super) fn not_granted(&mut self, why: String, retry_after: Option<Duration>, now: Instant) {
-        self.pause = Some((now + retry_after.unwrap_or_default().clamp(PAUSE, LONGEST_ASKED), why));
+        self.pause = Some((
+            now + retry_after.unwrap_or_default().clamp(PAUSE, LONGEST_ASKED),
+            why,
+        ));
         if let Some(token) = &mut self.token {
             token.renew_at = now + RENEW_AGAIN;
         }
@@ -72,11 +92,18 @@ impl Schedule {
 
     /// Drops the token that was `sent`. Requests that are refused together drop it once, and leave its successor alone.
     pub(super) fn refused(&mut self, sent: &HeaderValue) {
-        let Some(token) = self.token.take_if(|token| token.header == sent) else { return };
+        let Some(token) = self.token.take_if(|token| token.header == sent) else {
+            return;
+        };
         let until = token.asked + Backoff::doubling(PAUSE, LONGEST_PAUSE).delay(self.refusals);
         self.refusals = self.refusals.saturating_add(1);
-        if self.pause.as_ref().is_none_or(|(earlier, _)| *earlier <= until) {
-            let why = "the destination answers 401 to new tokens too: check `scopes` and `audience`";
+        if self
+            .pause
+            .as_ref()
+            .is_none_or(|(earlier, _)| *earlier <= until)
+        {
+            let why =
+                "the destination answers 401 to new tokens too: check `scopes` and `audience`";
             self.pause = Some((until, why.to_owned()));
         }
     }
@@ -95,13 +122,22 @@ mod tests {
 
     #[test]
     fn a_token_is_renewed_before_it_expires_and_is_not_used_to_its_end() {
-        let table = [(Some(3600), 3300, 3590), (Some(20), 15, 18), (None, 225, 290), (Some(u64::MAX), 86_100, 86_390)];
+        let table = [
+            (Some(3600), 3300, 3590),
+            (Some(20), 15, 18),
+            (None, 225, 290),
+            (Some(u64::MAX), 86_100, 86_390),
+        ];
         for (lifetime, renewed, dropped) in table {
             let (mut schedule, now) = (Schedule::default(), Instant::now());
             schedule.granted(FIRST, lifetime.map(secs), now);
             let is_due = |after| schedule.token(now + secs(after)).map(|(_, is_due)| is_due);
             let seen = [renewed - 1, renewed, dropped - 1, dropped].map(is_due);
-            assert_eq!(seen, [Some(false), Some(true), Some(true), None], "{lifetime:?}");
+            assert_eq!(
+                seen,
+                [Some(false), Some(true), Some(true), None],
+                "{lifetime:?}"
+            );
         }
     }
 
@@ -127,7 +163,10 @@ mod tests {
             now += pause;
             pause.as_secs()
         };
-        assert_eq!([(); 7].map(|()| refuse(&mut schedule)), [1, 2, 4, 8, 16, 30, 30]);
+        assert_eq!(
+            [(); 7].map(|()| refuse(&mut schedule)),
+            [1, 2, 4, 8, 16, 30, 30]
+        );
         schedule.accepted();
         assert_eq!(refuse(&mut schedule), 1);
     }

@@ -14,7 +14,14 @@ use super::{Bucket, assert_fault, open_with, serve};
 /// `AWS_EC2_METADATA_DISABLED` keeps a broken chain from falling through to the real address.
 pub(super) fn open(s3: &S3, env: &[(&str, &str)]) -> Bucket {
     let endpoint = s3.endpoint();
-    let env = [&[("AWS_ENDPOINT_URL_S3", endpoint.as_str()), ("AWS_EC2_METADATA_DISABLED", "true")], env].concat();
+    let env = [
+        &[
+            ("AWS_ENDPOINT_URL_S3", endpoint.as_str()),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+        ],
+        env,
+    ]
+    .concat();
     open_with("", "s3://hooks", &env)
 }
 
@@ -22,7 +29,11 @@ pub(super) fn open(s3: &S3, env: &[(&str, &str)]) -> Bucket {
 pub(super) async fn signer(s3: &S3, bucket: &Bucket) -> String {
     bucket.get("a").await.unwrap();
     let request = s3.requests().pop().unwrap();
-    format!("{} {}", request.key_id, request.session_token.unwrap_or_default())
+    format!(
+        "{} {}",
+        request.key_id,
+        request.session_token.unwrap_or_default()
+    )
 }
 
 fn handed_out(id: &str, lasts: TimeDelta) -> Json<Value> {
@@ -36,13 +47,28 @@ fn handed_out(id: &str, lasts: TimeDelta) -> Json<Value> {
 #[tokio::test]
 async fn variables_and_profiles_sign() {
     let (s3, home) = (S3::start().await, tempfile::tempdir().unwrap());
-    let env = [("AWS_ACCESS_KEY_ID", "test-key-env"), ("AWS_SECRET_ACCESS_KEY", "s"), ("AWS_SESSION_TOKEN", "t")];
+    let env = [
+        ("AWS_ACCESS_KEY_ID", "test-key-env"),
+        ("AWS_SECRET_ACCESS_KEY", "s"),
+        ("AWS_SESSION_TOKEN", "t"),
+    ];
     assert_eq!(signer(&s3, &open(&s3, &env)).await, "test-key-env t");
 
     let file = home.path().join("credentials");
-    let write = |id| std::fs::write(&file, format!("[ci]\naws_access_key_id = {id}\naws_secret_access_key = s\n"));
+    let write = |id| {
+        std::fs::write(
+            &file,
+            format!("[ci]\naws_access_key_id = {id}\naws_secret_access_key = s\n"),
+        )
+    };
     write("test-key-old").unwrap();
-    let bucket = open(&s3, &[("AWS_SHARED_CREDENTIALS_FILE", file.to_str().unwrap()), ("AWS_PROFILE", "ci")]);
+    let bucket = open(
+        &s3,
+        &[
+            ("AWS_SHARED_CREDENTIALS_FILE", file.to_str().unwrap()),
+            ("AWS_PROFILE", "ci"),
+        ],
+    );
     write("test-key-new").unwrap();
     assert_eq!(signer(&s3, &bucket).await, "test-key-new ");
 }
@@ -51,32 +77,74 @@ async fn variables_and_profiles_sign() {
 async fn a_container_agent_is_asked_again_only_for_expired_credentials() {
     static ASKED: AtomicU32 = AtomicU32::new(0);
     let agent = get(async |headers: HeaderMap| {
-        if headers.get("authorization").is_none_or(|value| value != "let me in") {
+        if headers
+            .get("authorization")
+            .is_none_or(|value| value != "let me in")
+        {
             return Err(StatusCode::UNAUTHORIZED);
         }
         let number = ASKED.fetch_add(1, Ordering::Relaxed);
-        Ok(handed_out(&format!("test-key-{number}"), TimeDelta::hours(if number == 0 { -1 } else { 1 })))
+        Ok(handed_out(
+            &format!("test-key-{number}"),
+            TimeDelta::hours(if number == 0 { -1 } else { 1 }),
+        ))
     });
-    let routes = Router::new().route("/role", agent).route("/away", get(async || StatusCode::SERVICE_UNAVAILABLE));
-    let (s3, agent, file) = (S3::start().await, serve(routes).await, tempfile::NamedTempFile::new().unwrap());
+    let routes = Router::new()
+        .route("/role", agent)
+        .route("/away", get(async || StatusCode::SERVICE_UNAVAILABLE));
+    let (s3, agent, file) = (
+        S3::start().await,
+        serve(routes).await,
+        tempfile::NamedTempFile::new().unwrap(),
+    );
     std::fs::write(&file, "let me in\n").unwrap();
-    let at = |path, token| open(&s3, &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{agent}/{path}")), token]);
+    let at = |path, token| {
+        open(
+            &s3,
+            &[
+                (
+                    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+                    &format!("{agent}/{path}"),
+                ),
+                token,
+            ],
+        )
+    };
 
-    let bucket = at("role", ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file.path().to_str().unwrap()));
+    let bucket = at(
+        "role",
+        (
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+            file.path().to_str().unwrap(),
+        ),
+    );
     for expected in ["test-key-0 token", "test-key-1 token", "test-key-1 token"] {
         assert_eq!(signer(&s3, &bucket).await, expected);
     }
     let token = |text| ("AWS_CONTAINER_AUTHORIZATION_TOKEN", text);
     at("role", token("let me in")).examine().await.unwrap();
-    assert_fault(&at("role", token("wrong")), "the container's role gave no credentials: 401").await;
-    assert!(at("away", token("let me in")).examine().await.unwrap_err().is_outage());
+    assert_fault(
+        &at("role", token("wrong")),
+        "the container's role gave no credentials: 401",
+    )
+    .await;
+    assert!(
+        at("away", token("let me in"))
+            .examine()
+            .await
+            .unwrap_err()
+            .is_outage()
+    );
 }
 
 #[tokio::test]
 async fn a_web_identity_is_exchanged_and_its_token_is_never_shown() {
     let sts = post(async |form: String| {
         if !form.contains("&RoleArn=arn%3Arole&WebIdentityToken=the-token&") {
-            return (StatusCode::BAD_REQUEST, "<Error><Code>InvalidIdentityToken</Code></Error>");
+            return (
+                StatusCode::BAD_REQUEST,
+                "<Error><Code>InvalidIdentityToken</Code></Error>",
+            );
         }
         let answer = "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>test-key-pod</AccessKeyId>\
                       <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
@@ -84,14 +152,33 @@ async fn a_web_identity_is_exchanged_and_its_token_is_never_shown() {
                       </Response>";
         (StatusCode::OK, answer)
     });
-    let (s3, sts) = (S3::start().await, serve(Router::new().route("/", sts)).await);
+    let (s3, sts) = (
+        S3::start().await,
+        serve(Router::new().route("/", sts)).await,
+    );
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "the-token").unwrap();
     let token = ("AWS_WEB_IDENTITY_TOKEN_FILE", file.path().to_str().unwrap());
-    let assuming = |role| open(&s3, &[token, ("AWS_ROLE_ARN", role), ("AWS_ENDPOINT_URL_STS", &sts)]);
+    let assuming = |role| {
+        open(
+            &s3,
+            &[
+                token,
+                ("AWS_ROLE_ARN", role),
+                ("AWS_ENDPOINT_URL_STS", &sts),
+            ],
+        )
+    };
     assert_eq!(signer(&s3, &assuming("arn:role")).await, "test-key-pod t");
-    let refused = assuming("arn:other").examine().await.unwrap_err().to_string();
-    assert!(refused.ends_with("arn:other gave no credentials: 400 InvalidIdentityToken"), "{refused}");
+    let refused = assuming("arn:other")
+        .examine()
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.ends_with("arn:other gave no credentials: 400 InvalidIdentityToken"),
+        "{refused}"
+    );
 }
 
 #[tokio::test]
@@ -100,11 +187,21 @@ async fn an_instance_gives_its_role_and_a_machine_without_one_is_told_to_set_key
     let routes = Router::new()
         .route("/latest/api/token", put(async || "session"))
         .route(ROLES, get(async || "gateway"))
-        .route(&format!("{ROLES}gateway"), get(async || handed_out("test-key-ec2", TimeDelta::hours(1))));
+        .route(
+            &format!("{ROLES}gateway"),
+            get(async || handed_out("test-key-ec2", TimeDelta::hours(1))),
+        );
     let (s3, instance, absent) = (S3::start().await, serve(routes).await, S3::start().await);
     absent.stop();
     let asking = |url: &str| {
-        open_with("", "s3://hooks", &[("AWS_ENDPOINT_URL", &s3.endpoint()), ("AWS_EC2_METADATA_SERVICE_ENDPOINT", url)])
+        open_with(
+            "",
+            "s3://hooks",
+            &[
+                ("AWS_ENDPOINT_URL", &s3.endpoint()),
+                ("AWS_EC2_METADATA_SERVICE_ENDPOINT", url),
+            ],
+        )
     };
     assert_eq!(signer(&s3, &asking(&instance)).await, "test-key-ec2 token");
     assert_fault(&asking(&absent.endpoint()), "no keys are set").await;

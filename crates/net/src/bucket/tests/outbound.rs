@@ -19,10 +19,23 @@ async fn a_store_is_reached_through_the_proxy_and_trusted_by_the_shared_authorit
     assert_eq!(tunnel.asked(), ["store.invalid:443"]);
 
     let (_, other) = secured("store.invalid", &s3.endpoint()).await;
-    assert_fault(&open(&format!("{outbound}{store}ca = '''{other}'''")), "TLS with https://store.invalid").await;
-    let error = open(&format!("{}{store}", outbound.replace("sesame", "wrong"))).examine().await.unwrap_err();
-    let words = format!("proxy authorization required (through the proxy {})", tunnel.addr);
-    assert!(error.is_outage() && error.to_string().contains(&words), "{error}");
+    assert_fault(
+        &open(&format!("{outbound}{store}ca = '''{other}'''")),
+        "TLS with https://store.invalid",
+    )
+    .await;
+    let error = open(&format!("{}{store}", outbound.replace("sesame", "wrong")))
+        .examine()
+        .await
+        .unwrap_err();
+    let words = format!(
+        "proxy authorization required (through the proxy {})",
+        tunnel.addr
+    );
+    assert!(
+        error.is_outage() && error.to_string().contains(&words),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -39,11 +52,18 @@ async fn sts_is_reached_through_the_proxy_and_a_store_on_this_machine_is_not() {
     let env = [
         ("AWS_ENDPOINT_URL_S3", &*s3.endpoint()),
         ("AWS_ENDPOINT_URL_STS", "https://sts.invalid"),
-        ("AWS_WEB_IDENTITY_TOKEN_FILE", token.path().to_str().unwrap()),
+        (
+            "AWS_WEB_IDENTITY_TOKEN_FILE",
+            token.path().to_str().unwrap(),
+        ),
         ("AWS_ROLE_ARN", "arn:role"),
         ("AWS_EC2_METADATA_DISABLED", "true"),
     ];
-    let bucket = open_with(&format!("{}tls.ca = '''{ca}'''", tunnel.section()), "s3://hooks", &env);
+    let bucket = open_with(
+        &format!("{}tls.ca = '''{ca}'''", tunnel.section()),
+        "s3://hooks",
+        &env,
+    );
     assert_eq!(signer(&s3, &bucket).await, "test-key-pod t");
     assert_eq!(tunnel.asked(), ["sts.invalid:443"]);
 }

@@ -29,12 +29,30 @@ struct World {
 impl World {
     async fn with(config: &str) -> Self {
         let asked = Asked::default();
-        let routes = Router::new().route("/", get(sts)).route("/federation/credentials", get(portal));
-        let aws = serve(routes.route("/token", post(refresh)).with_state(Arc::clone(&asked))).await;
-        let world = Self { s3: S3::start().await, aws, home: tempfile::tempdir().unwrap(), asked };
+        let routes = Router::new()
+            .route("/", get(sts))
+            .route("/federation/credentials", get(portal));
+        let aws = serve(
+            routes
+                .route("/token", post(refresh))
+                .with_state(Arc::clone(&asked)),
+        )
+        .await;
+        let world = Self {
+            s3: S3::start().await,
+            aws,
+            home: tempfile::tempdir().unwrap(),
+            asked,
+        };
         std::fs::create_dir_all(world.home.path().join(".aws/sso/cache")).unwrap();
-        world.write(".aws/config", &config.replace("HOME", world.home.path().to_str().unwrap()));
-        world.write(".aws/credentials", "[default]\naws_access_key_id = test-key-base\naws_secret_access_key = s\n");
+        world.write(
+            ".aws/config",
+            &config.replace("HOME", world.home.path().to_str().unwrap()),
+        );
+        world.write(
+            ".aws/credentials",
+            "[default]\naws_access_key_id = test-key-base\naws_secret_access_key = s\n",
+        );
         world
     }
 
@@ -46,12 +64,22 @@ impl World {
     fn log_in(&self, token: &str, until: &str, refresh: &str) {
         let login = json!({"accessToken": token, "expiresAt": until, "refreshToken": refresh, "clientId": "id",
             "clientSecret": "secret", "registrationExpiresAt": "2100-01-01T00:00:00Z"});
-        self.write(".aws/sso/cache/71b21161ffa1e6516bcc072aaf5ef38cbe85b511.json", &login.to_string());
+        self.write(
+            ".aws/sso/cache/71b21161ffa1e6516bcc072aaf5ef38cbe85b511.json",
+            &login.to_string(),
+        );
     }
 
     fn open(&self, profile: &str) -> Bucket {
         let home = self.home.path().to_str().unwrap();
-        open(&self.s3, &[("HOME", home), ("AWS_PROFILE", profile), ("AWS_ENDPOINT_URL", &self.aws)])
+        open(
+            &self.s3,
+            &[
+                ("HOME", home),
+                ("AWS_PROFILE", profile),
+                ("AWS_ENDPOINT_URL", &self.aws),
+            ],
+        )
     }
 
     async fn signer(&self, profile: &str) -> String {
@@ -64,17 +92,36 @@ impl World {
 }
 
 /// <https://docs.aws.amazon.com/STS/latest/APIReference/API_AssumeRole.html>
-async fn sts(State(asked): State<Asked>, headers: HeaderMap, Query(query): Parameters) -> (StatusCode, String) {
-    let signed = headers["authorization"].to_str().unwrap().split_once("Credential=").unwrap().1;
+async fn sts(
+    State(asked): State<Asked>,
+    headers: HeaderMap,
+    Query(query): Parameters,
+) -> (StatusCode, String) {
+    let signed = headers["authorization"]
+        .to_str()
+        .unwrap()
+        .split_once("Credential=")
+        .unwrap()
+        .1;
     let key = signed.split_once('/').unwrap().0;
-    assert!(signed.contains("/us-east-1/sts/aws4_request") && query["Action"] == "AssumeRole", "{signed}");
-    let token = headers.get("x-amz-security-token").map_or("-", |token| token.to_str().unwrap());
+    assert!(
+        signed.contains("/us-east-1/sts/aws4_request") && query["Action"] == "AssumeRole",
+        "{signed}"
+    );
+    let token = headers
+        .get("x-amz-security-token")
+        .map_or("-", |token| token.to_str().unwrap());
     let role = query["RoleArn"].rsplit('/').next().unwrap();
-    let [session, external, seconds] =
-        ["RoleSessionName", "ExternalId", "DurationSeconds"].map(|name| query.get(name).map_or("-", String::as_str));
-    asked.lock().unwrap().push(format!("{key} {token} assumes {role} {session} {external} {seconds}"));
+    let [session, external, seconds] = ["RoleSessionName", "ExternalId", "DurationSeconds"]
+        .map(|name| query.get(name).map_or("-", String::as_str));
+    asked.lock().unwrap().push(format!(
+        "{key} {token} assumes {role} {session} {external} {seconds}"
+    ));
     match role {
-        "closed" => (StatusCode::FORBIDDEN, "<Error><Code>AccessDenied</Code><Message>no</Message></Error>".into()),
+        "closed" => (
+            StatusCode::FORBIDDEN,
+            "<Error><Code>AccessDenied</Code><Message>no</Message></Error>".into(),
+        ),
         "away" => (StatusCode::SERVICE_UNAVAILABLE, String::new()),
         _ => (
             StatusCode::OK,
@@ -92,14 +139,18 @@ async fn portal(headers: HeaderMap, Query(query): Parameters) -> Result<Json<Val
     if headers["x-amz-sso_bearer_token"] != "valid" || query["account_id"] != "111122223333" {
         return Err(StatusCode::UNAUTHORIZED);
     }
-    Ok(Json(json!({"roleCredentials": {"accessKeyId": format!("test-key-{}", query["role_name"]),
-        "secretAccessKey": "s", "sessionToken": "t-sso", "expiration": 4_102_444_800_000_i64}})))
+    Ok(Json(
+        json!({"roleCredentials": {"accessKeyId": format!("test-key-{}", query["role_name"]),
+        "secretAccessKey": "s", "sessionToken": "t-sso", "expiration": 4_102_444_800_000_i64}}),
+    ))
 }
 
 /// <https://docs.aws.amazon.com/singlesignon/latest/OIDCAPIReference/API_CreateToken.html>
 async fn refresh(Json(body): Json<Value>) -> Result<Json<Value>, StatusCode> {
     let is_right = body["grantType"] == "refresh_token" && body["refreshToken"] == "fresh";
-    is_right.then(|| Json(json!({"accessToken": "valid", "expiresIn": 3600}))).ok_or(StatusCode::BAD_REQUEST)
+    is_right
+        .then(|| Json(json!({"accessToken": "valid", "expiresIn": 3600})))
+        .ok_or(StatusCode::BAD_REQUEST)
 }
 
 #[tokio::test]
@@ -115,9 +166,15 @@ async fn a_role_is_assumed_with_its_source_profile_which_may_be_a_role() {
     .await;
     let bucket = world.open("two");
     for _ in 0..2 {
-        assert_eq!(signer(&world.s3, &bucket).await, "test_key_of_role_two t-two");
+        assert_eq!(
+            signer(&world.s3, &bucket).await,
+            "test_key_of_role_two t-two"
+        );
     }
-    let hops = ["test-key-base - assumes one hookgate - 3600", "test_key_of_role_one t-one assumes two me ours 900"];
+    let hops = [
+        "test-key-base - assumes one hookgate - 3600",
+        "test_key_of_role_one t-one assumes two me ours 900",
+    ];
     assert_eq!(world.asked(), hops);
 
     let refused = "role/closed (assumed with the AWS profile \"default\") gave no credentials: 403 AccessDenied: no";
@@ -146,7 +203,11 @@ async fn an_sso_login_is_exchanged_and_refreshed_and_a_lost_one_is_named() {
     assert_fault(&world.open("dev"), "400 Bad Request: run `aws sso login`").await;
     world.log_in("withdrawn", "2100-01-01T00:00:00Z", "stale");
     let bucket = world.open("dev");
-    assert_fault(&bucket, "the SSO login of the AWS profile \"dev\" gave no credentials: 401").await;
+    assert_fault(
+        &bucket,
+        "the SSO login of the AWS profile \"dev\" gave no credentials: 401",
+    )
+    .await;
     world.log_in("valid", "2100-01-01T00:00:00Z", "stale");
     assert_eq!(signer(&world.s3, &bucket).await, "test-key-dev t-sso");
 }
@@ -165,13 +226,29 @@ async fn a_credential_process_runs_once_for_all_requests_and_its_failure_is_name
         echo "{\"Version\": 1, \"AccessKeyId\": \"test-key-$AWS_PROFILE\", \"SecretAccessKey\": \"s\"}""#;
     world.write("a tool", script);
     let bucket = world.open("tool");
-    try_join_all([(); 8].map(|()| bucket.get("a"))).await.unwrap();
+    try_join_all([(); 8].map(|()| bucket.get("a")))
+        .await
+        .unwrap();
     assert_eq!(signer(&world.s3, &bucket).await, "test-key-tool ");
-    assert_eq!(std::fs::read_to_string(world.home.path().join("runs")).unwrap(), "run\n");
+    assert_eq!(
+        std::fs::read_to_string(world.home.path().join("runs")).unwrap(),
+        "run\n"
+    );
 
     assert_fault(&world.open("locked"), "status 3: the vault is locked").await;
-    assert_fault(&world.open("chatty"), "gave no credentials: /bin/echo printed no JSON object").await;
-    world.write("zoneless", r#"{"AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": "2020-01-01T00:00:00"}"#);
+    assert_fault(
+        &world.open("chatty"),
+        "gave no credentials: /bin/echo printed no JSON object",
+    )
+    .await;
+    world.write(
+        "zoneless",
+        r#"{"AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": "2020-01-01T00:00:00"}"#,
+    );
     assert_fault(&world.open("zoneless"), "an Expiration without a zone").await;
-    assert_fault(&world.open("missing"), "missing can't be started: No such file").await;
+    assert_fault(
+        &world.open("missing"),
+        "missing can't be started: No such file",
+    )
+    .await;
 }

@@ -13,7 +13,14 @@ impl Timeline {
     /// Polls, and returns each alert's type, its action, and a number that stands for its `dedup_key`.
     fn poll(&mut self, second: i64, findings: &[&Finding]) -> Vec<String> {
         let findings: Vec<Finding> = findings.iter().copied().cloned().collect();
-        let alerts = advance(&mut self.records, &findings, Poll { now: at(second), process: self.process });
+        let alerts = advance(
+            &mut self.records,
+            &findings,
+            Poll {
+                now: at(second),
+                process: self.process,
+            },
+        );
         alerts.iter().map(|alert| self.describe(alert)).collect()
     }
 
@@ -23,7 +30,10 @@ impl Timeline {
         if !self.keys.iter().any(|known| known == key) {
             self.keys.push(key.to_owned());
         }
-        format!("{kind} {action} {}", self.keys.iter().position(|known| known == key).unwrap())
+        format!(
+            "{kind} {action} {}",
+            self.keys.iter().position(|known| known == key).unwrap()
+        )
     }
 }
 
@@ -32,7 +42,10 @@ fn at(second: i64) -> DateTime<Utc> {
 }
 
 fn failing(handler: &str) -> Finding {
-    Finding { destination: Some("http://app:80".to_owned()), ..Finding::new(&kinds::HANDLER_FAILING, handler, "") }
+    Finding {
+        destination: Some("http://app:80".to_owned()),
+        ..Finding::new(&kinds::HANDLER_FAILING, handler, "")
+    }
 }
 
 fn dead() -> Finding {
@@ -42,23 +55,41 @@ fn dead() -> Finding {
 #[test]
 fn an_outage_of_two_forwards_has_one_key_and_resolves_when_both_recover() {
     let mut timeline = Timeline::default();
-    assert_eq!(timeline.poll(0, &[&failing("mail")]), ["handler.failing trigger 0"]);
-    assert_eq!(timeline.poll(10, &[&failing("billing"), &failing("mail")]), ["handler.failing trigger 0"]);
+    assert_eq!(
+        timeline.poll(0, &[&failing("mail")]),
+        ["handler.failing trigger 0"]
+    );
+    assert_eq!(
+        timeline.poll(10, &[&failing("billing"), &failing("mail")]),
+        ["handler.failing trigger 0"]
+    );
     assert_eq!(timeline.poll(20, &[&failing("billing")]), NOTHING);
     assert_eq!(timeline.poll(30, &[&failing("billing")]), NOTHING);
     assert_eq!(timeline.poll(40, &[]), NOTHING);
     assert_eq!(timeline.poll(45, &[]), ["incident.resolved resolve 0"]);
-    assert_eq!(timeline.poll(60, &[&failing("mail")]), ["handler.failing trigger 1"]);
+    assert_eq!(
+        timeline.poll(60, &[&failing("mail")]),
+        ["handler.failing trigger 1"]
+    );
 }
 
 #[test]
 fn a_cause_that_ends_within_its_delay_sends_nothing() {
     let no_worker = Finding::new(&kinds::WORKERS_NONE, "workers", "");
     let mut timeline = Timeline::default();
-    for (second, findings) in [(0, &[&no_worker][..]), (50, &[&no_worker]), (60, &[]), (70, &[]), (80, &[&no_worker])] {
+    for (second, findings) in [
+        (0, &[&no_worker][..]),
+        (50, &[&no_worker]),
+        (60, &[]),
+        (70, &[]),
+        (80, &[&no_worker]),
+    ] {
         assert_eq!(timeline.poll(second, findings), NOTHING);
     }
-    assert_eq!(timeline.poll(140, &[&no_worker]), ["workers.none trigger 0"]);
+    assert_eq!(
+        timeline.poll(140, &[&no_worker]),
+        ["workers.none trigger 0"]
+    );
 }
 
 #[test]
@@ -66,9 +97,15 @@ fn old_dead_jobs_hide_neither_an_outage_nor_new_dead_jobs() {
     let old = dead().recent_if(false);
     let mut timeline = Timeline::default();
     assert_eq!(timeline.poll(0, &[&dead()]), ["job.dead trigger 0"]);
-    assert_eq!(timeline.poll(3000, &[&old, &failing("billing")]), ["handler.failing trigger 1"]);
+    assert_eq!(
+        timeline.poll(3000, &[&old, &failing("billing")]),
+        ["handler.failing trigger 1"]
+    );
     assert_eq!(timeline.poll(3010, &[&old, &failing("billing")]), NOTHING);
-    assert_eq!(timeline.poll(3020, &[&dead(), &failing("billing")]), ["job.dead trigger 0"]);
+    assert_eq!(
+        timeline.poll(3020, &[&dead(), &failing("billing")]),
+        ["job.dead trigger 0"]
+    );
 }
 
 #[test]
@@ -77,8 +114,14 @@ fn a_mute_ends_the_page_until_it_expires_and_hides_no_other_handler() {
     timeline.poll(0, &[&failing("mail")]);
     let muted = timeline.records[0].mute("admin", at(100), at(5)).unwrap();
     assert_eq!(timeline.describe(&muted), "incident.muted resolve 0");
-    assert_eq!(timeline.poll(90, &[&failing("mail"), &failing("billing")]), ["handler.failing trigger 1"]);
-    assert_eq!(timeline.poll(100, &[&failing("mail"), &failing("billing")]), ["handler.failing trigger 0"]);
+    assert_eq!(
+        timeline.poll(90, &[&failing("mail"), &failing("billing")]),
+        ["handler.failing trigger 1"]
+    );
+    assert_eq!(
+        timeline.poll(100, &[&failing("mail"), &failing("billing")]),
+        ["handler.failing trigger 0"]
+    );
 }
 
 #[test]
@@ -109,6 +152,9 @@ fn a_muted_minor_cause_neither_hides_a_severe_one_nor_keeps_its_page_open() {
     assert!(timeline.records[0].mute("admin", at(3600), at(5)).is_none());
     assert_eq!(timeline.poll(10, &[&burst]), ["refusals.burst trigger 0"]);
     assert_eq!(timeline.poll(20, &[&single]), NOTHING);
-    assert_eq!(timeline.poll(30, &[&single]), ["incident.resolved resolve 0"]);
+    assert_eq!(
+        timeline.poll(30, &[&single]),
+        ["incident.resolved resolve 0"]
+    );
     assert_eq!(timeline.poll(40, &[&single]), NOTHING);
 }

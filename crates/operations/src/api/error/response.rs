@@ -80,28 +80,54 @@ impl ProblemType {
             Self::RoleTooLow => (StatusCode::FORBIDDEN, "This token may not do that"),
             Self::SignInFailed => (StatusCode::FORBIDDEN, "The sign-in failed"),
             Self::NoRole => (StatusCode::FORBIDDEN, "You have no role here"),
-            Self::OtherSite => (StatusCode::FORBIDDEN, "Refused as a request from another site"),
-            Self::CsrfTokenMissing => (StatusCode::FORBIDDEN, "Refused as a request from another page"),
+            Self::OtherSite => (
+                StatusCode::FORBIDDEN,
+                "Refused as a request from another site",
+            ),
+            Self::CsrfTokenMissing => (
+                StatusCode::FORBIDDEN,
+                "Refused as a request from another page",
+            ),
             Self::NotFound => (StatusCode::NOT_FOUND, "Not found"),
             Self::Archived => (StatusCode::NOT_FOUND, "The delivery is in the archive"),
             Self::Erased => (StatusCode::GONE, "The content was erased"),
-            Self::MethodNotAllowed => (StatusCode::METHOD_NOT_ALLOWED, "This path does not take that method"),
+            Self::MethodNotAllowed => (
+                StatusCode::METHOD_NOT_ALLOWED,
+                "This path does not take that method",
+            ),
             Self::InvalidRequest => (StatusCode::BAD_REQUEST, "The request can't be understood"),
             Self::BodyTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "The body is too large"),
             Self::Conflict => (StatusCode::CONFLICT, "Conflicts with the current state"),
-            Self::ConfigurationRefused => (StatusCode::CONFLICT, "The configuration was not reloaded"),
-            Self::Sealed => (StatusCode::SERVICE_UNAVAILABLE, "This gateway lacks the decryption key"),
+            Self::ConfigurationRefused => {
+                (StatusCode::CONFLICT, "The configuration was not reloaded")
+            }
+            Self::Sealed => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "This gateway lacks the decryption key",
+            ),
             Self::SearchTooLong => (StatusCode::SERVICE_UNAVAILABLE, "The search took too long"),
-            Self::InternalError => (StatusCode::INTERNAL_SERVER_ERROR, "Internal error in hookgate"),
-            Self::DatabaseUnavailable => (StatusCode::SERVICE_UNAVAILABLE, "The database did not answer"),
-            Self::BucketUnavailable => (StatusCode::SERVICE_UNAVAILABLE, "The bucket of the intake log can't be used"),
+            Self::InternalError => (
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "Internal error in hookgate",
+            ),
+            Self::DatabaseUnavailable => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The database did not answer",
+            ),
+            Self::BucketUnavailable => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The bucket of the intake log can't be used",
+            ),
         }
     }
 
     /// Returns the problem type without the `urn:hookgate:problem:` prefix, for logging.
     fn name(self) -> String {
         let name = serde_json::to_value(self).unwrap_or_default();
-        name.as_str().and_then(|name| name.rsplit(':').next()).unwrap_or_default().to_owned()
+        name.as_str()
+            .and_then(|name| name.rsplit(':').next())
+            .unwrap_or_default()
+            .to_owned()
     }
 }
 
@@ -152,19 +178,33 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let mut problem = self.problem();
         if let Self::Database(error) | Self::LogoutNotStored(error) = &self {
-            tracing::error!(error = without_rows(error), problem = problem.r#type.name(), "api.query_failed");
+            tracing::error!(
+                error = without_rows(error),
+                problem = problem.r#type.name(),
+                "api.query_failed"
+            );
         }
-        let reason = |sentence: &str| ConfigurationProblem { severity: "error", sentence: sentence.to_owned() };
+        let reason = |sentence: &str| ConfigurationProblem {
+            severity: "error",
+            sentence: sentence.to_owned(),
+        };
         if let Self::NotReloaded(sentences) = &self {
             problem.problems = Some(sentences.lines().map(reason).collect());
         }
-        let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let status =
+            StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (status, Json(problem)).into_response();
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/problem+json"),
+        );
         match status {
             StatusCode::UNAUTHORIZED => {
-                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"hookgate\""));
+                headers.insert(
+                    header::WWW_AUTHENTICATE,
+                    HeaderValue::from_static("Bearer realm=\"hookgate\""),
+                );
             }
             StatusCode::SERVICE_UNAVAILABLE => {
                 headers.insert(header::RETRY_AFTER, HeaderValue::from_static("5"));

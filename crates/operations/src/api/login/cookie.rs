@@ -41,15 +41,30 @@ impl Signed {
     /// `terms` is the cookie's value without its MAC.
     fn new(settings: &Settings, token: &OperatorToken, terms: &str, end: i64) -> Self {
         let id = Sha256::digest(mac(settings, token, "session", terms)).into();
-        let caller = Caller { csrf: Some(mac(settings, token, "csrf", terms)), ..Caller::of(token) };
-        Self { login: Login { id, token: token.name.clone(), end }, caller, logout_url: None, confined: None }
+        let caller = Caller {
+            csrf: Some(mac(settings, token, "csrf", terms)),
+            ..Caller::of(token)
+        };
+        Self {
+            login: Login {
+                id,
+                token: token.name.clone(),
+                end,
+            },
+            caller,
+            logout_url: None,
+            confined: None,
+        }
     }
 }
 
 /// Makes a login that lasts until `end`, and the value of its cookie.
 pub(super) fn issue(settings: &Settings, token: &OperatorToken, end: i64) -> (Signed, String) {
     let terms = format!("{end}.{:032x}", rand::random::<u128>());
-    (Signed::new(settings, token, &terms, end), format!("{terms}.{}", mac(settings, token, "session", &terms)))
+    (
+        Signed::new(settings, token, &terms, end),
+        format!("{terms}.{}", mac(settings, token, "session", &terms)),
+    )
 }
 
 /// Like [`issue`] for a token that is confined to a tenant. Its cookie begins with its hash and `~`, so that the MAC can be
@@ -62,7 +77,11 @@ pub(super) fn issue_confined(settings: &Settings, hash: TokenHash, end: i64) -> 
 /// Signs for a confined token. No other token's name has a space.
 fn stand_in(hash: TokenHash) -> OperatorToken {
     let name = format!("confined {}", hex::encode(&hash.0[..8]));
-    OperatorToken { name, role: Role::Read, secret: hash.to_string().into() }
+    OperatorToken {
+        name,
+        role: Role::Read,
+        secret: hash.to_string().into(),
+    }
 }
 
 /// Builds the `Set-Cookie` header, marked `Secure` if the browser loaded the dashboard over HTTPS. The `Origin` header
@@ -70,10 +89,20 @@ fn stand_in(hash: TokenHash) -> OperatorToken {
 ///
 /// There is no `Path`, so the browser takes the folder of the URL that it called (RFC 6265 section 5.1.4). Under a
 /// proxy's prefix, which hookgate never sees, the host's other applications then don't get the cookie.
-pub(super) fn set(name: &str, value: &str, age: Duration, headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
-    let over_tls = headers.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
+pub(super) fn set(
+    name: &str,
+    value: &str,
+    age: Duration,
+    headers: &HeaderMap,
+) -> Result<HeaderValue, ApiError> {
+    let over_tls = headers
+        .get(header::ORIGIN)
+        .is_some_and(|origin| origin.as_bytes().starts_with(b"https://"));
     let secure = if over_tls { "; Secure" } else { "" };
-    let text = format!("{name}={value}; Max-Age={}; HttpOnly; SameSite=Strict{secure}", age.as_secs());
+    let text = format!(
+        "{name}={value}; Max-Age={}; HttpOnly; SameSite=Strict{secure}",
+        age.as_secs()
+    );
     HeaderValue::try_from(text).map_err(|_| ApiError::Unauthorized)
 }
 
@@ -81,16 +110,28 @@ pub(super) fn set(name: &str, value: &str, age: Duration, headers: &HeaderMap) -
 pub(super) fn given(settings: &Settings, headers: &HeaderMap, now: i64) -> Vec<Signed> {
     let sign_in = &settings.configured.sign_in;
     let of_person = |value: &str| sign_in.oidc.as_ref()?.session(sign_in, value, now);
-    values(headers, COOKIE).filter_map(|value| read(settings, value, now).or_else(|| of_person(value))).collect()
+    values(headers, COOKIE)
+        .filter_map(|value| read(settings, value, now).or_else(|| of_person(value)))
+        .collect()
 }
 
 /// The values of the request's cookies with this name. Other applications' cookies may hold any bytes, and another
 /// gateway on the host may have set one of our name.
-pub(super) fn values<'h>(headers: &'h HeaderMap, name: &'static str) -> impl Iterator<Item = &'h str> {
-    let pairs =
-        headers.get_all(header::COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let values =
-        pairs.filter_map(move |pair| std::str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('='));
+pub(super) fn values<'h>(
+    headers: &'h HeaderMap,
+    name: &'static str,
+) -> impl Iterator<Item = &'h str> {
+    let pairs = headers
+        .get_all(header::COOKIE)
+        .into_iter()
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    let values = pairs.filter_map(move |pair| {
+        std::str::from_utf8(pair)
+            .ok()?
+            .trim()
+            .strip_prefix(name)?
+            .strip_prefix('=')
+    });
     values.take(MOST)
 }
 
@@ -105,13 +146,34 @@ fn read(settings: &Settings, cookie: &str, now: i64) -> Option<Signed> {
     Some(signed)
 }
 
-fn signed_by(tokens: &[OperatorToken], settings: &Settings, cookie: &str, now: i64) -> Option<Signed> {
-    let (terms, given) = cookie.rsplit_once('.').filter(|(_, given)| !given.is_empty())?;
-    let end: i64 = terms.split('.').next()?.parse().ok().filter(|end| *end > now)?;
-    let signed =
-        |token: &&OperatorToken| bool::from(mac(settings, token, "session", terms).as_bytes().ct_eq(given.as_bytes()));
-    let mut usable = tokens.iter().filter(|token| !token.secret.expose_secret().is_empty());
-    usable.find(signed).map(|token| Signed::new(settings, token, terms, end))
+fn signed_by(
+    tokens: &[OperatorToken],
+    settings: &Settings,
+    cookie: &str,
+    now: i64,
+) -> Option<Signed> {
+    let (terms, given) = cookie
+        .rsplit_once('.')
+        .filter(|(_, given)| !given.is_empty())?;
+    let end: i64 = terms
+        .split('.')
+        .next()?
+        .parse()
+        .ok()
+        .filter(|end| *end > now)?;
+    let signed = |token: &&OperatorToken| {
+        bool::from(
+            mac(settings, token, "session", terms)
+                .as_bytes()
+                .ct_eq(given.as_bytes()),
+        )
+    };
+    let mut usable = tokens
+        .iter()
+        .filter(|token| !token.secret.expose_secret().is_empty());
+    usable
+        .find(signed)
+        .map(|token| Signed::new(settings, token, terms, end))
 }
 
 fn mac(settings: &Settings, token: &OperatorToken, purpose: &str, terms: &str) -> String {
@@ -144,28 +206,61 @@ mod tests {
     use super::*;
 
     fn token(name: &str, secret: &str) -> OperatorToken {
-        OperatorToken { name: name.to_owned(), role: Role::Operate, secret: secret.to_owned().into() }
+        OperatorToken {
+            name: name.to_owned(),
+            role: Role::Operate,
+            secret: secret.to_owned().into(),
+        }
     }
 
     #[test]
     fn a_session_ends_at_its_time_and_with_its_token() {
         let hash = TokenHash::of(b"three").to_string();
-        let tokens = vec![token("a", "one"), token("b", "two"), token("blank", ""), token("c", &hash)];
-        let all = Settings { tokens, ..Settings::default() };
-        let one = Settings { tokens: all.tokens[..1].to_vec(), ..Settings::default() };
+        let tokens = vec![
+            token("a", "one"),
+            token("b", "two"),
+            token("blank", ""),
+            token("c", &hash),
+        ];
+        let all = Settings {
+            tokens,
+            ..Settings::default()
+        };
+        let one = Settings {
+            tokens: all.tokens[..1].to_vec(),
+            ..Settings::default()
+        };
         let cookie = |token: &OperatorToken| issue(&all, token, 100).1;
         for (place, name) in [(1, "b"), (3, "c")] {
             let valid = cookie(&all.tokens[place]);
-            assert_eq!(read(&all, &valid, 99).map(|signed| signed.login.token).as_deref(), Some(name));
+            assert_eq!(
+                read(&all, &valid, 99)
+                    .map(|signed| signed.login.token)
+                    .as_deref(),
+                Some(name)
+            );
             assert!(read(&all, &valid, 100).is_none(), "it has ended");
             assert!(read(&one, &valid, 99).is_none(), "the token is gone");
             for changed in ["200.", "0100.", "100.0"] {
-                assert!(read(&all, &valid.replacen("100.", changed, 1), 99).is_none(), "{changed}");
+                assert!(
+                    read(&all, &valid.replacen("100.", changed, 1), 99).is_none(),
+                    "{changed}"
+                );
             }
         }
-        assert!(read(&all, &cookie(&all.tokens[2]), 99).is_none(), "a token without a secret");
+        assert!(
+            read(&all, &cookie(&all.tokens[2]), 99).is_none(),
+            "a token without a secret"
+        );
         let forged = format!("100.{}", signed(hash.as_bytes(), b"hookgate session 100"));
-        for bad in ["", ".", "100.", "100", &format!("100.{}", mac(&all, &all.tokens[1], "csrf", "100")), &forged] {
+        for bad in [
+            "",
+            ".",
+            "100.",
+            "100",
+            &format!("100.{}", mac(&all, &all.tokens[1], "csrf", "100")),
+            &forged,
+        ] {
             assert!(read(&all, bad, 99).is_none(), "{bad}");
         }
     }

@@ -48,7 +48,10 @@ impl Logouts {
             return Ok(true);
         }
         // This does not queue behind searches, because a change such as a pause must not wait for them.
-        let has_ended = with_timeout(WAIT, async { logouts::has(&mut *operator.begin().await?, login).await }).await?;
+        let has_ended = with_timeout(WAIT, async {
+            logouts::has(&mut *operator.begin().await?, login).await
+        })
+        .await?;
         self.note(login, if has_ended { State::Ended } else { State::Open });
         Ok(has_ended)
     }
@@ -58,7 +61,10 @@ impl Logouts {
         self.note(&login, State::Ended);
         // A task of its own goes on if the browser is closed meanwhile.
         let storing = tokio::spawn(store(pool.clone(), login));
-        with_timeout(WAIT, async { storing.await.unwrap_or(Err(sqlx::Error::WorkerCrashed)) }).await
+        with_timeout(WAIT, async {
+            storing.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
+        })
+        .await
     }
 
     fn state(&self, login: &Login) -> Option<State> {
@@ -69,7 +75,10 @@ impl Logouts {
     fn note(&self, login: &Login, state: State) {
         let mut known = locked(&self.0);
         if known.len() >= MOST && !known.contains_key(&login.id) {
-            let oldest = known.iter().min_by_key(|(_, (_, end))| *end).map(|(id, _)| *id);
+            let oldest = known
+                .iter()
+                .min_by_key(|(_, (_, end))| *end)
+                .map(|(id, _)| *id);
             known.remove(&oldest.unwrap_or_default());
         }
         let (noted, _) = known.entry(login.id).or_insert((state, login.end));
@@ -84,7 +93,11 @@ async fn store(pool: PgPool, login: Login) -> sqlx::Result<()> {
     // After a restart of the database, each connection of the pool fails once.
     let mut at_once = pool.size();
     loop {
-        let stored = with_timeout(WAIT, query(&pool, async |conn| logouts::add(conn, &login).await)).await;
+        let stored = with_timeout(
+            WAIT,
+            query(&pool, async |conn| logouts::add(conn, &login).await),
+        )
+        .await;
         if stored.is_ok() || pool.is_closed() || login.end <= Utc::now().timestamp() {
             return stored;
         }

@@ -34,9 +34,16 @@ impl Person {
     /// A name without `@` gets `@` and `way`. No token's name has that character, so a person is never taken for a
     /// token or for `local`. Returns `None` if the text can't serve as a name.
     pub(super) fn new(name: &str, way: &str, groups: Vec<String>) -> Option<Self> {
-        let is_name = (1..=LONGEST_NAME).contains(&name.chars().count()) && !name.contains(char::is_control);
-        is_name
-            .then(|| Self { name: if name.contains('@') { name.to_owned() } else { format!("{name}@{way}") }, groups })
+        let is_name =
+            (1..=LONGEST_NAME).contains(&name.chars().count()) && !name.contains(char::is_control);
+        is_name.then(|| Self {
+            name: if name.contains('@') {
+                name.to_owned()
+            } else {
+                format!("{name}@{way}")
+            },
+            groups,
+        })
     }
 }
 
@@ -48,7 +55,9 @@ impl SignIn {
         Self {
             oidc: operator.oidc.as_ref().map(|oidc| Oidc::new(oidc, config)),
             proxy: operator.proxy.clone().map(TrustedProxy::new),
-            roles: roles.map(|(group, role)| (group.to_owned(), Role::of(role))).collect(),
+            roles: roles
+                .map(|(group, role)| (group.to_owned(), Role::of(role)))
+                .collect(),
         }
     }
 
@@ -58,7 +67,9 @@ impl SignIn {
 
     /// The person whom a trusted proxy names in this request, if any.
     pub(crate) fn by_proxy(&self, request: &Parts) -> Result<Option<Caller>, ApiError> {
-        self.proxy.as_ref().map_or(Ok(None), |proxy| proxy.caller(self, request))
+        self.proxy
+            .as_ref()
+            .map_or(Ok(None), |proxy| proxy.caller(self, request))
     }
 
     pub(super) fn role_of(&self, group: &str) -> Option<Role> {
@@ -71,11 +82,20 @@ impl SignIn {
         if let Some(role) = groups.iter().filter_map(|group| self.role_of(group)).max() {
             return Ok(Caller::named(name, role));
         }
-        let listed = groups.iter().take(LISTED).map(String::as_str).collect::<Vec<_>>().join(", ");
+        let listed = groups
+            .iter()
+            .take(LISTED)
+            .map(String::as_str)
+            .collect::<Vec<_>>()
+            .join(", ");
         Err(ApiError::no_role(match groups.len() {
             0 => format!("You are signed in as {name}, but {origin} names no group"),
-            1..=LISTED => format!("You are signed in as {name}, but none of your groups has a role here: {listed}"),
-            all => format!("You are signed in as {name}, but none of your {all} groups has a role here: {listed}, …"),
+            1..=LISTED => format!(
+                "You are signed in as {name}, but none of your groups has a role here: {listed}"
+            ),
+            all => format!(
+                "You are signed in as {name}, but none of your {all} groups has a role here: {listed}, …"
+            ),
         }))
     }
 }

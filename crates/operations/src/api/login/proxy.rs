@@ -23,20 +23,40 @@ pub(super) struct TrustedProxy {
 
 impl TrustedProxy {
     pub(super) fn new(settings: ProxySettings) -> Self {
-        Self { settings, has_warned: AtomicBool::new(false) }
+        Self {
+            settings,
+            has_warned: AtomicBool::new(false),
+        }
     }
 
     /// The person whom the proxy names. `None` if it names nobody, or if the request is not the proxy's.
-    pub(super) fn caller(&self, sign_in: &SignIn, request: &Parts) -> Result<Option<Caller>, ApiError> {
-        let ProxySettings { peers, user_header, groups_header, groups_separator, .. } = &self.settings;
+    pub(super) fn caller(
+        &self,
+        sign_in: &SignIn,
+        request: &Parts,
+    ) -> Result<Option<Caller>, ApiError> {
+        let ProxySettings {
+            peers,
+            user_header,
+            groups_header,
+            groups_separator,
+            ..
+        } = &self.settings;
         if !request.headers.contains_key(user_header.as_str()) {
             return Ok(None);
         }
-        let peer = request.extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
+        let peer = request
+            .extensions
+            .get::<ConnectInfo<SocketAddr>>()
+            .map(|peer| peer.0.ip());
         if !peer.is_some_and(|peer| peers.iter().any(|network| network.contains(peer))) {
             if !self.has_warned.swap(true, Ordering::Relaxed) {
                 let why = "the connection does not come from `operator.proxy.peers`";
-                tracing::warn!(peer = peer.map(tracing::field::display), why, "sign_in.header_ignored");
+                tracing::warn!(
+                    peer = peer.map(tracing::field::display),
+                    why,
+                    "sign_in.header_ignored"
+                );
             }
             return Ok(None);
         }
@@ -45,22 +65,34 @@ impl TrustedProxy {
             return Ok(None);
         }
         same_origin(request).map_err(ApiError::OtherPage)?;
-        let groups = only(&request.headers, groups_header)?.split(groups_separator.as_str()).map(str::trim);
-        let groups = groups.filter(|group| !group.is_empty()).map(str::to_owned).collect();
+        let groups = only(&request.headers, groups_header)?
+            .split(groups_separator.as_str())
+            .map(str::trim);
+        let groups = groups
+            .filter(|group| !group.is_empty())
+            .map(str::to_owned)
+            .collect();
         let person = Person::new(name, "proxy", groups).ok_or_else(|| {
             ApiError::NotSignedIn(format!(
                 "the header {user_header} has control characters, or more than 255 characters"
             ))
         })?;
         let caller = sign_in.caller(&person, &format!("the proxy's header {groups_header}"));
-        caller.map(Some).map_err(|error| error.with_logout(self.settings.logout_url.as_deref()))
+        caller
+            .map(Some)
+            .map_err(|error| error.with_logout(self.settings.logout_url.as_deref()))
     }
 }
 
 /// The text of a header, which is empty if the header is missing. Of two lines, one may be the client's.
 fn only<'h>(headers: &'h HeaderMap, name: &str) -> Result<&'h str, ApiError> {
     let mut lines = headers.get_all(name).into_iter();
-    let why = match (lines.next().map(|line| std::str::from_utf8(line.as_bytes())), lines.next()) {
+    let why = match (
+        lines
+            .next()
+            .map(|line| std::str::from_utf8(line.as_bytes())),
+        lines.next(),
+    ) {
         (None, _) => return Ok(""),
         (Some(Ok(text)), None) => return Ok(text.trim()),
         (Some(Err(_)), None) => "is not UTF-8",
@@ -79,8 +111,13 @@ fn same_origin(request: &Parts) -> Result<(), &'static str> {
             return Err("the request comes from another site");
         }
         (None, Some(origin)) => {
-            let origin = origin.to_str().ok().and_then(|origin| Some(origin.split_once("://")?.1));
-            let named = ["host", "x-forwarded-host"].into_iter().filter_map(|name| headers.get(name)?.to_str().ok());
+            let origin = origin
+                .to_str()
+                .ok()
+                .and_then(|origin| Some(origin.split_once("://")?.1));
+            let named = ["host", "x-forwarded-host"]
+                .into_iter()
+                .filter_map(|name| headers.get(name)?.to_str().ok());
             let mut hosts = named.chain(request.uri.authority().map(|host| host.as_str()));
             if !origin.is_some_and(|origin| hosts.any(|host| host.eq_ignore_ascii_case(origin))) {
                 return Err("the Origin is neither the Host nor the X-Forwarded-Host");

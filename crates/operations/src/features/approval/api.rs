@@ -130,7 +130,8 @@ pub(crate) struct DecisionsRequest {
 }
 
 impl RequestBody for DecisionsRequest {
-    const EXAMPLE: &'static str = r#"{"ids": [7, 8], "act": "approve", "reason": "not in the API's ledger"}"#;
+    const EXAMPLE: &'static str =
+        r#"{"ids": [7, 8], "act": "approve", "reason": "not in the API's ledger"}"#;
 }
 
 /// The results of several decisions. Each is applied independently, so one failure does not stop the others.
@@ -164,7 +165,8 @@ pub(crate) struct FreeRequest {
 }
 
 impl RequestBody for FreeRequest {
-    const EXAMPLE: &'static str = r#"{"proxy": "payments", "key": "POST /refunds 1001", "plan": true}"#;
+    const EXAMPLE: &'static str =
+        r#"{"proxy": "payments", "key": "POST /refunds 1001", "plan": true}"#;
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -12,15 +12,27 @@ use crate::api::confirmation::reason;
 use crate::api::{ApiError, Body, Caller, Json, JsonResult, OperatorState};
 
 /// Transaction: the keys and the audit record commit together. That names the key by a hash, since it is never erased.
-pub(super) async fn free(operator: OperatorState, caller: Caller, Body(asked): Body<FreeRequest>) -> JsonResult<Freed> {
-    let FreeRequest { proxy, key, plan, .. } = &asked;
+pub(super) async fn free(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<FreeRequest>,
+) -> JsonResult<Freed> {
+    let FreeRequest {
+        proxy, key, plan, ..
+    } = &asked;
     let reason = reason(asked.reason.as_deref())?;
     if reason.is_none() && !plan {
-        return Err(ApiError::invalid("the reason is empty: explain to other operators why the key is freed"));
+        return Err(ApiError::invalid(
+            "the reason is empty: explain to other operators why the key is freed",
+        ));
     }
     let mut tx = begin(&operator.pool).await?;
-    let finished = proxy_keys::finished(&mut tx, name(proxy, key), derived_twin(proxy, key)).await?;
-    let chosen: Vec<_> = finished.into_iter().filter(|one| asked.id.is_none_or(|id| id == one.id)).collect();
+    let finished =
+        proxy_keys::finished(&mut tx, name(proxy, key), derived_twin(proxy, key)).await?;
+    let chosen: Vec<_> = finished
+        .into_iter()
+        .filter(|one| asked.id.is_none_or(|id| id == one.id))
+        .collect();
     if chosen.is_empty() {
         return Err(ApiError::NotFound(
             "this proxy has no finished request under this key; one that waits for a person is in `hookgate held list`, \
@@ -35,7 +47,14 @@ pub(super) async fn free(operator: OperatorState, caller: Caller, Body(asked): B
         let ids: Vec<_> = chosen.iter().map(|one| one.id).collect();
         proxy_keys::free(&mut tx, name(proxy, key), &ids).await?;
         let detail = json!({ "proxy": proxy, "status": chosen[0].status, "done": chosen[0].is_done, "reason": reason });
-        audit(&mut tx, &caller.name, "request.free", &ids[0].to_string(), &detail).await?;
+        audit(
+            &mut tx,
+            &caller.name,
+            "request.free",
+            &ids[0].to_string(),
+            &detail,
+        )
+        .await?;
     }
     tx.commit().await?;
     let shown = |one: proxy_keys::Finished| FinishedKey {
@@ -45,5 +64,8 @@ pub(super) async fn free(operator: OperatorState, caller: Caller, Body(asked): B
         uncertain: one.is_uncertain,
         received_at: one.received_at.map(Stamp),
     };
-    Ok(Json(Freed { freed: !plan, requests: chosen.into_iter().map(shown).collect() }))
+    Ok(Json(Freed {
+        freed: !plan,
+        requests: chosen.into_iter().map(shown).collect(),
+    }))
 }

@@ -25,7 +25,10 @@ use sqlx::{PgConnection, PgPool};
 
 use super::{Command, Feature};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// The actor name that is recorded when the gateway itself rejects a job.
 const GATEWAY: &str = "hookgate";
@@ -71,9 +74,13 @@ pub enum HeldError {
     Decided { decision: String, by: String },
     #[error("the job is not held any more: it was cancelled, or a newer event took its place")]
     Gone,
-    #[error("this job waits for approval to start, so it has no call to confirm: approve or reject it")]
+    #[error(
+        "this job waits for approval to start, so it has no call to confirm: approve or reject it"
+    )]
     NoCall,
-    #[error("this result travels in a header, so it may have {LONGEST_RESULT} bytes: give only what the handler uses")]
+    #[error(
+        "this result travels in a header, so it may have {LONGEST_RESULT} bytes: give only what the handler uses"
+    )]
     LongResult,
     #[error("the request was already {decision} by {by}")]
     RequestDecided { decision: String, by: String },
@@ -83,7 +90,9 @@ pub enum HeldError {
     Repeated,
     #[error("this request was never sent, so there is nothing to confirm: approve or reject it")]
     NeverSent,
-    #[error("this is no request to a proxy whose approval is unused: see `hookgate held list --state approved`")]
+    #[error(
+        "this is no request to a proxy whose approval is unused: see `hookgate held list --state approved`"
+    )]
     NoUnusedApproval,
     #[error("the database did not answer")]
     Database(#[from] sqlx::Error),
@@ -112,7 +121,14 @@ pub async fn decide(
         }
     }
     let detail = detail(&hold, decision.as_str(), reason);
-    audit(&mut tx, actor, decision.action(), &hold.key.delivery.to_string(), &detail).await?;
+    audit(
+        &mut tx,
+        actor,
+        decision.action(),
+        &hold.key.delivery.to_string(),
+        &detail,
+    )
+    .await?;
     Ok(tx.commit().await?)
 }
 
@@ -153,7 +169,14 @@ pub(crate) async fn confirm(
         store::release(&mut tx, hold.key).await?;
     }
     let detail = detail(&hold, CONFIRMED, Some(reason));
-    audit(&mut tx, actor, "job.confirm", &hold.key.delivery.to_string(), &detail).await?;
+    audit(
+        &mut tx,
+        actor,
+        "job.confirm",
+        &hold.key.delivery.to_string(),
+        &detail,
+    )
+    .await?;
     Ok(tx.commit().await?)
 }
 
@@ -166,7 +189,10 @@ pub(crate) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
             // A person decided first, so there is nothing to reject.
             Err(_) => {}
             Ok(()) => {
-                tracing::warn!(hold = id, "job.expired: a held job was rejected because its approval deadline passed")
+                tracing::warn!(
+                    hold = id,
+                    "job.expired: a held job was rejected because its approval deadline passed"
+                )
             }
         }
     }
@@ -182,7 +208,9 @@ async fn record(
     actor: &str,
     reason: Option<&str>,
 ) -> Result<Hold, HeldError> {
-    let hold = store::find(&mut *tx, id).await?.ok_or(HeldError::NotFound)?;
+    let hold = store::find(&mut *tx, id)
+        .await?
+        .ok_or(HeldError::NotFound)?;
     cancel::lock(&mut *tx, hold.lane.as_deref().as_slice()).await?;
     if store::decide(&mut *tx, &hold, decision, actor, reason).await? {
         return Ok(hold);
@@ -197,8 +225,13 @@ async fn record(
 /// Takes a held job out of the queue, as cancelled.
 async fn end(tx: &mut PgConnection, hold: &Hold, text: &str) -> sqlx::Result<()> {
     let lane = hold.lane.as_deref();
-    let note = CancelNote { text, redriven_to: None };
-    cancel::cancel(tx, &[hold.key], lane.as_slice(), false, note).await.map(drop)
+    let note = CancelNote {
+        text,
+        redriven_to: None,
+    };
+    cancel::cancel(tx, &[hold.key], lane.as_slice(), false, note)
+        .await
+        .map(drop)
 }
 
 fn detail(hold: &Hold, decision: &str, reason: Option<&str>) -> serde_json::Value {

@@ -39,19 +39,37 @@ pub(super) async fn decide(
 }
 
 /// Rejects a request whose approval has not been used. Transaction: as in [`decide`].
-pub(super) async fn withdraw(pool: &PgPool, id: i64, actor: &str, reason: &str) -> Result<(), HeldError> {
+pub(super) async fn withdraw(
+    pool: &PgPool,
+    id: i64,
+    actor: &str,
+    reason: &str,
+) -> Result<(), HeldError> {
     let mut tx = begin(pool).await?;
-    decide_in(&mut tx, id, (Decision::Reject, true), actor, reason).await.map_err(|error| match error {
-        HeldError::Database(_) => error,
-        _ => HeldError::NoUnusedApproval,
-    })?;
+    decide_in(&mut tx, id, (Decision::Reject, true), actor, reason)
+        .await
+        .map_err(|error| match error {
+            HeldError::Database(_) => error,
+            _ => HeldError::NoUnusedApproval,
+        })?;
     Ok(tx.commit().await?)
 }
 
 /// Rejects a request whose content is erased, approved or not, unless somebody has just settled it.
-pub(in crate::features) async fn reject_erased(tx: &mut PgConnection, id: i64, actor: &str) -> sqlx::Result<()> {
+pub(in crate::features) async fn reject_erased(
+    tx: &mut PgConnection,
+    id: i64,
+    actor: &str,
+) -> sqlx::Result<()> {
     for replaces_approval in [false, true] {
-        let rejected = decide_in(tx, id, (Decision::Reject, replaces_approval), actor, "its content is erased").await;
+        let rejected = decide_in(
+            tx,
+            id,
+            (Decision::Reject, replaces_approval),
+            actor,
+            "its content is erased",
+        )
+        .await;
         if let Err(HeldError::Database(error)) = rejected {
             return Err(error);
         }
@@ -69,8 +87,9 @@ async fn decide_in(
 ) -> Result<(), HeldError> {
     let kin = store::lock_kin(tx, id).await?;
     decide_one(tx, id, how, actor, reason).await?;
-    for (other, is_approved) in
-        kin.into_iter().filter(|(_, is_approved)| how.0 == Decision::Reject && (*is_approved || !how.1))
+    for (other, is_approved) in kin
+        .into_iter()
+        .filter(|(_, is_approved)| how.0 == Decision::Reject && (*is_approved || !how.1))
     {
         decide_one(tx, other, (Decision::Reject, is_approved), actor, reason).await?;
     }
@@ -84,13 +103,29 @@ async fn decide_one(
     actor: &str,
     reason: &str,
 ) -> Result<(), HeldError> {
-    let action = if decision == Decision::Approve { "request.approve" } else { "request.reject" };
-    let (hold, now) = record(tx, id, action, (decision.as_str(), actor, reason), replaces_approval).await?;
+    let action = if decision == Decision::Approve {
+        "request.approve"
+    } else {
+        "request.reject"
+    };
+    let (hold, now) = record(
+        tx,
+        id,
+        action,
+        (decision.as_str(), actor, reason),
+        replaces_approval,
+    )
+    .await?;
     let retention = configuration::limits(tx).await?.retention();
     // A rejection proves nothing about a request that was sent, so its key is kept as that of a finished one is.
     let may_have_happened = hold.is_uncertain && decision != Decision::Approve;
-    let kept = if may_have_happened { retention.receipts } else { retention.short };
-    let kept = TimeDelta::from_std(Duration::from_secs_f64(proxy_keys::seconds(kept))).unwrap_or_default();
+    let kept = if may_have_happened {
+        retention.receipts
+    } else {
+        retention.short
+    };
+    let kept =
+        TimeDelta::from_std(Duration::from_secs_f64(proxy_keys::seconds(kept))).unwrap_or_default();
     let why = match decision {
         Decision::Approve => Parked::Approved,
         _ if may_have_happened => Parked::InDoubt,
@@ -109,15 +144,29 @@ pub(super) async fn confirm(
     actor: &str,
     reason: &str,
 ) -> Result<(), HeldError> {
-    let mut kept = Kept { status: 200, answer: None, location: None };
+    let mut kept = Kept {
+        status: 200,
+        answer: None,
+        location: None,
+    };
     if let Some(result) = result {
-        let response = ([(http::header::CONTENT_TYPE, "application/json")], Body::from(result.body.clone()));
+        let response = (
+            [(http::header::CONTENT_TYPE, "application/json")],
+            Body::from(result.body.clone()),
+        );
         let read = Kept::of(response.into_response(), usize::MAX).await;
         kept = read.map_err(|error| sqlx::Error::Encode(error.into()))?.0;
     }
     let mut tx = begin(pool).await?;
     store::lock_kin(&mut tx, id).await?;
-    let (hold, _) = record(&mut tx, id, "request.confirm", (CONFIRMED, actor, reason), false).await?;
+    let (hold, _) = record(
+        &mut tx,
+        id,
+        "request.confirm",
+        (CONFIRMED, actor, reason),
+        false,
+    )
+    .await?;
     if !hold.is_uncertain && !hold.has_caution {
         return Err(HeldError::NeverSent);
     }
@@ -126,7 +175,13 @@ pub(super) async fn confirm(
     let retention = configuration::limits(&mut tx).await?.retention();
     proxy_keys::finish(
         &mut tx,
-        &[&End { attempt: hold.attempt, kept, is_done: true, is_spent: false, caller: None }],
+        &[&End {
+            attempt: hold.attempt,
+            kept,
+            is_done: true,
+            is_spent: false,
+            caller: None,
+        }],
         &retention,
     )
     .await?;
@@ -144,7 +199,10 @@ pub(super) async fn expire(pool: &PgPool) -> sqlx::Result<()> {
             Err(HeldError::Database(error)) => return Err(error),
             // A person or a repeat came first.
             Err(_) => {}
-            Ok(()) => tracing::warn!(hold = id, "request.expired: nobody decided on a proxied request in time"),
+            Ok(()) => tracing::warn!(
+                hold = id,
+                "request.expired: nobody decided on a proxied request in time"
+            ),
         }
     }
     Ok(())
@@ -160,9 +218,20 @@ async fn record(
     replaces_approval: bool,
 ) -> Result<(Hold, DateTime<Utc>), HeldError> {
     let hold = store::find(tx, id).await?.ok_or(HeldError::NotFound)?;
-    let Some(now) = store::decide(tx, hold.attempt, (decision, actor, reason), replaces_approval).await? else {
-        let decided = store::find(tx, id).await?.and_then(|hold| hold.decision.zip(hold.decided_by));
-        return Err(decided.map_or(HeldError::Repeated, |(decision, by)| HeldError::RequestDecided { decision, by }));
+    let Some(now) = store::decide(
+        tx,
+        hold.attempt,
+        (decision, actor, reason),
+        replaces_approval,
+    )
+    .await?
+    else {
+        let decided = store::find(tx, id)
+            .await?
+            .and_then(|hold| hold.decision.zip(hold.decided_by));
+        return Err(decided.map_or(HeldError::Repeated, |(decision, by)| {
+            HeldError::RequestDecided { decision, by }
+        }));
     };
     let detail = json!({
         "hold": id, "proxy": hold.proxy, "route": hold.route, "uncertain": hold.is_uncertain, "decision": decision,

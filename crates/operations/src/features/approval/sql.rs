@@ -44,7 +44,15 @@ const BESIDE: &str = "The same request was approved with other credentials. At m
 pub(super) async fn list(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    Search { id, state, handler, source, tenant, below, limit }: Search<'_>,
+    Search {
+        id,
+        state,
+        handler,
+        source,
+        tenant,
+        below,
+        limit,
+    }: Search<'_>,
 ) -> sqlx::Result<Vec<HeldJob>> {
     let query = format!(
         "select o.id, o.delivery, o.event, o.run, o.source, o.handler, coalesce(d.element ->> 'type', d.event_type) as event_type,
@@ -73,10 +81,20 @@ pub(super) async fn list(
         selects_by_name("s.id", "$5::text", "null::text"),
         serves(("o.subscription", &tenants::key_of("o")), "$6::text")
     );
-    let mut rows: Vec<HeldJob> =
-        sql!(AssertSqlSafe(query), below, state, handler, limit, source, tenant, id, RESTORED, RESTARTED)
-            .all(conn)
-            .await?;
+    let mut rows: Vec<HeldJob> = sql!(
+        AssertSqlSafe(query),
+        below,
+        state,
+        handler,
+        limit,
+        source,
+        tenant,
+        id,
+        RESTORED,
+        RESTARTED
+    )
+    .all(conn)
+    .await?;
     for row in &mut rows {
         data_keys::open_text(&mut *conn, keys, row.delivery, &mut row.why).await;
     }
@@ -97,7 +115,11 @@ pub(crate) struct DecisionRow {
 }
 
 /// Returns the first `limit` approval requests for a delivery's jobs.
-pub(crate) async fn of(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<DecisionRow>> {
+pub(crate) async fn of(
+    conn: &mut PgConnection,
+    delivery: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<DecisionRow>> {
     let query = "\
          select h.name as handler, o.event, o.run, o.held_at, o.decision, o.decided_at, o.decided_by, o.reason
            from hookgate.holds o
@@ -127,7 +149,15 @@ struct ProxiedRow {
 pub(super) async fn proxied(
     conn: &mut PgConnection,
     keys: &DataKeys,
-    Search { id, state, handler, source, tenant, below, limit }: Search<'_>,
+    Search {
+        id,
+        state,
+        handler,
+        source,
+        tenant,
+        below,
+        limit,
+    }: Search<'_>,
 ) -> sqlx::Result<Vec<HeldJob>> {
     if tenant.is_some() {
         return Ok(Vec::new());
@@ -166,12 +196,34 @@ pub(super) async fn proxied(
     );
     let rows: Vec<ProxiedRow> = statement.all(conn).await?;
     let mut holds = Vec::with_capacity(rows.len());
-    for ProxiedRow { hold, key, route, downstream, mut shown, body, has_body, is_unsent } in rows {
+    for ProxiedRow {
+        hold,
+        key,
+        route,
+        downstream,
+        mut shown,
+        body,
+        has_body,
+        is_unsent,
+    } in rows
+    {
         data_keys::open_text(conn, keys, key, &mut shown).await;
         // A text that can't be opened says why in the place of the target.
-        let read = |text: String| serde_json::from_str(&text).unwrap_or(Shown { target: text, ..Shown::default() });
-        let Shown { method, target, key: sent_key, passes_key, caller, start, is_cut } =
-            read(shown.unwrap_or_else(|| "(erased or expired)".to_owned()));
+        let read = |text: String| {
+            serde_json::from_str(&text).unwrap_or(Shown {
+                target: text,
+                ..Shown::default()
+            })
+        };
+        let Shown {
+            method,
+            target,
+            key: sent_key,
+            passes_key,
+            caller,
+            start,
+            is_cut,
+        } = read(shown.unwrap_or_else(|| "(erased or expired)".to_owned()));
         let body = match body {
             Some(body) => stored::open(conn, keys, key, &body).await.ok(),
             None => (!has_body && !start.is_empty()).then(|| start.into_bytes()),
@@ -196,7 +248,10 @@ pub(super) async fn proxied(
             caller: Some(caller).filter(|caller| !caller.is_empty()),
             unsent: is_unsent,
         };
-        holds.push(HeldJob { request: Some(request), ..hold });
+        holds.push(HeldJob {
+            request: Some(request),
+            ..hold
+        });
     }
     Ok(holds)
 }

@@ -15,7 +15,9 @@ use crate::api::RequestBody;
 use crate::features::bulk::BulkState;
 
 /// A day in UTC that delivery ids can have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, sqlx::Type)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, sqlx::Type,
+)]
 #[serde(try_from = "String")]
 #[sqlx(transparent)]
 pub(super) struct Date(pub(super) NaiveDate);
@@ -24,7 +26,9 @@ impl FromStr for Date {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let day = NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().filter(|day| (1970..9999).contains(&day.year()));
+        let day = NaiveDate::parse_from_str(text, "%Y-%m-%d")
+            .ok()
+            .filter(|day| (1970..9999).contains(&day.year()));
         day.map(Self).ok_or("write a day such as 2026-01-31")
     }
 }
@@ -92,7 +96,8 @@ pub(super) struct RestoreRequest {
 }
 
 impl RequestBody for RestoreRequest {
-    const EXAMPLE: &'static str = r#"{"source": "stripe", "from": "2026-01-01", "to": "2026-01-31", "plan": true}"#;
+    const EXAMPLE: &'static str =
+        r#"{"source": "stripe", "from": "2026-01-01", "to": "2026-01-31", "plan": true}"#;
 }
 
 /// The preview of a restore.
@@ -153,7 +158,8 @@ pub(super) struct DiscardRequest {
 }
 
 impl RequestBody for DiscardRequest {
-    const EXAMPLE: &'static str = r#"{"object": "stripe/2026-01-31/019c1168-6d3e-7a11-9d0b-2f4c1a7be502.ndjson.zst"}"#;
+    const EXAMPLE: &'static str =
+        r#"{"object": "stripe/2026-01-31/019c1168-6d3e-7a11-9d0b-2f4c1a7be502.ndjson.zst"}"#;
 }
 
 /// An archive object that was discarded.

@@ -10,7 +10,8 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::api::{
-    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan, RestoreRequest,
+    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan,
+    RestoreRequest,
 };
 use crate::features::bulk::{self, BulkOperation, BulkState};
 use crate::terminal::format::{query, text, time};
@@ -118,9 +119,14 @@ impl Run for Command {
             }
             Command::Discard { object } => {
                 let request = DiscardRequest { object };
-                let gone = client.post::<Discarded>("archive/discard", &request).await?;
+                let gone = client
+                    .post::<Discarded>("archive/discard", &request)
+                    .await?;
                 let deliveries = counted(gone.deliveries, "delivery", "deliveries");
-                screen.line(format!("{} is given up, with {deliveries}.", text(&gone.object)));
+                screen.line(format!(
+                    "{} is given up, with {deliveries}.",
+                    text(&gone.object)
+                ));
                 screen.value(&gone);
             }
         }
@@ -139,7 +145,9 @@ impl ListArgs {
         ]);
         let (items, _) = client.list("archive", &filters, usize::MAX).await?;
         let nothing = match filters.is_empty() {
-            true => "The archive is empty. If `archive.url` is set, days go there when their retention is over.",
+            true => {
+                "The archive is empty. If `archive.url` is set, days go there when their retention is over."
+            }
             false => "The archive has no such day.",
         };
         screen.table_or(&days(&items), nothing);
@@ -166,7 +174,9 @@ fn restores(restores: &[Restore]) -> Table {
         .column("SOURCE", |restore| text(&restore.source))
         .column("FROM", |restore| text(&restore.from))
         .column("TO", |restore| text(&restore.to))
-        .column("DELIVERIES", |restore| text(&(restore.restored + restore.present)))
+        .column("DELIVERIES", |restore| {
+            text(&(restore.restored + restore.present))
+        })
         .column("OF", |restore| text(&restore.expected))
         .column("KEPT UNTIL", |restore| time(restore.kept_until))
         .column("BY", |restore| text(&restore.asked_by))
@@ -178,7 +188,10 @@ impl RestoreArgs {
     async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
         let request = RestoreRequest {
             source: self.source,
-            from: self.day.or(self.from).ok_or_else(|| Failure::usage("give --day, or --from and --to"))?,
+            from: self
+                .day
+                .or(self.from)
+                .ok_or_else(|| Failure::usage("give --day, or --from and --to"))?,
             to: self.to,
             keep: self.keep.map(show_duration),
             reason: self.reason,
@@ -190,17 +203,30 @@ impl RestoreArgs {
             return Ok(screen.done(&plan));
         }
         let restore = client.post::<Restore>(Restore::PATH, &request).await?;
-        screen.line(format!("Restore {} continues in the gateway if this command exits.", restore.id));
+        screen.line(format!(
+            "Restore {} continues in the gateway if this command exits.",
+            restore.id
+        ));
         let draws = !screen.json && io::stderr().is_terminal();
         // What it waited for at the last reading.
         let mut waited = None;
         let restore = bulk::until_stopped(client, restore, |restore| {
-            let news = restore.waits_for.as_ref().filter(|what| waited.as_ref() != Some(*what));
+            let news = restore
+                .waits_for
+                .as_ref()
+                .filter(|what| waited.as_ref() != Some(*what));
             waited.clone_from(&restore.waits_for);
             let is_last = restore.state != BulkState::Running;
             if draws {
-                let bar = bulk::bar(restore.restored + restore.present + restore.unreadable, restore.expected);
-                let _ = write!(io::stderr(), "\r{bar}{}", if is_last || news.is_some() { "\n" } else { "" });
+                let bar = bulk::bar(
+                    restore.restored + restore.present + restore.unreadable,
+                    restore.expected,
+                );
+                let _ = write!(
+                    io::stderr(),
+                    "\r{bar}{}",
+                    if is_last || news.is_some() { "\n" } else { "" }
+                );
             }
             if let Some(what) = news {
                 screen.line(format!("It waits for {}.", text(what)));
@@ -211,7 +237,11 @@ impl RestoreArgs {
         })
         .await?;
         screen.value(&restore);
-        Ok(if restore.unreadable > 0 { Exit::No } else { restore.exit() })
+        Ok(if restore.unreadable > 0 {
+            Exit::No
+        } else {
+            restore.exit()
+        })
     }
 }
 
@@ -225,10 +255,16 @@ fn summary(plan: &RestorePlan) -> String {
         show_duration(Duration::from_secs(plan.keep_seconds.unsigned_abs()))
     );
     if plan.erased > 0 {
-        said += &format!(" {} without content.", counted(plan.erased, "is erased, and comes", "are erased, and come"));
+        said += &format!(
+            " {} without content.",
+            counted(plan.erased, "is erased, and comes", "are erased, and come")
+        );
     }
     if plan.restored_days > 0 {
-        said += &format!(" {} restored already.", counted(plan.restored_days, "day is", "days are"));
+        said += &format!(
+            " {} restored already.",
+            counted(plan.restored_days, "day is", "days are")
+        );
     }
     if plan.unguarded {
         said += " Those whose guards have expired can be replayed only with --force.";
@@ -238,26 +274,48 @@ fn summary(plan: &RestorePlan) -> String {
 
 fn result(restore: &Restore) -> String {
     let restored = counted(restore.restored, "delivery is", "deliveries are");
-    let mut said = format!("Restore {} is {}: {restored} restored.", restore.id, text(&restore.state));
+    let mut said = format!(
+        "Restore {} is {}: {restored} restored.",
+        restore.id,
+        text(&restore.state)
+    );
     if restore.present > 0 {
-        said += &format!(" {} in Postgres already.", counted(restore.present, "was", "were"));
+        said += &format!(
+            " {} in Postgres already.",
+            counted(restore.present, "was", "were")
+        );
     }
     if restore.state == BulkState::Done {
         said += &format!(" The days stay until {}.", time(restore.kept_until));
     }
     if restore.unreadable > 0 {
-        said += &format!("\n{} not restored:", counted(restore.unreadable, "delivery is", "deliveries are"));
+        said += &format!(
+            "\n{} not restored:",
+            counted(restore.unreadable, "delivery is", "deliveries are")
+        );
     }
-    restore.problems.iter().fold(said, |said, problem| format!("{said}\n  {}", text(problem)))
+    restore
+        .problems
+        .iter()
+        .fold(said, |said, problem| format!("{said}\n  {}", text(problem)))
 }
 
 impl AdoptArgs {
     async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
-        let Self { deployment, trust_bucket, dry_run: plan } = self;
+        let Self {
+            deployment,
+            trust_bucket,
+            dry_run: plan,
+        } = self;
         let mut all = Adopted::default();
         let mut cursor = None;
         loop {
-            let request = AdoptRequest { deployment, trust_bucket, plan, cursor };
+            let request = AdoptRequest {
+                deployment,
+                trust_bucket,
+                plan,
+                cursor,
+            };
             let part = client.post::<Adopted>("archive/adopt", &request).await?;
             all.objects += part.objects;
             all.deliveries += part.deliveries;
@@ -271,9 +329,14 @@ impl AdoptArgs {
         }
         all.other_deployments.sort_unstable();
         all.other_deployments.dedup();
-        let (objects, deliveries) =
-            (counted(all.objects, "object", "objects"), counted(all.deliveries, "delivery", "deliveries"));
-        screen.line(format!("{} {objects} with {deliveries}.", if plan { "This would adopt" } else { "Adopted" }));
+        let (objects, deliveries) = (
+            counted(all.objects, "object", "objects"),
+            counted(all.deliveries, "delivery", "deliveries"),
+        );
+        screen.line(format!(
+            "{} {objects} with {deliveries}.",
+            if plan { "This would adopt" } else { "Adopted" }
+        ));
         if all.unsigned > 0 {
             let left = counted(all.unsigned, "object", "objects");
             screen.line(format!(
@@ -281,10 +344,18 @@ impl AdoptArgs {
             ));
         }
         for other in &all.other_deployments {
-            screen.line(format!("Another database wrote objects here. If it is gone, add --deployment {other}."));
+            screen.line(format!(
+                "Another database wrote objects here. If it is gone, add --deployment {other}."
+            ));
         }
-        all.problems.iter().for_each(|problem| screen.line(text(problem)));
+        all.problems
+            .iter()
+            .for_each(|problem| screen.line(text(problem)));
         screen.value(&all);
-        Ok(if all.problems.is_empty() { Exit::Done } else { Exit::No })
+        Ok(if all.problems.is_empty() {
+            Exit::Done
+        } else {
+            Exit::No
+        })
     }
 }

@@ -24,7 +24,9 @@ pub(super) async fn find(
         Ok(_) => None,
     };
     let all = data_keys::made(conn, None).await?;
-    let mut ciphers = all.iter().filter_map(|row| Some((row.number, keys.learn(row).ok()?)));
+    let mut ciphers = all
+        .iter()
+        .filter_map(|row| Some((row.number, keys.learn(row).ok()?)));
     match ciphers.find(|(_, cipher)| opens(cipher)) {
         None => locked_out.map_or(Ok(None), Err),
         found => Ok(found),
@@ -37,7 +39,16 @@ pub(in crate::features) async fn cipher_of(
     keys: &DataKeys,
     record: &Record,
 ) -> sqlx::Result<Option<(i32, Cipher)>> {
-    let Some(sealed) = &record.sealed else { return Ok(None) };
-    let request = SealedRequest { data_key: sealed.data_key, head: sealed.head.0.clone(), body: sealed.body.0.clone() };
-    find(conn, keys, sealed.data_key, |cipher| cipher.open_request(record.id, &request).is_ok()).await
+    let Some(sealed) = &record.sealed else {
+        return Ok(None);
+    };
+    let request = SealedRequest {
+        data_key: sealed.data_key,
+        head: sealed.head.0.clone(),
+        body: sealed.body.0.clone(),
+    };
+    find(conn, keys, sealed.data_key, |cipher| {
+        cipher.open_request(record.id, &request).is_ok()
+    })
+    .await
 }

@@ -21,16 +21,24 @@ const NAMED: usize = 5;
 /// caller must hold no connection.
 pub(super) async fn objects_with(operator: &Operator, id: &str) -> sqlx::Result<Vec<Object>> {
     let own = Uuid::parse_str(id).ok();
-    let (by_receipt, mut around) =
-        listed(&mut *operator.read().await?, own, &hookgate_store::hashes::receipt_key(id)).await?;
+    let (by_receipt, mut around) = listed(
+        &mut *operator.read().await?,
+        own,
+        &hookgate_store::hashes::receipt_key(id),
+    )
+    .await?;
     // The catalog has only the range of an object's ids, and those of other sources overlap with it.
     let settings = operator.settings();
     let deadline = Instant::now() + READING;
     if let Some(archive) = &settings.configured.archive {
         for object in around.clone() {
-            let Ok(found) = timeout_at(deadline, read(&operator.pool, archive, &object)).await else { break };
+            let Ok(found) = timeout_at(deadline, read(&operator.pool, archive, &object)).await
+            else {
+                break;
+            };
             let Ok(found) = found else { continue };
-            if found.is_some_and(|(_, records)| records.iter().any(|record| Some(record.id) == own)) {
+            if found.is_some_and(|(_, records)| records.iter().any(|record| Some(record.id) == own))
+            {
                 around = vec![object];
                 break;
             }
@@ -59,15 +67,20 @@ pub(in crate::features) async fn or_archived<T>(
     id: Uuid,
     outcome: Result<T, ApiError>,
 ) -> Result<T, ApiError> {
-    let is_missing =
-        |error: &ApiError| matches!((error, &NO_DELIVERY), (ApiError::NotFound(a), ApiError::NotFound(b)) if a == b);
+    let is_missing = |error: &ApiError| matches!((error, &NO_DELIVERY), (ApiError::NotFound(a), ApiError::NotFound(b)) if a == b);
     let error = match outcome {
         Err(error) if is_missing(&error) => error,
         outcome => return outcome,
     };
     let objects = objects_with(operator, &id.to_string()).await?;
-    let Some(day) = objects.first().map(|object| object.place.day) else { return Err(error) };
-    let sources: Vec<&str> = objects.iter().take(NAMED).map(|object| object.place.source.as_str()).collect();
+    let Some(day) = objects.first().map(|object| object.place.day) else {
+        return Err(error);
+    };
+    let sources: Vec<&str> = objects
+        .iter()
+        .take(NAMED)
+        .map(|object| object.place.source.as_str())
+        .collect();
     Err(ApiError::Archived(match sources[..] {
         [source] => format!(
             "this delivery's day has left Postgres for the archive: `hookgate archive restore --source {source} --day \

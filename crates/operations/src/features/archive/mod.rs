@@ -28,7 +28,10 @@ pub(crate) use restore::reattach;
 pub use restore::run;
 pub(super) use sql::covering;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// Reads an object's records. If the object has been replaced since it was listed, reads and returns the new version.
 /// Returns `None` if it has left the catalog.
@@ -56,28 +59,54 @@ pub(super) async fn read(
 
 /// Whether the error is about one object, so that others may still be read.
 pub(super) fn is_of_one_object(error: &ArchiveError) -> bool {
-    matches!(error, ArchiveError::Missing { .. } | ArchiveError::Damaged { .. } | ArchiveError::Newer { .. })
+    matches!(
+        error,
+        ArchiveError::Missing { .. } | ArchiveError::Damaged { .. } | ArchiveError::Newer { .. }
+    )
 }
 
 /// Gives up an object that is damaged or missing, so that erasures need not wait for it. Transaction: blocks new legal
 /// holds, and commits together with the audit record.
-async fn discard(pool: &PgPool, archive: &Archive, name: &str, actor: &str) -> Result<Discarded, ApiError> {
+async fn discard(
+    pool: &PgPool,
+    archive: &Archive,
+    name: &str,
+    actor: &str,
+) -> Result<Discarded, ApiError> {
     let refused = |why: &str| ApiError::Conflict(format!("nothing was discarded: {why}"));
     let object = sql::named(&mut *single(pool).await?, name).await?;
-    let object = object.ok_or(ApiError::NotFound("object: the archive lists no object with this name"))?;
+    let object = object.ok_or(ApiError::NotFound(
+        "object: the archive lists no object with this name",
+    ))?;
     let (problem, is_there) = match read(pool, archive, &object).await {
         Err(error @ ArchiveError::Missing { .. }) => (error.to_string(), false),
         Err(error @ ArchiveError::Damaged { .. }) => (error.to_string(), true),
         Err(error) => return Err(refused(&error.to_string())),
-        Ok(_) => return Err(refused("the object is sound. `hookgate erase` removes content")),
+        Ok(_) => {
+            return Err(refused(
+                "the object is sound. `hookgate erase` removes content",
+            ));
+        }
     };
     let mut tx = begin(pool).await?;
     legal_hold::keep_out(&mut tx).await?;
     if !sql::discard(&mut tx, &object, is_there).await? {
-        return Err(refused("a legal hold may cover its deliveries, or it has just been replaced"));
+        return Err(refused(
+            "a legal hold may cover its deliveries, or it has just been replaced",
+        ));
     }
     let deliveries = object.contents.deliveries;
-    audit(&mut tx, actor, "archive.discard", name, &json!({ "deliveries": deliveries, "problem": problem })).await?;
+    audit(
+        &mut tx,
+        actor,
+        "archive.discard",
+        name,
+        &json!({ "deliveries": deliveries, "problem": problem }),
+    )
+    .await?;
     tx.commit().await?;
-    Ok(Discarded { object: object.name, deliveries })
+    Ok(Discarded {
+        object: object.name,
+        deliveries,
+    })
 }

@@ -45,7 +45,10 @@ impl BulkOperation for Restore {
 }
 
 /// Counts what a restore would bring back, and refuses one that has nothing to do, or too much.
-pub(super) async fn plan(conn: &mut PgConnection, asked: &Selection) -> Result<RestorePlan, ApiError> {
+pub(super) async fn plan(
+    conn: &mut PgConnection,
+    asked: &Selection,
+) -> Result<RestorePlan, ApiError> {
     let plan = sql::plan(conn, asked).await?;
     if plan.days == 0 {
         return Err(ApiError::Unknown(format!(
@@ -79,12 +82,24 @@ pub(super) async fn start(
     }
     let expected = plan(&mut tx, asked).await?.deliveries;
     let started = sql::insert(&mut tx, asked, expected, (actor, reason)).await?;
-    let Selection { source, first_day, last_day, keep_seconds } = asked;
+    let Selection {
+        source,
+        first_day,
+        last_day,
+        keep_seconds,
+    } = asked;
     let detail = json!({
         "source": source, "from": first_day, "to": last_day, "keep_seconds": keep_seconds, "reason": reason,
         "expected": expected,
     });
-    audit(&mut tx, actor, "restore.start", &started.id.to_string(), &detail).await?;
+    audit(
+        &mut tx,
+        actor,
+        "restore.start",
+        &started.id.to_string(),
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     Ok(Started::New(started))
 }
@@ -94,7 +109,14 @@ pub(super) async fn start(
 pub(super) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<Restore>> {
     let mut tx = begin(pool).await?;
     if sql::release(&mut tx, id).await? {
-        audit(&mut tx, actor, "restore.release", &id.to_string(), &json!({})).await?;
+        audit(
+            &mut tx,
+            actor,
+            "restore.release",
+            &id.to_string(),
+            &json!({}),
+        )
+        .await?;
     }
     let restore = numbered::read(&mut tx, id).await?;
     tx.commit().await?;
@@ -103,10 +125,19 @@ pub(super) async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result
 
 /// Works on the running restores until the future is dropped.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, archive: Archive, lookout: Lookout) {
-    let restorer = &Restorer { pool: &pool, keys: &keys, archive: &archive, worker: Uuid::now_v7() };
-    bulk::run::<Restore, _, _>(&pool, sql::RUNNING, (&lookout, &[Sign::Restores]), TICK, |running| {
-        restorer.advance(running)
-    })
+    let restorer = &Restorer {
+        pool: &pool,
+        keys: &keys,
+        archive: &archive,
+        worker: Uuid::now_v7(),
+    };
+    bulk::run::<Restore, _, _>(
+        &pool,
+        sql::RUNNING,
+        (&lookout, &[Sign::Restores]),
+        TICK,
+        |running| restorer.advance(running),
+    )
     .await;
 }
 
@@ -131,7 +162,10 @@ impl Restorer<'_> {
             Ok(Ok(Some(erasure))) => format!("erasure {erasure} to finish"),
             Ok(Err(error @ ArchiveError::Database(_))) => format!("the database: {error}"),
             Ok(Err(error)) => format!("the archive: {error}"),
-            Err(_) => format!("the archive: an object could not be restored within {} s", STEP.as_secs()),
+            Err(_) => format!(
+                "the archive: an object could not be restored within {} s",
+                STEP.as_secs()
+            ),
         };
         query(pool, async |conn| sql::wait_for(conn, id, &waits_for).await).await?;
         query(pool, async |conn| lease.release(conn).await).await?;
@@ -146,7 +180,9 @@ impl Restorer<'_> {
             query(pool, async |conn| sql::finish(conn, running.id).await).await?;
             return Ok(None);
         };
-        if let Some(erasure) = query(pool, async |conn| erasure_in_the_way(conn, &listed).await).await? {
+        if let Some(erasure) =
+            query(pool, async |conn| erasure_in_the_way(conn, &listed).await).await?
+        {
             return Ok(Some(erasure));
         }
         let (object, records) = match read(pool, self.archive, &listed).await {
@@ -156,8 +192,15 @@ impl Restorer<'_> {
                 tracing::error!(restore = running.id, %error, "restore.unreadable");
                 let unreadable = listed.contents.deliveries.into();
                 let problem = Some(error.to_string());
-                let progress = Progress { unreadable, problem, ..Progress::default() };
-                query(pool, async |conn| sql::pass(conn, running, listed.id, &progress).await).await?;
+                let progress = Progress {
+                    unreadable,
+                    problem,
+                    ..Progress::default()
+                };
+                query(pool, async |conn| {
+                    sql::pass(conn, running, listed.id, &progress).await
+                })
+                .await?;
                 return Ok(None);
             }
             Err(error) => return Err(error),
@@ -170,7 +213,12 @@ impl Restorer<'_> {
 
 async fn erasure_in_the_way(tx: &mut PgConnection, object: &Object) -> sqlx::Result<Option<i64>> {
     let source = Some(object.place.source.as_str()).filter(|source| *source != OUTBOX);
-    restored::erasure_in_the_way(tx, source, (object.contents.first_id, object.contents.last_id)).await
+    restored::erasure_in_the_way(
+        tx,
+        source,
+        (object.contents.first_id, object.contents.last_id),
+    )
+    .await
 }
 
 /// Makes the day's partitions. The restore may have interrupted the day's expiry, so some may exist, or be detached.
@@ -186,8 +234,11 @@ async fn open_partitions(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
 pub(crate) async fn reattach(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
     for parent in partitions::PARENTS {
         let attachment = day.attachment(&mut *single(pool).await?, parent).await?;
-        let Some(attachment) = attachment.filter(|it| *it != Attachment::Attached) else { continue };
-        day.detach(&mut *pool.acquire().await?, parent, attachment).await?;
+        let Some(attachment) = attachment.filter(|it| *it != Attachment::Attached) else {
+            continue;
+        };
+        day.detach(&mut *pool.acquire().await?, parent, attachment)
+            .await?;
         let mut tx = begin(pool).await?;
         day.attach(&mut tx, parent).await?;
         let end = day.day.succ_opt().map_or(Uuid::max(), partitions::first_id);
@@ -199,17 +250,34 @@ pub(crate) async fn reattach(pool: &PgPool, day: &Day) -> sqlx::Result<()> {
 
 /// Inserts an object's rows, unless an erasure has begun or has replaced the object since it was read. Returns the
 /// erasure that is in the way. Transaction: the rows commit together with the cursor, and new erasures wait for that.
-async fn commit(pool: &PgPool, running: &RunningRestore, object: &Object, rows: &Rows) -> sqlx::Result<Option<i64>> {
+async fn commit(
+    pool: &PgPool,
+    running: &RunningRestore,
+    object: &Object,
+    rows: &Rows,
+) -> sqlx::Result<Option<i64>> {
     let mut tx = begin(pool).await?;
     let restored = rows.insert(&mut tx).await?;
     // Asked last, so that a new erasure does not wait for the inserts.
     if let Some(erasure) = erasure_in_the_way(&mut tx, object).await? {
         return Ok(Some(erasure));
     }
-    let is_current = sql::current(&mut tx, object.id).await?.is_some_and(|listed| listed.name == object.name);
+    let is_current = sql::current(&mut tx, object.id)
+        .await?
+        .is_some_and(|listed| listed.name == object.name);
     let present = i64::from(object.contents.deliveries) - restored;
     if is_current
-        && sql::pass(&mut tx, running, object.id, &Progress { restored, present, ..Progress::default() }).await?
+        && sql::pass(
+            &mut tx,
+            running,
+            object.id,
+            &Progress {
+                restored,
+                present,
+                ..Progress::default()
+            },
+        )
+        .await?
     {
         tx.commit().await?;
     }

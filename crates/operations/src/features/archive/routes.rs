@@ -10,14 +10,15 @@ use hookgate_store::sql::partitions::stamped_at;
 use uuid::Uuid;
 
 use super::api::{
-    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan, RestoreRequest,
+    AdoptRequest, Adopted, ArchivedDay, Date, DiscardRequest, Discarded, Restore, RestorePlan,
+    RestoreRequest,
 };
 use super::sql::{self, Listing, Selection};
 use super::{adopt, lookup, restore};
 use crate::api::confirmation::reason;
 use crate::api::{
-    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator, OperatorState, Page,
-    Parameter, Parameters, Path, Role, Routes, SOURCE, cursor,
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator,
+    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, cursor,
 };
 use crate::archive::Archive;
 use crate::features::bulk::Started;
@@ -55,16 +56,38 @@ const LONGEST_KEEP: Duration = Duration::from_secs(365 * DAY);
 async fn days(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<ArchivedDay>> {
     let limit = parameters.limit()?;
     let from = parameters.bound("after")?.unwrap_or(Uuid::nil());
-    let last = Uuid::from_u128(parameters.bound("before")?.unwrap_or(Uuid::max()).as_u128().saturating_sub(1));
+    let last = Uuid::from_u128(
+        parameters
+            .bound("before")?
+            .unwrap_or(Uuid::max())
+            .as_u128()
+            .saturating_sub(1),
+    );
     let day = |id| stamped_at(id).map_or(NaiveDate::MAX, |at| at.date_naive());
-    let after = parameters.get("cursor").map(|text| read_cursor(text).ok_or_else(cursor::invalid)).transpose()?;
+    let after = parameters
+        .get("cursor")
+        .map(|text| read_cursor(text).ok_or_else(cursor::invalid))
+        .transpose()?;
     let objects = match parameters.get("id") {
-        Some(id) => Some(lookup::objects_with(&operator, id).await?.iter().map(|object| object.id).collect()),
+        Some(id) => Some(
+            lookup::objects_with(&operator, id)
+                .await?
+                .iter()
+                .map(|object| object.id)
+                .collect(),
+        ),
         None => None,
     };
-    let listing = Listing { source: parameters.get("source"), days: (day(from), day(last)), objects, after };
+    let listing = Listing {
+        source: parameters.get("source"),
+        days: (day(from), day(last)),
+        objects,
+        after,
+    };
     let items = sql::days(&mut *operator.read().await?, &listing, limit + 1).await?;
-    Ok(Json(Page::cut(items, limit, |last| BASE64_URL_SAFE_NO_PAD.encode(format!("{}/{}", last.day, last.source)))))
+    Ok(Json(Page::cut(items, limit, |last| {
+        BASE64_URL_SAFE_NO_PAD.encode(format!("{}/{}", last.day, last.source))
+    })))
 }
 
 fn read_cursor(text: &str) -> Option<(Date, String)> {
@@ -75,9 +98,18 @@ fn read_cursor(text: &str) -> Option<(Date, String)> {
 
 fn archive_of(operator: &Operator) -> Result<Archive, ApiError> {
     let missing = || {
-        ApiError::Conflict("this gateway has no archive: set `archive.url`, or ask a gateway that has it".to_owned())
+        ApiError::Conflict(
+            "this gateway has no archive: set `archive.url`, or ask a gateway that has it"
+                .to_owned(),
+        )
     };
-    Ok(operator.settings().configured.archive.clone().ok_or_else(missing)?.among(&operator.receiving.stores))
+    Ok(operator
+        .settings()
+        .configured
+        .archive
+        .clone()
+        .ok_or_else(missing)?
+        .among(&operator.receiving.stores))
 }
 
 impl RestoreRequest {
@@ -87,7 +119,8 @@ impl RestoreRequest {
             return Err(ApiError::invalid("to must not be before from"));
         }
         let keep = self.keep.as_deref().map_or(Ok(KEEP), parse_duration);
-        let keep = keep.map_err(|why| ApiError::Invalid(format!("keep: {}", why.escape_debug())))?;
+        let keep =
+            keep.map_err(|why| ApiError::Invalid(format!("keep: {}", why.escape_debug())))?;
         if keep.as_secs() == 0 || keep > LONGEST_KEEP {
             return Err(ApiError::invalid("keep must be from 1s to 365d"));
         }
@@ -109,19 +142,45 @@ async fn start(
     let reason = reason(asked.reason.as_deref())?;
     archive_of(&operator)?;
     if asked.plan {
-        return restore::plan(&mut *operator.read().await?, &selection).await.map(Started::Planned);
+        return restore::plan(&mut *operator.read().await?, &selection)
+            .await
+            .map(Started::Planned);
     }
     restore::start(&operator.pool, &selection, (&caller.name, reason)).await
 }
 
-async fn release(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<Restore> {
-    restore::release(&operator.pool, id, &caller.name).await?.map(Json).ok_or(Restore::NOT_FOUND)
+async fn release(
+    operator: OperatorState,
+    caller: Caller,
+    Path(Number(id)): Path<Number>,
+) -> JsonResult<Restore> {
+    restore::release(&operator.pool, id, &caller.name)
+        .await?
+        .map(Json)
+        .ok_or(Restore::NOT_FOUND)
 }
 
-async fn discard(operator: OperatorState, caller: Caller, Body(asked): Body<DiscardRequest>) -> JsonResult<Discarded> {
-    super::discard(&operator.pool, &archive_of(&operator)?, &asked.object, &caller.name).await.map(Json)
+async fn discard(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<DiscardRequest>,
+) -> JsonResult<Discarded> {
+    super::discard(
+        &operator.pool,
+        &archive_of(&operator)?,
+        &asked.object,
+        &caller.name,
+    )
+    .await
+    .map(Json)
 }
 
-async fn adopt(operator: OperatorState, caller: Caller, Body(asked): Body<AdoptRequest>) -> JsonResult<Adopted> {
-    adopt::page(&operator, &archive_of(&operator)?, &asked, &caller.name).await.map(Json)
+async fn adopt(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<AdoptRequest>,
+) -> JsonResult<Adopted> {
+    adopt::page(&operator, &archive_of(&operator)?, &asked, &caller.name)
+        .await
+        .map(Json)
 }

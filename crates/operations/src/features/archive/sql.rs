@@ -24,8 +24,9 @@ const COLUMNS: &str = r#"id, state, asked_at, asked_by, reason, source, first_da
 impl Numbered for Restore {
     const TABLE: &str = "hookgate.restores";
     const COLUMNS: &str = COLUMNS;
-    const NOT_FOUND: ApiError =
-        ApiError::NotFound("there is no restore with this number; GET /api/v1/archive/restores lists them");
+    const NOT_FOUND: ApiError = ApiError::NotFound(
+        "there is no restore with this number; GET /api/v1/archive/restores lists them",
+    );
 
     fn id(&self) -> i64 {
         self.id
@@ -52,7 +53,11 @@ pub(super) struct Listing<'a> {
 }
 
 /// Lists what has left Postgres, the newest day first.
-pub(super) async fn days(conn: &mut PgConnection, listing: &Listing<'_>, limit: i64) -> sqlx::Result<Vec<ArchivedDay>> {
+pub(super) async fn days(
+    conn: &mut PgConnection,
+    listing: &Listing<'_>,
+    limit: i64,
+) -> sqlx::Result<Vec<ArchivedDay>> {
     let query = format!(
         "select o.*, {RESTORED_UNTIL} as restored_until
            from (select day, source, sum(deliveries) as deliveries, sum(erased) as erased, sum(attempts) as attempts,
@@ -64,16 +69,33 @@ pub(super) async fn days(conn: &mut PgConnection, listing: &Listing<'_>, limit: 
                   order by day desc, source limit $7) o
           order by day desc, source"
     );
-    let Listing { source, days: (from, to), objects, after } = listing;
+    let Listing {
+        source,
+        days: (from, to),
+        objects,
+        after,
+    } = listing;
     let (day, name) = after.clone().unzip();
-    sql!(AssertSqlSafe(query), source, from, to, day, name, objects, limit).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        source,
+        from,
+        to,
+        day,
+        name,
+        objects,
+        limit
+    )
+    .all(conn)
+    .await
 }
 
 /// The object with this name, unless it is being written or deleted.
 pub(super) async fn named(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<Object>> {
     let columns = catalog::COLUMNS;
-    let query =
-        format!("select {columns} from hookgate.archive_objects where name = $1 and state in ('copied', 'stored')");
+    let query = format!(
+        "select {columns} from hookgate.archive_objects where name = $1 and state in ('copied', 'stored')"
+    );
     sql!(AssertSqlSafe(query), name).optional(conn).await
 }
 
@@ -95,7 +117,15 @@ pub(super) async fn plan(conn: &mut PgConnection, asked: &Selection) -> sqlx::Re
                 $4 as keep_seconds
            from hookgate.archive_objects o where {ASKED}"
     );
-    sql!(AssertSqlSafe(query), &asked.source, asked.first_day, asked.last_day, asked.keep_seconds).one(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        &asked.source,
+        asked.first_day,
+        asked.last_day,
+        asked.keep_seconds
+    )
+    .one(conn)
+    .await
 }
 
 /// Counts the days that would be restored at once, with those of the other restores.
@@ -106,15 +136,32 @@ pub(super) async fn days_with(conn: &mut PgConnection, asked: &Selection) -> sql
                                select day, retention from hookgate.restored_days d
                                  join hookgate.restores r on r.id = d.restore where {KEEPS}) d"
     );
-    sql!(AssertSqlSafe(query), &asked.source, asked.first_day, asked.last_day).value(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        &asked.source,
+        asked.first_day,
+        asked.last_day
+    )
+    .value(conn)
+    .await
 }
 
 /// Returns the running restore of the same days, if there is one.
-pub(super) async fn same(conn: &mut PgConnection, asked: &Selection) -> sqlx::Result<Option<Restore>> {
+pub(super) async fn same(
+    conn: &mut PgConnection,
+    asked: &Selection,
+) -> sqlx::Result<Option<Restore>> {
     let query = format!(
         "select {COLUMNS} from hookgate.restores where (source, first_day, last_day) = ($1, $2, $3) and state = 'running'"
     );
-    sql!(AssertSqlSafe(query), &asked.source, asked.first_day, asked.last_day).optional(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        &asked.source,
+        asked.first_day,
+        asked.last_day
+    )
+    .optional(conn)
+    .await
 }
 
 /// Stores a restore with the days that it keeps. Also forgets the days that other restores keep no longer.
@@ -136,8 +183,24 @@ pub(super) async fn insert(
          )
          select {COLUMNS} from new"
     );
-    let Selection { source, first_day, last_day, keep_seconds } = asked;
-    sql!(AssertSqlSafe(query), source, first_day, last_day, keep_seconds, expected, asked_by, reason).one(conn).await
+    let Selection {
+        source,
+        first_day,
+        last_day,
+        keep_seconds,
+    } = asked;
+    sql!(
+        AssertSqlSafe(query),
+        source,
+        first_day,
+        last_day,
+        keep_seconds,
+        expected,
+        asked_by,
+        reason
+    )
+    .one(conn)
+    .await
 }
 
 /// Cancels a running restore, or ends the stay of a finished one. Returns `false` if it kept nothing.
@@ -165,7 +228,10 @@ pub(super) const RUNNING: &str = "
     select id, cursor, source, first_day, last_day, keep_seconds from hookgate.restores where state = 'running' order by id";
 
 /// The next object to restore. Days that were archived after the restore started are left out: it does not keep them.
-pub(super) async fn next(conn: &mut PgConnection, running: &RunningRestore) -> sqlx::Result<Option<(Object, Day)>> {
+pub(super) async fn next(
+    conn: &mut PgConnection,
+    running: &RunningRestore,
+) -> sqlx::Result<Option<(Object, Day)>> {
     let query = format!(
         "select {} from hookgate.archive_objects o
           where {ASKED} and id > $4 and (day, retention) in (select day, retention from hookgate.restored_days where restore = $5)
@@ -173,11 +239,24 @@ pub(super) async fn next(conn: &mut PgConnection, running: &RunningRestore) -> s
         catalog::COLUMNS
     );
     let RunningRestore { id, cursor, asked } = running;
-    let object: Option<Object> =
-        sql!(AssertSqlSafe(query), &asked.source, asked.first_day, asked.last_day, cursor, id).optional(conn).await?;
+    let object: Option<Object> = sql!(
+        AssertSqlSafe(query),
+        &asked.source,
+        asked.first_day,
+        asked.last_day,
+        cursor,
+        id
+    )
+    .optional(conn)
+    .await?;
     Ok(object.and_then(|object| {
-        let class = CLASSES.into_iter().find(|class| *class == object.place.retention)?;
-        let day = Day { class, day: object.place.day };
+        let class = CLASSES
+            .into_iter()
+            .find(|class| *class == object.place.retention)?;
+        let day = Day {
+            class,
+            day: object.place.day,
+        };
         Some((object, day))
     }))
 }
@@ -203,8 +282,24 @@ pub(super) async fn pass(
             set cursor = $3, restored = restored + $4, present = present + $5, unreadable = unreadable + $6,
                 problems = (problems || array_remove(array[$7::text], null))[:100], waits_for = null
           where id = $1 and cursor = $2 and state = 'running'";
-    let Progress { restored, present, unreadable, problem } = progress;
-    Ok(sql!(query, running.id, running.cursor, object, restored, present, unreadable, problem).affected(conn).await?
+    let Progress {
+        restored,
+        present,
+        unreadable,
+        problem,
+    } = progress;
+    Ok(sql!(
+        query,
+        running.id,
+        running.cursor,
+        object,
+        restored,
+        present,
+        unreadable,
+        problem
+    )
+    .affected(conn)
+    .await?
         == 1)
 }
 
@@ -226,8 +321,9 @@ pub(super) async fn wait_for(conn: &mut PgConnection, id: i64, what: &str) -> sq
 /// The object with this id in its present version, unless it is being deleted.
 pub(super) async fn current(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<Object>> {
     let columns = catalog::COLUMNS;
-    let query =
-        format!("select {columns} from hookgate.archive_objects where id = $1 and state in ('copied', 'stored')");
+    let query = format!(
+        "select {columns} from hookgate.archive_objects where id = $1 and state in ('copied', 'stored')"
+    );
     sql!(AssertSqlSafe(query), id).optional(conn).await
 }
 
@@ -237,7 +333,10 @@ pub(in crate::features) async fn covering(
     source: Option<&str>,
     ids: &[Uuid],
 ) -> sqlx::Result<Vec<Object>> {
-    let days: BTreeSet<NaiveDate> = ids.iter().filter_map(|id| Some(stamped_at(*id)?.date_naive())).collect();
+    let days: BTreeSet<NaiveDate> = ids
+        .iter()
+        .filter_map(|id| Some(stamped_at(*id)?.date_naive()))
+        .collect();
     if days.is_empty() {
         return Ok(Vec::new());
     }
@@ -249,23 +348,37 @@ pub(in crate::features) async fn covering(
           order by id",
         catalog::COLUMNS
     );
-    sql!(AssertSqlSafe(query), Vec::from_iter(days), source, ids).all(conn).await
+    sql!(AssertSqlSafe(query), Vec::from_iter(days), source, ids)
+        .all(conn)
+        .await
 }
 
 /// Has an object deleted. With `unless_held`, it stays if a legal hold may cover it. Returns whether it goes.
-pub(super) async fn discard(tx: &mut PgConnection, object: &Object, unless_held: bool) -> sqlx::Result<bool> {
+pub(super) async fn discard(
+    tx: &mut PgConnection,
+    object: &Object,
+    unless_held: bool,
+) -> sqlx::Result<bool> {
     let query = format!(
         "update hookgate.archive_objects o set state = 'discarded'
           where name = $1 and state in ('copied', 'stored')
             and not ($2 and {})",
         may_be_held()
     );
-    Ok(sql!(AssertSqlSafe(query), &object.name, unless_held).affected(tx).await? == 1)
+    Ok(sql!(AssertSqlSafe(query), &object.name, unless_held)
+        .affected(tx)
+        .await?
+        == 1)
 }
 
 /// Whether the catalog has this name, in any state.
 pub(super) async fn is_listed(conn: &mut PgConnection, name: &str) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.archive_objects where name = $1)", name).value(conn).await
+    sql!(
+        "select exists (select from hookgate.archive_objects where name = $1)",
+        name
+    )
+    .value(conn)
+    .await
 }
 
 /// Of the objects with the same deliveries as this one, keeps the one with the most erased, and then with the longest
@@ -282,10 +395,22 @@ pub(super) async fn discard_lesser_versions(tx: &mut PgConnection, id: i64) -> s
 
 /// Stores a data key under a new number, unless the database has it. It counts as made on the day of its payloads, so
 /// that it seals no new ones.
-pub(super) async fn import_key(tx: &mut PgConnection, key: &DataKey, day: NaiveDate) -> sqlx::Result<()> {
+pub(super) async fn import_key(
+    tx: &mut PgConnection,
+    key: &DataKey,
+    day: NaiveDate,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.data_keys (number, key_id, sealed, made_at) overriding system value
          select $4, $1, $2, least($3::date::timestamptz, now() - interval '2 days')
           where not exists (select from hookgate.data_keys where sealed = $2)";
-    sql!(query, &key.key_id, &key.sealed, day, hookgate_store::sql::data_keys::new_number()).run(tx).await
+    sql!(
+        query,
+        &key.key_id,
+        &key.sealed,
+        day,
+        hookgate_store::sql::data_keys::new_number()
+    )
+    .run(tx)
+    .await
 }

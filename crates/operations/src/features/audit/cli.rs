@@ -46,13 +46,21 @@ impl Run for Args {
             ("action", self.action),
             ("object", self.object),
             ("about", self.about),
-            ("after", self.since.and_then(ago).or(self.after.as_deref().map(expand_date))),
+            (
+                "after",
+                self.since
+                    .and_then(ago)
+                    .or(self.after.as_deref().map(expand_date)),
+            ),
             ("before", self.before.as_deref().map(expand_date)),
         ]);
         let (items, next) = client.list("audit", &filters, self.limit).await?;
         screen.table_or(&table(&items), "No audit entries match.");
         if next.is_some() {
-            screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+            screen.line(format!(
+                "\nThere may be more than these {}: --limit N shows them.",
+                items.len()
+            ));
         }
         Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
     }
@@ -81,7 +89,9 @@ fn table(items: &[ApiResponse<AuditEntry>]) -> Table {
 fn more(detail: &Value) -> String {
     let members = detail.as_object().into_iter().flatten();
     let others = members.filter(|(name, value)| {
-        !["before", "after", "was"].contains(&name.as_str()) && !value.is_null() && **value != json!(false)
+        !["before", "after", "was"].contains(&name.as_str())
+            && !value.is_null()
+            && **value != json!(false)
     });
     let shown = others.map(|(name, value)| match value.as_str() {
         Some(text) => format!("{name}: {text}"),
@@ -99,6 +109,9 @@ mod tests {
         let pause = json!({"id": 1, "at": "2026-01-31T12:00:00.000001Z", "actor": "anna", "action": "pause", "object": "handler mail",
             "detail": {"reason": "a migration", "before": "running", "after": "paused", "was": "x", "force": false}});
         let line = &table(&[serde_json::from_value(pause).unwrap()]).lines(None)[1];
-        assert!(line.ends_with("anna  pause  handler mail  running  paused  reason: a migration"), "{line}");
+        assert!(
+            line.ends_with("anna  pause  handler mail  running  paused  reason: a migration"),
+            "{line}"
+        );
     }
 }

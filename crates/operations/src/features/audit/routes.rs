@@ -4,19 +4,32 @@ use hookgate_store::sql::search::like;
 
 use super::api::AuditEntry;
 use super::sql::{self, Filter};
-use crate::api::{CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Routes, cursor};
+use crate::api::{
+    CURSOR, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Routes, cursor,
+};
 
 pub(super) fn table(routes: Routes) -> Routes {
-    routes.get("/audit", "Lists audit log entries, newest first", SEARCH, list)
+    routes.get(
+        "/audit",
+        "Lists audit log entries, newest first",
+        SEARCH,
+        list,
+    )
 }
 
 /// The most audit entries that a filtered search scans for one page.
 const EXAMINED: i64 = 10_000;
 
 const SEARCH: &[Parameter] = &[
-    Parameter::text("actor", "The name of a person or a token, or `local`; `*` matches any characters"),
+    Parameter::text(
+        "actor",
+        "The name of a person or a token, or `local`; `*` matches any characters",
+    ),
     Parameter::text("action", "The action, such as `lane.*`"),
-    Parameter::text("object", "The changed object, such as `handler billing`; `*` matches any characters"),
+    Parameter::text(
+        "object",
+        "The changed object, such as `handler billing`; `*` matches any characters",
+    ),
     Parameter::text(
         "about",
         "The description of the changed object, such as `*from stripe`; `*` matches any characters",
@@ -29,7 +42,11 @@ const SEARCH: &[Parameter] = &[
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<AuditEntry>> {
     let limit = parameters.limit()?;
-    let below = parameters.get("cursor").map(cursor::number).transpose()?.unwrap_or(i64::MAX);
+    let below = parameters
+        .get("cursor")
+        .map(cursor::number)
+        .transpose()?
+        .unwrap_or(i64::MAX);
     let filter = Filter {
         actor: parameters.get("actor").map(like),
         action: parameters.get("action").map(like),
@@ -49,6 +66,11 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let page = Page::cut(items, limit, |last| cursor::of_number(last.id));
     // The scan runs from newest to oldest. Once it reaches entries older than `filter.after`, no further entry can
     // match, so there is no next page.
-    let end = end.filter(|(_, at)| filter.after.is_none_or(|after| *at >= after)).map(|(id, _)| id);
-    Ok(Json(Page { next: page.next.or(end.map(cursor::of_number)), ..page }))
+    let end = end
+        .filter(|(_, at)| filter.after.is_none_or(|after| *at >= after))
+        .map(|(id, _)| id);
+    Ok(Json(Page {
+        next: page.next.or(end.map(cursor::of_number)),
+        ..page
+    }))
 }

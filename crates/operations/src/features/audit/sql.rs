@@ -45,12 +45,28 @@ pub(super) async fn list(
             and ($9::text is null or coalesce(about, object) like $9)
           order by id desc
           limit $8";
-    let Filter { actor, action, object, about, after, before } = filter;
-    sql!(query, below, examined, actor, action, object, *after, *before, limit, about).all(conn).await
+    let Filter {
+        actor,
+        action,
+        object,
+        about,
+        after,
+        before,
+    } = filter;
+    sql!(
+        query, below, examined, actor, action, object, *after, *before, limit, about
+    )
+    .all(conn)
+    .await
 }
 
 /// Returns the id and time of the `rows`-th newest audit entry below the id `below`, or `None` if there are too few.
-pub(super) async fn nth(conn: &mut PgConnection, below: i64, rows: i64) -> sqlx::Result<Option<(i64, DateTime<Utc>)>> {
-    let query = "select id, at from hookgate.audit where id < $1 order by id desc offset $2 - 1 limit 1";
+pub(super) async fn nth(
+    conn: &mut PgConnection,
+    below: i64,
+    rows: i64,
+) -> sqlx::Result<Option<(i64, DateTime<Utc>)>> {
+    let query =
+        "select id, at from hookgate.audit where id < $1 order by id desc offset $2 - 1 limit 1";
     sql!(query, below, rows).optional(conn).await
 }

@@ -6,7 +6,9 @@ use hookgate_config::{parse_duration, show_duration};
 
 use super::api::{Breaker, BreakerChange, BreakerRequest, BreakerState};
 use crate::terminal::format::text;
-use crate::terminal::{ApiResponse, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
+use crate::terminal::{
+    ApiResponse, Columns, Context, Exit, Failure, Run, Screen, Table, print_list,
+};
 
 /// List, open or close the circuit breakers of failing destinations
 #[derive(Debug, clap::Parser)]
@@ -36,18 +38,32 @@ impl Run for Command {
         match self {
             Command::List => print_list(screen, client, "breakers", table).await?,
             Command::Close { name } => {
-                let request = BreakerRequest { name: name.clone(), r#for: None };
+                let request = BreakerRequest {
+                    name: name.clone(),
+                    r#for: None,
+                };
                 let done = client.post("breakers/close", &request).await?;
-                screen.line(format!("{name} is called again. Every gateway applies this within a second."));
+                screen.line(format!(
+                    "{name} is called again. Every gateway applies this within a second."
+                ));
                 print_change(screen, &done);
             }
             Command::Open { name, length } => {
-                let request = BreakerRequest { name: name.clone(), r#for: Some(show_duration(length)) };
+                let request = BreakerRequest {
+                    name: name.clone(),
+                    r#for: Some(show_duration(length)),
+                };
                 let known = client.all::<Breaker>("breakers").await?;
-                let done = client.post::<BreakerChange>("breakers/open", &request).await?;
-                screen.line(format!("{name} gets no calls until {}; then one job tries it.", text(&done.open_until)));
+                let done = client
+                    .post::<BreakerChange>("breakers/open", &request)
+                    .await?;
+                screen.line(format!(
+                    "{name} gets no calls until {}; then one job tries it.",
+                    text(&done.open_until)
+                ));
                 print_change(screen, &done);
-                if done.breakers.iter().eq([&name]) && !known.iter().any(|known| known.name == name) {
+                if done.breakers.iter().eq([&name]) && !known.iter().any(|known| known.name == name)
+                {
                     screen.line(
                         "No forward has this name, and no dependency with it has failed yet. If no handler calls one, \
                          this has no effect: `hookgate handlers list` shows the forwards.",
@@ -62,7 +78,14 @@ impl Run for Command {
 /// Lists the breakers that changed, if the given name matched more than one.
 fn print_change(screen: Screen, done: &ApiResponse<BreakerChange>) {
     if done.breakers.len() > 1 {
-        screen.line(format!("Breakers: {}", done.breakers.iter().map(text).collect::<Vec<_>>().join(", ")));
+        screen.line(format!(
+            "Breakers: {}",
+            done.breakers
+                .iter()
+                .map(text)
+                .collect::<Vec<_>>()
+                .join(", ")
+        ));
     }
     screen.value(done);
 }
@@ -73,8 +96,12 @@ fn table(items: &[ApiResponse<Breaker>]) -> Table {
         .column("BREAKER", |breaker| text(&breaker.name))
         .column("STATE", |breaker| text(&breaker.state))
         .column("FAILURES", |breaker| text(&breaker.failures))
-        .column("OPENED", |breaker| text(&breaker.opened_at.filter(|_| is_open(breaker))))
-        .column("UNTIL", |breaker| text(&breaker.open_until.filter(|_| is_open(breaker))))
+        .column("OPENED", |breaker| {
+            text(&breaker.opened_at.filter(|_| is_open(breaker)))
+        })
+        .column("UNTIL", |breaker| {
+            text(&breaker.open_until.filter(|_| is_open(breaker)))
+        })
         .table()
 }
 
@@ -88,10 +115,17 @@ mod tests {
     #[test]
     fn a_row_tells_until_when_it_is_left_alone() {
         let open = json!({"name": "http://a:80#app", "state": "open", "failures": 10, "openings": 1, "opened_at": TIME, "open_until": TIME});
-        let closed = answer(open.clone(), json!({"name": "ledger", "state": "closed", "failures": 2}));
+        let closed = answer(
+            open.clone(),
+            json!({"name": "ledger", "state": "closed", "failures": 2}),
+        );
         assert_eq!(
             cells(&table(&[answer(open, json!({})), closed])),
-            ["BREAKER|STATE|FAILURES|OPENED|UNTIL", "http://a:80#app|open|10|T|T", "ledger|closed|2|-|-"]
+            [
+                "BREAKER|STATE|FAILURES|OPENED|UNTIL",
+                "http://a:80#app|open|10|T|T",
+                "ledger|closed|2|-|-"
+            ]
         );
     }
 }

@@ -23,7 +23,10 @@ use sqlx::{PgConnection, PgPool};
 use super::{Command, Feature};
 use api::{BreakerChange, BreakerState};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// The breakers that an operator wants to open or close, and the operator's name.
 #[derive(Debug, Clone, Copy)]
@@ -40,17 +43,31 @@ impl Selection<'_> {
     /// or only stored in the database. A host also selects the breaker of a dependency that is named after the host.
     async fn names(&self, tx: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
         let name = self.meant.name();
-        let is_of = |breaker: &&String| breaker.rsplit_once('#').is_some_and(|(_, forward)| forward == name);
+        let is_of = |breaker: &&String| {
+            breaker
+                .rsplit_once('#')
+                .is_some_and(|(_, forward)| forward == name)
+        };
         let mut names: BTreeSet<String> = self.forwards.iter().filter(is_of).cloned().collect();
         // Treat `name` as a breaker's full name if no forward matched. It may name a Rust handler's dependency, for
         // example. Do the same if a stored breaker has exactly this name, because a dependency and a forward can share
         // a name.
-        if names.is_empty() || breakers::beginning_with(tx, name).await?.iter().any(|known| known == name) {
+        if names.is_empty()
+            || breakers::beginning_with(tx, name)
+                .await?
+                .iter()
+                .any(|known| known == name)
+        {
             names.insert(name.to_owned());
         }
         if let BreakerTarget::Host(host) = self.meant {
             let start = at_host(host);
-            names.extend(self.forwards.iter().filter(|name| name.starts_with(&start)).cloned());
+            names.extend(
+                self.forwards
+                    .iter()
+                    .filter(|name| name.starts_with(&start))
+                    .cloned(),
+            );
             names.extend(breakers::beginning_with(tx, &start).await?);
         }
         Ok(names)
@@ -59,14 +76,22 @@ impl Selection<'_> {
 
 /// Opens the breakers for the duration `length`, creating any missing rows. Transaction: the rows and the audit record
 /// commit together.
-pub(crate) async fn open(pool: &PgPool, selection: Selection<'_>, length: Duration) -> sqlx::Result<BreakerChange> {
+pub(crate) async fn open(
+    pool: &PgPool,
+    selection: Selection<'_>,
+    length: Duration,
+) -> sqlx::Result<BreakerChange> {
     let mut tx = begin(pool).await?;
     let names = selection.names(&mut tx).await?;
     let mut until = None;
     let mut was = State::Closed;
     for name in &names {
         let named = breakers::lock(&mut tx, name).await?;
-        was = if was == State::Closed { named.breaker.state } else { was };
+        was = if was == State::Closed {
+            named.breaker.state
+        } else {
+            was
+        };
         let opened = named.breaker.opened(length, named.now);
         breakers::write(&mut tx, name, &opened).await?;
         until = opened.open_until;
@@ -74,20 +99,37 @@ pub(crate) async fn open(pool: &PgPool, selection: Selection<'_>, length: Durati
     let detail = json!({
         "for": show_duration(length), "breakers": names, "before": was.as_str(), "after": State::Open.as_str(),
     });
-    audit(&mut tx, selection.actor, "breaker.open", selection.meant.name(), &detail).await?;
+    audit(
+        &mut tx,
+        selection.actor,
+        "breaker.open",
+        selection.meant.name(),
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     let name = selection.meant.name().to_owned();
-    Ok(BreakerChange { name, state: BreakerState::Open, open_until: until.map(Stamp), breakers: names })
+    Ok(BreakerChange {
+        name,
+        state: BreakerState::Open,
+        open_until: until.map(Stamp),
+        breakers: names,
+    })
 }
 
 /// Closes the selected circuit breakers that exist in the database, and returns their names. Transaction: the changes
 /// and the audit record commit together.
-pub(crate) async fn close(pool: &PgPool, selection: Selection<'_>) -> sqlx::Result<BTreeSet<String>> {
+pub(crate) async fn close(
+    pool: &PgPool,
+    selection: Selection<'_>,
+) -> sqlx::Result<BTreeSet<String>> {
     let mut tx = begin(pool).await?;
     let mut closed = BTreeSet::new();
     let mut was = State::Closed;
     for name in selection.names(&mut tx).await? {
-        let Some(named) = breakers::lock_known(&mut tx, &name).await? else { continue };
+        let Some(named) = breakers::lock_known(&mut tx, &name).await? else {
+            continue;
+        };
         breakers::write(&mut tx, &name, &named.breaker.closed(named.now)).await?;
         closed.insert(name);
         if was == State::Closed {
@@ -98,7 +140,14 @@ pub(crate) async fn close(pool: &PgPool, selection: Selection<'_>) -> sqlx::Resu
         let detail = json!({
             "was": was.as_str(), "breakers": closed, "before": was.as_str(), "after": State::Closed.as_str(),
         });
-        audit(&mut tx, selection.actor, "breaker.close", selection.meant.name(), &detail).await?;
+        audit(
+            &mut tx,
+            selection.actor,
+            "breaker.close",
+            selection.meant.name(),
+            &detail,
+        )
+        .await?;
         tx.commit().await?;
     }
     Ok(closed)

@@ -32,8 +32,13 @@ impl BreakerRequest {
     /// Returns the breakers that the request selects, and the unparsed duration from its `for` field.
     fn meant(self) -> Result<(BreakerTarget, Option<String>), ApiError> {
         let meant = BreakerTarget::by(self.name);
-        if meant.name().is_empty() || meant.name().len() > names::LONGEST || meant.name().contains('\0') {
-            return Err(ApiError::invalid("a breaker's `name` must be 1 to 255 bytes, without NUL"));
+        if meant.name().is_empty()
+            || meant.name().len() > names::LONGEST
+            || meant.name().contains('\0')
+        {
+            return Err(ApiError::invalid(
+                "a breaker's `name` must be 1 to 255 bytes, without NUL",
+            ));
         }
         Ok((meant, self.r#for))
     }
@@ -41,15 +46,30 @@ impl BreakerRequest {
 
 impl Settings {
     fn selection<'a>(&'a self, meant: &'a BreakerTarget, caller: &'a Caller) -> Selection<'a> {
-        Selection { meant, forwards: &self.configured.breakers, actor: &caller.name }
+        Selection {
+            meant,
+            forwards: &self.configured.breakers,
+            actor: &caller.name,
+        }
     }
 }
 
 /// Opens a circuit breaker, which stops calls to its destination for the requested duration.
-async fn open(operator: OperatorState, caller: Caller, Body(asked): Body<BreakerRequest>) -> JsonResult<BreakerChange> {
+async fn open(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<BreakerRequest>,
+) -> JsonResult<BreakerChange> {
     let (meant, asked_for) = asked.meant()?;
     let length = length(asked_for.as_deref())?;
-    Ok(Json(super::open(&operator.pool, operator.settings().selection(&meant, &caller), length).await?))
+    Ok(Json(
+        super::open(
+            &operator.pool,
+            operator.settings().selection(&meant, &caller),
+            length,
+        )
+        .await?,
+    ))
 }
 
 /// Closes a breaker: its destination is called again.
@@ -60,23 +80,40 @@ async fn close(
 ) -> JsonResult<BreakerChange> {
     let (meant, asked_for) = asked.meant()?;
     if asked_for.is_some() {
-        return Err(ApiError::invalid("a closed breaker stays closed until something fails: leave `for` out"));
+        return Err(ApiError::invalid(
+            "a closed breaker stays closed until something fails: leave `for` out",
+        ));
     }
-    let breakers = super::close(&operator.pool, operator.settings().selection(&meant, &caller)).await?;
+    let breakers = super::close(
+        &operator.pool,
+        operator.settings().selection(&meant, &caller),
+    )
+    .await?;
     if breakers.is_empty() {
-        return Err(ApiError::NotFound("there is no such breaker; GET /api/v1/breakers lists them"));
+        return Err(ApiError::NotFound(
+            "there is no such breaker; GET /api/v1/breakers lists them",
+        ));
     }
     (operator.work_queued)();
-    Ok(Json(BreakerChange { name: meant.name().to_owned(), state: BreakerState::Closed, open_until: None, breakers }))
+    Ok(Json(BreakerChange {
+        name: meant.name().to_owned(),
+        state: BreakerState::Closed,
+        open_until: None,
+        breakers,
+    }))
 }
 
 fn length(text: Option<&str>) -> Result<Duration, ApiError> {
-    let length = text.map_or(Ok(OPEN), parse_duration).map_err(ApiError::Invalid)?;
+    let length = text
+        .map_or(Ok(OPEN), parse_duration)
+        .map_err(ApiError::Invalid)?;
     if (SHORTEST..=LONGEST).contains(&length) {
         return Ok(length);
     }
     let given = text.unwrap_or_default();
-    Err(ApiError::Invalid(format!("a breaker can be opened for 1s to 30d; `{given}` is outside this range")))
+    Err(ApiError::Invalid(format!(
+        "a breaker can be opened for 1s to 30d; `{given}` is outside this range"
+    )))
 }
 
 #[cfg(test)]
@@ -94,12 +131,24 @@ mod tests {
         }
         assert!(parse(br#"{"name": "ledger", "for": "5m"}"#).is_ok());
         for written in ["http://app:80", "http://app", "HTTP://App/hooks?a=b"] {
-            let (meant, _) = parse(format!(r#"{{"name": "{written}"}}"#).as_bytes()).expect("a name");
+            let (meant, _) =
+                parse(format!(r#"{{"name": "{written}"}}"#).as_bytes()).expect("a name");
             assert_eq!(meant.name(), "http://app:80");
         }
-        assert_eq!(parse(br#"{"name": "redis://cache"}"#).expect("a name").0.name(), "redis://cache");
-        for bad in [r#"{}"#, r#"{"name": ""}"#, r#"{"name": "a", "until": "1h"}"#, "ledger", r#"{"name": "a\u0000b"}"#]
-        {
+        assert_eq!(
+            parse(br#"{"name": "redis://cache"}"#)
+                .expect("a name")
+                .0
+                .name(),
+            "redis://cache"
+        );
+        for bad in [
+            r#"{}"#,
+            r#"{"name": ""}"#,
+            r#"{"name": "a", "until": "1h"}"#,
+            "ledger",
+            r#"{"name": "a\u0000b"}"#,
+        ] {
             assert!(parse(bad.as_bytes()).is_err(), "{bad}");
         }
     }

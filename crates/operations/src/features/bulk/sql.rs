@@ -20,7 +20,10 @@ pub(in crate::features) async fn move_cursor<B: BulkOperation>(
           where id = $1 and cursor = $2 and state = 'running'",
         B::TABLE
     );
-    Ok(sql!(AssertSqlSafe(query), id, from, to).affected(conn).await? == 1)
+    Ok(sql!(AssertSqlSafe(query), id, from, to)
+        .affected(conn)
+        .await?
+        == 1)
 }
 
 /// Sets an operation's state to `to`, if it is one of `from`. Returns the state that was replaced.
@@ -39,5 +42,7 @@ pub(super) async fn change_state<B: BulkOperation>(
          returning old.state",
         table = B::TABLE
     );
-    sql!(AssertSqlSafe(query), id, from, to.as_str()).optional_value(conn).await
+    sql!(AssertSqlSafe(query), id, from, to.as_str())
+        .optional_value(conn)
+        .await
 }

@@ -44,7 +44,8 @@ pub(super) struct BulkReplayRequest {
 }
 
 impl RequestBody for BulkReplayRequest {
-    const EXAMPLE: &'static str = r#"{"filter": {"source": "stripe", "state": "dead"}, "plan": true}"#;
+    const EXAMPLE: &'static str =
+        r#"{"filter": {"source": "stripe", "state": "dead"}, "plan": true}"#;
 }
 
 /// The preview of a bulk replay.

@@ -15,7 +15,9 @@ use crate::features::filter::DeliveryFilter;
 use crate::features::filter::cli::DeliveryArgs;
 use crate::features::replay::api::{Only, ReplayRequest};
 use crate::terminal::format::{query, text};
-use crate::terminal::{Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr};
+use crate::terminal::{
+    Client, Columns, Context, Exit, Failure, Run, Screen, Table, archived_days, print_stderr,
+};
 
 /// List, pause, resume or cancel bulk replays
 #[derive(Debug, clap::Parser)]
@@ -50,7 +52,10 @@ pub(crate) struct ReplayArgs {
 }
 
 impl Command {
-    pub(crate) async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
+    pub(crate) async fn run(
+        self,
+        Context { screen, client, .. }: Context<'_>,
+    ) -> Result<Exit, Failure> {
         let (one, control) = match self {
             Command::List => return bulk::list_command(screen, client, table).await,
             Command::Pause(one) => (one, Control::Pause),
@@ -136,8 +141,16 @@ impl StartArgs {
             "These jobs are skipped. Check each with `hookgate deliveries show ID`, and run it with `hookgate replay \
              ID`, or all with --run-uncertain."
         };
-        let ids: String = plan.uncertain_ids.iter().map(|id| format!("\n  {id}")).collect();
-        let more = if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 { "\n  and more" } else { "" };
+        let ids: String = plan
+            .uncertain_ids
+            .iter()
+            .map(|id| format!("\n  {id}"))
+            .collect();
+        let more = if !ids.is_empty() && deliveries > plan.uncertain_ids.len() as i64 {
+            "\n  and more"
+        } else {
+            ""
+        };
         format!(
             "\n{which} a dead job that may have taken effect (its last run was interrupted, or ended its own transaction). \
              {what}{ids}{more}"
@@ -145,15 +158,36 @@ impl StartArgs {
     }
 
     /// Plans a replay, or starts one and shows the progress until it ends or is paused.
-    pub(crate) async fn run(&self, screen: Screen, client: &Client, each: ReplayRequest) -> Result<Exit, Failure> {
+    pub(crate) async fn run(
+        &self,
+        screen: Screen,
+        client: &Client,
+        each: ReplayRequest,
+    ) -> Result<Exit, Failure> {
         let request = self.request(each);
-        let DeliveryFilter { source, after, before, .. } = request.filter.clone();
-        if let Some(start) = after.as_ref().filter(|_| self.filter.filter(|_| None).after.is_none() && !screen.json) {
-            print_stderr(format!("note: --since was rounded down to {start}; use --after for an exact time"));
+        let DeliveryFilter {
+            source,
+            after,
+            before,
+            ..
+        } = request.filter.clone();
+        if let Some(start) = after
+            .as_ref()
+            .filter(|_| self.filter.filter(|_| None).after.is_none() && !screen.json)
+        {
+            print_stderr(format!(
+                "note: --since was rounded down to {start}; use --after for an exact time"
+            ));
         }
-        archived_days::mention(client, &query([("source", source), ("after", after), ("before", before)])).await;
+        archived_days::mention(
+            client,
+            &query([("source", source), ("after", after), ("before", before)]),
+        )
+        .await;
         if self.plan {
-            let plan = client.post::<ReplayPlan>(BulkReplay::PATH, &request).await?;
+            let plan = client
+                .post::<ReplayPlan>(BulkReplay::PATH, &request)
+                .await?;
             screen.table(&plan_table(&plan));
             let summary = summary(&plan, request.force || self.run_uncertain);
             screen.line(
@@ -163,31 +197,57 @@ impl StartArgs {
                     + &self.uncertain(plan.uncertain, &plan),
             );
             if let Some(cancelled) = plan.cancelled {
-                screen
-                    .line(format!("This includes cancelled jobs in {}.", counted(cancelled, "delivery", "deliveries")));
+                screen.line(format!(
+                    "This includes cancelled jobs in {}.",
+                    counted(cancelled, "delivery", "deliveries")
+                ));
             }
             return Ok(screen.done(&plan));
         }
-        let replay = client.post::<BulkReplay>(BulkReplay::PATH, &request).await?;
-        screen.line(format!("Replay {} continues in the gateway if this command exits.", replay.id));
+        let replay = client
+            .post::<BulkReplay>(BulkReplay::PATH, &request)
+            .await?;
+        screen.line(format!(
+            "Replay {} continues in the gateway if this command exits.",
+            replay.id
+        ));
         let named = if replay.expected == 0 || replay.uncertain > 0 && !self.run_uncertain {
             // The replay does not change the jobs that it skips, so a new plan still shows them and the reason.
-            let request = BulkReplayRequest { plan: true, count: None, ..request.clone() };
-            client.post::<ReplayPlan>(BulkReplay::PATH, &request).await.ok()
+            let request = BulkReplayRequest {
+                plan: true,
+                count: None,
+                ..request.clone()
+            };
+            client
+                .post::<ReplayPlan>(BulkReplay::PATH, &request)
+                .await
+                .ok()
         } else {
             None
         };
-        let uncertain = self.uncertain(replay.uncertain, named.as_deref().unwrap_or(&ReplayPlan::default()));
+        let uncertain = self.uncertain(
+            replay.uncertain,
+            named.as_deref().unwrap_or(&ReplayPlan::default()),
+        );
         let excluded = named.as_deref().map_or("", excluded);
         let draws = !screen.json && io::stderr().is_terminal();
         let replay = bulk::until_stopped(client, replay, |replay| {
             let is_last = replay.state != BulkState::Running;
             if draws {
                 let end = if is_last { "\n" } else { "" };
-                let _ = write!(io::stderr(), "\r{}{end}", bulk::bar(replay.replayed, replay.expected));
+                let _ = write!(
+                    io::stderr(),
+                    "\r{}{end}",
+                    bulk::bar(replay.replayed, replay.expected)
+                );
             }
             if is_last {
-                screen.line(result(replay) + excluded + &unguarded(replay.unguarded, request.force) + &uncertain);
+                screen.line(
+                    result(replay)
+                        + excluded
+                        + &unguarded(replay.unguarded, request.force)
+                        + &uncertain,
+                );
             }
         })
         .await?;
@@ -199,7 +259,10 @@ impl StartArgs {
 /// Returns `now` minus `ago`, rounded down to the minute. Because of the rounding, a command that is run twice in the
 /// same minute sends two identical requests. The gateway then starts no second replay while the first is unfinished.
 fn whole_minute(now: DateTime<Utc>, ago: Duration) -> Option<String> {
-    let moment = now.checked_sub_signed(TimeDelta::from_std(ago).ok()?)?.duration_trunc(TimeDelta::minutes(1)).ok()?;
+    let moment = now
+        .checked_sub_signed(TimeDelta::from_std(ago).ok()?)?
+        .duration_trunc(TimeDelta::minutes(1))
+        .ok()?;
     Some(moment.to_rfc3339_opts(SecondsFormat::Secs, true))
 }
 
@@ -207,7 +270,10 @@ fn result(replay: &BulkReplay) -> String {
     let is_as_counted = replay.state != BulkState::Done || replay.replayed == replay.expected;
     let drift = match is_as_counted {
         true => String::new(),
-        false => format!(" The plan had {}, but some jobs have changed state since then.", replay.expected),
+        false => format!(
+            " The plan had {}, but some jobs have changed state since then.",
+            replay.expected
+        ),
     };
     format!(
         "Replay {} is {}: {}; {} created, {} requeued, {} rescheduled.{drift}",
@@ -233,7 +299,9 @@ fn unguarded(deliveries: i64, force: bool) -> String {
     let which = counted(deliveries, "restored delivery", "restored deliveries");
     match (deliveries, force) {
         (0, _) => String::new(),
-        (_, true) => format!(" The idempotency guards of {which} have expired, so handlers may repeat side effects."),
+        (_, true) => format!(
+            " The idempotency guards of {which} have expired, so handlers may repeat side effects."
+        ),
         (_, false) => format!(
             " The idempotency guards of {which} have expired, so handlers may repeat side effects. Use --force to replay them. \
              Add --only failed to skip finished jobs."
@@ -252,7 +320,12 @@ fn plan_table(plan: &ReplayPlan) -> Table {
         } else {
             ""
         };
-        table.row([text(&part.handler), text(&part.state), text(&part.deliveries), format!("{what}{why}")]);
+        table.row([
+            text(&part.handler),
+            text(&part.state),
+            text(&part.deliveries),
+            format!("{what}{why}"),
+        ]);
     }
     table
 }
@@ -260,7 +333,9 @@ fn plan_table(plan: &ReplayPlan) -> Table {
 fn summary(plan: &ReplayPlan, force: bool) -> String {
     let how = match plan.deliveries {
         0 => return "There is nothing to replay.".to_owned(),
-        deliveries if force || deliveries > UNCONFIRMED => format!("with --count {deliveries} instead of"),
+        deliveries if force || deliveries > UNCONFIRMED => {
+            format!("with --count {deliveries} instead of")
+        }
         _ => "without".to_owned(),
     };
     format!(
@@ -279,7 +354,10 @@ mod tests {
     #[test]
     fn the_same_command_within_a_minute_asks_for_the_same() {
         for now in ["2026-11-30T12:00:01Z", "2026-11-30T12:00:59Z"] {
-            assert_eq!(whole_minute(now.parse().unwrap(), Duration::from_secs(3600)).unwrap(), "2026-11-30T11:00:00Z");
+            assert_eq!(
+                whole_minute(now.parse().unwrap(), Duration::from_secs(3600)).unwrap(),
+                "2026-11-30T11:00:00Z"
+            );
         }
     }
 }

@@ -41,7 +41,11 @@ pub(super) async fn check(
 ) -> sqlx::Result<ConditionResults> {
     let candidates = sql::candidates(conn, window, criteria).await?;
     let by_delivery: Vec<&[Candidate]> = candidates.chunk_by(|a, b| a.id == b.id).collect();
-    let largest = candidates.iter().map(|candidate| candidate.size.unsigned_abs() as usize).max().unwrap_or(0);
+    let largest = candidates
+        .iter()
+        .map(|candidate| candidate.size.unsigned_abs() as usize)
+        .max()
+        .unwrap_or(0);
     let chunk_size = (MAX_BYTES / largest.max(1)).clamp(1, MAX_PAYLOADS);
 
     let deadline = Instant::now() + READING;
@@ -58,9 +62,15 @@ pub(super) async fn check(
         let ids: Vec<Uuid> = chunk.iter().map(|handlers| handlers[0].id).collect();
         let payloads = deliveries::load_many(conn, keys, &ids).await?;
         let has_batch = chunk.iter().any(|handlers| handlers[0].events > 1);
-        let jobs = if has_batch { replays::existing_jobs(conn, &ids).await? } else { Vec::new() };
+        let jobs = if has_batch {
+            replays::existing_jobs(conn, &ids).await?
+        } else {
+            Vec::new()
+        };
         for candidate in chunk.iter().copied().flatten() {
-            let Some(stored) = payloads.iter().find(|stored| stored.id == candidate.id) else { continue };
+            let Some(stored) = payloads.iter().find(|stored| stored.id == candidate.id) else {
+                continue;
+            };
             let runs = has_event_to_run(selection, candidate, stored, &jobs);
             if runs {
                 matched.insert(candidate.id);
@@ -76,8 +86,16 @@ pub(super) async fn check(
     Ok(results)
 }
 
-fn has_event_to_run(selection: &ReplaySelection, candidate: &Candidate, stored: &Stored, jobs: &[ExistingJob]) -> bool {
-    let condition = candidate.condition.as_ref().filter(|_| !selection.run_filtered);
+fn has_event_to_run(
+    selection: &ReplaySelection,
+    candidate: &Candidate,
+    stored: &Stored,
+    jobs: &[ExistingJob],
+) -> bool {
+    let condition = candidate
+        .condition
+        .as_ref()
+        .filter(|_| !selection.run_filtered);
     let excluded = excluded_events(stored, candidate.events, condition);
     if candidate.events == 1 {
         return excluded.is_empty();
@@ -89,10 +107,16 @@ fn has_event_to_run(selection: &ReplaySelection, candidate: &Candidate, stored: 
         .filter(|job| job.delivery == candidate.id && job.subscription == candidate.subscription)
         .map(|job| (job.event, job.state))
         .collect();
-    let events = candidate.own.clone().unwrap_or_else(|| (0..candidate.events).collect());
+    let events = candidate
+        .own
+        .clone()
+        .unwrap_or_else(|| (0..candidate.events).collect());
     events.into_iter().any(|event| {
         let state = states.get(&event).copied();
-        let is_selected = (candidate.is_selected || state.is_none()) && runs_job(state, &request, selection.only);
-        is_selected && !excluded.contains(&event) && wants(&candidate.patterns, matching::type_of(stored, event))
+        let is_selected =
+            (candidate.is_selected || state.is_none()) && runs_job(state, &request, selection.only);
+        is_selected
+            && !excluded.contains(&event)
+            && wants(&candidate.patterns, matching::type_of(stored, event))
     })
 }

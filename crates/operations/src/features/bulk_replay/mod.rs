@@ -41,7 +41,10 @@ use crate::api::ApiError;
 use api::BulkReplay;
 use sql::{Counted, Criteria, Found, NewBulkReplay, RunningReplay};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Plural>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Plural>()],
+};
 
 /// The pause between two rounds while a replay is running.
 const TICK: Duration = Duration::from_millis(100);
@@ -78,8 +81,16 @@ struct ReplaySelection {
 impl ReplaySelection {
     /// The replay of each delivery. Without `handlers`, it runs the handler that the filter names, or else all.
     fn of_each(&self) -> ReplayRequest {
-        let handlers = self.handlers.clone().or_else(|| Some(vec![self.filter.handler.clone()?]));
-        ReplayRequest { handlers, force: self.force, leaves_uncertain: !self.run_uncertain, discard_steps: Vec::new() }
+        let handlers = self
+            .handlers
+            .clone()
+            .or_else(|| Some(vec![self.filter.handler.clone()?]));
+        ReplayRequest {
+            handlers,
+            force: self.force,
+            leaves_uncertain: !self.run_uncertain,
+            discard_steps: Vec::new(),
+        }
     }
 
     /// An operator has decided against running a dismissed job, so it runs only if the replay asks for it.
@@ -91,7 +102,10 @@ impl ReplaySelection {
     /// Refuses the first unknown name of a source or handler.
     async fn check_names(&self, conn: &mut PgConnection) -> Result<(), ApiError> {
         let unknown = |field: &str, name: &str| {
-            ApiError::Invalid(format!("{field}: no subscribed handler has this name: '{}'", name.escape_debug()))
+            ApiError::Invalid(format!(
+                "{field}: no subscribed handler has this name: '{}'",
+                name.escape_debug()
+            ))
         };
         self.filter.source_id(conn).await?;
         if let Some(name) = &self.filter.handler
@@ -108,10 +122,19 @@ impl ReplaySelection {
     }
 
     /// A name that no longer exists matches nothing. Reads no list of sources or subscriptions, which may be long.
-    async fn criteria(&self, conn: &mut PgConnection, counted: Option<Counted>) -> sqlx::Result<Criteria> {
+    async fn criteria(
+        &self,
+        conn: &mut PgConnection,
+        counted: Option<Counted>,
+    ) -> sqlx::Result<Criteria> {
         let filter = &self.filter;
         let of = filter.handler.clone();
-        let received = [DeliveryState::Dead, DeliveryState::Pending, DeliveryState::Dismissed, DeliveryState::Done];
+        let received = [
+            DeliveryState::Dead,
+            DeliveryState::Pending,
+            DeliveryState::Dismissed,
+            DeliveryState::Done,
+        ];
         let states = match &filter.state {
             Some(state) => Some(vec![state.to_string()]),
             None => of.is_some().then(|| received.map(String::from).to_vec()),
@@ -132,7 +155,8 @@ impl ReplaySelection {
         }
         let search = match filter.is_a_search().then(|| Filter::of(&searched)) {
             Some(search) => {
-                let mut search = search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
+                let mut search =
+                    search.map_err(|error| sqlx::Error::Protocol(error.to_string()))?;
                 search.as_of = counted.map(|counted| counted.asked_at);
                 Some(search.resolve(conn).await?)
             }
@@ -141,7 +165,11 @@ impl ReplaySelection {
 
         // These states ask for existing jobs, so other handlers get a first job only in an explicit backfill.
         let mut replayed = states_to_run(&request, self.only, runs_conflicts);
-        if matches!(filter.state, Some(DeliveryState::Dead | DeliveryState::Pending)) && self.only != Only::Unhandled {
+        if matches!(
+            filter.state,
+            Some(DeliveryState::Dead | DeliveryState::Pending)
+        ) && self.only != Only::Unhandled
+        {
             replayed.retain(|state| !matches!(state, PartState::Unhandled | PartState::Filtered));
         }
 
@@ -173,7 +201,14 @@ async fn start(pool: &PgPool, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<Bu
     let started = sql::insert(&mut tx, new).await?;
     if let Some(replay) = &started {
         let detail = json!({"request": new.request, "reason": new.reason, "rate": new.rate, "expected": new.expected});
-        audit(&mut tx, new.asked_by, "replay.start", &replay.id.to_string(), &detail).await?;
+        audit(
+            &mut tx,
+            new.asked_by,
+            "replay.start",
+            &replay.id.to_string(),
+            &detail,
+        )
+        .await?;
     }
     tx.commit().await?;
     Ok(started)
@@ -181,28 +216,44 @@ async fn start(pool: &PgPool, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<Bu
 
 /// Works on the running replays until the future is dropped.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>) {
-    bulk::run::<BulkReplay, _, _>(&pool, sql::RUNNING, (&wake.lookout, &[Sign::Replays]), TICK, |running| {
-        advance(&pool, &keys, &wake, running)
-    })
+    bulk::run::<BulkReplay, _, _>(
+        &pool,
+        sql::RUNNING,
+        (&wake.lookout, &[Sign::Replays]),
+        TICK,
+        |running| advance(&pool, &keys, &wake, running),
+    )
     .await;
 }
 
 /// Replays as many further deliveries as the rate limit allows. Returns `false` if another gateway advanced the cursor
 /// first, or the replay was stopped.
-async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningReplay) -> sqlx::Result<bool> {
+async fn advance(
+    pool: &PgPool,
+    keys: &DataKeys,
+    wake: &Wake,
+    running: RunningReplay,
+) -> sqlx::Result<bool> {
     let limit = running.allowed.min(PER_ROUND);
     // `allowed` depends on the elapsed time, so it can be negative if the database's clock was set back.
     if limit <= 0 {
         return Ok(true);
     }
-    let selection: ReplaySelection =
-        serde_json::from_value(running.request.clone()).map_err(|error| sqlx::Error::Decode(error.into()))?;
-    let range = Range { after: running.cursor, last: running.last };
-    let mut criteria = selection.criteria(&mut *single(pool).await?, Some(running.counted)).await?;
+    let selection: ReplaySelection = serde_json::from_value(running.request.clone())
+        .map_err(|error| sqlx::Error::Decode(error.into()))?;
+    let range = Range {
+        after: running.cursor,
+        last: running.last,
+    };
+    let mut criteria = selection
+        .criteria(&mut *single(pool).await?, Some(running.counted))
+        .await?;
     let (found, end) = search(pool, keys, &selection, &mut criteria, range, limit).await?;
     let ids: Vec<_> = found.iter().map(|one| (one.id, one.events)).collect();
-    let among: Matches =
-        found.into_iter().flat_map(|one| one.handlers.into_iter().map(move |name| (one.id, name))).collect();
+    let among: Matches = found
+        .into_iter()
+        .flat_map(|one| one.handlers.into_iter().map(move |name| (one.id, name)))
+        .collect();
     let bulk = Bulk {
         only: selection.only,
         run_filtered: selection.run_filtered,
@@ -214,7 +265,16 @@ async fn advance(pool: &PgPool, keys: &DataKeys, wake: &Wake, running: RunningRe
     let mut cursor = running.cursor;
     for batch in batches(&ids) {
         let Some(&last) = batch.last() else { continue };
-        if !replay(pool, keys, &running, (cursor, last), &batch, (&request, &bulk)).await? {
+        if !replay(
+            pool,
+            keys,
+            &running,
+            (cursor, last),
+            &batch,
+            (&request, &bulk),
+        )
+        .await?
+        {
             return Ok(false);
         }
         wake.notify();
@@ -263,8 +323,12 @@ async fn search(
         let mut window = criteria.window(&mut tx, keys, range, most).await?;
         // Only now, because these settings rule out the index of terms.
         session::plan_by_index(&mut tx).await?;
-        criteria.conditions = conditions::check(&mut tx, keys, selection, criteria, &mut window, limit).await?;
-        found = (sql::next(&mut tx, &window, criteria, limit).await?, window.end);
+        criteria.conditions =
+            conditions::check(&mut tx, keys, selection, criteria, &mut window, limit).await?;
+        found = (
+            sql::next(&mut tx, &window, criteria, limit).await?,
+            window.end,
+        );
         if found.0.len() as i64 == limit || window.end.is_none() {
             break;
         }
@@ -286,11 +350,14 @@ async fn replay(
     if !sql::move_cursor(&mut tx, running.id, from, Some(to)).await? {
         return Ok(false);
     }
-    let done = match replay_in_transaction(&mut tx, keys, batch, request, Some(bulk), &running.asked_by).await {
-        Ok(done) => done,
-        Err(ReplayError::Database(error)) => return Err(error),
-        Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
-    };
+    let done =
+        match replay_in_transaction(&mut tx, keys, batch, request, Some(bulk), &running.asked_by)
+            .await
+        {
+            Ok(done) => done,
+            Err(ReplayError::Database(error)) => return Err(error),
+            Err(refused) => return Err(sqlx::Error::Protocol(refused.to_string())),
+        };
     sql::tally(&mut tx, running.id, batch.len(), &done).await?;
     tx.commit().await?;
     done.count();
@@ -306,7 +373,10 @@ mod tests {
         let events = [1, PER_BATCH - 1, 1, 25_000, 1, 1];
         let deliveries: Vec<_> = (0..).map(Uuid::from_u128).zip(events).collect();
         let batches = batches(&deliveries);
-        let numbers: Vec<Vec<u128>> = batches.iter().map(|batch| batch.iter().map(Uuid::as_u128).collect()).collect();
+        let numbers: Vec<Vec<u128>> = batches
+            .iter()
+            .map(|batch| batch.iter().map(Uuid::as_u128).collect())
+            .collect();
         assert_eq!(numbers, [vec![0, 1], vec![2], vec![3], vec![4, 5]]);
     }
 }

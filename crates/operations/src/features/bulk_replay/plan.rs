@@ -25,31 +25,50 @@ pub(super) async fn plan(
     let started = Instant::now();
     without_jit(&mut *conn).await?;
     let mut criteria = selection.criteria(&mut *conn, None).await?;
-    let runs_dead = criteria.replayed.iter().any(|state| state == PartState::Dead.as_str());
+    let runs_dead = criteria
+        .replayed
+        .iter()
+        .any(|state| state == PartState::Dead.as_str());
     let mut plan = ReplayPlan::default();
     let mut parts = BTreeMap::new();
     loop {
         let mut window = criteria.window(&mut *conn, keys, range, EXAMINED).await?;
-        criteria.conditions = conditions::check(&mut *conn, keys, selection, &criteria, &mut window, EXAMINED).await?;
+        criteria.conditions = conditions::check(
+            &mut *conn,
+            keys,
+            selection,
+            &criteria,
+            &mut window,
+            EXAMINED,
+        )
+        .await?;
         for count in sql::count(&mut *conn, &window, &criteria).await? {
             match (count.handler, count.state) {
                 (Some(handler), Some(state)) => {
                     let unguarded = count.is_unguarded.unwrap_or_default();
                     let excluded = count.is_excluded.unwrap_or_default();
-                    let part =
-                        parts.entry((handler.clone(), state.to_string(), unguarded, excluded)).or_insert_with(|| {
-                            ReplayPart { handler, state, deliveries: 0, replayed: false, unguarded, excluded }
+                    let part = parts
+                        .entry((handler.clone(), state.to_string(), unguarded, excluded))
+                        .or_insert_with(|| ReplayPart {
+                            handler,
+                            state,
+                            deliveries: 0,
+                            replayed: false,
+                            unguarded,
+                            excluded,
                         });
                     part.deliveries += count.deliveries;
                     part.replayed |= count.replayed > 0;
                 }
                 _ => {
                     plan.deliveries += count.replayed;
-                    plan.cancelled = Some(plan.cancelled.unwrap_or(0) + count.cancelled).filter(|all| *all > 0);
+                    plan.cancelled =
+                        Some(plan.cancelled.unwrap_or(0) + count.cancelled).filter(|all| *all > 0);
                     plan.unguarded += count.unguarded;
                     if runs_dead {
                         plan.uncertain += count.uncertain;
-                        plan.uncertain_ids.extend(count.uncertain_ids.into_iter().flatten());
+                        plan.uncertain_ids
+                            .extend(count.uncertain_ids.into_iter().flatten());
                         plan.uncertain_ids.truncate(sql::NAMED);
                     }
                     plan.oldest = plan.oldest.or(count.oldest);
@@ -65,6 +84,11 @@ pub(super) async fn plan(
     }
     plan.seconds = plan.deliveries.div_euclid(i64::from(rate.max(1))) + 1;
     plan.handlers = parts.into_values().collect();
-    plan.done = plan.handlers.iter().filter(|part| part.state == PartState::Done).map(|part| part.deliveries).sum();
+    plan.done = plan
+        .handlers
+        .iter()
+        .filter(|part| part.state == PartState::Done)
+        .map(|part| part.deliveries)
+        .sum();
     Ok(Some(plan))
 }

@@ -13,7 +13,8 @@ use super::sql::{self, NewBulkReplay};
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed, reason};
 use crate::api::openapi::{Description, Reads};
 use crate::api::{
-    ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Role, Routes, Segment,
+    ActionPath, ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState,
+    Role, Routes, Segment,
 };
 use crate::features::bulk::{self, Control, Started};
 use crate::features::deliveries::Filter;
@@ -46,9 +47,24 @@ async fn start(
     let reason = reason(asked.reason.as_deref())?;
     let rate = asked.rate.unwrap_or(RATE);
     let key = key.0.as_deref();
-    let BulkReplayRequest { mut filter, only, handlers, force, run_uncertain, run_filtered, .. } = asked;
+    let BulkReplayRequest {
+        mut filter,
+        only,
+        handlers,
+        force,
+        run_uncertain,
+        run_filtered,
+        ..
+    } = asked;
     filter.ordering_key = stored_key(filter.ordering_key.as_deref())?;
-    let selection = ReplaySelection { filter, only, handlers, force, run_uncertain, run_filtered };
+    let selection = ReplaySelection {
+        filter,
+        only,
+        handlers,
+        force,
+        run_uncertain,
+        run_filtered,
+    };
     let request = json!(selection);
 
     let mut reading = operator.read().await?;
@@ -58,7 +74,9 @@ async fn start(
         return existing_replay(there, &request);
     }
     selection.check_names(&mut reading).await?;
-    let range = selection.filter.range(end_of_arrived(&mut reading).await?)?;
+    let range = selection
+        .filter
+        .range(end_of_arrived(&mut reading).await?)?;
     if selection.filter.ordering_key.is_some()
         || selection.filter.exact.is_some()
         || selection.filter.tenant.is_some() && tenants::are_read(&mut reading).await?
@@ -75,7 +93,9 @@ async fn start(
     drop(reading);
     // With `only`, no finished work runs. Then `force` can only be meant for deliveries without guards.
     if force && only != Only::All && plan.unguarded == 0 {
-        return Err(ApiError::invalid("force also runs finished work, so it requires \"only\": \"all\""));
+        return Err(ApiError::invalid(
+            "force also runs finished work, so it requires \"only\": \"all\"",
+        ));
     }
     if asked.plan {
         return Ok(Started::Planned(plan));
@@ -84,7 +104,17 @@ async fn start(
     confirm(expected, force || run_uncertain, asked.count)?;
     let asked_by = &*caller.name;
     let request = &request;
-    let new = NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, uncertain, range };
+    let new = NewBulkReplay {
+        asked_by,
+        reason,
+        request,
+        key,
+        rate,
+        expected,
+        unguarded,
+        uncertain,
+        range,
+    };
     match super::start(&operator.pool, &new).await? {
         Some(started) => Ok(Started::New(started)),
         // A concurrent request has just started the same replay.
@@ -98,7 +128,10 @@ async fn start(
 
 /// Responds to a repeated request by returning `there`, the replay that already exists. Fails if that replay has the
 /// same `Idempotency-Key` but different parameters.
-fn existing_replay(there: BulkReplay, request: &Value) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
+fn existing_replay(
+    there: BulkReplay,
+    request: &Value,
+) -> Result<Started<ReplayPlan, BulkReplay>, ApiError> {
     if there.request == *request {
         return Ok(Started::Same(there));
     }
@@ -117,15 +150,23 @@ impl BulkReplayRequest {
             );
         }
         if matches!(self.filter.state, Some(DeliveryState::Unknown(_))) {
-            return Err(ApiError::Invalid(format!("filter.state must be one of: {}", DeliveryState::NAMES.join(", "))));
+            return Err(ApiError::Invalid(format!(
+                "filter.state must be one of: {}",
+                DeliveryState::NAMES.join(", ")
+            )));
         }
         self.filter.check_ids()?;
         Filter::of(&self.filter)?;
         if self.handlers.as_ref().is_some_and(Vec::is_empty) {
             return invalid("handlers must name at least one; without it, all handlers run");
         }
-        if self.rate.is_some_and(|rate| !(1..=HIGHEST_RATE).contains(&rate)) {
-            return Err(ApiError::Invalid(format!("rate must be a whole number from 1 to {HIGHEST_RATE}")));
+        if self
+            .rate
+            .is_some_and(|rate| !(1..=HIGHEST_RATE).contains(&rate))
+        {
+            return Err(ApiError::Invalid(format!(
+                "rate must be a whole number from 1 to {HIGHEST_RATE}"
+            )));
         }
         Ok(self)
     }
@@ -158,7 +199,11 @@ fn confirm(expected: i64, force: bool, count: Option<i64>) -> Result<(), ApiErro
     if is_confirmed(expected, count) || (expected <= UNCONFIRMED && !force) {
         return Ok(());
     }
-    let what = if force { " and may repeat side effects" } else { "" };
+    let what = if force {
+        " and may repeat side effects"
+    } else {
+        ""
+    };
     Err(ApiError::Conflict(format!(
         "this replay covers {expected} deliveries{what}: confirm it with \"count\": {expected} (--count {expected})"
     )))
@@ -171,7 +216,9 @@ impl Segment for Control {
 
     fn read(text: &str) -> Result<Self, ApiError> {
         let control = Self::ALL.into_iter().find(|control| control.verb() == text);
-        control.ok_or(ApiError::NotFound("the action on a replay must be pause, resume or cancel"))
+        control.ok_or(ApiError::NotFound(
+            "the action on a replay must be pause, resume or cancel",
+        ))
     }
 }
 
@@ -180,9 +227,15 @@ async fn control(
     caller: Caller,
     ActionPath(Number(id), control): ActionPath<Number, Control>,
 ) -> JsonResult<BulkReplay> {
-    bulk::control(&operator.pool, id, control, &caller.name, |before, after| json!({"before": before, "after": after}))
-        .await
-        .map(Json)
+    bulk::control(
+        &operator.pool,
+        id,
+        control,
+        &caller.name,
+        |before, after| json!({"before": before, "after": after}),
+    )
+    .await
+    .map(Json)
 }
 
 #[cfg(test)]
@@ -197,7 +250,10 @@ mod tests {
         assert!(!is_confirmed(1_001, false, None) && !is_confirmed(1, true, None));
         assert!(is_confirmed(1_001, false, Some(1_001)) && is_confirmed(1, true, Some(1)));
         assert!(is_confirmed(1_000, true, Some(1_100)) && !is_confirmed(1_000, true, Some(1_101)));
-        assert!(!is_confirmed(5_000, false, Some(i64::MAX)) && !is_confirmed(5_000, false, Some(i64::MIN)));
+        assert!(
+            !is_confirmed(5_000, false, Some(i64::MAX))
+                && !is_confirmed(5_000, false, Some(i64::MIN))
+        );
     }
 
     #[test]

@@ -65,18 +65,42 @@ pub(super) struct NewBulkReplay<'a> {
 
 /// Stores a bulk replay. Returns `None` if its idempotency key was already used, or an identical replay is running or
 /// paused.
-pub(super) async fn insert(conn: &mut PgConnection, new: &NewBulkReplay<'_>) -> sqlx::Result<Option<BulkReplay>> {
+pub(super) async fn insert(
+    conn: &mut PgConnection,
+    new: &NewBulkReplay<'_>,
+) -> sqlx::Result<Option<BulkReplay>> {
     let query = format!(
         "insert into hookgate.bulk_replays (asked_by, reason, request, key, rate, expected, cursor, last, unguarded, uncertain,
                                             last_subscription, is_guarded)
          values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, (select max(id) from hookgate.subscriptions), true)
              on conflict do nothing returning {COLUMNS}"
     );
-    let NewBulkReplay { asked_by, reason, request, key, rate, expected, unguarded, uncertain, range } = new;
-    sql!(AssertSqlSafe(query), asked_by, reason, request, key, rate, expected, range.after, range.last, unguarded)
-        .bind(uncertain)
-        .optional(conn)
-        .await
+    let NewBulkReplay {
+        asked_by,
+        reason,
+        request,
+        key,
+        rate,
+        expected,
+        unguarded,
+        uncertain,
+        range,
+    } = new;
+    sql!(
+        AssertSqlSafe(query),
+        asked_by,
+        reason,
+        request,
+        key,
+        rate,
+        expected,
+        range.after,
+        range.last,
+        unguarded
+    )
+    .bind(uncertain)
+    .optional(conn)
+    .await
 }
 
 /// Returns the bulk replay with this idempotency key. If there is none, returns a running or paused replay with an
@@ -91,7 +115,9 @@ pub(super) async fn same(
           where key = $1 or (md5(request::text) = md5($2::jsonb::text) and state in ('running', 'paused'))
           order by key is not distinct from $1 desc limit 1"
     );
-    sql!(AssertSqlSafe(query), key, request).optional(conn).await
+    sql!(AssertSqlSafe(query), key, request)
+        .optional(conn)
+        .await
 }
 
 /// What a replay's plan could know.
@@ -124,24 +150,49 @@ pub(super) const RUNNING: &str = "
 
 /// Like [`bulk::move_cursor`], in a transaction. The trigger `check_replay_plan` refuses that to earlier releases, which don't
 /// know [`Counted`].
-pub(super) async fn move_cursor(tx: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<bool> {
+pub(super) async fn move_cursor(
+    tx: &mut PgConnection,
+    id: i64,
+    from: Uuid,
+    to: Option<Uuid>,
+) -> sqlx::Result<bool> {
     sql!("set local hookgate.keeps_plan = 'on'").run(tx).await?;
     bulk::move_cursor::<BulkReplay>(tx, id, from, to).await
 }
 
 /// Adds a batch of `deliveries` to a bulk replay's counters, and charges it to the rate limit.
-pub(super) async fn tally(conn: &mut PgConnection, id: i64, deliveries: usize, done: &Replayed) -> sqlx::Result<()> {
+pub(super) async fn tally(
+    conn: &mut PgConnection,
+    id: i64,
+    deliveries: usize,
+    done: &Replayed,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.bulk_replays
             set replayed = replayed + $2, queued = queued + $3, redriven = redriven + $4, hastened = hastened + $5,
                 paced_at = greatest(paced_at, clock_timestamp() - interval '1 second') + interval '1 second' * $2 / rate
           where id = $1";
-    let counts = [deliveries, done.queued.len(), done.redriven.len(), done.hastened.len()];
-    counts.into_iter().fold(sql!(query, id), |statement, count| statement.bind(count as i64)).run(conn).await
+    let counts = [
+        deliveries,
+        done.queued.len(),
+        done.redriven.len(),
+        done.hastened.len(),
+    ];
+    counts
+        .into_iter()
+        .fold(sql!(query, id), |statement, count| {
+            statement.bind(count as i64)
+        })
+        .run(conn)
+        .await
 }
 
 /// Whether a handler of this name has a subscription. With `or_retired`, a retired handler counts too.
-pub(super) async fn subscribes(conn: &mut PgConnection, handler: &str, or_retired: bool) -> sqlx::Result<bool> {
+pub(super) async fn subscribes(
+    conn: &mut PgConnection,
+    handler: &str,
+    or_retired: bool,
+) -> sqlx::Result<bool> {
     let query = "\
          select exists (select from hookgate.subscriptions
                          where parent is null
@@ -193,12 +244,24 @@ impl Criteria {
         if let Some(search) = &self.search {
             let lead = search.lead(conn).await?;
             let mut window = lookup::window(conn, &lead, (range, Order::OldestFirst), most).await?;
-            search.narrow(conn, keys, &mut window, (usize::MAX, Instant::now() + READING)).await?;
+            search
+                .narrow(
+                    conn,
+                    keys,
+                    &mut window,
+                    (usize::MAX, Instant::now() + READING),
+                )
+                .await?;
             self.among = search.by_handler(conn, keys, &window).await?;
             return Ok(window);
         }
-        let state =
-            self.states.as_deref().and_then(|states| if let [only] = states { Some(only.as_str()) } else { None });
+        let state = self.states.as_deref().and_then(|states| {
+            if let [only] = states {
+                Some(only.as_str())
+            } else {
+                None
+            }
+        });
         let clue = Clue::of(self.ids.as_deref(), self.ordering_key.as_deref(), state);
         let lead = Lead::of(conn, clue, self.source, self.tenant.as_deref()).await?;
         lookup::window(conn, &lead, (range, Order::OldestFirst), most).await
@@ -230,7 +293,9 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
         (None, None) => None,
     };
     let state = state(of);
-    let counts = of.map_or("true".to_owned(), |of| format!("x.subscription = any({of})"));
+    let counts = of.map_or("true".to_owned(), |of| {
+        format!("x.subscription = any({of})")
+    });
     let is_waiting = criteria.delays.is_waiting();
     let runs_dismissed = criteria.runs_dismissed;
     // Several states stand for all deliveries that the handler received, which include those that it reported as unhandled.
@@ -339,28 +404,55 @@ fn matching(window: &Window, criteria: &Criteria) -> String {
 
 /// Binds the parameters of [`matching`] in their order.
 fn search(query: String, window: &Window, criteria: &Criteria) -> Statement {
-    let Criteria { source, tenant, event, ordering_key, ids, states, of, handlers, replayed, force, .. } = criteria;
+    let Criteria {
+        source,
+        tenant,
+        event,
+        ordering_key,
+        ids,
+        states,
+        of,
+        handlers,
+        replayed,
+        force,
+        ..
+    } = criteria;
     let (deliveries, names): (Vec<_>, Vec<_>) = criteria.among.iter().flatten().cloned().unzip();
     let excluded: (Vec<_>, Vec<_>) = criteria.conditions.excluded.iter().copied().unzip();
     let admitted: (Vec<_>, Vec<_>) = criteria.conditions.admitted.iter().copied().unzip();
-    sql!(AssertSqlSafe(query), window, source, event, ordering_key, ids, states, of)
-        .bind(handlers)
-        .bind(replayed)
-        .bind(force)
-        .bind(tenant)
-        .bind(deliveries)
-        .bind(names)
-        .bind(criteria.counted.map(|counted| counted.asked_at))
-        .bind(criteria.counted.and_then(|counted| counted.last_subscription))
-        .bind(excluded.0)
-        .bind(excluded.1)
-        .bind(admitted.0)
-        .bind(admitted.1)
+    sql!(
+        AssertSqlSafe(query),
+        window,
+        source,
+        event,
+        ordering_key,
+        ids,
+        states,
+        of
+    )
+    .bind(handlers)
+    .bind(replayed)
+    .bind(force)
+    .bind(tenant)
+    .bind(deliveries)
+    .bind(names)
+    .bind(criteria.counted.map(|counted| counted.asked_at))
+    .bind(
+        criteria
+            .counted
+            .and_then(|counted| counted.last_subscription),
+    )
+    .bind(excluded.0)
+    .bind(excluded.1)
+    .bind(admitted.0)
+    .bind(admitted.1)
 }
 
 /// SQL conditions for the two lists of [`ConditionResults`].
-const EXCLUDED: &str = "(((d.id, w.handler) in (select * from unnest($18::uuid[], $19::int[]))) is true)";
-const ADMITTED: &str = "(((d.id, w.handler) in (select * from unnest($20::uuid[], $21::int[]))) is true)";
+const EXCLUDED: &str =
+    "(((d.id, w.handler) in (select * from unnest($18::uuid[], $19::int[]))) is true)";
+const ADMITTED: &str =
+    "(((d.id, w.handler) in (select * from unnest($20::uuid[], $21::int[]))) is true)";
 
 /// SQL condition: the replay has something to run for the handler `w`.
 fn has_work() -> String {
@@ -464,7 +556,11 @@ pub(super) const NAMED: usize = 20;
 
 /// Counts the matches in the window. Returns one row per handler and job
 /// state, plus a total. `oldest` and `newest` cover only the deliveries that would be replayed.
-pub(super) async fn count(conn: &mut PgConnection, window: &Window, criteria: &Criteria) -> sqlx::Result<Vec<Count>> {
+pub(super) async fn count(
+    conn: &mut PgConnection,
+    window: &Window,
+    criteria: &Criteria,
+) -> sqlx::Result<Vec<Count>> {
     let query = format!(
         "select (select h.name from hookgate.handlers h where h.id = f.handler) as handler, state, is_unguarded, is_excluded,
                 count(distinct id) as deliveries, count(distinct id) filter (where has_uncertain) as uncertain,

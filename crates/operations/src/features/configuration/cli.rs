@@ -38,15 +38,21 @@ impl Run for Command {
             }
             Command::Confirm { code } => {
                 let request = ConfirmRequest { code };
-                let done = client.post::<Announcement>("configuration/confirm", &request).await?;
+                let done = client
+                    .post::<Announcement>("configuration/confirm", &request)
+                    .await?;
                 screen.table(&changes(&done));
                 screen.line("These limits are in force. What is past them is being deleted.");
                 screen.value(&done);
             }
             Command::TakeOver { yes } => {
                 let request = TakeOverRequest { plan: !yes };
-                let done = client.post::<TakenOver>("configuration/take-over", &request).await?;
-                done.stores.iter().for_each(|sentence| screen.line(format!("- {}", text(sentence))));
+                let done = client
+                    .post::<TakenOver>("configuration/take-over", &request)
+                    .await?;
+                done.stores
+                    .iter()
+                    .for_each(|sentence| screen.line(format!("- {}", text(sentence))));
                 screen.line(match (done.stores.is_empty(), yes) {
                     (true, _) => "Nothing was changed: this gateway has no intake log or archive of another database.",
                     (false, true) => {
@@ -69,7 +75,11 @@ impl Run for Command {
 
 fn show(screen: Screen, shown: &Configuration) {
     if let Some(fingerprint) = &shown.fingerprint {
-        screen.line(format!("Release {} is in force (fingerprint {}).", text(&shown.release), text(fingerprint)));
+        screen.line(format!(
+            "Release {} is in force (fingerprint {}).",
+            text(&shown.release),
+            text(fingerprint)
+        ));
     }
     if let Some(kept) = &shown.retention {
         for (setting, seconds) in [
@@ -78,10 +88,19 @@ fn show(screen: Screen, shown: &Configuration) {
             ("standard", kept.standard_seconds),
             ("long", kept.long_seconds),
         ] {
-            screen.line(format!("retention.{setting} = {}", show_duration(Duration::from_secs(seconds))));
+            screen.line(format!(
+                "retention.{setting} = {}",
+                show_duration(Duration::from_secs(seconds))
+            ));
         }
-        screen.line(format!("quarantine.requests = {}", kept.quarantine_requests));
-        screen.line(format!("quarantine.size = {}", show_size(kept.quarantine_bytes.try_into().unwrap_or_default())));
+        screen.line(format!(
+            "quarantine.requests = {}",
+            kept.quarantine_requests
+        ));
+        screen.line(format!(
+            "quarantine.size = {}",
+            show_size(kept.quarantine_bytes.try_into().unwrap_or_default())
+        ));
     } else {
         screen.line("No retention is in force yet, so nothing is deleted.");
     }
@@ -94,7 +113,12 @@ fn show(screen: Screen, shown: &Configuration) {
             process.roles.join(","),
             text(&process.release),
             text(&process.fingerprint),
-            if is_in_force { "in force" } else { "not in force" }.to_owned(),
+            if is_in_force {
+                "in force"
+            } else {
+                "not in force"
+            }
+            .to_owned(),
         ]);
     }
     screen.line("");

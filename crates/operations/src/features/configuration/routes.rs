@@ -28,19 +28,35 @@ async fn take_over(
     for (store, sentence) in foreign.iter().filter(|_| !asked.plan) {
         store.take_over().await.map_err(|why| match why {
             NotTaken::Database(error) => error.into(),
-            NotTaken::Store(error) => ApiError::Conflict(format!("`{}` was not taken over: {error}", store.option)),
+            NotTaken::Store(error) => {
+                ApiError::Conflict(format!("`{}` was not taken over: {error}", store.option))
+            }
         })?;
         let mut tx = begin(&operator.pool).await?;
-        audit(&mut tx, &caller.name, "config.take_over", store.option, &serde_json::json!({ "was": **sentence }))
-            .await?;
+        audit(
+            &mut tx,
+            &caller.name,
+            "config.take_over",
+            store.option,
+            &serde_json::json!({ "was": **sentence }),
+        )
+        .await?;
         tx.commit().await?;
     }
-    Ok(Json(TakenOver { stores: foreign.iter().map(|(_, sentence)| sentence.to_string()).collect() }))
+    Ok(Json(TakenOver {
+        stores: foreign
+            .iter()
+            .map(|(_, sentence)| sentence.to_string())
+            .collect(),
+    }))
 }
 
 async fn show(operator: OperatorState) -> JsonResult<Configuration> {
     let mut reading = operator.read().await?;
-    let (leading, limits) = (store::leading(&mut reading).await?, store::limits(&mut reading).await?);
+    let (leading, limits) = (
+        store::leading(&mut reading).await?,
+        store::limits(&mut reading).await?,
+    );
     let (kept, (quarantine_requests, quarantine_bytes)) = (limits.retention(), limits.quarantine());
     Ok(Json(Configuration {
         release: leading.release,
@@ -56,7 +72,11 @@ async fn show(operator: OperatorState) -> JsonResult<Configuration> {
         }),
         announced: announcement::current(&mut reading).await?,
         processes: processes::running(&mut reading).await?,
-        warnings: report::notices(&mut reading).await?.iter().map(Notice::line).collect(),
+        warnings: report::notices(&mut reading)
+            .await?
+            .iter()
+            .map(Notice::line)
+            .collect(),
     }))
 }
 
@@ -73,7 +93,9 @@ async fn confirm(
                 other.sentence(),
                 other.step()
             ),
-            None => "no running process asks for a shorter retention, so nothing was changed".to_owned(),
+            None => {
+                "no running process asks for a shorter retention, so nothing was changed".to_owned()
+            }
         })
     })
 }

@@ -322,18 +322,12 @@ pub struct Moment {
 #[serde(tag = "what", rename_all = "snake_case")]
 pub enum Occurrence {
     /// The request arrived and was verified by the source's secret with this index.
-    Received {
-        source: String,
-        secret_index: i16,
-    },
+    Received { source: String, secret_index: i16 },
     /// The request was written to the database, after the intake log had buffered it on disk.
     Recorded,
     /// The sender sent the event again. `act` is the effect on its jobs: `noted` (none), `requeued` (a dead job was
     /// queued again) or `hastened` (a waiting job can run now).
-    ReceivedAgain {
-        event: i32,
-        act: String,
-    },
+    ReceivedAgain { event: i32, act: String },
     /// An operator ran finished handlers again.
     Replayed {
         run: i32,

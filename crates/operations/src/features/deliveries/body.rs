@@ -23,8 +23,12 @@ impl Body {
         let Request { headers, body, .. } = *request;
         let coding = Coding::of(headers).unwrap_or(Coding::Identity);
         let packed = Packed::of(headers, body);
-        let mut shown = aside(packed.is_some(), || coding.decode_beginning(body, PREVIEW + 1));
-        let size = packed.map_or(0, |packed| packed.size_up_to(MAX_DECODED + 1)).max(body.len());
+        let mut shown = aside(packed.is_some(), || {
+            coding.decode_beginning(body, PREVIEW + 1)
+        });
+        let size = packed
+            .map_or(0, |packed| packed.size_up_to(MAX_DECODED + 1))
+            .max(body.len());
         if shown.is_empty() {
             // Decompression failed, because the body is corrupt or its `Content-Encoding` is wrong. Show the raw bytes
             // instead.
@@ -35,9 +39,10 @@ impl Body {
         let (encoding, preview) = match std::str::from_utf8(shown) {
             Ok(text) => ("utf-8", text.to_owned()),
             // The preview was cut in the middle of a multi-byte UTF-8 character. Drop the incomplete character.
-            Err(e) if truncated && e.error_len().is_none() => {
-                ("utf-8", String::from_utf8_lossy(&shown[..e.valid_up_to()]).into_owned())
-            }
+            Err(e) if truncated && e.error_len().is_none() => (
+                "utf-8",
+                String::from_utf8_lossy(&shown[..e.valid_up_to()]).into_owned(),
+            ),
             Err(_) => ("base64", STANDARD.encode(shown)),
         };
         Self {
@@ -48,7 +53,9 @@ impl Body {
             encoding: encoding.to_owned(),
             truncated,
             parsed: match size {
-                ..=EXAMINED_BYTES => Some(aside(packed.is_some(), || carries_json(provider, request))),
+                ..=EXAMINED_BYTES => {
+                    Some(aside(packed.is_some(), || carries_json(provider, request)))
+                }
                 // Nothing is read from a body that unpacks to more.
                 _ => (packed.is_some() && size > MAX_DECODED).then_some(false),
             },
@@ -57,7 +64,11 @@ impl Body {
 }
 
 fn carries_json(provider: &str, request: &Request<'_>) -> bool {
-    element(&document(find(provider).unwrap_or(&Provider::DEFAULT), request), "").is_some()
+    element(
+        &document(find(provider).unwrap_or(&Provider::DEFAULT), request),
+        "",
+    )
+    .is_some()
 }
 
 /// The body of a delivery as a file.
@@ -72,10 +83,19 @@ impl IntoResponse for Download {
     fn into_response(self) -> Response {
         let mut response = Response::new(self.body);
         let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static("application/octet-stream"),
+        );
         let file = HeaderValue::try_from(format!("attachment; filename=\"{}.bin\"", self.id));
-        headers.insert(header::CONTENT_DISPOSITION, file.unwrap_or(HeaderValue::from_static("attachment")));
-        if let Some(content_type) = self.content_type.and_then(|text| HeaderValue::try_from(text).ok()) {
+        headers.insert(
+            header::CONTENT_DISPOSITION,
+            file.unwrap_or(HeaderValue::from_static("attachment")),
+        );
+        if let Some(content_type) = self
+            .content_type
+            .and_then(|text| HeaderValue::try_from(text).ok())
+        {
             headers.insert("hookgate-content-type", content_type);
         }
         response
@@ -85,6 +105,10 @@ impl IntoResponse for Download {
 impl Answers for Download {
     fn describe(route: &mut Description<'_>) {
         let says = "The bytes; `hookgate-content-type` is the received type";
-        route.answers(StatusCode::OK, says, Some(("application/octet-stream", json!({}))));
+        route.answers(
+            StatusCode::OK,
+            says,
+            Some(("application/octet-stream", json!({}))),
+        );
     }
 }

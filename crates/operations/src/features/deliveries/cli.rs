@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use hookgate_store::sql::search::Stamp;
 use serde_json::json;
 
-use super::api::{Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence};
+use super::api::{
+    Attempt, Delivery, DeliveryState, DeliverySummary, Job, JobState, LaneStop, Moment, Occurrence,
+};
 use super::export::{self, Export};
 use super::sent;
 use crate::features::filter::DeliveryFilter;
@@ -15,7 +17,8 @@ use crate::features::filter::cli::Filters;
 use crate::features::sources::api::secret_name;
 use crate::terminal::format::{at_least_one, text, time};
 use crate::terminal::{
-    ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days, refuse_unknown_source,
+    ApiResponse, Client, Columns, Context, Exit, Failure, Id, Run, Screen, Table, archived_days,
+    refuse_unknown_source,
 };
 
 /// The time limit for a search that reads bodies, unless `--all` is given.
@@ -75,7 +78,8 @@ impl Run for Command {
                     Some(file) => std::fs::write(file, bytes),
                     None => screen.bytes(&bytes),
                 };
-                written.map_err(|error| Failure::no(format!("the body cannot be written: {error}")))?;
+                written
+                    .map_err(|error| Failure::no(format!("the body cannot be written: {error}")))?;
                 Ok(Exit::Done)
             }
         }
@@ -90,19 +94,30 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
     let goes_on = || !is_slow || args.all || began.elapsed() < TIME_LIMIT;
     let mut asked = filter.query();
     asked.extend(args.errors.then(|| ("errors", "true".to_owned())));
-    let (mut items, next) = client.list_while("deliveries", &asked, most, goes_on).await?;
+    let (mut items, next) = client
+        .list_while("deliveries", &asked, most, goes_on)
+        .await?;
     if items.is_empty() {
         refuse_unknown_source(client, filter.source.as_deref()).await?;
     }
     if args.oldest_first {
         items.reverse();
     }
-    let advice = match filter.id.as_ref().filter(|_| items.is_empty() && !screen.json) {
+    let advice = match filter
+        .id
+        .as_ref()
+        .filter(|_| items.is_empty() && !screen.json)
+    {
         Some(id) => archived_days::how_to_restore(client, id).await,
         None => None,
     };
-    let nothing = advice.map(|advice| format!("The archive has a delivery with this id: {advice}."));
-    let none = if next.is_some() { "None is found so far." } else { "There is no such delivery." };
+    let nothing =
+        advice.map(|advice| format!("The archive has a delivery with this id: {advice}."));
+    let none = if next.is_some() {
+        "None is found so far."
+    } else {
+        "There is no such delivery."
+    };
     screen.table_or(&table(&items), nothing.as_deref().unwrap_or(none));
     if items.is_empty() && filter.equals.is_some() {
         screen.line("--field is case-sensitive. `hookgate search TEXT` ignores case.");
@@ -114,10 +129,14 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
         ));
     } else if next.is_some() {
         let shown = items.len();
-        screen.line(format!("\nThere may be more than these {shown}: --limit N or --all shows them."));
+        screen.line(format!(
+            "\nThere may be more than these {shown}: --limit N or --all shows them."
+        ));
     }
     // Archived days are the oldest, so a list that stops early would not have reached them unless it asks for old times.
-    let DeliveryFilter { id, after, before, .. } = &filter;
+    let DeliveryFilter {
+        id, after, before, ..
+    } = &filter;
     if id.is_none() && (next.is_none() || after.is_some() || before.is_some()) {
         archived_days::mention(client, &asked).await;
     }
@@ -131,11 +150,19 @@ pub(crate) fn table(items: &[ApiResponse<DeliverySummary>]) -> Table {
         .column("SOURCE", |item| text(&item.source))
         .column("EVENT", |item| text(&item.event_type))
         .column("STATE", |item| state(item))
-        .column_if(items.iter().any(|item| item.fetched || item.test), "CAME", |item| came(item).to_owned())
+        .column_if(
+            items.iter().any(|item| item.fetched || item.test),
+            "CAME",
+            |item| came(item).to_owned(),
+        )
         .column("COPIES", |item| text(&item.copies))
         .column("BYTES", |item| text(&item.body_size))
         .column("PROVIDER ID", |item| text(&item.provider_id))
-        .column_if(items.iter().any(|item| item.error.is_some()), "ERROR", |item| text(&item.error))
+        .column_if(
+            items.iter().any(|item| item.error.is_some()),
+            "ERROR",
+            |item| text(&item.error),
+        )
         .table()
 }
 
@@ -151,7 +178,9 @@ fn came(delivery: &DeliverySummary) -> &'static str {
 
 async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure> {
     let id = id.delivery(client).await?;
-    let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+    let delivery = client
+        .get::<Delivery>(&format!("deliveries/{id}"), &[])
+        .await?;
     let Delivery { summary, body, .. } = &*delivery;
     for (label, value) in [
         ("delivery", text(&summary.id)),
@@ -160,8 +189,24 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
         ("state", state(summary)),
         ("received", text(&summary.received_at)),
         ("recorded", text(&summary.recorded_at)),
-        ("test", if summary.test { "an operator made this event up" } else { "" }.to_owned()),
-        ("fetched", if summary.fetched { "from the provider's API: its webhook was missed" } else { "" }.to_owned()),
+        (
+            "test",
+            if summary.test {
+                "an operator made this event up"
+            } else {
+                ""
+            }
+            .to_owned(),
+        ),
+        (
+            "fetched",
+            if summary.fetched {
+                "from the provider's API: its webhook was missed"
+            } else {
+                ""
+            }
+            .to_owned(),
+        ),
         ("provider id", text(&summary.provider_id)),
         ("ordering key", text(&summary.ordering_key)),
         ("bytes", text(&body.size)),
@@ -172,7 +217,15 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
         ("repeats", text(&summary.repeats)),
         ("erased", text(&summary.erased_at)),
         ("restored", text(&summary.restored_at)),
-        ("guards", if delivery.unguarded { "expired: a replay needs --force" } else { "" }.to_owned()),
+        (
+            "guards",
+            if delivery.unguarded {
+                "expired: a replay needs --force"
+            } else {
+                ""
+            }
+            .to_owned(),
+        ),
     ] {
         if !value.is_empty() {
             screen.line(format!("{label:<15} {value}"));
@@ -180,29 +233,54 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
     }
     for (title, table) in [
         ("Jobs", jobs(&delivery.jobs, delivery.summary.events > 1)),
-        ("Attempts", attempts(&delivery.attempts, delivery.summary.events > 1)),
-        ("Timeline", timeline(&delivery.timeline, delivery.summary.events > 1)),
+        (
+            "Attempts",
+            attempts(&delivery.attempts, delivery.summary.events > 1),
+        ),
+        (
+            "Timeline",
+            timeline(&delivery.timeline, delivery.summary.events > 1),
+        ),
     ] {
         screen.line(format!("\n{title}"));
         screen.table(&table);
     }
-    let filtered: Vec<&Job> = delivery.jobs.iter().filter(|job| !job.filtered_because.is_empty()).collect();
+    let filtered: Vec<&Job> = delivery
+        .jobs
+        .iter()
+        .filter(|job| !job.filtered_because.is_empty())
+        .collect();
     if !filtered.is_empty() {
         screen.line("\nFiltered, by the present conditions");
     }
     for job in filtered {
-        let event = if summary.events > 1 { format!(", event {}", job.event) } else { String::new() };
+        let event = if summary.events > 1 {
+            format!(", event {}", job.event)
+        } else {
+            String::new()
+        };
         for why in &job.filtered_because {
             screen.line(format!("  {}{event}: {}", text(&job.handler), text(why)));
         }
     }
     let sent = sent::cli::fetch(client, id).await?;
     sent::cli::print(screen, &delivery, sent.as_deref());
-    for advice in delivery.jobs.iter().filter_map(Job::advice).collect::<BTreeSet<_>>() {
+    for advice in delivery
+        .jobs
+        .iter()
+        .filter_map(Job::advice)
+        .collect::<BTreeSet<_>>()
+    {
         screen.line(format!("\n{advice}"));
     }
-    let unhandled = delivery.jobs.iter().filter(|job| job.state == JobState::Unhandled && job.run == 0);
-    for handler in unhandled.map(|job| text(&job.handler)).collect::<BTreeSet<_>>() {
+    let unhandled = delivery
+        .jobs
+        .iter()
+        .filter(|job| job.state == JobState::Unhandled && job.run == 0);
+    for handler in unhandled
+        .map(|job| text(&job.handler))
+        .collect::<BTreeSet<_>>()
+    {
         screen.line(format!(
             "\nThe application behind {handler} has no handler for this event type. If it needs one, deploy it and run \
              `hookgate replay {id}`."
@@ -216,15 +294,22 @@ async fn show(screen: Screen, client: &Client, id: &Id) -> Result<Exit, Failure>
 impl Job {
     /// When the job runs by itself. One that waits for a person has no such time.
     pub(crate) fn next_try(&self) -> Option<Stamp> {
-        self.due.filter(|_| self.stopped.is_none() && self.state != JobState::Held)
+        self.due
+            .filter(|_| self.stopped.is_none() && self.state != JobState::Held)
     }
 
     /// If the job's lane is halted or paused, returns a message with the commands that unblock the lane.
     pub fn advice(&self) -> Option<String> {
         let stop = self.stopped.as_ref()?;
-        let [key, handler, state, id] = [text(&self.lane), text(&self.handler), text(stop), text(&self.lane_id)];
-        let mut line =
-            format!("Lane {key} of {handler} is {state}: nothing in it runs until `hookgate lanes resume {id}`.");
+        let [key, handler, state, id] = [
+            text(&self.lane),
+            text(&self.handler),
+            text(stop),
+            text(&self.lane_id),
+        ];
+        let mut line = format!(
+            "Lane {key} of {handler} is {state}: nothing in it runs until `hookgate lanes resume {id}`."
+        );
         // `skip` refuses a first job that has not failed, such as a dead one that was queued again.
         if *stop == LaneStop::Halted && self.failures != 0 {
             line += &format!(" `hookgate lanes skip {id}` continues without its first job.");
@@ -241,7 +326,10 @@ fn job_state(job: &Job) -> String {
 }
 
 fn marks(job: &Job) -> String {
-    let marks = [job.ambiguous.then_some("ambiguous"), job.out_of_order.then_some("out_of_order")];
+    let marks = [
+        job.ambiguous.then_some("ambiguous"),
+        job.out_of_order.then_some("out_of_order"),
+    ];
     marks.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
@@ -254,7 +342,11 @@ fn jobs(jobs: &[Job], is_batch: bool) -> Table {
         .column("ATTEMPTS", |job| text(&job.attempt))
         .column("DUE", |job| time(job.next_try()))
         .column("LANE", |job| text(&job.lane))
-        .column_if(jobs.iter().any(|job| job.ambiguous || job.out_of_order), "MARKS", marks)
+        .column_if(
+            jobs.iter().any(|job| job.ambiguous || job.out_of_order),
+            "MARKS",
+            marks,
+        )
         .column("ERROR", |job| text(&job.error))
         .table()
 }
@@ -281,9 +373,15 @@ fn timeline(moments: &[Moment], is_batch: bool) -> Table {
             "run" => value != "0",
             _ => !value.is_empty(),
         });
-        let details: Vec<String> =
-            details.map(|(name, value)| format!("{name} {value}").trim_start().to_owned()).collect();
-        table.row([time(moment.at), what.to_owned(), who.to_owned(), details.join(", ")]);
+        let details: Vec<String> = details
+            .map(|(name, value)| format!("{name} {value}").trim_start().to_owned())
+            .collect();
+        table.row([
+            time(moment.at),
+            what.to_owned(),
+            who.to_owned(),
+            details.join(", "),
+        ]);
     }
     table
 }
@@ -294,9 +392,16 @@ fn describe(what: &Occurrence) -> (&'static str, &str, Vec<(&'static str, String
         [&[("event", text(event)), ("run", text(run))], more].concat()
     };
     match what {
-        Occurrence::Received { source, secret_index } => {
-            let which =
-                (*secret_index > 0).then(|| ("verified with", format!("the {} secret", secret_name(*secret_index))));
+        Occurrence::Received {
+            source,
+            secret_index,
+        } => {
+            let which = (*secret_index > 0).then(|| {
+                (
+                    "verified with",
+                    format!("the {} secret", secret_name(*secret_index)),
+                )
+            });
             ("received", source, which.into_iter().collect())
         }
         Occurrence::Recorded => ("recorded", "", Vec::new()),
@@ -307,13 +412,32 @@ fn describe(what: &Occurrence) -> (&'static str, &str, Vec<(&'static str, String
                 "hastened" => "its waiting jobs were retried at once".to_owned(),
                 other => other.to_owned(),
             };
-            ("received again", "", vec![("event", text(event)), ("", effect)])
+            (
+                "received again",
+                "",
+                vec![("event", text(event)), ("", effect)],
+            )
         }
         Occurrence::Replayed { run, by, .. } => ("replayed", by, vec![("run", text(run))]),
-        Occurrence::AttemptStarted { handler, event, run, attempt } => {
-            ("attempt started", handler, job(event, run, &[("attempt", text(attempt))]))
-        }
-        Occurrence::AttemptEnded { handler, event, run, attempt, outcome, status, error } => {
+        Occurrence::AttemptStarted {
+            handler,
+            event,
+            run,
+            attempt,
+        } => (
+            "attempt started",
+            handler,
+            job(event, run, &[("attempt", text(attempt))]),
+        ),
+        Occurrence::AttemptEnded {
+            handler,
+            event,
+            run,
+            attempt,
+            outcome,
+            status,
+            error,
+        } => {
             let result = [
                 ("attempt", text(attempt)),
                 ("outcome", text(outcome)),
@@ -322,18 +446,52 @@ fn describe(what: &Occurrence) -> (&'static str, &str, Vec<(&'static str, String
             ];
             ("attempt ended", handler, job(event, run, &result))
         }
-        Occurrence::Held { handler, event, run } => ("held", handler, job(event, run, &[])),
-        Occurrence::Decided { handler, event, run, decision, reason, .. } => {
-            ("decided", handler, job(event, run, &[("decision", text(decision)), ("reason", text(reason))]))
-        }
-        Occurrence::Answered { handler, event, status } => {
-            ("answered", handler, vec![("event", text(event)), ("status", text(status))])
-        }
+        Occurrence::Held {
+            handler,
+            event,
+            run,
+        } => ("held", handler, job(event, run, &[])),
+        Occurrence::Decided {
+            handler,
+            event,
+            run,
+            decision,
+            reason,
+            ..
+        } => (
+            "decided",
+            handler,
+            job(
+                event,
+                run,
+                &[("decision", text(decision)), ("reason", text(reason))],
+            ),
+        ),
+        Occurrence::Answered {
+            handler,
+            event,
+            status,
+        } => (
+            "answered",
+            handler,
+            vec![("event", text(event)), ("status", text(status))],
+        ),
         Occurrence::Erased => ("erased", "", Vec::new()),
-        Occurrence::Dead { handler, event, run, reason } => {
-            ("dead", handler, job(event, run, &[("reason", text(reason))]))
-        }
-        Occurrence::Dismissed { handler, event, run } => ("dismissed", handler, job(event, run, &[])),
+        Occurrence::Dead {
+            handler,
+            event,
+            run,
+            reason,
+        } => (
+            "dead",
+            handler,
+            job(event, run, &[("reason", text(reason))]),
+        ),
+        Occurrence::Dismissed {
+            handler,
+            event,
+            run,
+        } => ("dismissed", handler, job(event, run, &[])),
         Occurrence::Unknown => ("unknown", "", vec![("see", "--json".to_owned())]),
     }
 }
@@ -362,7 +520,17 @@ mod tests {
         let lines = table(&items).lines(None);
         assert_eq!(
             lines[1].split_whitespace().collect::<Vec<_>>(),
-            [ID, "2026-01-31", "12:00:00.123Z", "stripe", "-", "retrying", "2", "17", "evt_1"]
+            [
+                ID,
+                "2026-01-31",
+                "12:00:00.123Z",
+                "stripe",
+                "-",
+                "retrying",
+                "2",
+                "17",
+                "evt_1"
+            ]
         );
     }
 
@@ -374,7 +542,10 @@ mod tests {
             {"at": at, "what": "archived", "bucket": "b"},
         ]}));
         let lines = timeline(&delivery.timeline, false).lines(None);
-        assert!(lines[1].ends_with("attempt ended  a    run 1, attempt 2, outcome ok"), "{lines:?}");
+        assert!(
+            lines[1].ends_with("attempt ended  a    run 1, attempt 2, outcome ok"),
+            "{lines:?}"
+        );
         assert!(lines[2].ends_with("see --json"), "{lines:?}");
     }
 }

@@ -11,8 +11,10 @@ use super::{NO_DELIVERY, Visible};
 use crate::api::{Json, JsonResult, OperatorState, Page, Parameter, Parameters};
 use crate::features::archive::or_archived;
 
-pub(super) const PARAMETERS: &[Parameter] =
-    &[Parameter::text("handler", "The handler whose downstream idempotency key is returned as `key`")];
+pub(super) const PARAMETERS: &[Parameter] = &[Parameter::text(
+    "handler",
+    "The handler whose downstream idempotency key is returned as `key`",
+)];
 
 /// An event of a delivery.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -47,15 +49,27 @@ pub(super) async fn list(
             ..RequestEvent::default()
         }],
     };
-    let items = events.into_iter().zip(0..).map(|(found, event)| DeliveryEvent {
-        event,
-        provider_id: found.id,
-        event_type: found.event_type,
-        ordering_key: found.key,
-        pointer: found.pointer,
-        key: parameters
-            .get("handler")
-            .map(|handler| derived_keys::downstream(origins::of_work(&stored, event, false), id, event, handler, 0)),
-    });
-    Ok(Json(Page { items: items.collect(), next: None }))
+    let items = events
+        .into_iter()
+        .zip(0..)
+        .map(|(found, event)| DeliveryEvent {
+            event,
+            provider_id: found.id,
+            event_type: found.event_type,
+            ordering_key: found.key,
+            pointer: found.pointer,
+            key: parameters.get("handler").map(|handler| {
+                derived_keys::downstream(
+                    origins::of_work(&stored, event, false),
+                    id,
+                    event,
+                    handler,
+                    0,
+                )
+            }),
+        });
+    Ok(Json(Page {
+        items: items.collect(),
+        next: None,
+    }))
 }

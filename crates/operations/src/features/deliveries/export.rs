@@ -35,12 +35,21 @@ pub(super) struct Export {
 }
 
 pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure> {
-    let separator = args.output.as_deref().map_or(Ok(None), spreadsheet::separator_for)?;
+    let separator = args
+        .output
+        .as_deref()
+        .map_or(Ok(None), spreadsheet::separator_for)?;
     let mut out: Box<dyn std::io::Write + Send> = match &args.output {
-        Some(file) => Box::new(std::io::BufWriter::new(std::fs::File::create(file).map_err(unwritten)?)),
+        Some(file) => Box::new(std::io::BufWriter::new(
+            std::fs::File::create(file).map_err(unwritten)?,
+        )),
         None => Box::new(std::io::stdout()),
     };
-    if let Some(note) = args.output.as_deref().and_then(hookgate_base::git_ignore::payloads) {
+    if let Some(note) = args
+        .output
+        .as_deref()
+        .and_then(hookgate_base::git_ignore::payloads)
+    {
         print_stderr(format!("note: {note}"));
     }
     if let Some(separator) = separator {
@@ -52,7 +61,11 @@ pub(super) async fn run(client: &Client, args: &Export) -> Result<Exit, Failure>
     let written = write_records(client, &filters, separator, out).await;
     if let Some(file) = &args.output {
         print_stderr(match &written {
-            Ok(count) => format!("{} in {}", counted(*count, "delivery is", "deliveries are"), file.display()),
+            Ok(count) => format!(
+                "{} in {}",
+                counted(*count, "delivery is", "deliveries are"),
+                file.display()
+            ),
             Err(_) => format!("The export failed, so {} is incomplete.", file.display()),
         });
     }
@@ -74,9 +87,13 @@ async fn write_records(
         let mut query = filters.to_vec();
         query.push(("limit", "200".to_owned()));
         query.extend(cursor.take().map(|cursor: String| ("cursor", cursor)));
-        let page = client.get::<Page<DeliverySummary>>("deliveries", &query).await?;
+        let page = client
+            .get::<Page<DeliverySummary>>("deliveries", &query)
+            .await?;
         let ids = page.items.iter().map(|item| item.id);
-        let mut records = stream::iter(ids).map(|id| record(client, id, separator)).buffered(TOGETHER);
+        let mut records = stream::iter(ids)
+            .map(|id| record(client, id, separator))
+            .buffered(TOGETHER);
         while let Some(delivery) = records.next().await {
             writeln!(out, "{}", delivery?).map_err(unwritten)?;
             count += 1;
@@ -96,7 +113,9 @@ fn unwritten(error: std::io::Error) -> Failure {
 
 /// Fetches a delivery and formats it as a row, or without a separator as JSON with the complete body.
 async fn record(client: &Client, id: Uuid, separator: Option<&str>) -> Result<String, Failure> {
-    let delivery = client.get::<Delivery>(&format!("deliveries/{id}"), &[]).await?;
+    let delivery = client
+        .get::<Delivery>(&format!("deliveries/{id}"), &[])
+        .await?;
     if let Some(separator) = separator {
         return Ok(spreadsheet::row(&delivery, separator));
     }
@@ -104,9 +123,14 @@ async fn record(client: &Client, id: Uuid, separator: Option<&str>) -> Result<St
     let mut line = json!(delivery);
     if delivery.summary.erased_at.is_none() {
         let base64 = BASE64_STANDARD.encode(client.bytes(&format!("deliveries/{id}/body")).await?);
-        let Body { size, content_type, sha256, parsed, .. } = &delivery.body;
-        line["body"] =
-            json!({"size": size, "content_type": content_type, "sha256": sha256, "parsed": parsed, "base64": base64});
+        let Body {
+            size,
+            content_type,
+            sha256,
+            parsed,
+            ..
+        } = &delivery.body;
+        line["body"] = json!({"size": size, "content_type": content_type, "sha256": sha256, "parsed": parsed, "base64": base64});
     }
     Ok(line.to_string())
 }

@@ -56,20 +56,38 @@ impl Filter {
     /// Whether no filter is set. A search scans a limited number of deliveries, so with a filter, any page may have
     /// fewer results than requested. Without a filter, this happens only on the last page.
     pub(super) fn is_open(&self) -> bool {
-        *self == Self { shows_errors: self.shows_errors, ..Self::default() }
+        *self
+            == Self {
+                shows_errors: self.shows_errors,
+                ..Self::default()
+            }
     }
 
     /// What all matches have in common.
     pub(in crate::features) async fn lead(&self, conn: &mut PgConnection) -> sqlx::Result<Lead> {
         let source = match &self.source {
             // No source has the id 0.
-            Some(name) => Some(scope::source_id(conn, name, self.tenant.as_deref()).await?.unwrap_or(0)),
+            Some(name) => Some(
+                scope::source_id(conn, name, self.tenant.as_deref())
+                    .await?
+                    .unwrap_or(0),
+            ),
             None => None,
         };
-        let clue = match (self.exact.as_ref().or(self.provider_id.as_ref()), &self.ids, &self.key) {
+        let clue = match (
+            self.exact.as_ref().or(self.provider_id.as_ref()),
+            &self.ids,
+            &self.key,
+        ) {
             (Some(text), None, _) => {
-                let or_sources = lookup::sources(conn, None, self.exact.as_deref()).await?.unwrap_or_default();
-                Clue::Term { text: text.clone(), or_ids: self.or_ids.clone(), or_sources }
+                let or_sources = lookup::sources(conn, None, self.exact.as_deref())
+                    .await?
+                    .unwrap_or_default();
+                Clue::Term {
+                    text: text.clone(),
+                    or_ids: self.or_ids.clone(),
+                    or_sources,
+                }
             }
             (_, None, None) if self.retrying == Some(true) => Clue::Retrying,
             (_, None, None) if self.held == Some(true) => Clue::Held,

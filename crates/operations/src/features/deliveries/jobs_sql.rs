@@ -98,7 +98,9 @@ pub(super) async fn jobs(
           order by job.event, h.name, job.run
           limit $2"
     );
-    let mut jobs: Vec<Job> = sql!(AssertSqlSafe(query), delivery, limit).all(conn).await?;
+    let mut jobs: Vec<Job> = sql!(AssertSqlSafe(query), delivery, limit)
+        .all(conn)
+        .await?;
     for one in &mut jobs {
         super::open_error(&mut *conn, keys, delivery, &mut one.error).await;
     }
@@ -162,12 +164,21 @@ pub(super) async fn handler_summaries(
           order by handler",
         all_dead()
     );
-    let (first, last) = (deliveries.iter().min().copied(), deliveries.iter().max().copied());
-    sql!(AssertSqlSafe(query), deliveries, first, last).all(conn).await
+    let (first, last) = (
+        deliveries.iter().min().copied(),
+        deliveries.iter().max().copied(),
+    );
+    sql!(AssertSqlSafe(query), deliveries, first, last)
+        .all(conn)
+        .await
 }
 
 /// The responses that handlers gave to a delivery.
-pub(super) async fn answers(conn: &mut PgConnection, delivery: Uuid, limit: i64) -> sqlx::Result<Vec<HandlerResponse>> {
+pub(super) async fn answers(
+    conn: &mut PgConnection,
+    delivery: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<HandlerResponse>> {
     let query = "\
          select h.name as handler, a.event, a.status, a.answered_at,
                 octet_length(a.body) - case when a.data_key is null then 0 else 40 end as body_size

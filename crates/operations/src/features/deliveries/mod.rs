@@ -40,7 +40,10 @@ pub(super) use selection::Matches;
 use sql::Detail;
 pub(crate) use visible::Visible;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// The maximum number of rows of each kind (jobs, attempts, …) in a delivery's details.
 const ROWS: i64 = 1_000;
@@ -57,8 +60,13 @@ impl Range {
     pub(crate) fn of(parameters: &Parameters) -> Result<Self, ApiError> {
         let from = parameters.bound("after")?.unwrap_or(Uuid::nil());
         let before = parameters.bound("before")?.unwrap_or(Uuid::max());
-        let cursor = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
-        Ok(Self { from, below: before.min(cursor) })
+        let cursor = parameters
+            .get("cursor")
+            .map_or(Ok(Uuid::max()), cursor::delivery)?;
+        Ok(Self {
+            from,
+            below: before.min(cursor),
+        })
     }
 
     pub(crate) fn scanned(self) -> scan::Range {
@@ -69,21 +77,44 @@ impl Range {
 /// Reads a delivery with all its details, and masks its credentials.
 async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery, ApiError> {
     let mut reading = operator.read().await?;
-    let Detail { summary, method, secret, deduplicated, unguarded } =
-        sql::detail(&mut reading, &operator.data_keys, id).await?.ok_or(NO_DELIVERY)?;
-    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?.ok_or(NO_DELIVERY)?;
-    let provider = operator.settings().configured.provider(&summary.source, &summary.provider);
+    let Detail {
+        summary,
+        method,
+        secret,
+        deduplicated,
+        unguarded,
+    } = sql::detail(&mut reading, &operator.data_keys, id)
+        .await?
+        .ok_or(NO_DELIVERY)?;
+    let stored = deliveries::load(&mut reading, &operator.data_keys, id, None)
+        .await?
+        .ok_or(NO_DELIVERY)?;
+    let provider = operator
+        .settings()
+        .configured
+        .provider(&summary.source, &summary.provider);
     let conflicts = match &summary.provider_id {
         Some(provider_id) => sql::conflicts(&mut reading, id, &receipt_key(provider_id)).await?,
         None => Vec::new(),
     };
     let headers = headers::decode(&stored.headers);
-    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+    let request = Request {
+        method: &stored.method,
+        url: &stored.target,
+        headers: &headers,
+        body: &stored.body,
+    };
     let envelope = Envelope::of(&stored);
     let mut jobs = jobs_sql::jobs(&mut reading, &operator.data_keys, id, ROWS).await?;
     // A condition is the operator's, and may name other tenants.
     if caller.tenant.is_none() {
-        filtered::explain(&mut reading, &stored, provider.as_ref().unwrap_or(&Provider::DEFAULT), &mut jobs).await?;
+        filtered::explain(
+            &mut reading,
+            &stored,
+            provider.as_ref().unwrap_or(&Provider::DEFAULT),
+            &mut jobs,
+        )
+        .await?;
     }
     let delivery = Delivery {
         summary,
@@ -106,12 +137,19 @@ async fn read(operator: &Operator, caller: &Caller, id: Uuid) -> Result<Delivery
     };
     let replays = replays::of(&mut reading, id, ROWS).await?;
     let holds = approval::sql::of(&mut reading, id, ROWS).await?;
-    Ok(Delivery { timeline: timeline::of(&delivery, replays, holds), ..delivery })
+    Ok(Delivery {
+        timeline: timeline::of(&delivery, replays, holds),
+        ..delivery
+    })
 }
 
 /// Returns a 404 error if the delivery does not exist, so that clients can tell this case from an empty list of jobs.
 pub(crate) async fn must_exist(conn: &mut PgConnection, id: Uuid) -> Result<(), ApiError> {
-    if sql::exists(conn, id).await? { Ok(()) } else { Err(NO_DELIVERY) }
+    if sql::exists(conn, id).await? {
+        Ok(())
+    } else {
+        Err(NO_DELIVERY)
+    }
 }
 
 pub(crate) const NO_DELIVERY: ApiError =

@@ -3,14 +3,16 @@
 use hookgate_store::sql::deliveries;
 use uuid::Uuid;
 
-use super::api::{Attempt, Delivery, DeliveryCount, DeliveryPage, DeliveryState, DeliverySummary, Job};
+use super::api::{
+    Attempt, Delivery, DeliveryCount, DeliveryPage, DeliveryState, DeliverySummary, Job,
+};
 use super::body::Download;
 use super::listing::{self, page};
 use super::{Filter, sql};
 use super::{NO_DELIVERY, ROWS, Range, Visible, events, jobs_sql, must_exist, sent};
 use crate::api::{
-    AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters,
-    Routes, SOURCE, TENANT, cursor,
+    AFTER, ApiError, BEFORE, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page,
+    Parameter, Parameters, Routes, SOURCE, TENANT, cursor,
 };
 use crate::features::archive::or_archived;
 use crate::features::filter::{DeliveryFilter, EQUALS, ERROR, EVENT, KEY, POINTER, STATUS};
@@ -36,7 +38,10 @@ const LATE: &[Parameter] = &[
     TENANT,
     EVENT,
     KEY,
-    Parameter::time("recorded_after", "Only deliveries that were recorded at this time or later"),
+    Parameter::time(
+        "recorded_after",
+        "Only deliveries that were recorded at this time or later",
+    ),
     LIMIT,
     CURSOR,
 ];
@@ -50,8 +55,16 @@ const SEARCH: &[Parameter] = &[
     ),
     EVENT,
     Parameter::word("state", DeliveryState::NAMES, "Deliveries in this state"),
-    Parameter::word("retrying", &["true", "false"], "Whether a failed attempt will be retried"),
-    Parameter::word("held", &["true", "false"], "Whether a job is waiting for approval"),
+    Parameter::word(
+        "retrying",
+        &["true", "false"],
+        "Whether a failed attempt will be retried",
+    ),
+    Parameter::word(
+        "held",
+        &["true", "false"],
+        "Whether a job is waiting for approval",
+    ),
     Parameter::word(
         "errors",
         &["true", "false"],
@@ -67,7 +80,10 @@ const SEARCH: &[Parameter] = &[
         "exact",
         "Exactly this delivery id, event id, ordering key or tenant. Unlike `search`, it uses indexes",
     ),
-    Parameter::text("search", "An id, an ordering key, a part of the event type, or text in a body, ignoring case"),
+    Parameter::text(
+        "search",
+        "An id, an ordering key, a part of the event type, or text in a body, ignoring case",
+    ),
     Parameter::word(
         "bodies",
         &["true", "false"],
@@ -84,23 +100,38 @@ const SEARCH: &[Parameter] = &[
 ];
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryPage> {
-    page(&operator, Range::of(&parameters)?, filter(&parameters)?, parameters.limit()?).await.map(Json)
+    page(
+        &operator,
+        Range::of(&parameters)?,
+        filter(&parameters)?,
+        parameters.limit()?,
+    )
+    .await
+    .map(Json)
 }
 
 /// It takes a list's parameters as they are, although `limit` and `errors` change nothing.
 async fn count(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryCount> {
     parameters.limit()?;
-    listing::count(&operator, Range::of(&parameters)?, filter(&parameters)?).await.map(Json)
+    listing::count(&operator, Range::of(&parameters)?, filter(&parameters)?)
+        .await
+        .map(Json)
 }
 
 fn filter(parameters: &Parameters) -> Result<Filter, ApiError> {
     let text = |name| parameters.get(name).map(str::to_owned);
-    let flag = |name| parameters.word(name).map(|word| word.map(|word| word == "true"));
+    let flag = |name| {
+        parameters
+            .word(name)
+            .map(|word| word.map(|word| word == "true"))
+    };
     let asked = DeliveryFilter {
         source: text("source"),
         tenant: text("tenant"),
         handler: text("handler"),
-        state: parameters.word("state")?.map(|state| state.to_owned().into()),
+        state: parameters
+            .word("state")?
+            .map(|state| state.to_owned().into()),
         retrying: flag("retrying")?,
         held: flag("held")?,
         bodies: flag("bodies")?.filter(|_| parameters.get("search").is_some()),
@@ -110,23 +141,41 @@ fn filter(parameters: &Parameters) -> Result<Filter, ApiError> {
         operation: text("operation"),
         ..DeliveryFilter::shared(parameters)
     };
-    Ok(Filter { shows_errors: flag("errors")? == Some(true), ..Filter::of(&asked)? })
+    Ok(Filter {
+        shows_errors: flag("errors")? == Some(true),
+        ..Filter::of(&asked)?
+    })
 }
 
 async fn conflicts(operator: OperatorState, parameters: Parameters) -> JsonResult<DeliveryPage> {
-    let filter =
-        Filter { source: parameters.get("source").map(str::to_owned), conflicts_only: true, ..Filter::default() };
-    page(&operator, Range::of(&parameters)?, filter, parameters.limit()?).await.map(Json)
+    let filter = Filter {
+        source: parameters.get("source").map(str::to_owned),
+        conflicts_only: true,
+        ..Filter::default()
+    };
+    page(
+        &operator,
+        Range::of(&parameters)?,
+        filter,
+        parameters.limit()?,
+    )
+    .await
+    .map(Json)
 }
 
 /// A delivery's id has the time at which it was received. So a delivery that is released, or that waited in an intake
 /// log, appears behind the position of a reader that follows `/deliveries`. Such a reader finds it here.
-async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeliverySummary>> {
+async fn late(
+    operator: OperatorState,
+    parameters: Parameters,
+) -> JsonResult<Page<DeliverySummary>> {
     let [source, tenant, event, ordering_key] =
         ["source", "tenant", "event", "key"].map(|name| parameters.get(name).map(str::to_owned));
     let from = parameters.time("recorded_after")?.unwrap_or_default();
     let limit = parameters.limit()?;
-    let below = parameters.get("cursor").map_or(Ok(Uuid::max()), cursor::delivery)?;
+    let below = parameters
+        .get("cursor")
+        .map_or(Ok(Uuid::max()), cursor::delivery)?;
     let ids = sql::late(&mut *operator.read().await?, from, below, limit + 1).await?;
     let ids = Page::cut(ids, limit, |id| cursor::of_delivery(*id));
     let filter = Filter::of(&DeliveryFilter {
@@ -137,12 +186,31 @@ async fn late(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         ids: Some(ids.items),
         ..DeliveryFilter::default()
     })?;
-    let items = page(&operator, Range { from: Uuid::nil(), below }, filter, limit).await?.items;
-    Ok(Json(Page { items, next: ids.next }))
+    let items = page(
+        &operator,
+        Range {
+            from: Uuid::nil(),
+            below,
+        },
+        filter,
+        limit,
+    )
+    .await?
+    .items;
+    Ok(Json(Page {
+        items,
+        next: ids.next,
+    }))
 }
 
-async fn show(operator: OperatorState, caller: Caller, Visible(id): Visible) -> JsonResult<Delivery> {
-    or_archived(&operator, id, super::read(&operator, &caller, id).await).await.map(Json)
+async fn show(
+    operator: OperatorState,
+    caller: Caller,
+    Visible(id): Visible,
+) -> JsonResult<Delivery> {
+    or_archived(&operator, id, super::read(&operator, &caller, id).await)
+        .await
+        .map(Json)
 }
 
 async fn jobs(operator: OperatorState, Visible(id): Visible) -> JsonResult<Page<Job>> {
@@ -169,5 +237,9 @@ async fn body(operator: OperatorState, Visible(id): Visible) -> Result<Download,
     let stored = deliveries::load(&mut reading, &operator.data_keys, id, None).await?;
     drop(reading);
     let stored = or_archived(&operator, id, stored.ok_or(NO_DELIVERY)).await?;
-    Ok(Download { id, content_type: stored.content_type, body: stored.body.into() })
+    Ok(Download {
+        id,
+        content_type: stored.content_type,
+        body: stored.body.into(),
+    })
 }

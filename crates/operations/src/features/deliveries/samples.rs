@@ -1,6 +1,9 @@
 //! Complete answers of the API for tests, which name only the members that they care about.
 
-#![allow(clippy::unwrap_used, reason = "only tests call this, also those of another crate")]
+#![allow(
+    clippy::unwrap_used,
+    reason = "only tests call this, also those of another crate"
+)]
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -37,6 +40,9 @@ pub fn attempt<T: DeserializeOwned>(members: Value) -> T {
 }
 
 fn read<T: DeserializeOwned>(mut usual: Value, members: Value) -> T {
-    usual.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
+    usual
+        .as_object_mut()
+        .unwrap()
+        .extend(members.as_object().unwrap().clone());
     serde_json::from_value(usual).unwrap()
 }

@@ -23,7 +23,10 @@ const ERROR: usize = 500;
 
 /// SQL: the columns `state`, `retrying` and `held` of the delivery `d`. `of` is as for [`state`].
 fn states(of: Option<&str>) -> String {
-    let jobs = format!("select from hookgate.jobs x where x.delivery = d.id and {}", counts(of));
+    let jobs = format!(
+        "select from hookgate.jobs x where x.delivery = d.id and {}",
+        counts(of)
+    );
     format!(
         "{} as state, exists ({jobs} and x.failures > 0) as retrying, exists ({jobs} and x.state = 'held') as held",
         state(of)
@@ -32,7 +35,10 @@ fn states(of: Option<&str>) -> String {
 
 /// SQL condition: the job `x` counts.
 fn counts(of: Option<&str>) -> String {
-    of.map_or_else(|| "true".to_owned(), |of| format!("x.subscription = any({of})"))
+    of.map_or_else(
+        || "true".to_owned(),
+        |of| format!("x.subscription = any({of})"),
+    )
 }
 
 /// Adds the columns `error` and `error_handler` to a query for summaries, and sorts them. They are those of the dead or
@@ -68,7 +74,10 @@ fn with_errors(summaries: &str, handler: &str) -> String {
 /// Decrypts and shortens the error.
 async fn open_error(conn: &mut PgConnection, keys: &DataKeys, summary: &mut DeliverySummary) {
     super::open_error(conn, keys, summary.id, &mut summary.error).await;
-    summary.error = summary.error.take().map(|error| error.chars().take(ERROR).collect());
+    summary.error = summary
+        .error
+        .take()
+        .map(|error| error.chars().take(ERROR).collect());
 }
 
 /// SQL condition: an event type of the delivery `d` matches the pattern $5. `event_type` holds only the first event's
@@ -77,7 +86,8 @@ const EVENT_LIKE: &str = "(d.event_type like $5
     or exists (select from jsonb_array_elements(d.batch) e where e ->> 'type' like $5))";
 
 /// SQL condition for free-text search. `$11` is the search text, and `$12` is that text as a lower-case LIKE pattern.
-const SEARCHED: &str = "(lower($11) in (lower(d.provider_id), lower(d.ordering_key), lower(s.tenant))
+const SEARCHED: &str =
+    "(lower($11) in (lower(d.provider_id), lower(d.ordering_key), lower(s.tenant))
     or lower(d.event_type) like $12
     or exists (select from jsonb_array_elements(d.batch) e
                 where lower($11) = lower(e ->> 'id') or lower(e ->> 'type') like $12))";
@@ -106,8 +116,15 @@ pub(super) async fn list(
     if window.is_empty() {
         return Ok(Vec::new());
     }
-    let summaries = format!("select {SUMMARY} {} order by d.id desc limit $9", matching(window, filter));
-    let query = if filter.shows_errors { with_errors(&summaries, "$17::text") } else { summaries };
+    let summaries = format!(
+        "select {SUMMARY} {} order by d.id desc limit $9",
+        matching(window, filter)
+    );
+    let query = if filter.shows_errors {
+        with_errors(&summaries, "$17::text")
+    } else {
+        summaries
+    };
     let mut found: Vec<DeliverySummary> = search(query, window, filter, limit).all(conn).await?;
     for summary in &mut found {
         open_error(conn, keys, summary).await;
@@ -147,13 +164,20 @@ pub(super) async fn candidates(
 
 /// Counts all deliveries of a range, which the caller keeps small.
 pub(super) async fn count_all(conn: &mut PgConnection, range: Range) -> sqlx::Result<i64> {
-    sql!("select count(*) from hookgate.deliveries where id > $1 and id <= $2", range.after, range.last)
-        .value(conn)
-        .await
+    sql!(
+        "select count(*) from hookgate.deliveries where id > $1 and id <= $2",
+        range.after,
+        range.last
+    )
+    .value(conn)
+    .await
 }
 
 /// The handlers that got one of the deliveries that the window lists.
-pub(super) async fn handlers(conn: &mut PgConnection, window: &Window) -> sqlx::Result<Vec<String>> {
+pub(super) async fn handlers(
+    conn: &mut PgConnection,
+    window: &Window,
+) -> sqlx::Result<Vec<String>> {
     let query = format!(
         "select distinct h.name from hookgate.subscriptions u join hookgate.handlers h on h.id = u.handler
           where u.id = any(array(
@@ -181,7 +205,15 @@ pub(super) async fn errors(
                                           = (select id from hookgate.handlers where name = $4))) x",
         lookup::errors()
     );
-    sql!(AssertSqlSafe(query), window, &filter.handler, filter.only_event, filter.as_of).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        window,
+        &filter.handler,
+        filter.only_event,
+        filter.as_of
+    )
+    .all(conn)
+    .await
 }
 
 /// SQL from `from` to the end of `where`: the deliveries `d` of the window that match the filter, apart from their contents.
@@ -200,8 +232,11 @@ fn matching(window: &Window, filter: &Filter) -> String {
         ),
         (Some(of), Some(_)) => format!("cardinality({of}) > 0"),
     };
-    let has_id =
-        |id: &str| format!("d.provider_id = {id} or d.batch @> jsonb_build_array(jsonb_build_object('id', {id}))");
+    let has_id = |id: &str| {
+        format!(
+            "d.provider_id = {id} or d.batch @> jsonb_build_array(jsonb_build_object('id', {id}))"
+        )
+    };
     let of_event = match filter.only_event {
         None => "true".to_owned(),
         Some(_) => format!(
@@ -261,7 +296,10 @@ fn search(query: String, window: &Window, filter: &Filter, limit: i64) -> Statem
         limit,
         filter.retrying,
         &filter.search,
-        filter.search.as_ref().map(|text| format!("%{}%", like(&text.to_lowercase()))),
+        filter
+            .search
+            .as_ref()
+            .map(|text| format!("%{}%", like(&text.to_lowercase()))),
         filter.held,
         &filter.operation,
         &filter.key,
@@ -279,7 +317,11 @@ fn search(query: String, window: &Window, filter: &Filter, limit: i64) -> Statem
 /// Finds deliveries by an id that may be either a hookgate delivery id or a provider's event id. `own` is the id parsed
 /// as a delivery id. `key` is the id hashed as a dedup key. The receipts and conflicts of the file's sources are searched
 /// for that hash, using their primary key indexes, and so are the restored events. Endpoints are too many for that.
-pub(super) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+pub(super) async fn meant_by(
+    conn: &mut PgConnection,
+    own: Option<Uuid>,
+    key: &[u8; 16],
+) -> sqlx::Result<Vec<Uuid>> {
     let query = "\
          select id from hookgate.deliveries where id = $1
           union
@@ -296,7 +338,9 @@ pub(super) async fn meant_by(conn: &mut PgConnection, own: Option<Uuid>, key: &[
 
 /// Whether any source is an endpoint.
 pub(super) async fn has_endpoints(conn: &mut PgConnection) -> sqlx::Result<bool> {
-    sql!("select max(template) is not null from hookgate.sources").value(conn).await
+    sql!("select max(template) is not null from hookgate.sources")
+        .value(conn)
+        .await
 }
 
 /// A delivery's data without its payload.
@@ -311,7 +355,11 @@ pub(super) struct Detail {
 }
 
 /// Returns a delivery's metadata, or `None` if the delivery is unknown or was purged.
-pub(super) async fn detail(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -> sqlx::Result<Option<Detail>> {
+pub(super) async fn detail(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    id: Uuid,
+) -> sqlx::Result<Option<Detail>> {
     let summary = format!(
         "select {SUMMARY}, d.method, d.secret, not d.no_dedup as deduplicated, {UNGUARDED} as unguarded
            from hookgate.deliveries d
@@ -321,7 +369,9 @@ pub(super) async fn detail(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -
         states(None)
     );
     let query = with_errors(&summary, "null::text");
-    let mut found: Option<Detail> = sql!(AssertSqlSafe(query), just_before(id), id).optional(conn).await?;
+    let mut found: Option<Detail> = sql!(AssertSqlSafe(query), just_before(id), id)
+        .optional(conn)
+        .await?;
     if let Some(detail) = &mut found {
         open_error(conn, keys, &mut detail.summary).await;
     }
@@ -330,11 +380,20 @@ pub(super) async fn detail(conn: &mut PgConnection, keys: &DataKeys, id: Uuid) -
 
 /// Whether the delivery is stored.
 pub(super) async fn exists(conn: &mut PgConnection, id: Uuid) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.deliveries where id = $1)", id).value(conn).await
+    sql!(
+        "select exists (select from hookgate.deliveries where id = $1)",
+        id
+    )
+    .value(conn)
+    .await
 }
 
 /// Returns the newest `limit` duplicates of this delivery's events.
-pub(super) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sqlx::Result<Vec<Duplicate>> {
+pub(super) async fn copies(
+    conn: &mut PgConnection,
+    id: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Duplicate>> {
     let query = "\
          select event, received_at, act, gateway from hookgate.copies
           where delivery = $1 order by received_at desc limit $2";
@@ -343,7 +402,11 @@ pub(super) async fn copies(conn: &mut PgConnection, id: Uuid, limit: i64) -> sql
 
 /// Returns the deliveries that have the same provider id as the delivery `id`, but a different body. `key` is that
 /// delivery's dedup key. Costs two primary key lookups.
-pub(super) async fn conflicts(conn: &mut PgConnection, id: Uuid, key: &[u8; 16]) -> sqlx::Result<Vec<Uuid>> {
+pub(super) async fn conflicts(
+    conn: &mut PgConnection,
+    id: Uuid,
+    key: &[u8; 16],
+) -> sqlx::Result<Vec<Uuid>> {
     let query = "\
          select distinct c.delivery
            from hookgate.deliveries d

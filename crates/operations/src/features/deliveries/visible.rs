@@ -20,13 +20,21 @@ pub(crate) struct Visible(pub(crate) Uuid);
 impl FromRequestParts<Arc<Operator>> for Visible {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, operator: &Arc<Operator>) -> Result<Self, ApiError> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        operator: &Arc<Operator>,
+    ) -> Result<Self, ApiError> {
         let Path(DeliveryId(id)) = Path::from_request_parts(parts, operator).await?;
-        let Some(tenant) = Caller::from_request_parts(parts, operator).await?.tenant else { return Ok(Self(id)) };
+        let Some(tenant) = Caller::from_request_parts(parts, operator).await?.tenant else {
+            return Ok(Self(id));
+        };
         if tenants::are_read(&mut *operator.read().await?).await? {
             stored_keys::read(&operator.pool, &operator.data_keys, &[id]).await?;
         }
-        if tenants::own(&mut *operator.read().await?, &[id], &tenant).await?.is_empty() {
+        if tenants::own(&mut *operator.read().await?, &[id], &tenant)
+            .await?
+            .is_empty()
+        {
             return Err(NO_DELIVERY);
         }
         Ok(Self(id))

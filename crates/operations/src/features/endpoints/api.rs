@@ -28,7 +28,11 @@ pub(super) struct EndpointRequest {
     pub(super) overlap: Option<String>,
     /// Enables reconciliation, with the endpoint's own options such as `token`. They are never shown again. Null
     /// disables it.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
     #[schemars(with = "Option<Map<String, Value>>")]
     pub(super) repair: Option<Value>,
 }
@@ -42,7 +46,8 @@ fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Value>, D::Erro
 }
 
 impl RequestBody for EndpointRequest {
-    const EXAMPLE: &'static str = r#"{"name": "shopify.acme", "metadata": {"plan": "pro"}, "secret": "SECRET"}"#;
+    const EXAMPLE: &'static str =
+        r#"{"name": "shopify.acme", "metadata": {"plan": "pro"}, "secret": "SECRET"}"#;
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -54,7 +59,8 @@ pub(super) struct EndpointsRequest {
 }
 
 impl RequestBody for EndpointsRequest {
-    const EXAMPLE: &'static str = r#"{"endpoints": [{"name": "shopify.acme", "secret": "SECRET"}]}"#;
+    const EXAMPLE: &'static str =
+        r#"{"endpoints": [{"name": "shopify.acme", "secret": "SECRET"}]}"#;
     const LARGEST: usize = crate::api::LARGEST_BULK_BODY;
 }
 

@@ -99,8 +99,16 @@ impl Case<'_> {
             Change::Put(values) => self.put(values),
             Change::Update(values) => self.existing().and_then(|_| self.put(values)),
             Change::RotateUrl(overlap) => self.rotate_url(*overlap).map(Some),
-            Change::Enable => Ok(switched(self.existing()?, EndpointState::Enabled, "endpoint.enable")),
-            Change::Disable => Ok(switched(self.existing()?, EndpointState::Disabled, "endpoint.disable")),
+            Change::Enable => Ok(switched(
+                self.existing()?,
+                EndpointState::Enabled,
+                "endpoint.enable",
+            )),
+            Change::Disable => Ok(switched(
+                self.existing()?,
+                EndpointState::Disabled,
+                "endpoint.disable",
+            )),
             Change::Delete => Ok(deleted(self.stored.ok_or(Refusal::NotFound)?)),
         }
     }
@@ -108,7 +116,9 @@ impl Case<'_> {
     fn existing(&self) -> Result<&Stored, Refusal> {
         let stored = self.stored.ok_or(Refusal::NotFound)?;
         if stored.state == EndpointState::Deleted {
-            return Err(Refusal::Conflict("the endpoint is deleted: create it again, which gives a new URL".into()));
+            return Err(Refusal::Conflict(
+                "the endpoint is deleted: create it again, which gives a new URL".into(),
+            ));
         }
         Ok(stored)
     }
@@ -117,13 +127,21 @@ impl Case<'_> {
         let (settings, template) = self.template()?;
         check(settings, values)?;
         let until = self.end_of(values.overlap)?;
-        let live = self.stored.filter(|stored| stored.state != EndpointState::Deleted);
-        let tenant = values.tenant.as_deref().or(live.map(|live| live.tenant.as_str())).unwrap_or(self.name.id());
+        let live = self
+            .stored
+            .filter(|stored| stored.state != EndpointState::Deleted);
+        let tenant = values
+            .tenant
+            .as_deref()
+            .or(live.map(|live| live.tenant.as_str()))
+            .unwrap_or(self.name.id());
         check_tenant(tenant).map_err(|why| Refusal::Invalid(format!("tenant: {why}")))?;
         // Clients remove these from a URL's path, so they could not delete the tenant:
         // <https://www.rfc-editor.org/rfc/rfc3986#section-5.2.4>.
         if self.stored.is_none() && matches!(tenant, "." | "..") {
-            return Err(Refusal::Invalid("tenant: a tenant can't be `.` or `..`: choose another name".into()));
+            return Err(Refusal::Invalid(
+                "tenant: a tenant can't be `.` or `..`: choose another name".into(),
+            ));
         }
         if let Some(stored) = self.stored.filter(|stored| stored.tenant != tenant) {
             return Err(Refusal::Conflict(format!(
@@ -131,14 +149,19 @@ impl Case<'_> {
                 stored.tenant
             )));
         }
-        let mut credentials = live.map_or_else(|| Ok(Credentials::new()), |live| self.open(live))?;
+        let mut credentials =
+            live.map_or_else(|| Ok(Credentials::new()), |live| self.open(live))?;
         let mut changed = Vec::new();
         if let Some(secret) = &values.secret
             && credentials.set_secret(secret, self.now, until)?
         {
             changed.push("secret");
         }
-        if let Some(repair) = values.repair.as_ref().filter(|repair| **repair != credentials.repair) {
+        if let Some(repair) = values
+            .repair
+            .as_ref()
+            .filter(|repair| **repair != credentials.repair)
+        {
             credentials.repair.clone_from(repair);
             changed.push("repair");
         }
@@ -152,7 +175,10 @@ impl Case<'_> {
             secrets: json!([]),
             has_repair: false,
         });
-        if let Some(metadata) = values.metadata.as_ref().filter(|metadata| Some(*metadata) != row.metadata.as_object())
+        if let Some(metadata) = values
+            .metadata
+            .as_ref()
+            .filter(|metadata| Some(*metadata) != row.metadata.as_object())
         {
             row.metadata = Value::Object(metadata.clone());
             changed.push("metadata");
@@ -161,9 +187,18 @@ impl Case<'_> {
         if changed.is_empty() && !is_new {
             return Ok(None);
         }
-        let action = if is_new { "endpoint.create" } else { "endpoint.change" };
+        let action = if is_new {
+            "endpoint.create"
+        } else {
+            "endpoint.change"
+        };
         let detail = json!({ "tenant": tenant, "set": changed });
-        Ok(Some(Decided { row: self.with(row, &credentials)?, is_new, action, detail }))
+        Ok(Some(Decided {
+            row: self.with(row, &credentials)?,
+            is_new,
+            action,
+            detail,
+        }))
     }
 
     fn rotate_url(&self, overlap: Option<Duration>) -> Result<Decided, Refusal> {
@@ -173,13 +208,20 @@ impl Case<'_> {
         credentials.rotate_url(self.now, until)?;
         let detail = json!({ "tenant": stored.tenant, "former_url_expires_at": Stamp(until) });
         let row = self.with(stored.written(), &credentials)?;
-        Ok(Decided { row, is_new: false, action: "endpoint.rotate_url", detail })
+        Ok(Decided {
+            row,
+            is_new: false,
+            action: "endpoint.rotate_url",
+            detail,
+        })
     }
 
     fn template(&self) -> Result<(&SourceSettings, i32), Refusal> {
         let name = self.name.template();
         let settings = self.configured.templates.get(name).ok_or_else(|| {
-            Refusal::Invalid(format!("name: there is no template {name}: declare [source.{name}] with template = true"))
+            Refusal::Invalid(format!(
+                "name: there is no template {name}: declare [source.{name}] with template = true"
+            ))
         })?;
         let id = self.template.ok_or_else(|| {
             Refusal::Conflict(format!(
@@ -190,9 +232,11 @@ impl Case<'_> {
     }
 
     fn end_of(&self, overlap: Option<Duration>) -> Result<DateTime<Utc>, Refusal> {
-        let overlap = Some(overlap.unwrap_or(OVERLAP)).filter(|overlap| *overlap <= LONGEST_OVERLAP);
+        let overlap =
+            Some(overlap.unwrap_or(OVERLAP)).filter(|overlap| *overlap <= LONGEST_OVERLAP);
         let overlap = overlap.and_then(|overlap| TimeDelta::from_std(overlap).ok());
-        Ok(self.now + overlap.ok_or_else(|| Refusal::Invalid("overlap: it may be at most 30d".into()))?)
+        Ok(self.now
+            + overlap.ok_or_else(|| Refusal::Invalid("overlap: it may be at most 30d".into()))?)
     }
 
     fn open(&self, stored: &Stored) -> Result<Credentials, Refusal> {
@@ -205,16 +249,26 @@ impl Case<'_> {
 
     /// Puts the credentials into the row.
     fn with(&self, row: Written, credentials: &Credentials) -> Result<Written, Refusal> {
-        let sealed: Sealed = credentials.seal(&self.configured.endpoint_keys, &row.name).ok_or_else(|| {
-            Refusal::Conflict("`secrets.sealing_key` is not set: start every gateway with the same key".into())
-        })?;
+        let sealed: Sealed = credentials
+            .seal(&self.configured.endpoint_keys, &row.name)
+            .ok_or_else(|| {
+                Refusal::Conflict(
+                    "`secrets.sealing_key` is not set: start every gateway with the same key"
+                        .into(),
+                )
+            })?;
         let secrets = credentials.secrets.iter().map(|secret| SecretShown {
             number: secret.number,
             added_at: Stamp(secret.added_at),
             expires_at: secret.expires_at.map(Stamp),
         });
         let secrets = json!(secrets.collect::<Vec<_>>());
-        Ok(Written { sealed: Some(sealed), secrets, has_repair: credentials.repair.is_some(), ..row })
+        Ok(Written {
+            sealed: Some(sealed),
+            secrets,
+            has_repair: credentials.repair.is_some(),
+            ..row
+        })
     }
 }
 
@@ -225,16 +279,24 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
     }
     match &values.secret {
         Some(secret) if secret.expose().len() > Credentials::LONGEST_SECRET => {
-            return Err(invalid("secret", "it is longer than 8 kB: copy only the value that the provider shows"));
+            return Err(invalid(
+                "secret",
+                "it is longer than 8 kB: copy only the value that the provider shows",
+            ));
         }
         Some(secret) => {
-            endpoint_key(&template.provider, secret.expose()).map_err(|why| invalid("secret", &why.to_string()))?;
+            endpoint_key(&template.provider, secret.expose())
+                .map_err(|why| invalid("secret", &why.to_string()))?;
         }
-        None if values.overlap.is_some() => return Err(invalid("overlap", "it applies only together with a secret")),
+        None if values.overlap.is_some() => {
+            return Err(invalid("overlap", "it applies only together with a secret"));
+        }
         None => {}
     }
     if let Some(Some(repair)) = &values.repair {
-        template.repair_of_endpoint(repair.expose()).map_err(|why| Refusal::Invalid(why.into()))?;
+        template
+            .repair_of_endpoint(repair.expose())
+            .map_err(|why| Refusal::Invalid(why.into()))?;
     }
     Ok(())
 }
@@ -242,7 +304,10 @@ fn check(template: &SourceSettings, values: &Values) -> Result<(), Refusal> {
 /// The credentials stay sealed, so this works without their key.
 fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Option<Decided> {
     (stored.state != state).then(|| Decided {
-        row: Written { state, ..stored.written() },
+        row: Written {
+            state,
+            ..stored.written()
+        },
         is_new: false,
         action,
         detail: json!({ "tenant": stored.tenant }),
@@ -251,6 +316,12 @@ fn switched(stored: &Stored, state: EndpointState, action: &'static str) -> Opti
 
 fn deleted(stored: &Stored) -> Option<Decided> {
     let decided = switched(stored, EndpointState::Deleted, "endpoint.delete")?;
-    let row = Written { metadata: json!({}), sealed: None, secrets: json!([]), has_repair: false, ..decided.row };
+    let row = Written {
+        metadata: json!({}),
+        sealed: None,
+        secrets: json!([]),
+        has_repair: false,
+        ..decided.row
+    };
     Some(Decided { row, ..decided })
 }

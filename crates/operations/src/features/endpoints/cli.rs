@@ -6,10 +6,15 @@ use std::path::{Path, PathBuf};
 use hookgate_store::endpoint::{EndpointName, EndpointState, Hidden};
 use serde_json::{Map, Value, json};
 
-use super::api::{Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown, RotateUrlRequest};
+use super::api::{
+    Effect, EndpointChanged, EndpointRequest, EndpointSecretRequest, EndpointShown,
+    RotateUrlRequest,
+};
 use super::import;
 use crate::terminal::format::{at_least_one, query, text, time};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Invocation, Run, Screen, Table};
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Invocation, Run, Screen, Table,
+};
 
 /// Manage per-customer webhook endpoints
 #[derive(Debug, clap::Parser)]
@@ -112,30 +117,54 @@ pub(super) struct List {
 }
 
 impl Run for Command {
-    async fn run(self, Context { invocation, screen, client }: Context<'_>) -> Result<Exit, Failure> {
+    async fn run(
+        self,
+        Context {
+            invocation,
+            screen,
+            client,
+        }: Context<'_>,
+    ) -> Result<Exit, Failure> {
         let (one, action, body) = match &self {
             Self::Import { file } => return import::run(screen, client, &bytes(file)?).await,
             Self::List(list) => return list.run(screen, client).await,
             Self::Show(one) => {
-                let endpoint = client.get::<EndpointShown>(&format!("endpoints/{}", one.name), &[]).await?;
+                let endpoint = client
+                    .get::<EndpointShown>(&format!("endpoints/{}", one.name), &[])
+                    .await?;
                 describe(screen, &endpoint);
                 return Ok(screen.done(&endpoint));
             }
             Self::Put(put) => (&put.one, None, json!(put.request(invocation)?)),
             Self::SetSecret { one, secret: args } => {
                 let secret = args.read(invocation)?.ok_or_else(|| {
-                    Failure::usage("the secret is missing").advise("name it with --secret-env or --secret-file")
+                    Failure::usage("the secret is missing")
+                        .advise("name it with --secret-env or --secret-file")
                 })?;
-                (one, Some("secret"), json!(EndpointSecretRequest { secret, overlap: args.overlap.clone() }))
+                (
+                    one,
+                    Some("secret"),
+                    json!(EndpointSecretRequest {
+                        secret,
+                        overlap: args.overlap.clone()
+                    }),
+                )
             }
-            Self::RotateUrl { one, overlap } => {
-                (one, Some("rotate-url"), json!(RotateUrlRequest { overlap: overlap.clone() }))
-            }
+            Self::RotateUrl { one, overlap } => (
+                one,
+                Some("rotate-url"),
+                json!(RotateUrlRequest {
+                    overlap: overlap.clone()
+                }),
+            ),
             Self::Disable(one) => (one, Some("disable"), json!({})),
             Self::Enable(one) => (one, Some("enable"), json!({})),
             Self::Delete(one) => (one, Some("delete"), json!({})),
         };
-        let path = action.map_or_else(|| "endpoints".to_owned(), |action| format!("endpoints/{}/{action}", one.name));
+        let path = action.map_or_else(
+            || "endpoints".to_owned(),
+            |action| format!("endpoints/{}/{action}", one.name),
+        );
         let changed = client.post::<EndpointChanged>(&path, &body).await?;
         screen.line(match changed.result {
             Effect::Created => "The endpoint is created.",
@@ -151,7 +180,8 @@ impl Put {
     fn request(&self, invocation: &Invocation) -> Result<EndpointRequest, Failure> {
         let repair = match &self.repair_file {
             Some(file) => {
-                let options = object(&read(file)?).map_err(|why| Failure::usage(format!("--repair-file: {why}")))?;
+                let options = object(&read(file)?)
+                    .map_err(|why| Failure::usage(format!("--repair-file: {why}")))?;
                 Some(Value::Object(options))
             }
             None => self.no_repair.then_some(Value::Null),
@@ -171,12 +201,25 @@ impl SecretArgs {
     /// As in the configuration, one newline at the end of a file is not part of the secret.
     fn read(&self, invocation: &Invocation) -> Result<Option<Hidden>, Failure> {
         if let Some(variable) = &self.secret_env {
-            return Ok(Some(invocation.variable_named_by("--secret-env", variable)?.to_owned().into()));
+            return Ok(Some(
+                invocation
+                    .variable_named_by("--secret-env", variable)?
+                    .to_owned()
+                    .into(),
+            ));
         }
-        let Some(file) = &self.secret_file else { return Ok(None) };
+        let Some(file) = &self.secret_file else {
+            return Ok(None);
+        };
         let content = read(file)?;
         let secret = content.strip_suffix('\n').unwrap_or(&content);
-        Ok(Some(secret.strip_suffix('\r').unwrap_or(secret).to_owned().into()))
+        Ok(Some(
+            secret
+                .strip_suffix('\r')
+                .unwrap_or(secret)
+                .to_owned()
+                .into(),
+        ))
     }
 }
 
@@ -189,8 +232,13 @@ impl List {
             ("prefix", self.prefix.clone()),
         ]);
         let most = if self.all { usize::MAX } else { self.limit };
-        let (items, next) = client.list::<EndpointShown>("endpoints", &filters, most).await?;
-        screen.table_or(&table(&items), "No endpoint matches. `hookgate endpoints put TEMPLATE.ID` creates one.");
+        let (items, next) = client
+            .list::<EndpointShown>("endpoints", &filters, most)
+            .await?;
+        screen.table_or(
+            &table(&items),
+            "No endpoint matches. `hookgate endpoints put TEMPLATE.ID` creates one.",
+        );
         if next.is_some() {
             screen.line("There are more: narrow the list, or add --all.");
         }
@@ -200,11 +248,13 @@ impl List {
 
 /// The error does not quote the text, which may hold a secret.
 fn object(json: &str) -> Result<Map<String, Value>, String> {
-    serde_json::from_str(json).map_err(|_| r#"write a JSON object, such as {"name": "value"}"#.to_owned())
+    serde_json::from_str(json)
+        .map_err(|_| r#"write a JSON object, such as {"name": "value"}"#.to_owned())
 }
 
 fn read(file: &Path) -> Result<String, Failure> {
-    String::from_utf8(bytes(file)?).map_err(|_| Failure::usage(format!("{} is not UTF-8 text", file.display())))
+    String::from_utf8(bytes(file)?)
+        .map_err(|_| Failure::usage(format!("{} is not UTF-8 text", file.display())))
 }
 
 fn bytes(file: &Path) -> Result<Vec<u8>, Failure> {
@@ -237,19 +287,38 @@ fn describe(screen: Screen, endpoint: &EndpointShown) {
         return screen.line("Its deliveries stay until they expire or are erased.");
     }
     if let Some(why) = &endpoint.unserved {
-        line("problem", &format!("senders get 404, because {}", text(why)));
+        line(
+            "problem",
+            &format!("senders get 404, because {}", text(why)),
+        );
     }
     match (&endpoint.url, &endpoint.path) {
         (Some(url), _) => line("url", &text(url)),
         (None, Some(path)) => line("path", &text(path)),
-        (None, None) => line("url", "unknown: this gateway lacks the key that it was sealed with"),
+        (None, None) => line(
+            "url",
+            "unknown: this gateway lacks the key that it was sealed with",
+        ),
     }
     if endpoint.former_url_expires_at.is_some() {
-        line("former url", &format!("works until {}", time(endpoint.former_url_expires_at)));
+        line(
+            "former url",
+            &format!("works until {}", time(endpoint.former_url_expires_at)),
+        );
     }
     for secret in &endpoint.secrets {
-        let end = secret.expires_at.map(|end| format!(", valid until {}", time(end))).unwrap_or_default();
-        line("secret", &format!("number {}, added {}{end}", secret.number, time(secret.added_at)));
+        let end = secret
+            .expires_at
+            .map(|end| format!(", valid until {}", time(end)))
+            .unwrap_or_default();
+        line(
+            "secret",
+            &format!(
+                "number {}, added {}{end}",
+                secret.number,
+                time(secret.added_at)
+            ),
+        );
     }
     if endpoint.secrets.is_empty() {
         line(

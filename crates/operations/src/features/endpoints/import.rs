@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::api::{Effect, EndpointOutcome, EndpointShown, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE};
+use super::api::{
+    Effect, EndpointOutcome, EndpointShown, EndpointsChanged, EndpointsRequest, MOST_AT_ONCE,
+};
 use crate::api::LARGEST_BULK_BODY;
 use crate::terminal::format::text;
 use crate::terminal::{Client, Exit, Failure, Screen, print_stderr};
@@ -20,22 +22,50 @@ use file::{Listing, Row};
 type Outcomes = BTreeMap<usize, EndpointOutcome>;
 
 pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Result<Exit, Failure> {
-    let Listing { unit, mut rows, notes, merges_metadata } =
-        file::read(content).map_err(|why| Failure::no(format!("nothing is imported, because {}", text(&why))))?;
-    notes.iter().for_each(|note| print_stderr(format!("note: {note}")));
+    let Listing {
+        unit,
+        mut rows,
+        notes,
+        merges_metadata,
+    } = file::read(content)
+        .map_err(|why| Failure::no(format!("nothing is imported, because {}", text(&why))))?;
+    notes
+        .iter()
+        .for_each(|note| print_stderr(format!("note: {note}")));
     if merges_metadata {
-        let (stored, _) = client.list::<EndpointShown>("endpoints", &[], usize::MAX).await?;
-        merge_metadata(&mut rows, stored.iter().map(|it| (it.name.clone(), it.metadata.clone())).collect());
+        let (stored, _) = client
+            .list::<EndpointShown>("endpoints", &[], usize::MAX)
+            .await?;
+        merge_metadata(
+            &mut rows,
+            stored
+                .iter()
+                .map(|it| (it.name.clone(), it.metadata.clone()))
+                .collect(),
+        );
     }
     let mut outcomes = Outcomes::new();
     let sent = send(client, rows, &mut outcomes).await;
     screen.lines(&refusals(unit, &outcomes));
     sent?;
-    let done = || outcomes.values().filter_map(|outcome| outcome.endpoint.as_ref());
-    let created = done().filter(|it| matches!(it.result, Effect::Created)).count();
-    let unchanged = done().filter(|it| matches!(it.result, Effect::Unchanged)).count();
-    let (changed, refused) = (done().count() - created - unchanged, outcomes.len() - done().count());
-    screen.line(format!("Endpoints: {created} created, {changed} changed, {unchanged} unchanged, {refused} refused."));
+    let done = || {
+        outcomes
+            .values()
+            .filter_map(|outcome| outcome.endpoint.as_ref())
+    };
+    let created = done()
+        .filter(|it| matches!(it.result, Effect::Created))
+        .count();
+    let unchanged = done()
+        .filter(|it| matches!(it.result, Effect::Unchanged))
+        .count();
+    let (changed, refused) = (
+        done().count() - created - unchanged,
+        outcomes.len() - done().count(),
+    );
+    screen.line(format!(
+        "Endpoints: {created} created, {changed} changed, {unchanged} unchanged, {refused} refused."
+    ));
     let mut bare = done().filter(|it| it.endpoint.secrets.is_empty());
     if let Some(first) = bare.next() {
         screen.line(format!(
@@ -45,7 +75,8 @@ pub(super) async fn run(screen: Screen, client: &Client, content: &[u8]) -> Resu
         ));
     }
     if screen.json {
-        screen.value(&json!({ "items": outcomes.values().collect::<Vec<_>>(), "refused": refused }));
+        screen
+            .value(&json!({ "items": outcomes.values().collect::<Vec<_>>(), "refused": refused }));
     }
     Ok(if refused == 0 { Exit::Done } else { Exit::No })
 }
@@ -78,12 +109,20 @@ async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Resul
                     endpoints.push(request);
                 }
                 Err(why) => {
-                    outcomes
-                        .insert(number, EndpointOutcome { name: String::new(), endpoint: None, problem: Some(why) });
+                    outcomes.insert(
+                        number,
+                        EndpointOutcome {
+                            name: String::new(),
+                            endpoint: None,
+                            problem: Some(why),
+                        },
+                    );
                 }
             }
         }
-        let answer = client.post::<EndpointsChanged>("endpoints/bulk", &EndpointsRequest { endpoints }).await?;
+        let answer = client
+            .post::<EndpointsChanged>("endpoints/bulk", &EndpointsRequest { endpoints })
+            .await?;
         outcomes.extend(numbers.into_iter().zip(answer.items.iter().cloned()));
     }
     Ok(())
@@ -93,16 +132,33 @@ async fn send(client: &Client, rows: Vec<Row>, outcomes: &mut Outcomes) -> Resul
 fn refusals(unit: &str, outcomes: &Outcomes) -> Vec<String> {
     const NAMED: usize = 10;
     let mut by_cause = BTreeMap::<String, Vec<usize>>::new();
-    for (number, outcome) in outcomes.iter().filter(|(_, outcome)| outcome.endpoint.is_none()) {
-        by_cause.entry(text(&outcome.problem)).or_default().push(*number);
+    for (number, outcome) in outcomes
+        .iter()
+        .filter(|(_, outcome)| outcome.endpoint.is_none())
+    {
+        by_cause
+            .entry(text(&outcome.problem))
+            .or_default()
+            .push(*number);
     }
-    let mut causes: Vec<_> = by_cause.into_iter().map(|(cause, numbers)| (numbers, cause)).collect();
+    let mut causes: Vec<_> = by_cause
+        .into_iter()
+        .map(|(cause, numbers)| (numbers, cause))
+        .collect();
     causes.sort();
     let line = |(numbers, cause): (Vec<usize>, String)| {
-        let named = numbers.iter().take(NAMED).map(usize::to_string).collect::<Vec<_>>().join(", ");
+        let named = numbers
+            .iter()
+            .take(NAMED)
+            .map(usize::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
         match numbers.len() {
             1 => format!("{unit} {named} is refused: {cause}"),
-            count if count > NAMED => format!("{unit}s {named} and {} more are refused: {cause}", count - NAMED),
+            count if count > NAMED => format!(
+                "{unit}s {named} and {} more are refused: {cause}",
+                count - NAMED
+            ),
             _ => format!("{unit}s {named} are refused: {cause}"),
         }
     };

@@ -28,7 +28,10 @@ use hookgate_store::sql::endpoints as store;
 use hookgate_store::sql::search::Stamp;
 use sql::Stored;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// How long a change waits for the other changes of this process.
 const TURN: Duration = Duration::from_secs(20);
@@ -38,7 +41,11 @@ pub type Asked = Result<(EndpointName, Change), Refusal>;
 
 /// Checks the name that a change is asked for.
 pub fn asked(name: &str, change: Change) -> Asked {
-    Ok((name.parse().map_err(|why| Refusal::Invalid(format!("name: {why}")))?, change))
+    Ok((
+        name.parse()
+            .map_err(|why| Refusal::Invalid(format!("name: {why}")))?,
+        change,
+    ))
 }
 
 /// Makes one change. See [`apply`].
@@ -48,7 +55,10 @@ pub async fn apply_one(
     actor: &str,
     asked: Asked,
 ) -> sqlx::Result<Result<EndpointChanged, Refusal>> {
-    apply(pool, configured, actor, &[asked]).await?.pop().ok_or(sqlx::Error::RowNotFound)
+    apply(pool, configured, actor, &[asked])
+        .await?
+        .pop()
+        .ok_or(sqlx::Error::RowNotFound)
 }
 
 /// Makes the changes, and returns a result for each, in their order. One that is refused does not hinder the others.
@@ -75,31 +85,62 @@ async fn apply_together<'a>(
     asked: &'a [Asked],
     seen: &mut HashSet<&'a EndpointName>,
 ) -> sqlx::Result<Vec<Result<EndpointChanged, Refusal>>> {
-    let names: Vec<&str> = asked.iter().flatten().map(|(name, _)| name.as_str()).collect();
+    let names: Vec<&str> = asked
+        .iter()
+        .flatten()
+        .map(|(name, _)| name.as_str())
+        .collect();
     let templates: BTreeSet<&str> = names.iter().copied().map(declared_name).collect();
     let templates: Vec<&str> = templates.into_iter().collect();
     let turn = tokio::time::timeout(TURN, configured.changing_endpoints.lock()).await;
     let turn = turn.map_err(|_| sqlx::Error::PoolTimedOut)?;
     let mut tx = begin(pool).await?;
     let now = store::lock(&mut tx).await?;
-    let templates: HashMap<String, i32> = sql::templates(&mut tx, &templates).await?.into_iter().collect();
+    let templates: HashMap<String, i32> = sql::templates(&mut tx, &templates)
+        .await?
+        .into_iter()
+        .collect();
     let mut stored = by_name(sql::named(&mut tx, &names).await?);
 
     let (mut rows, mut lines, mut effects) = (Vec::new(), Vec::new(), Vec::new());
     for one in asked {
-        let decided = one.as_ref().map_err(Refusal::clone).and_then(|(name, change)| {
-            if !seen.insert(name) {
-                return Err(Refusal::Invalid("name: the request has it twice, and only the first counts".into()));
-            }
-            let stored = stored.get(name.as_str());
-            let template = templates.get(name.template()).copied();
-            Ok((name.as_str(), Case { name, stored, template, configured, now }.decide(change)?))
-        });
+        let decided = one
+            .as_ref()
+            .map_err(Refusal::clone)
+            .and_then(|(name, change)| {
+                if !seen.insert(name) {
+                    return Err(Refusal::Invalid(
+                        "name: the request has it twice, and only the first counts".into(),
+                    ));
+                }
+                let stored = stored.get(name.as_str());
+                let template = templates.get(name.template()).copied();
+                Ok((
+                    name.as_str(),
+                    Case {
+                        name,
+                        stored,
+                        template,
+                        configured,
+                        now,
+                    }
+                    .decide(change)?,
+                ))
+            });
         effects.push(decided.map(|(name, decided)| {
-            let Some(decided) = decided else { return (name, Effect::Unchanged) };
+            let Some(decided) = decided else {
+                return (name, Effect::Unchanged);
+            };
             lines.push((decided.action, name, decided.detail));
             rows.push(decided.row);
-            (name, if decided.is_new { Effect::Created } else { Effect::Changed })
+            (
+                name,
+                if decided.is_new {
+                    Effect::Created
+                } else {
+                    Effect::Changed
+                },
+            )
         }));
     }
     if !rows.is_empty() {
@@ -110,13 +151,18 @@ async fn apply_together<'a>(
     drop(turn);
     let results = effects.into_iter().map(|effect| {
         let (name, result) = effect?;
-        Ok(EndpointChanged { result, endpoint: shown(stored.get(name).ok_or(Refusal::NotFound)?, configured, true) })
+        Ok(EndpointChanged {
+            result,
+            endpoint: shown(stored.get(name).ok_or(Refusal::NotFound)?, configured, true),
+        })
     });
     Ok(results.collect())
 }
 
 fn by_name(rows: Vec<Stored>) -> HashMap<String, Stored> {
-    rows.into_iter().map(|row| (row.name.clone(), row)).collect()
+    rows.into_iter()
+        .map(|row| (row.name.clone(), row))
+        .collect()
 }
 
 /// Writes the rows and what follows from them. Returns them as they are stored.
@@ -126,8 +172,11 @@ async fn write(conn: &mut PgConnection, rows: &[store::Written]) -> sqlx::Result
     let stored = sql::named(&mut *conn, &names).await?;
     let sources: Vec<i32> = stored.iter().map(|row| row.source).collect();
     enrol_endpoints(&mut *conn, &sources).await?;
-    let deleted: Vec<i32> =
-        stored.iter().filter(|row| row.state == EndpointState::Deleted).map(|row| row.source).collect();
+    let deleted: Vec<i32> = stored
+        .iter()
+        .filter(|row| row.state == EndpointState::Deleted)
+        .map(|row| row.source)
+        .collect();
     if !deleted.is_empty() {
         sql::forget_pairing(conn, &deleted).await?;
     }
@@ -141,7 +190,10 @@ pub async fn show(
     name: &EndpointName,
     with_key: bool,
 ) -> sqlx::Result<Option<EndpointShown>> {
-    Ok(sql::named(conn, &[name.as_str()]).await?.first().map(|row| shown(row, configured, with_key)))
+    Ok(sql::named(conn, &[name.as_str()])
+        .await?
+        .first()
+        .map(|row| shown(row, configured, with_key)))
 }
 
 /// Which endpoints a list has. Without `state`, deleted ones are left out.
@@ -164,26 +216,54 @@ pub async fn list(
     limit: i64,
     with_keys: bool,
 ) -> sqlx::Result<Page<EndpointShown>> {
-    let of_template = selection.template.as_ref().map(|template| format!("{template}.")).unwrap_or_default();
+    let of_template = selection
+        .template
+        .as_ref()
+        .map(|template| format!("{template}."))
+        .unwrap_or_default();
     let prefix = match &selection.prefix {
         prefix if prefix.starts_with(&of_template) => prefix.as_str(),
         prefix if of_template.starts_with(prefix.as_str()) => of_template.as_str(),
-        _ => return Ok(Page { items: Vec::new(), next: None }),
+        _ => {
+            return Ok(Page {
+                items: Vec::new(),
+                next: None,
+            });
+        }
     };
-    let filter = (prefix, selection.tenant.as_deref(), selection.state.as_ref());
+    let filter = (
+        prefix,
+        selection.tenant.as_deref(),
+        selection.state.as_ref(),
+    );
     let rows = sql::page(conn, filter, &selection.after, limit + 1).await?;
-    let items: Vec<EndpointShown> = rows.iter().map(|row| shown(row, configured, with_keys)).collect();
+    let items: Vec<EndpointShown> = rows
+        .iter()
+        .map(|row| shown(row, configured, with_keys))
+        .collect();
     Ok(Page::cut(items, limit, |last| last.name.clone()))
 }
 
 fn shown(row: &Stored, configured: &Configured, with_key: bool) -> EndpointShown {
     let (template, id) = row.name.split_once('.').unwrap_or_default();
     let now = Stamp(Utc::now());
-    let credentials = row.credentials(&configured.endpoint_keys).and_then(Result::ok);
-    let key = credentials.as_ref().map(|credentials| if with_key { credentials.url_key.expose() } else { "***" });
+    let credentials = row
+        .credentials(&configured.endpoint_keys)
+        .and_then(Result::ok);
+    let key = credentials.as_ref().map(|credentials| {
+        if with_key {
+            credentials.url_key.expose()
+        } else {
+            "***"
+        }
+    });
     let path = key.map(|key| format!("/in/{}/{key}", row.name));
-    let base = configured.template(template).and_then(|template| template.public_url.as_ref());
-    let former = credentials.iter().flat_map(|credentials| &credentials.former_url_keys);
+    let base = configured
+        .template(template)
+        .and_then(|template| template.public_url.as_ref());
+    let former = credentials
+        .iter()
+        .flat_map(|credentials| &credentials.former_url_keys);
     let unserved = match configured.templates.get(template) {
         Some(settings) if settings.enabled => None,
         Some(_) => Some(format!("the template {template} has `enabled = false`")),
@@ -197,10 +277,21 @@ fn shown(row: &Stored, configured: &Configured, with_key: bool) -> EndpointShown
         tenant: row.tenant.clone(),
         state: row.state.clone(),
         metadata: row.metadata.0.clone(),
-        url: base.zip(path.as_ref()).map(|(base, path)| format!("{base}{path}")),
+        url: base
+            .zip(path.as_ref())
+            .map(|(base, path)| format!("{base}{path}")),
         path,
-        former_url_expires_at: former.filter_map(|key| key.expires_at).map(Stamp).max().filter(|end| *end > now),
-        secrets: row.secrets.iter().filter(|secret| secret.expires_at.is_none_or(|end| end > now)).cloned().collect(),
+        former_url_expires_at: former
+            .filter_map(|key| key.expires_at)
+            .map(Stamp)
+            .max()
+            .filter(|end| *end > now),
+        secrets: row
+            .secrets
+            .iter()
+            .filter(|secret| secret.expires_at.is_none_or(|end| end > now))
+            .cloned()
+            .collect(),
         has_repair: row.has_repair,
         created_at: row.created_at,
         changed_at: row.changed_at,

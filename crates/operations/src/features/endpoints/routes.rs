@@ -7,19 +7,23 @@ use hookgate_store::endpoint::{EndpointName, EndpointState, RepairOptions};
 use serde_json::{Value, json};
 
 use super::api::{
-    EndpointChanged, EndpointOutcome, EndpointRequest, EndpointSecretRequest, EndpointShown, EndpointsChanged,
-    EndpointsRequest, MOST_AT_ONCE, RotateUrlRequest,
+    EndpointChanged, EndpointOutcome, EndpointRequest, EndpointSecretRequest, EndpointShown,
+    EndpointsChanged, EndpointsRequest, MOST_AT_ONCE, RotateUrlRequest,
 };
 use super::{Asked, Change, Refusal, Selection, Values};
 use crate::api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter, Parameters, Path, Role,
-    Routes, Segment, TENANT, cursor,
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
+    Parameters, Path, Role, Routes, Segment, TENANT, cursor,
 };
 
 const FILTERS: &[Parameter] = &[
     Parameter::text("template", "Filter by template name"),
     TENANT,
-    Parameter::word("state", EndpointState::NAMES, "Filter by state. By default, deleted endpoints are omitted"),
+    Parameter::word(
+        "state",
+        EndpointState::NAMES,
+        "Filter by state. By default, deleted endpoints are omitted",
+    ),
     Parameter::text("prefix", "The beginning of the name, such as `shopify.ac`"),
     LIMIT,
     CURSOR,
@@ -45,7 +49,8 @@ impl Segment for EndpointName {
     }
 
     fn read(text: &str) -> Result<Self, ApiError> {
-        text.parse::<EndpointName>().map_err(|why| ApiError::Invalid(why.into()))
+        text.parse::<EndpointName>()
+            .map_err(|why| ApiError::Invalid(why.into()))
     }
 }
 
@@ -54,39 +59,75 @@ fn sees_keys(caller: &Caller) -> bool {
     caller.role >= Role::Operate
 }
 
-async fn list(operator: OperatorState, caller: Caller, parameters: Parameters) -> JsonResult<Page<EndpointShown>> {
+async fn list(
+    operator: OperatorState,
+    caller: Caller,
+    parameters: Parameters,
+) -> JsonResult<Page<EndpointShown>> {
     let text = |name: &str| parameters.get(name).map(str::to_owned);
     let after = text("cursor");
-    if after.as_ref().is_some_and(|name| name.parse::<EndpointName>().is_err()) {
+    if after
+        .as_ref()
+        .is_some_and(|name| name.parse::<EndpointName>().is_err())
+    {
         return Err(cursor::invalid());
     }
     let selection = Selection {
         template: text("template"),
         tenant: text("tenant"),
-        state: parameters.word("state")?.map(|state| EndpointState::from(state.to_owned())),
+        state: parameters
+            .word("state")?
+            .map(|state| EndpointState::from(state.to_owned())),
         prefix: text("prefix").unwrap_or_default(),
         after: after.unwrap_or_default(),
     };
     let limit = parameters.limit()?;
     let settings = operator.settings();
     let mut reading = operator.read().await?;
-    Ok(Json(super::list(&mut reading, &settings.configured, &selection, limit, sees_keys(&caller)).await?))
+    Ok(Json(
+        super::list(
+            &mut reading,
+            &settings.configured,
+            &selection,
+            limit,
+            sees_keys(&caller),
+        )
+        .await?,
+    ))
 }
 
-async fn show(operator: OperatorState, caller: Caller, Path(name): Path<EndpointName>) -> JsonResult<EndpointShown> {
+async fn show(
+    operator: OperatorState,
+    caller: Caller,
+    Path(name): Path<EndpointName>,
+) -> JsonResult<EndpointShown> {
     let mut reading = operator.read().await?;
     let settings = operator.settings();
-    let shown = super::show(&mut reading, &settings.configured, &name, sees_keys(&caller)).await?;
+    let shown = super::show(
+        &mut reading,
+        &settings.configured,
+        &name,
+        sees_keys(&caller),
+    )
+    .await?;
     Ok(Json(shown.ok_or(Refusal::NotFound)?))
 }
 
-async fn change(operator: &OperatorState, caller: &Caller, asked: Asked) -> JsonResult<EndpointChanged> {
+async fn change(
+    operator: &OperatorState,
+    caller: &Caller,
+    asked: Asked,
+) -> JsonResult<EndpointChanged> {
     let settings = operator.settings();
-    Ok(Json(super::apply_one(&operator.pool, &settings.configured, &caller.name, asked).await??))
+    Ok(Json(
+        super::apply_one(&operator.pool, &settings.configured, &caller.name, asked).await??,
+    ))
 }
 
 fn overlap(text: Option<&str>) -> Result<Option<Duration>, Refusal> {
-    text.map(parse_duration).transpose().map_err(|why| Refusal::Invalid(format!("overlap: {why}")))
+    text.map(parse_duration)
+        .transpose()
+        .map_err(|why| Refusal::Invalid(format!("overlap: {why}")))
 }
 
 fn asked(request: EndpointRequest) -> Asked {
@@ -95,7 +136,9 @@ fn asked(request: EndpointRequest) -> Asked {
         tenant: request.tenant,
         metadata: request.metadata,
         secret: request.secret,
-        repair: request.repair.map(|repair| repair.as_object().cloned().map(RepairOptions::from)),
+        repair: request
+            .repair
+            .map(|repair| repair.as_object().cloned().map(RepairOptions::from)),
     };
     super::asked(&request.name, Change::Put(values))
 }
@@ -114,18 +157,29 @@ async fn put_all(
     Body(EndpointsRequest { endpoints }): Body<EndpointsRequest>,
 ) -> JsonResult<EndpointsChanged> {
     if endpoints.len() > MOST_AT_ONCE {
-        return Err(ApiError::Invalid(format!("endpoints: send at most {MOST_AT_ONCE} in one request")));
+        return Err(ApiError::Invalid(format!(
+            "endpoints: send at most {MOST_AT_ONCE} in one request"
+        )));
     }
-    let (names, all): (Vec<String>, Vec<Asked>) =
-        endpoints.into_iter().map(|request| (request.name.clone(), asked(request))).unzip();
+    let (names, all): (Vec<String>, Vec<Asked>) = endpoints
+        .into_iter()
+        .map(|request| (request.name.clone(), asked(request)))
+        .unzip();
     let settings = operator.settings();
     let results = super::apply(&operator.pool, &settings.configured, &caller.name, &all).await?;
     let refused = results.iter().filter(|result| result.is_err()).count();
     let items = names.into_iter().zip(results).map(|(name, result)| {
         let problem = result.as_ref().err().map(Refusal::to_string);
-        EndpointOutcome { name, endpoint: result.ok(), problem }
+        EndpointOutcome {
+            name,
+            endpoint: result.ok(),
+            problem,
+        }
     });
-    Ok(Json(EndpointsChanged { items: items.collect(), refused }))
+    Ok(Json(EndpointsChanged {
+        items: items.collect(),
+        refused,
+    }))
 }
 
 async fn set_secret(
@@ -135,7 +189,11 @@ async fn set_secret(
     Body(request): Body<EndpointSecretRequest>,
 ) -> JsonResult<EndpointChanged> {
     let overlap = overlap(request.overlap.as_deref())?;
-    let values = Values { secret: Some(request.secret), overlap, ..Values::default() };
+    let values = Values {
+        secret: Some(request.secret),
+        overlap,
+        ..Values::default()
+    };
     change(&operator, &caller, Ok((name, Change::Update(values)))).await
 }
 

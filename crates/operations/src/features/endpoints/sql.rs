@@ -35,7 +35,12 @@ pub(super) struct Stored {
 impl Stored {
     /// Returns `None` for a deleted endpoint.
     pub(super) fn credentials(&self, keys: &SealingKeys) -> Option<Result<Credentials, Unopened>> {
-        Some(Credentials::open(keys, &self.name, self.key_id.as_ref()?, self.sealed.as_ref()?))
+        Some(Credentials::open(
+            keys,
+            &self.name,
+            self.key_id.as_ref()?,
+            self.sealed.as_ref()?,
+        ))
     }
 
     /// What writing the row unchanged would take.
@@ -47,7 +52,9 @@ impl Stored {
             tenant: self.tenant.clone(),
             state: self.state.clone(),
             metadata: Value::Object(self.metadata.0.clone()),
-            sealed: key.zip(self.sealed.clone()).map(|(key, bytes)| Sealed { key, bytes }),
+            sealed: key
+                .zip(self.sealed.clone())
+                .map(|(key, bytes)| Sealed { key, bytes }),
             secrets: json!(self.secrets.0),
             has_repair: self.has_repair,
         }
@@ -66,8 +73,16 @@ pub(super) async fn named(conn: &mut PgConnection, names: &[&str]) -> sqlx::Resu
 }
 
 /// The names and ids of those of these sources that are templates.
-pub(super) async fn templates(conn: &mut PgConnection, names: &[&str]) -> sqlx::Result<Vec<(String, i32)>> {
-    sql!("select name, id from hookgate.sources where name = any($1) and is_template", names).all(conn).await
+pub(super) async fn templates(
+    conn: &mut PgConnection,
+    names: &[&str],
+) -> sqlx::Result<Vec<(String, i32)>> {
+    sql!(
+        "select name, id from hookgate.sources where name = any($1) and is_template",
+        names
+    )
+    .all(conn)
+    .await
 }
 
 /// Up to `limit` endpoints whose names begin with `prefix` and come after `after`, in the order of their bytes.
@@ -80,7 +95,11 @@ pub(super) async fn page(
     after: &str,
     limit: i64,
 ) -> sqlx::Result<Vec<Stored>> {
-    let of_tenant = if tenant.is_some() { "s.tenant = $4" } else { "$4::text is null" };
+    let of_tenant = if tenant.is_some() {
+        "s.tenant = $4"
+    } else {
+        "$4::text is null"
+    };
     let in_state = match state {
         None => "e.state <> 'deleted'",
         Some(EndpointState::Enabled) => "e.state = 'enabled'",
@@ -95,13 +114,20 @@ pub(super) async fn page(
               and s.name collate "C" > $2 and {of_tenant} and {in_state}
             order by s.name collate "C" limit $3"#
     );
-    sql!(AssertSqlSafe(query), prefix, after, limit, tenant).all(conn).await
+    sql!(AssertSqlSafe(query), prefix, after, limit, tenant)
+        .all(conn)
+        .await
 }
 
 /// Wipes the secrets that providers sent to these sources, and closes their pairing windows.
 pub(super) async fn forget_pairing(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<()> {
     // A handshake that has locked its window commits first, so the second statement sees its secret.
-    sql!("delete from hookgate.pairing_windows where source = any($1)", sources).run(&mut *conn).await?;
+    sql!(
+        "delete from hookgate.pairing_windows where source = any($1)",
+        sources
+    )
+    .run(&mut *conn)
+    .await?;
     let query = "\
          update hookgate.paired_secrets set sealed = null, forgotten_at = clock_timestamp()
           where source = any($1) and sealed is not null";

@@ -111,11 +111,25 @@ impl ErasurePlan {
 
     /// Returns that number, unless the operator's `count` does not confirm it and it is large or above `count`. A small
     /// number below `count` passes, so that a finished erasure can be repeated.
-    pub(in crate::features) fn confirmed(&self, filter: &DeliveryFilter, count: Option<i64>) -> Result<i64, ApiError> {
+    pub(in crate::features) fn confirmed(
+        &self,
+        filter: &DeliveryFilter,
+        count: Option<i64>,
+    ) -> Result<i64, ApiError> {
         let expected = self.to_confirm(filter);
-        if expected > count.unwrap_or(UNCONFIRMED).min(UNCONFIRMED) && !is_confirmed(expected, count) {
-            let most = if expected > self.deliveries + self.proxied { "up to " } else { "" };
-            let and = if self.proxied > 0 { " and proxied requests" } else { "" };
+        if expected > count.unwrap_or(UNCONFIRMED).min(UNCONFIRMED)
+            && !is_confirmed(expected, count)
+        {
+            let most = if expected > self.deliveries + self.proxied {
+                "up to "
+            } else {
+                ""
+            };
+            let and = if self.proxied > 0 {
+                " and proxied requests"
+            } else {
+                ""
+            };
             return Err(ApiError::Conflict(format!(
                 "this erases {most}{expected} deliveries{and} permanently: confirm it with \"count\": {expected} (--count {expected})"
             )));

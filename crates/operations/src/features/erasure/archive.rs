@@ -43,7 +43,8 @@ const COUNTING: Duration = Duration::from_secs(10);
 /// How many debts one step of a plan follows.
 const DEBTS: usize = 1_000;
 
-const NO_ARCHIVE: &str = "a gateway that has `archive.url`, because the archive may have matching deliveries";
+const NO_ARCHIVE: &str =
+    "a gateway that has `archive.url`, because the archive may have matching deliveries";
 
 /// Takes one step. `worker` names this process.
 pub(super) async fn clean(
@@ -53,18 +54,34 @@ pub(super) async fn clean(
     running: &RunningErasure,
 ) -> sqlx::Result<Cleaning> {
     let id = running.id;
-    if !query(pool, async |conn| sql::has_work(conn, id, &running.scope).await).await? {
+    if !query(pool, async |conn| {
+        sql::has_work(conn, id, &running.scope).await
+    })
+    .await?
+    {
         return Ok(Cleaning::Done);
     }
     let Some(archive) = archive else {
         let is_said = sql::says_why(&mut *single(pool).await?, id).await?;
-        return Ok(if is_said { Cleaning::Elsewhere } else { Cleaning::Waiting(NO_ARCHIVE.to_owned()) });
+        return Ok(if is_said {
+            Cleaning::Elsewhere
+        } else {
+            Cleaning::Waiting(NO_ARCHIVE.to_owned())
+        });
     };
     let lease = bulk::lease::<Erasure>(id, worker);
     if !lease.take(pool, "true").await? {
         return Ok(Cleaning::Elsewhere);
     }
-    let eraser = Eraser { reading: Reading { pool, keys, archive, scope: &running.scope }, running };
+    let eraser = Eraser {
+        reading: Reading {
+            pool,
+            keys,
+            archive,
+            scope: &running.scope,
+        },
+        running,
+    };
     let why = match timeout(STEP, eraser.step()).await {
         Ok(Ok(cleaning)) => return Ok(cleaning),
         Ok(Err(error @ (ArchiveError::Missing { .. } | ArchiveError::Damaged { .. }))) => {
@@ -84,16 +101,32 @@ struct Eraser<'a> {
 
 impl Eraser<'_> {
     async fn step(&self) -> Result<Cleaning, ArchiveError> {
-        let Reading { pool, archive, scope, .. } = self.reading;
+        let Reading {
+            pool,
+            archive,
+            scope,
+            ..
+        } = self.reading;
         let id = self.running.id;
-        let going = || Ok(Cleaning::Going("the archive to be searched and rewritten".to_owned()));
-        let (since, cursor, is_said) = query(pool, async |conn| sql::begin_step(conn, id).await).await?;
+        let going = || {
+            Ok(Cleaning::Going(
+                "the archive to be searched and rewritten".to_owned(),
+            ))
+        };
+        let (since, cursor, is_said) =
+            query(pool, async |conn| sql::begin_step(conn, id).await).await?;
         // Say so before the first request, which takes long if the bucket is frozen.
-        if !is_said && sql::next_object(&mut *single(pool).await?, scope, cursor).await?.is_some() {
+        if !is_said
+            && sql::next_object(&mut *single(pool).await?, scope, cursor)
+                .await?
+                .is_some()
+        {
             return going();
         }
         if !archive.settle(pool, since).await? {
-            return Ok(Cleaning::Waiting("an upload to the archive to end".to_owned()));
+            return Ok(Cleaning::Waiting(
+                "an upload to the archive to end".to_owned(),
+            ));
         }
         let debts = sql::next_debts(&mut *single(pool).await?, id).await?;
         let roots = match debts {
@@ -102,14 +135,22 @@ impl Eraser<'_> {
                 let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
                 let Some(object) = next else {
                     // Another gateway may have replaced an object since this step settled the uploads.
-                    let is_quiet = sql::is_quiet_since(&mut *single(pool).await?, id, since).await?;
-                    return if is_quiet { Ok(Cleaning::Done) } else { going() };
+                    let is_quiet =
+                        sql::is_quiet_since(&mut *single(pool).await?, id, since).await?;
+                    return if is_quiet {
+                        Ok(Cleaning::Done)
+                    } else {
+                        going()
+                    };
                 };
                 Roots::Matches(Box::new(object))
             }
         };
         if let Some((held, unfinished)) = self.erase(&roots).await? {
-            query(pool, async |conn| sql::pass(conn, id, (cursor, &roots), (held, unfinished)).await).await?;
+            query(pool, async |conn| {
+                sql::pass(conn, id, (cursor, &roots), (held, unfinished)).await
+            })
+            .await?;
         }
         going()
     }
@@ -122,7 +163,11 @@ impl Eraser<'_> {
         let mut shelf = Shelf::default();
         let ids = reading.roots(&mut shelf, roots).await?;
         let mut families = reading.families(&mut shelf, &ids).await?;
-        let cancelled = if running.unfinished { families.judge(true).cancelled } else { Vec::new() };
+        let cancelled = if running.unfinished {
+            families.judge(true).cancelled
+        } else {
+            Vec::new()
+        };
         if !cancelled.is_empty() {
             cancel_jobs(reading.pool, &cancelled, &running.asked_by).await?;
             families = reading.families(&mut shelf, &ids).await?;
@@ -143,7 +188,12 @@ impl Eraser<'_> {
     /// commit together with the counters.
     async fn erase_stored(&self, families: &Families, verdict: &Verdict) -> sqlx::Result<bool> {
         let Reading { pool, keys, .. } = self.reading;
-        let ids: Vec<Uuid> = verdict.erased.iter().copied().filter(|id| families.is_in_postgres(id)).collect();
+        let ids: Vec<Uuid> = verdict
+            .erased
+            .iter()
+            .copied()
+            .filter(|id| families.is_in_postgres(id))
+            .collect();
         if ids.is_empty() {
             return Ok(true);
         }
@@ -154,7 +204,9 @@ impl Eraser<'_> {
         if !sql::lock_running(&mut tx, self.running.id).await? {
             return Ok(false);
         }
-        let erased = erase_locked(&mut tx, self.running, &ids, &ids).await?.erased;
+        let erased = erase_locked(&mut tx, self.running, &ids, &ids)
+            .await?
+            .erased;
         sql::tally(&mut tx, self.running.id, erased.len(), 0).await?;
         tx.commit().await?;
         Ok(ids.iter().all(|id| erased.contains(id)))
@@ -180,7 +232,9 @@ impl Eraser<'_> {
             }
             is_chosen
         });
-        let Some(replacement) = replacement.await? else { return Ok(false) };
+        let Some(replacement) = replacement.await? else {
+            return Ok(false);
+        };
         let mut tx = begin(pool).await?;
         legal_hold::keep_out(&mut tx).await?;
         let is_wanted = legal_hold::counts(&mut tx).await?.made == holds.made
@@ -189,15 +243,23 @@ impl Eraser<'_> {
             catalog::give_up(&mut tx, &replacement.new).await?;
         }
         let is_replaced = is_wanted && catalog::replace(&mut tx, &replacement).await?;
-        let absent: Vec<_> =
-            ids.iter().filter_map(|id| shelf.only_archived(id)).map(|entry| &entry.described).collect();
+        let absent: Vec<_> = ids
+            .iter()
+            .filter_map(|id| shelf.only_archived(id))
+            .map(|entry| &entry.described)
+            .collect();
         if is_replaced && !absent.is_empty() {
             let mut keys: BTreeMap<i32, Vec<String>> = BTreeMap::new();
             for (source, one) in absent.iter().filter_map(|one| Some((one.source?, one))) {
                 keys.entry(source).or_default().extend_from_slice(&one.keys);
             }
             let lanes = lanes(&mut tx, &keys).await?;
-            content::erase(&mut tx, &absent.iter().map(|one| one.member.id).collect::<Vec<_>>(), &lanes).await?;
+            content::erase(
+                &mut tx,
+                &absent.iter().map(|one| one.member.id).collect::<Vec<_>>(),
+                &lanes,
+            )
+            .await?;
         }
         let erased = if is_replaced { absent.len() } else { 0 };
         sql::tally(&mut tx, self.running.id, erased, erased).await?;
@@ -210,12 +272,17 @@ impl Eraser<'_> {
 /// there, and those that match are counted with their own object.
 fn left(shelf: &Shelf, roots: &Roots, verdict: &Verdict) -> (i64, i64) {
     let is_counted = |id: &Uuid| {
-        shelf
-            .only_archived(id)
-            .is_some_and(|entry| matches!(roots, Roots::Matches(_)) || !entry.described.member.matches)
+        shelf.only_archived(id).is_some_and(|entry| {
+            matches!(roots, Roots::Matches(_)) || !entry.described.member.matches
+        })
     };
-    let count =
-        |held: bool| verdict.left.iter().filter(|(id, is_held)| **is_held == held && is_counted(id)).count() as i64;
+    let count = |held: bool| {
+        verdict
+            .left
+            .iter()
+            .filter(|(id, is_held)| **is_held == held && is_counted(id))
+            .count() as i64
+    };
     (count(true), count(false))
 }
 
@@ -230,7 +297,12 @@ pub(super) async fn count(
 ) -> sqlx::Result<()> {
     let deadline = deadline.min(Instant::now() + COUNTING);
     let ids: Vec<Uuid> = debts.iter().copied().collect();
-    let mut counter = Counter { unfinished, debts, ahead: BTreeSet::new(), plan };
+    let mut counter = Counter {
+        unfinished,
+        debts,
+        ahead: BTreeSet::new(),
+        plan,
+    };
     let mut chunks = ids.chunks(DEBTS).filter(|_| archive.is_some());
     let mut cursor = 0;
     let problem = loop {
@@ -239,16 +311,38 @@ pub(super) async fn count(
             None => {
                 let next = sql::next_object(&mut *single(pool).await?, scope, cursor).await?;
                 let Some(object) = next else { return Ok(()) };
-                let passed = (object.id, object.contents.deliveries - object.contents.erased);
+                let passed = (
+                    object.id,
+                    object.contents.deliveries - object.contents.erased,
+                );
                 (Roots::Matches(Box::new(object)), Some(passed))
             }
         };
-        let Some(archive) = archive else { break "this gateway has no `archive.url`".to_owned() };
-        match timeout_at(deadline, counter.add(Reading { pool, keys, archive, scope }, &roots)).await {
+        let Some(archive) = archive else {
+            break "this gateway has no `archive.url`".to_owned();
+        };
+        match timeout_at(
+            deadline,
+            counter.add(
+                Reading {
+                    pool,
+                    keys,
+                    archive,
+                    scope,
+                },
+                &roots,
+            ),
+        )
+        .await
+        {
             Ok(Ok(())) => {}
             Ok(Err(error)) if is_of_one_object(&error) => {
-                counter.plan.archive_unread += passed.map_or(0, |(_, deliveries)| i64::from(deliveries));
-                counter.plan.archive_problem.get_or_insert(error.to_string());
+                counter.plan.archive_unread +=
+                    passed.map_or(0, |(_, deliveries)| i64::from(deliveries));
+                counter
+                    .plan
+                    .archive_problem
+                    .get_or_insert(error.to_string());
             }
             Ok(Err(error)) => break error.to_string(),
             Err(_) => break "reading it takes longer than a plan waits".to_owned(),
@@ -276,18 +370,28 @@ impl Counter<'_> {
         families.leave_out(&self.ahead);
         let verdict = families.judge(self.unfinished);
         let plan = &mut *self.plan;
-        for member in families.members().filter(|member| verdict.erased.contains(&member.id)) {
+        for member in families
+            .members()
+            .filter(|member| verdict.erased.contains(&member.id))
+        {
             let is_archived = shelf.only_archived(&member.id).is_some();
             let is_counted = member.matches || self.debts.contains(&member.id);
-            plan.deliveries += i64::from(is_archived || families.is_in_postgres(&member.id) && !is_counted);
+            plan.deliveries +=
+                i64::from(is_archived || families.is_in_postgres(&member.id) && !is_counted);
             plan.archived += i64::from(is_archived);
-            self.ahead.extend(member.message.is_some().then_some(member.id));
+            self.ahead
+                .extend(member.message.is_some().then_some(member.id));
         }
         let (held, unfinished) = left(&shelf, roots, &verdict);
         plan.held += held;
         plan.unfinished += unfinished;
         plan.left_unfinished += unfinished;
-        let times = || families.members().filter(|one| one.matches).map(|one| one.received_at);
+        let times = || {
+            families
+                .members()
+                .filter(|one| one.matches)
+                .map(|one| one.received_at)
+        };
         plan.oldest = plan.oldest.into_iter().chain(times()).min();
         plan.newest = plan.newest.into_iter().chain(times()).max();
         Ok(())

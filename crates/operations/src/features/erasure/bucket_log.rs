@@ -66,38 +66,60 @@ struct Verdict {
 
 impl BucketLog {
     pub(super) fn new(inspector: Arc<Inspector>) -> Self {
-        Self { inspector, progress: Mutex::default() }
+        Self {
+            inspector,
+            progress: Mutex::default(),
+        }
     }
 
-    pub(super) async fn clean(&self, pool: &PgPool, running: &RunningErasure) -> sqlx::Result<Cleaning> {
+    pub(super) async fn clean(
+        &self,
+        pool: &PgPool,
+        running: &RunningErasure,
+    ) -> sqlx::Result<Cleaning> {
         match self.step(pool, running).await {
             Ok(cleaning) => Ok(cleaning),
-            Err(Stop::Bucket(fault)) => Ok(Cleaning::Waiting(format!("the bucket of the intake log: {fault}"))),
+            Err(Stop::Bucket(fault)) => Ok(Cleaning::Waiting(format!(
+                "the bucket of the intake log: {fault}"
+            ))),
             Err(Stop::Database(error)) => Err(error),
         }
     }
 
     async fn step(&self, pool: &PgPool, running: &RunningErasure) -> Result<Cleaning, Stop> {
         // After an error, or once requests wait again, all objects are looked at anew.
-        let mut progress = locked(&self.progress).remove(&running.id).unwrap_or_default();
+        let mut progress = locked(&self.progress)
+            .remove(&running.id)
+            .unwrap_or_default();
         let survey = self.inspector.survey().await?;
         if may_wait(&survey, &running.scope) {
-            return Ok(Cleaning::Waiting("requests in the intake log to reach the database".to_owned()));
+            return Ok(Cleaning::Waiting(
+                "requests in the intake log to reach the database".to_owned(),
+            ));
         }
-        let objects: Vec<_> = survey.aside.iter().filter(|object| object.place > progress.after).collect();
+        let objects: Vec<_> = survey
+            .aside
+            .iter()
+            .filter(|object| object.place > progress.after)
+            .collect();
         if !objects.is_empty() {
             let table = registry::load(pool).await?;
             let began = Instant::now();
             for object in objects {
                 if began.elapsed() > STEP {
                     locked(&self.progress).insert(running.id, progress);
-                    return Ok(Cleaning::Going("the search of what the intake log has set aside".to_owned()));
+                    return Ok(Cleaning::Going(
+                        "the search of what the intake log has set aside".to_owned(),
+                    ));
                 }
                 progress.left += i64::from(self.erase(pool, running, object, &table).await?);
                 progress.after.clone_from(&object.place);
             }
         }
-        query(pool, async |conn| sql::leave_set_aside(conn, running.id, progress.left).await).await?;
+        query(pool, async |conn| {
+            sql::leave_set_aside(conn, running.id, progress.left).await
+        })
+        .await?;
         Ok(Cleaning::Done)
     }
 
@@ -114,7 +136,14 @@ impl BucketLog {
         let content = inspector.open(object).await?;
         let mut tx = begin(pool).await?;
         legal_hold::keep_out(&mut tx).await?;
-        let verdict = judge(&mut tx, inspector, (object, &content), &running.scope, table).await?;
+        let verdict = judge(
+            &mut tx,
+            inspector,
+            (object, &content),
+            &running.scope,
+            table,
+        )
+        .await?;
         if verdict.erased > 0 && sql::tally_set_aside(&mut tx, running.id, verdict.erased).await? {
             // Another gateway may have deleted and counted it meanwhile.
             if !inspector.has(object).await? {
@@ -138,7 +167,9 @@ impl BucketLog {
 
 /// Whether a waiting object may hold a request of the scope.
 fn may_wait(survey: &Survey, scope: &Scope) -> bool {
-    survey.oldest.is_some_and(|oldest| first_id_at(oldest - APPEND) <= scope.last)
+    survey
+        .oldest
+        .is_some_and(|oldest| first_id_at(oldest - APPEND) <= scope.last)
 }
 
 async fn judge(
@@ -152,7 +183,11 @@ async fn judge(
     match (content, object.name) {
         (Content::Gone, _) | (_, None) => {}
         (Content::Requests(requests), _) => {
-            for (index, request) in inspector.describe(requests, Some(table)).into_iter().enumerate() {
+            for (index, request) in inspector
+                .describe(requests, Some(table))
+                .into_iter()
+                .enumerate()
+            {
                 let standing = set_aside::standing(conn, &request, scope).await?;
                 verdict.leaves |= standing.matches && standing.held;
                 match standing.matches && !standing.held {
@@ -164,9 +199,20 @@ async fn judge(
         }
         // All that is known is that its requests were received before it was written.
         (Content::Unreadable(_), Some(name)) => {
-            let Scope { source, event, ordering_key, ids, after, last, tenant } = scope;
-            let is_by_age =
-                source.is_none() && tenant.is_none() && event.is_none() && ordering_key.is_none() && ids.is_none();
+            let Scope {
+                source,
+                event,
+                ordering_key,
+                ids,
+                after,
+                last,
+                tenant,
+            } = scope;
+            let is_by_age = source.is_none()
+                && tenant.is_none()
+                && event.is_none()
+                && ordering_key.is_none()
+                && ids.is_none();
             if is_by_age
                 && after.is_nil()
                 && first_id_at(name.time) < *last
@@ -198,7 +244,14 @@ pub(super) async fn count(
     let table = registry::load(pool).await?;
     for object in &survey.aside {
         let content = inspector.open(object).await?;
-        let verdict = judge(&mut *single(pool).await?, inspector, (object, &content), scope, &table).await?;
+        let verdict = judge(
+            &mut *single(pool).await?,
+            inspector,
+            (object, &content),
+            scope,
+            &table,
+        )
+        .await?;
         plan.set_aside += verdict.erased;
         plan.left_set_aside += i64::from(verdict.leaves);
     }

@@ -37,7 +37,11 @@ pub(super) enum Cleaning {
 
 impl Buckets {
     pub fn new(archive: Option<Archive>, log: Option<Arc<Inspector>>) -> Self {
-        Self { archive, log: log.map(BucketLog::new), worker: Uuid::now_v7() }
+        Self {
+            archive,
+            log: log.map(BucketLog::new),
+            worker: Uuid::now_v7(),
+        }
     }
 
     /// Takes one bounded step. The caller has found nothing left in the database, and searches it again afterwards.
@@ -47,7 +51,8 @@ impl Buckets {
         keys: &DataKeys,
         running: &RunningErasure,
     ) -> sqlx::Result<Cleaning> {
-        let cleaning = archive::clean(pool, keys, (self.archive.as_ref(), self.worker), running).await?;
+        let cleaning =
+            archive::clean(pool, keys, (self.archive.as_ref(), self.worker), running).await?;
         if cleaning != Cleaning::Done {
             return Ok(cleaning);
         }

@@ -62,8 +62,21 @@ impl Run for Args {
 
 impl Args {
     async fn erase(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
-        let Self { scope, unfinished, reason, plan, count, .. } = self;
-        let request = ErasureRequest { filter: scope.filter(), unfinished, reason, plan, count };
+        let Self {
+            scope,
+            unfinished,
+            reason,
+            plan,
+            count,
+            ..
+        } = self;
+        let request = ErasureRequest {
+            filter: scope.filter(),
+            unfinished,
+            reason,
+            plan,
+            count,
+        };
         if plan {
             let plan = client.post::<ErasurePlan>(Erasure::PATH, &request).await?;
             screen.line(summary(&plan, &request));
@@ -83,14 +96,21 @@ pub(in crate::features) async fn watch(
     erasure: ApiResponse<Erasure>,
     unfinished: bool,
 ) -> Result<ApiResponse<Erasure>, Failure> {
-    screen.line(format!("Erasure {} continues in the gateway if this command exits.", erasure.id));
+    screen.line(format!(
+        "Erasure {} continues in the gateway if this command exits.",
+        erasure.id
+    ));
     if let Some(caveat) = &erasure.caveat {
         screen.line(format!("{}.", text(caveat)));
     }
     let mut said = None;
     bulk::until_stopped(client, erasure, |erasure| {
         let before = std::mem::replace(&mut said, erasure.waits_for.clone());
-        if let Some(what) = erasure.waits_for.as_ref().filter(|what| before.as_ref() != Some(what)) {
+        if let Some(what) = erasure
+            .waits_for
+            .as_ref()
+            .filter(|what| before.as_ref() != Some(what))
+        {
             screen.line(format!("It waits for {}.", text(what)));
         }
         if erasure.state != BulkState::Running {
@@ -119,12 +139,26 @@ fn result(erasure: &Erasure, unfinished: bool) -> String {
     said += &rest(erasure.messages, erasure.lanes, erasure.held_refusals);
     said += &set_aside(erasure.set_aside, erasure.left_set_aside);
     if erasure.proxied > 0 {
-        said += &format!(" Proxies lost {}.", counted(erasure.proxied, "request or response", "requests or responses"));
+        said += &format!(
+            " Proxies lost {}.",
+            counted(
+                erasure.proxied,
+                "request or response",
+                "requests or responses"
+            )
+        );
     }
     said += &held_proxied(erasure.held_proxied);
     if erasure.left_unfinished > 0 {
-        let advice = if unfinished { "" } else { ", or cancel waiting ones with --unfinished" };
-        said += &format!(" {} have unfinished jobs: erase again when these are done{advice}.", erasure.left_unfinished);
+        let advice = if unfinished {
+            ""
+        } else {
+            ", or cancel waiting ones with --unfinished"
+        };
+        said += &format!(
+            " {} have unfinished jobs: erase again when these are done{advice}.",
+            erasure.left_unfinished
+        );
         if unfinished {
             said += IN_A_BATCH;
         }
@@ -164,19 +198,32 @@ fn held_proxied(count: i64) -> String {
 fn archived(deliveries: i64) -> String {
     match deliveries {
         0 => String::new(),
-        _ => format!(" {} in the archive.", counted(deliveries, "of the deliveries is", "of the deliveries are")),
+        _ => format!(
+            " {} in the archive.",
+            counted(deliveries, "of the deliveries is", "of the deliveries are")
+        ),
     }
 }
 
 /// Describes the counts that have the same names in a plan and in an erasure.
 fn rest(messages: i64, lanes: i64, held_refusals: i64) -> String {
     let parts = [
-        (messages, "waiting message is deleted", "waiting messages are deleted"),
+        (
+            messages,
+            "waiting message is deleted",
+            "waiting messages are deleted",
+        ),
         (lanes, "idle lane loses the key", "idle lanes lose the key"),
-        (held_refusals, "refused request is under a legal hold", "refused requests are under a legal hold"),
+        (
+            held_refusals,
+            "refused request is under a legal hold",
+            "refused requests are under a legal hold",
+        ),
     ];
     let said = parts.into_iter().filter(|(count, ..)| *count > 0);
-    said.fold(String::new(), |said, (count, one, many)| format!("{said} {}.", counted(count, one, many)))
+    said.fold(String::new(), |said, (count, one, many)| {
+        format!("{said} {}.", counted(count, one, many))
+    })
 }
 
 /// Describes what happens to the objects that the bucket log has set aside.
@@ -203,18 +250,33 @@ pub(in crate::features) fn summary(plan: &ErasurePlan, request: &ErasureRequest)
     let mut erased = Vec::new();
     if plan.deliveries > 0 {
         let deliveries = counted(plan.deliveries, "delivery", "deliveries");
-        erased.push(format!("{deliveries}, received from {} to {}", time(plan.oldest), time(plan.newest)));
+        erased.push(format!(
+            "{deliveries}, received from {} to {}",
+            time(plan.oldest),
+            time(plan.newest)
+        ));
     }
     if plan.refusals > 0 {
-        erased.push(format!("{} in the quarantine", counted(plan.refusals, "refused request", "refused requests")));
+        erased.push(format!(
+            "{} in the quarantine",
+            counted(plan.refusals, "refused request", "refused requests")
+        ));
     }
     let how = match plan.to_confirm(&request.filter) {
         deliveries if deliveries > UNCONFIRMED => format!("with --count {deliveries} instead of"),
         _ => "without".to_owned(),
     };
     if plan.archive_unread > 0 {
-        let unread = counted(plan.archive_unread, "archived delivery", "archived deliveries");
-        let whatever = if erased.is_empty() { "Whatever" } else { "whatever" };
+        let unread = counted(
+            plan.archive_unread,
+            "archived delivery",
+            "archived deliveries",
+        );
+        let whatever = if erased.is_empty() {
+            "Whatever"
+        } else {
+            "whatever"
+        };
         erased.push(format!(
             "{whatever} matches among {unread} that could not be read ({})",
             text(&plan.archive_problem)
@@ -223,19 +285,33 @@ pub(in crate::features) fn summary(plan: &ErasurePlan, request: &ErasureRequest)
     let mut said = if erased.is_empty() {
         "There is no delivery to erase.".to_owned()
     } else {
-        format!("{}. Run it {how} --plan to erase them.", erased.join(", and "))
+        format!(
+            "{}. Run it {how} --plan to erase them.",
+            erased.join(", and ")
+        )
     };
     said += &archived(plan.archived);
     said += &rest(plan.messages, plan.lanes, plan.held_refusals);
     said += &set_aside(plan.set_aside, plan.left_set_aside);
-    said.extend(plan.caveat.iter().map(|caveat| format!(" {}.", text(caveat))));
+    said.extend(
+        plan.caveat
+            .iter()
+            .map(|caveat| format!(" {}.", text(caveat))),
+    );
     if plan.spooled > 0 {
         let wait = counted(plan.spooled, "request waits", "requests wait");
         said += &format!(" {wait} in the bucket log: what matches is erased once it is recorded.");
     }
-    let left = if unfinished { plan.left_unfinished } else { plan.unfinished };
+    let left = if unfinished {
+        plan.left_unfinished
+    } else {
+        plan.unfinished
+    };
     if plan.unfinished > left {
-        said += &format!(" The unfinished jobs of {} are cancelled.", plan.unfinished - left);
+        said += &format!(
+            " The unfinished jobs of {} are cancelled.",
+            plan.unfinished - left
+        );
     }
     match (left, unfinished) {
         (0, _) => {}
@@ -244,13 +320,22 @@ pub(in crate::features) fn summary(plan: &ErasurePlan, request: &ErasureRequest)
                 " {n} more are skipped: their jobs are running, or have calls to undo or another tenant's events.{IN_A_BATCH}"
             )
         }
-        (n, false) => said += &format!(" {n} more have unfinished jobs and are skipped without --unfinished."),
+        (n, false) => {
+            said += &format!(" {n} more have unfinished jobs and are skipped without --unfinished.")
+        }
     }
     if plan.held > 0 {
         said += &format!(" {} more are under a legal hold.", plan.held);
     }
-    let counts =
-        [plan.deliveries, plan.refusals, plan.messages, plan.lanes, plan.unfinished, plan.held, plan.held_refusals];
+    let counts = [
+        plan.deliveries,
+        plan.refusals,
+        plan.messages,
+        plan.lanes,
+        plan.unfinished,
+        plan.held,
+        plan.held_refusals,
+    ];
     if counts
         .iter()
         .chain(&[
@@ -300,27 +385,57 @@ mod tests {
     use super::*;
 
     fn summary(plan: &ErasurePlan, unfinished: bool) -> String {
-        super::summary(plan, &ErasureRequest { unfinished, ..ErasureRequest::default() })
+        super::summary(
+            plan,
+            &ErasureRequest {
+                unfinished,
+                ..ErasureRequest::default()
+            },
+        )
     }
 
     #[test]
     fn refused_requests_are_named_and_so_is_the_reason_for_erasing_nothing() {
-        let said = summary(&ErasurePlan { refusals: 2, held_refusals: 1, ..ErasurePlan::default() }, false);
-        assert!(said.starts_with("2 refused requests in the quarantine. Run it without --plan"), "{said}");
-        assert!(said.ends_with("1 refused request is under a legal hold."), "{said}");
+        let said = summary(
+            &ErasurePlan {
+                refusals: 2,
+                held_refusals: 1,
+                ..ErasurePlan::default()
+            },
+            false,
+        );
+        assert!(
+            said.starts_with("2 refused requests in the quarantine. Run it without --plan"),
+            "{said}"
+        );
+        assert!(
+            said.ends_with("1 refused request is under a legal hold."),
+            "{said}"
+        );
         assert!(summary(&ErasurePlan::default(), false).ends_with(NO_MATCH));
         let of_an_older_gateway = json!({
             "id": 1, "state": "done", "asked_at": "2026-01-31T12:00:00Z", "asked_by": "ana", "unfinished": false,
             "expected": 0, "erased": 0, "left_unfinished": 0, "left_held": 0, "refusals": 0,
         });
-        assert!(result(&serde_json::from_value(of_an_older_gateway).unwrap(), false).ends_with(NO_MATCH));
+        assert!(
+            result(&serde_json::from_value(of_an_older_gateway).unwrap(), false)
+                .ends_with(NO_MATCH)
+        );
     }
 
     #[test]
     fn a_plan_says_what_is_left_alone_and_how_to_go_on() {
-        let plan = |deliveries: i64| ErasurePlan { deliveries, unfinished: 2, held: 3, ..ErasurePlan::default() };
+        let plan = |deliveries: i64| ErasurePlan {
+            deliveries,
+            unfinished: 2,
+            held: 3,
+            ..ErasurePlan::default()
+        };
         let said = summary(&plan(1), false);
-        assert!(said.contains("without --plan") && said.contains("2 more have unfinished jobs"), "{said}");
+        assert!(
+            said.contains("without --plan") && said.contains("2 more have unfinished jobs"),
+            "{said}"
+        );
         assert!(said.contains("3 more are under a legal hold"), "{said}");
         assert!(summary(&plan(1_001), true).contains("with --count 1001 instead of --plan"));
         assert!(summary(&plan(0), true).starts_with("There is no delivery to erase."));

@@ -47,7 +47,11 @@ pub(super) struct Verdict {
 
 impl Families {
     /// Reads the families of `roots`, as far as they are in Postgres.
-    pub(super) async fn of(conn: &mut PgConnection, scope: &Scope, roots: &[Uuid]) -> sqlx::Result<Self> {
+    pub(super) async fn of(
+        conn: &mut PgConnection,
+        scope: &Scope,
+        roots: &[Uuid],
+    ) -> sqlx::Result<Self> {
         Self::with(conn, scope, roots, &Shelf::default()).await
     }
 
@@ -58,23 +62,43 @@ impl Families {
         roots: &[Uuid],
         shelf: &Shelf,
     ) -> sqlx::Result<Self> {
-        let mut families = Self { roots: roots.to_vec(), ..Self::default() };
+        let mut families = Self {
+            roots: roots.to_vec(),
+            ..Self::default()
+        };
         let mut level = roots.to_vec();
         let mut seen: BTreeSet<Uuid> = roots.iter().copied().collect();
         while !level.is_empty() {
             // Read the jobs before the messages. Then a delivery that is not busy has no message that is overlooked.
             let mut members = families.read(&mut *conn, scope, &level, shelf).await?;
-            let busy: Vec<Uuid> = members.iter().filter(|one| one.busy).map(|one| one.id).collect();
-            let undoable = if busy.is_empty() { busy } else { compensations::unfinished(&mut *conn, &busy).await? };
+            let busy: Vec<Uuid> = members
+                .iter()
+                .filter(|one| one.busy)
+                .map(|one| one.id)
+                .collect();
+            let undoable = if busy.is_empty() {
+                busy
+            } else {
+                compensations::unfinished(&mut *conn, &busy).await?
+            };
             for member in &mut members {
                 member.cancellable &= !undoable.contains(&member.id);
             }
-            families.members.extend(members.into_iter().map(|member| (member.id, member)));
+            families
+                .members
+                .extend(members.into_iter().map(|member| (member.id, member)));
             let mut born = children(&mut *conn, &level).await?;
-            for (parent, entry) in level.iter().filter_map(|id| shelf.entries.get_key_value(id)) {
+            for (parent, entry) in level
+                .iter()
+                .filter_map(|id| shelf.entries.get_key_value(id))
+            {
                 born.extend(entry.children.iter().map(|child| (*parent, *child)));
             }
-            level = born.iter().map(|(_, child)| *child).filter(|child| seen.insert(*child)).collect();
+            level = born
+                .iter()
+                .map(|(_, child)| *child)
+                .filter(|child| seen.insert(*child))
+                .collect();
             for (parent, child) in born {
                 families.children.entry(parent).or_default().push(child);
             }
@@ -95,7 +119,12 @@ impl Families {
         let found: BTreeSet<Uuid> = members.iter().map(|one| one.id).collect();
         for id in ids.iter().filter(|id| !found.contains(id)) {
             self.absent.insert(*id);
-            members.extend(shelf.entries.get(id).map(|entry| entry.described.member.clone()));
+            members.extend(
+                shelf
+                    .entries
+                    .get(id)
+                    .map(|entry| entry.described.member.clone()),
+            );
         }
         Ok(members)
     }
@@ -117,7 +146,11 @@ impl Families {
 
     /// The messages that go with the erased deliveries, and that the filter may not find in the archive.
     pub(super) fn messages_of(&self, verdict: &Verdict) -> Vec<Uuid> {
-        let born = verdict.erased.iter().filter_map(|id| self.children.get(id)).flatten();
+        let born = verdict
+            .erased
+            .iter()
+            .filter_map(|id| self.children.get(id))
+            .flatten();
         born.copied().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
@@ -141,7 +174,11 @@ impl Families {
 
     /// Treats the members that are not in `locked` as busy, because a job can be queued for them at any moment.
     pub(super) fn trust_only(&mut self, locked: &[Uuid]) {
-        for member in self.members.values_mut().filter(|member| !locked.contains(&member.id)) {
+        for member in self
+            .members
+            .values_mut()
+            .filter(|member| !locked.contains(&member.id))
+        {
             (member.busy, member.cancellable) = (true, false);
         }
     }
@@ -153,18 +190,33 @@ impl Families {
             let family = self.descend(*root, |_| true);
             let is_held = family.iter().any(|one| self.held.contains(&one.id));
             // Cancelling a compensation leaves a call undone for ever, so the filter must select it by itself.
-            let gives_way = |one: &Member| cancels && one.cancellable && (one.matches || !one.is_compensation);
+            let gives_way =
+                |one: &Member| cancels && one.cancellable && (one.matches || !one.is_compensation);
             if is_held || family.iter().any(|one| one.busy && !gives_way(one)) {
                 // A descendant that matches the filter is judged and counted when its own turn comes.
-                left.extend(self.descend(*root, |one| !one.matches).iter().map(|one| (one.id, is_held)));
+                left.extend(
+                    self.descend(*root, |one| !one.matches)
+                        .iter()
+                        .map(|one| (one.id, is_held)),
+                );
             } else {
                 erased.extend(family.iter().map(|one| one.id));
             }
         }
         left.retain(|id, _| !erased.contains(id));
         let held = left.values().filter(|is_held| **is_held).count();
-        let cancelled = self.members().filter(|one| one.busy && erased.contains(&one.id)).map(|one| one.id).collect();
-        Verdict { erased, cancelled, held, unfinished: left.len() - held, left }
+        let cancelled = self
+            .members()
+            .filter(|one| one.busy && erased.contains(&one.id))
+            .map(|one| one.id)
+            .collect();
+        Verdict {
+            erased,
+            cancelled,
+            held,
+            unfinished: left.len() - held,
+            left,
+        }
     }
 
     /// Returns `root` and the descendants that can be reached through members that satisfy `passes`.
@@ -174,7 +226,12 @@ impl Families {
         let mut open: Vec<&Member> = self.members.get(&root).into_iter().collect();
         while let Some(member) = open.pop() {
             found.push(member);
-            let children = self.children.get(&member.id).into_iter().flatten().filter_map(|id| self.members.get(id));
+            let children = self
+                .children
+                .get(&member.id)
+                .into_iter()
+                .flatten()
+                .filter_map(|id| self.members.get(id));
             open.extend(children.filter(|child| passes(child) && seen.insert(child.id)));
         }
         found
@@ -197,26 +254,46 @@ impl Families {
         let mut seen: BTreeSet<Uuid> = level.iter().map(|one| one.id).collect();
         loop {
             held.extend(level.iter().filter(|one| one.held).map(|one| one.id));
-            let message = |one: &Member| Some((one.message.as_deref()?.parse::<Uuid>().ok()?, one.id));
+            let message =
+                |one: &Member| Some((one.message.as_deref()?.parse::<Uuid>().ok()?, one.id));
             let messages: BTreeMap<Uuid, Uuid> = level.iter().filter_map(message).collect();
             if messages.is_empty() {
                 break;
             }
             let undoing = level.iter().any(|one| one.is_compensation);
-            let origins = store::origins(&mut *conn, &messages.keys().copied().collect::<Vec<_>>(), undoing).await?;
-            let mut found: Vec<(Uuid, Uuid)> =
-                origins.iter().filter_map(|(parent, message)| Some((*parent, *messages.get(message)?))).collect();
-            for (child, entry) in messages.values().filter_map(|id| shelf.entries.get_key_value(id)) {
+            let origins = store::origins(
+                &mut *conn,
+                &messages.keys().copied().collect::<Vec<_>>(),
+                undoing,
+            )
+            .await?;
+            let mut found: Vec<(Uuid, Uuid)> = origins
+                .iter()
+                .filter_map(|(parent, message)| Some((*parent, *messages.get(message)?)))
+                .collect();
+            for (child, entry) in messages
+                .values()
+                .filter_map(|id| shelf.entries.get_key_value(id))
+            {
                 found.extend(entry.parents.iter().map(|parent| (*parent, *child)));
             }
-            let parents: Vec<Uuid> = found.iter().map(|(parent, _)| *parent).filter(|id| seen.insert(*id)).collect();
+            let parents: Vec<Uuid> = found
+                .iter()
+                .map(|(parent, _)| *parent)
+                .filter(|id| seen.insert(*id))
+                .collect();
             links.extend(found);
             self.ancestors.extend(&parents);
             level = self.read(&mut *conn, scope, &parents, shelf).await?;
         }
         loop {
-            let inherits = |(parent, child): &&(Uuid, Uuid)| held.contains(parent) && !held.contains(child);
-            let heirs: Vec<Uuid> = links.iter().filter(inherits).map(|(_, child)| *child).collect();
+            let inherits =
+                |(parent, child): &&(Uuid, Uuid)| held.contains(parent) && !held.contains(child);
+            let heirs: Vec<Uuid> = links
+                .iter()
+                .filter(inherits)
+                .map(|(_, child)| *child)
+                .collect();
             if heirs.is_empty() {
                 return Ok(held);
             }

@@ -44,12 +44,17 @@ use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::search::lookup::{self, Clue, Lead};
 use hookgate_store::sql::search::scan::{Order, Range};
 use hookgate_store::sql::tenants;
-use hookgate_store::sql::{LaneKey, deliveries, erase as content, ordering_keys, refusals, restored};
+use hookgate_store::sql::{
+    LaneKey, deliveries, erase as content, ordering_keys, refusals, restored,
+};
 pub(super) use plan::plan;
 pub(super) use routes::ask;
 use sql::{NewErasure, RunningErasure};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Args>()],
+};
 
 /// The pause between two rounds while an erasure is running.
 const TICK: Duration = Duration::from_millis(50);
@@ -74,7 +79,10 @@ impl BulkOperation for Erasure {
 /// are never deleted. Transaction: the erasure, its audit record and the cleared labels of idle lanes commit together.
 async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Result<Erasure> {
     let mut request = new.request.clone();
-    if let Some(key) = request.pointer_mut("/filter/ordering_key").filter(|key| !key.is_null()) {
+    if let Some(key) = request
+        .pointer_mut("/filter/ordering_key")
+        .filter(|key| !key.is_null())
+    {
         *key = Value::from("(not kept)");
     }
     let detail = json!({ "request": request, "reason": new.reason, "expected": new.expected });
@@ -83,7 +91,14 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
     let idle = idle_lanes(&mut tx, scope).await?;
     content::unname(&mut tx, &idle).await?;
     let started = sql::insert(&mut tx, scope, new, idle.len()).await?;
-    audit(&mut tx, new.asked_by, "erasure.start", &started.id.to_string(), &detail).await?;
+    audit(
+        &mut tx,
+        new.asked_by,
+        "erasure.start",
+        &started.id.to_string(),
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     Ok(started)
 }
@@ -91,15 +106,40 @@ async fn start(pool: &PgPool, scope: &Scope, new: &NewErasure<'_>) -> sqlx::Resu
 /// Works on the running erasures until the future is dropped.
 pub async fn run(pool: PgPool, keys: Arc<DataKeys>, buckets: Buckets, lookout: Lookout) {
     let advance = |running| advance(&pool, &keys, &buckets, running);
-    bulk::run::<Erasure, _, _>(&pool, sql::RUNNING, (&lookout, &[Sign::Erasures]), TICK, advance).await;
+    bulk::run::<Erasure, _, _>(
+        &pool,
+        sql::RUNNING,
+        (&lookout, &[Sign::Erasures]),
+        TICK,
+        advance,
+    )
+    .await;
 }
 
 /// Erases the next batch of deliveries. If no deliveries remain, cleans the buckets, and then finishes the erasure.
 /// Returns whether the next step can follow at once.
-async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: RunningErasure) -> sqlx::Result<bool> {
-    let range = Range { after: running.cursor, last: running.scope.last };
-    let next = || search(pool, keys, &running.scope, (range, BATCH), Instant::now() + READING);
-    let Some(mut found) = next().await? else { return Ok(true) };
+async fn advance(
+    pool: &PgPool,
+    keys: &DataKeys,
+    buckets: &Buckets,
+    running: RunningErasure,
+) -> sqlx::Result<bool> {
+    let range = Range {
+        after: running.cursor,
+        last: running.scope.last,
+    };
+    let next = || {
+        search(
+            pool,
+            keys,
+            &running.scope,
+            (range, BATCH),
+            Instant::now() + READING,
+        )
+    };
+    let Some(mut found) = next().await? else {
+        return Ok(true);
+    };
     if found.is_last() {
         let (why, goes_on) = match buckets.clean(pool, keys, &running).await? {
             Cleaning::Done => (None, true),
@@ -107,19 +147,29 @@ async fn advance(pool: &PgPool, keys: &DataKeys, buckets: &Buckets, running: Run
             Cleaning::Waiting(why) => (Some(why), false),
             Cleaning::Elsewhere => return Ok(false),
         };
-        query(pool, async |conn| sql::wait_for(conn, running.id, why.as_deref()).await).await?;
+        query(pool, async |conn| {
+            sql::wait_for(conn, running.id, why.as_deref()).await
+        })
+        .await?;
         if why.is_some() {
             return Ok(goes_on);
         }
         // Since the first search, a request may have moved from the bucket log into the database.
-        let Some(again) = next().await? else { return Ok(true) };
+        let Some(again) = next().await? else {
+            return Ok(true);
+        };
         if again.is_last() {
             return finish(pool, keys, &running).await.map(|()| true);
         }
         found = again;
     }
     if running.unfinished {
-        cancel_jobs(pool, &found.families.judge(true).cancelled, &running.asked_by).await?;
+        cancel_jobs(
+            pool,
+            &found.families.judge(true).cancelled,
+            &running.asked_by,
+        )
+        .await?;
     }
     // The keys of handlers are needed to find their lanes.
     stored_keys::read(pool, keys, &found.families.ids()).await?;
@@ -150,8 +200,8 @@ async fn search(
     (range, limit): (Range, i64),
     deadline: Instant,
 ) -> sqlx::Result<Option<Matches>> {
-    let by_key =
-        scope.ordering_key.is_some() || scope.tenant.is_some() && tenants::are_read(&mut *single(pool).await?).await?;
+    let by_key = scope.ordering_key.is_some()
+        || scope.tenant.is_some() && tenants::are_read(&mut *single(pool).await?).await?;
     let reach = match by_key {
         true => stored_keys::reach(&mut *single(pool).await?, range, Order::OldestFirst).await?,
         false => None,
@@ -161,9 +211,19 @@ async fn search(
         return Ok(None);
     }
     let clue = Clue::of(scope.ids.as_deref(), scope.ordering_key.as_deref(), None);
-    let lead = Lead::of(&mut *single(pool).await?, clue, scope.source, scope.tenant.as_deref()).await?;
+    let lead = Lead::of(
+        &mut *single(pool).await?,
+        clue,
+        scope.source,
+        scope.tenant.as_deref(),
+    )
+    .await?;
     // Where most candidates match, more than `limit` of them would be found again in the next step.
-    let most = if scope.event.is_none() && (lead.sources.is_some() || by_key) { limit } else { EXAMINED };
+    let most = if scope.event.is_none() && (lead.sources.is_some() || by_key) {
+        limit
+    } else {
+        EXAMINED
+    };
     let mut has_read = false;
     loop {
         let mut tx = begin(pool).await?;
@@ -174,7 +234,11 @@ async fn search(
         tx.commit().await?;
         // A delivery with unread keys counts as held. Read its keys, and look again.
         if has_read || !stored_keys::read(pool, keys, &families.held()).await? {
-            let end = if ids.len() as i64 == limit { ids.last().copied() } else { window.end.or(reach) };
+            let end = if ids.len() as i64 == limit {
+                ids.last().copied()
+            } else {
+                window.end.or(reach)
+            };
             return Ok(Some(Matches { ids, families, end }));
         }
         has_read = true;
@@ -189,7 +253,10 @@ async fn search(
 /// finish or undo them.
 async fn cancel_jobs(pool: &PgPool, ids: &[Uuid], actor: &str) -> sqlx::Result<()> {
     for &id in ids {
-        let jobs = JobFilter { delivery: Some(id), ..JobFilter::default() };
+        let jobs = JobFilter {
+            delivery: Some(id),
+            ..JobFilter::default()
+        };
         let cancelled = cancel(pool, &jobs, Some("the delivery is erased"), actor).await;
         // Only a database error is possible. The other errors of `cancel` report an unknown handler or source, and this
         // call names neither.
@@ -248,11 +315,19 @@ async fn erase_locked(
 
 /// Returns the lanes that any handler may have for these keys, which are given for each source. A lane's label
 /// shows the ordering key, so the label must be erased too.
-async fn lanes(conn: &mut PgConnection, keys: &BTreeMap<i32, Vec<String>>) -> sqlx::Result<Vec<LaneKey>> {
+async fn lanes(
+    conn: &mut PgConnection,
+    keys: &BTreeMap<i32, Vec<String>>,
+) -> sqlx::Result<Vec<LaneKey>> {
     let mut lanes = Vec::new();
     let sources: Vec<i32> = keys.keys().copied().collect();
     for (subscription, source) in sql::subscriptions_of(conn, &sources).await? {
-        lanes.extend(keys.get(&source).into_iter().flatten().map(|key| lane(subscription, Some(key)).0));
+        lanes.extend(
+            keys.get(&source)
+                .into_iter()
+                .flatten()
+                .map(|key| lane(subscription, Some(key)).0),
+        );
     }
     lanes.extend(tenants::lanes(conn, &lanes).await?);
     Ok(lanes)
@@ -268,7 +343,10 @@ async fn idle_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<
     let subscriptions = sql::subscriptions_in(conn, scope, LOOKED_UP + 1).await?;
     let lanes = match &scope.ordering_key {
         Some(key) if subscriptions.len() <= LOOKED_UP && !tenants::are_read(conn).await? => {
-            subscriptions.into_iter().map(|id| lane(id, Some(key)).0).collect()
+            subscriptions
+                .into_iter()
+                .map(|id| lane(id, Some(key)).0)
+                .collect()
         }
         _ => sql::named_lanes(conn, scope).await?,
     };
@@ -285,7 +363,9 @@ async fn resume_abandoned(pool: &PgPool, running: &RunningErasure) -> sqlx::Resu
     let abandoned = sql::abandoned_lanes(&mut *single(pool).await?, &running.scope).await?;
     for key in &abandoned {
         // The only other error is that the lane is gone.
-        if let Err(LaneError::Database(error)) = act(pool, key, LaneAction::Resume, &running.asked_by).await {
+        if let Err(LaneError::Database(error)) =
+            act(pool, key, LaneAction::Resume, &running.asked_by).await
+        {
             return Err(error);
         }
     }
@@ -315,7 +395,11 @@ async fn finish(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sql
         if !sql::is_current(&mut tx, running).await? {
             return Ok(());
         }
-        let messages = if running.unfinished { content::messages(&mut tx, &running.scope, OUTBOX).await? } else { 0 };
+        let messages = if running.unfinished {
+            content::messages(&mut tx, &running.scope, OUTBOX).await?
+        } else {
+            0
+        };
         let (_, held) = content::count_refusals(&mut tx, &running.scope).await?;
         sql::tally_rest(&mut tx, running.id, 0, messages, Some(held)).await?;
         sql::extend_reach(&mut tx, running.id, running.cursor, None).await?;

@@ -22,9 +22,16 @@ pub(crate) async fn plan(
     unfinished: bool,
     limit: Duration,
 ) -> sqlx::Result<Option<ErasurePlan>> {
-    let Operator { pool, data_keys: keys, .. } = operator;
+    let Operator {
+        pool,
+        data_keys: keys,
+        ..
+    } = operator;
     let settings = operator.settings();
-    stored_keys::read_refusals(pool, keys, None, |source: &str| settings.configured.provider_of(source)).await?;
+    stored_keys::read_refusals(pool, keys, None, |source: &str| {
+        settings.configured.provider_of(source)
+    })
+    .await?;
     let deadline = Instant::now() + limit;
     let mut range = scope.range();
     let mut plan = ErasurePlan::default();
@@ -32,7 +39,9 @@ pub(crate) async fn plan(
     let mut ahead = BTreeSet::new();
     let mut messages = BTreeSet::new();
     loop {
-        let Some(mut found) = search(pool, keys, scope, (range, EXAMINED), deadline).await? else { return Ok(None) };
+        let Some(mut found) = search(pool, keys, scope, (range, EXAMINED), deadline).await? else {
+            return Ok(None);
+        };
         found.families.leave_out(&ahead);
         let verdict = found.families.judge(unfinished);
         plan.deliveries += verdict.erased.len() as i64;
@@ -40,7 +49,13 @@ pub(crate) async fn plan(
         plan.left_unfinished += verdict.unfinished as i64;
         plan.held += verdict.held as i64;
         messages.extend(found.families.messages_of(&verdict));
-        let times = || found.families.members().filter(|one| one.matches).map(|one| one.received_at);
+        let times = || {
+            found
+                .families
+                .members()
+                .filter(|one| one.matches)
+                .map(|one| one.received_at)
+        };
         plan.oldest = plan.oldest.into_iter().chain(times()).min();
         plan.newest = plan.newest.into_iter().chain(times()).max();
         let Some(end) = found.end else { break };
@@ -52,7 +67,14 @@ pub(crate) async fn plan(
         range.after = end;
     }
     let reach = (pool, &**keys, settings.configured.archive.as_ref());
-    archive::count(reach, (scope, unfinished), messages, deadline.into(), &mut plan).await?;
+    archive::count(
+        reach,
+        (scope, unfinished),
+        messages,
+        deadline.into(),
+        &mut plan,
+    )
+    .await?;
     let (proxied, held_proxied, is_all) = proxied::count(pool, keys, scope, deadline).await?;
     plan.proxied = proxied;
     plan.held_proxied = held_proxied;
@@ -64,7 +86,8 @@ pub(crate) async fn plan(
         plan.messages = content::count_messages(&mut tx, scope, OUTBOX).await?;
     }
     plan.lanes = idle_lanes(&mut tx, scope).await?.len() as i64;
-    plan.leaves_proxied = !proxied::may_select(scope) && hookgate_proxy::sql::proxy_keys::any(&mut tx).await?;
+    plan.leaves_proxied =
+        !proxied::may_select(scope) && hookgate_proxy::sql::proxy_keys::any(&mut tx).await?;
     plan.leaves_sources = renames::other_names(&mut tx, scope.source).await?;
     tx.commit().await?;
     Ok(Some(plan))

@@ -36,26 +36,54 @@ pub(super) fn may_select(scope: &Scope) -> bool {
     scope.source.is_none() && scope.tenant.is_none() && scope.event.is_none() && scope.ids.is_none()
 }
 
-async fn select(conn: &mut PgConnection, keys: &DataKeys, scope: &Scope, at: (Table, Uuid)) -> sqlx::Result<Selected> {
+async fn select(
+    conn: &mut PgConnection,
+    keys: &DataKeys,
+    scope: &Scope,
+    at: (Table, Uuid),
+) -> sqlx::Result<Selected> {
     let query = "\
          select source, event, ordering_key, ids, after, last, tenant from hookgate.legal_holds where released_at is null";
     let mut holds: Vec<Scope> = sql!(query).all(conn).await?;
     holds.retain(may_select);
     let page = store::page(conn, at.0, at.1, PAGE).await?;
-    let mut selected = Selected { next: page.last().map(|row| row.id), ..Selected::default() };
+    let mut selected = Selected {
+        next: page.last().map(|row| row.id),
+        ..Selected::default()
+    };
     for mut row in page {
         let id = first_id_at(row.received_at);
         let is_in_time = |scope: &Scope| scope.after <= id && id <= scope.last;
         if !is_in_time(scope) {
             continue;
         }
-        let mut content =
-            opened(conn, keys, row.sealed_as, row.text.take(), row.bytes.take(), at.0 == Table::Keys).await?;
+        let mut content = opened(
+            conn,
+            keys,
+            row.sealed_as,
+            row.text.take(),
+            row.bytes.take(),
+            at.0 == Table::Keys,
+        )
+        .await?;
         content.extend(
-            opened(conn, keys, row.key.unwrap_or_default(), row.location.take(), row.answer.take(), true).await?,
+            opened(
+                conn,
+                keys,
+                row.key.unwrap_or_default(),
+                row.location.take(),
+                row.answer.take(),
+                true,
+            )
+            .await?,
         );
-        let covers =
-            |scope: &Scope| is_in_time(scope) && scope.ordering_key.as_ref().is_none_or(|key| has(&content, key));
+        let covers = |scope: &Scope| {
+            is_in_time(scope)
+                && scope
+                    .ordering_key
+                    .as_ref()
+                    .is_none_or(|key| has(&content, key))
+        };
         match covers(scope) {
             true if holds.iter().any(covers) => selected.held += 1,
             true => selected.free.push(row),
@@ -83,7 +111,11 @@ async fn opened(
         },
         None => Vec::new(),
     };
-    let bytes = if is_response { without_counters(&bytes) } else { bytes };
+    let bytes = if is_response {
+        without_counters(&bytes)
+    } else {
+        bytes
+    };
     Ok([text.unwrap_or_default().into_bytes(), bytes, Vec::new()].join(&b'\n'))
 }
 
@@ -93,11 +125,18 @@ fn without_counters(response: &[u8]) -> Vec<u8> {
     let may_name = |line: &&[u8]| {
         let line = String::from_utf8_lossy(line);
         let name = line.split(':').next().unwrap_or_default();
-        !["limit", "length", "time", "date", "expires", "modified", "cache", "security", "version"]
-            .iter()
-            .any(|it| name.contains(it))
+        ![
+            "limit", "length", "time", "date", "expires", "modified", "cache", "security",
+            "version",
+        ]
+        .iter()
+        .any(|it| name.contains(it))
     };
-    let head: Vec<_> = lines.by_ref().take_while(|line| *line != b"\n").filter(may_name).collect();
+    let head: Vec<_> = lines
+        .by_ref()
+        .take_while(|line| *line != b"\n")
+        .filter(may_name)
+        .collect();
     head.into_iter().chain(lines).flatten().copied().collect()
 }
 
@@ -106,18 +145,28 @@ fn without_counters(response: &[u8]) -> Vec<u8> {
 fn has(content: &[u8], key: &str) -> bool {
     fn goes_on(mut beside: impl Iterator<Item = char> + Clone, key: &str) -> bool {
         let mut next = beside.clone();
-        let is_in_a_date = matches!((next.next(), next.next()), (Some('-' | ':'), Some('0'..='9')));
+        let is_in_a_date = matches!(
+            (next.next(), next.next()),
+            (Some('-' | ':'), Some('0'..='9'))
+        );
         is_in_a_date && key.len() <= 4 && key.bytes().all(|it| it.is_ascii_digit())
-            || beside.find(|it| !matches!(it, '.' | '@')).is_some_and(|it| it.is_alphanumeric() || it == '_')
+            || beside
+                .find(|it| !matches!(it, '.' | '@'))
+                .is_some_and(|it| it.is_alphanumeric() || it == '_')
     }
     let is_in = |text: &str| {
         let mut places = text.match_indices(key).map(|(at, _)| at);
-        places.any(|at| !goes_on(text[..at].chars().rev(), key) && !goes_on(text[at + key.len()..].chars(), key))
+        places.any(|at| {
+            !goes_on(text[..at].chars().rev(), key) && !goes_on(text[at + key.len()..].chars(), key)
+        })
     };
     let text = String::from_utf8_lossy(content);
     // The start of a body is stored as a string in JSON, and so is escaped twice.
     let once = unescaped(&text);
-    is_in(&text) || is_in(&once) || is_in(&unescaped(&once)) || is_in(&percent_decode(content).decode_utf8_lossy())
+    is_in(&text)
+        || is_in(&once)
+        || is_in(&unescaped(&once))
+        || is_in(&percent_decode(content).decode_utf8_lossy())
 }
 
 /// Resolves the escapes of JSON, in a text that need not be JSON.
@@ -127,9 +176,16 @@ fn unescaped(mut text: &str) -> String {
         plain += &text[..at];
         // Two characters, six, or a pair of surrogates.
         let read = |length: usize| {
-            Some((serde_json::from_str::<String>(&format!("\"{}\"", text.get(at..at + length)?)).ok()?, length))
+            Some((
+                serde_json::from_str::<String>(&format!("\"{}\"", text.get(at..at + length)?))
+                    .ok()?,
+                length,
+            ))
         };
-        let (character, length) = [2, 6, 12].into_iter().find_map(read).unwrap_or(("\\".to_owned(), 1));
+        let (character, length) = [2, 6, 12]
+            .into_iter()
+            .find_map(read)
+            .unwrap_or(("\\".to_owned(), 1));
         plain += &character;
         text = &text[at + length..];
     }
@@ -144,7 +200,10 @@ pub(super) async fn count(
     deadline: Instant,
 ) -> sqlx::Result<(i64, i64, bool)> {
     let (mut free, mut held) = (0, 0);
-    for table in [Table::Holds, Table::Keys].into_iter().filter(|_| may_select(scope)) {
+    for table in [Table::Holds, Table::Keys]
+        .into_iter()
+        .filter(|_| may_select(scope))
+    {
         let mut next = Some(Uuid::nil());
         while let Some(after) = next {
             let selected = select(&mut *single(pool).await?, keys, scope, (table, after)).await?;
@@ -161,9 +220,16 @@ pub(super) async fn count(
 
 /// A request that waits for approval is rejected, since nobody could see what they approve. Transaction: each page
 /// commits together with its count.
-pub(super) async fn erase(pool: &PgPool, keys: &DataKeys, running: &RunningErasure) -> sqlx::Result<()> {
+pub(super) async fn erase(
+    pool: &PgPool,
+    keys: &DataKeys,
+    running: &RunningErasure,
+) -> sqlx::Result<()> {
     let mut held = 0;
-    for table in [Table::Holds, Table::Keys].into_iter().filter(|_| may_select(&running.scope)) {
+    for table in [Table::Holds, Table::Keys]
+        .into_iter()
+        .filter(|_| may_select(&running.scope))
+    {
         let mut next = Some(Uuid::nil());
         while let Some(after) = next {
             let mut tx = begin(pool).await?;
@@ -177,7 +243,9 @@ pub(super) async fn erase(pool: &PgPool, keys: &DataKeys, running: &RunningErasu
             if !ids.is_empty() || selected.held > 0 {
                 store::erase(&mut tx, table, &ids).await?;
                 let query = "update hookgate.erasures set proxied = proxied + $2, held_proxied = $3 where id = $1";
-                sql!(query, running.id, ids.len() as i64, held).run(&mut tx).await?;
+                sql!(query, running.id, ids.len() as i64, held)
+                    .run(&mut tx)
+                    .await?;
             }
             tx.commit().await?;
             next = selected.next;
@@ -190,16 +258,32 @@ pub(super) async fn erase(pool: &PgPool, keys: &DataKeys, running: &RunningErasu
 mod tests {
     #[test]
     fn a_key_is_found_as_a_word_of_its_own() {
-        for content in [r#"{"customer":"cus_1"}"#, "/customers/cus_1/cards", "cus_10 cus_1-refund", "a=cus%5F1&b"] {
+        for content in [
+            r#"{"customer":"cus_1"}"#,
+            "/customers/cus_1/cards",
+            "cus_10 cus_1-refund",
+            "a=cus%5F1&b",
+        ] {
             assert!(super::has(content.as_bytes(), "cus_1"), "{content}");
         }
         for content in [r#""for\nM\u00fcller.""#, r#""\"M\\u00fcller\"""#] {
             assert!(super::has(content.as_bytes(), "Müller"), "{content}");
         }
-        let response =
-            super::without_counters(b"x-ratelimit-limit:50\nx-user:7\n\n{\"limit\":8,\"at\":\"2026-12-31\"}");
-        assert_eq!(["50", "7", "8", "12"].map(|key| super::has(&response, key)), [false, true, true, false]);
-        for content in ["cus_10", "focus_1", "cus_1_a", "jo.cus_1", "cus_1@x.test", ""] {
+        let response = super::without_counters(
+            b"x-ratelimit-limit:50\nx-user:7\n\n{\"limit\":8,\"at\":\"2026-12-31\"}",
+        );
+        assert_eq!(
+            ["50", "7", "8", "12"].map(|key| super::has(&response, key)),
+            [false, true, true, false]
+        );
+        for content in [
+            "cus_10",
+            "focus_1",
+            "cus_1_a",
+            "jo.cus_1",
+            "cus_1@x.test",
+            "",
+        ] {
             assert!(!super::has(content.as_bytes(), "cus_1"), "{content}");
         }
     }

@@ -6,7 +6,8 @@ use super::api::{Erasure, ErasurePlan, ErasureRequest};
 use super::sql::{self, NewErasure};
 use crate::api::confirmation::reason;
 use crate::api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator, OperatorState, Path, Role, Routes,
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, Operator, OperatorState, Path,
+    Role, Routes,
 };
 use crate::features::bulk::{self, Control, Started};
 use crate::features::filter::{COUNTING, end_of_arrived};
@@ -56,22 +57,48 @@ pub(in crate::features) async fn ask(
              if a handler's `ordering_key` is new",
         ));
     };
-    let caveat = operator.settings().configured.erasure_caveat.map(str::to_owned);
+    let caveat = operator
+        .settings()
+        .configured
+        .erasure_caveat
+        .map(str::to_owned);
     if asked.plan {
         if let Some(log) = &operator.receiving.logs.bucket {
-            let counted =
-                tokio::time::timeout(COUNTING, super::bucket_log::count(&operator.pool, log, &scope, &mut plan));
+            let counted = tokio::time::timeout(
+                COUNTING,
+                super::bucket_log::count(&operator.pool, log, &scope, &mut plan),
+            );
             counted.await.map_err(|_| {
-                ApiError::Conflict("the intake log has set aside too much to count in 20 s; retry or discard it".into())
+                ApiError::Conflict(
+                    "the intake log has set aside too much to count in 20 s; retry or discard it"
+                        .into(),
+                )
             })??;
         }
         return Ok(Started::Planned(ErasurePlan { caveat, ..plan }));
     }
     let expected = plan.confirmed(&asked.filter, asked.count)?;
-    let new = NewErasure { asked_by: actor, reason, request: &request, unfinished, expected };
-    Ok(Started::New(Erasure { caveat, ..super::start(&operator.pool, &scope, &new).await? }))
+    let new = NewErasure {
+        asked_by: actor,
+        reason,
+        request: &request,
+        unfinished,
+        expected,
+    };
+    Ok(Started::New(Erasure {
+        caveat,
+        ..super::start(&operator.pool, &scope, &new).await?
+    }))
 }
 
-async fn cancel(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<Erasure> {
-    bulk::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| json!({})).await.map(Json)
+async fn cancel(
+    operator: OperatorState,
+    caller: Caller,
+    Path(Number(id)): Path<Number>,
+) -> JsonResult<Erasure> {
+    bulk::control(&operator.pool, id, Control::Cancel, &caller.name, |_, _| {
+        json!({})
+    })
+    .await
+    .map(Json)
 }

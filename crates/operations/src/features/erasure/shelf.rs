@@ -58,7 +58,11 @@ pub(super) struct Reading<'a> {
 
 impl Reading<'_> {
     /// Reads the objects that have the roots, and returns the roots' ids.
-    pub(super) async fn roots(self, shelf: &mut Shelf, roots: &Roots) -> Result<Vec<Uuid>, ArchiveError> {
+    pub(super) async fn roots(
+        self,
+        shelf: &mut Shelf,
+        roots: &Roots,
+    ) -> Result<Vec<Uuid>, ArchiveError> {
         match roots {
             Roots::Matches(object) => {
                 self.add(shelf, object).await?;
@@ -71,29 +75,46 @@ impl Reading<'_> {
             }
             Roots::Debts(source, ids) => {
                 self.add_covering(shelf, Some(source), ids).await?;
-                Ok(ids.iter().copied().filter(|id| shelf.entries.contains_key(id)).collect())
+                Ok(ids
+                    .iter()
+                    .copied()
+                    .filter(|id| shelf.entries.contains_key(id))
+                    .collect())
             }
         }
     }
 
     /// Reads the families of `roots`, wherever their members are.
-    pub(super) async fn families(self, shelf: &mut Shelf, roots: &[Uuid]) -> Result<Families, ArchiveError> {
+    pub(super) async fn families(
+        self,
+        shelf: &mut Shelf,
+        roots: &[Uuid],
+    ) -> Result<Families, ArchiveError> {
         loop {
             let mut tx = begin(self.pool).await?;
             ordering_keys::without_jit(&mut tx).await?;
             let families = Families::with(&mut tx, self.scope, roots, shelf).await?;
             tx.commit().await?;
             let known = shelf.objects.len();
-            self.add_covering(shelf, Some(OUTBOX), &families.descendants()).await?;
-            self.add_covering(shelf, None, &families.absent_ancestors()).await?;
+            self.add_covering(shelf, Some(OUTBOX), &families.descendants())
+                .await?;
+            self.add_covering(shelf, None, &families.absent_ancestors())
+                .await?;
             // A delivery with unread keys counts as held. Read its keys, and look again.
-            if shelf.objects.len() == known && !stored_keys::read(self.pool, self.keys, &families.held()).await? {
+            if shelf.objects.len() == known
+                && !stored_keys::read(self.pool, self.keys, &families.held()).await?
+            {
                 return Ok(families);
             }
         }
     }
 
-    async fn add_covering(self, shelf: &mut Shelf, source: Option<&str>, ids: &[Uuid]) -> Result<(), ArchiveError> {
+    async fn add_covering(
+        self,
+        shelf: &mut Shelf,
+        source: Option<&str>,
+        ids: &[Uuid],
+    ) -> Result<(), ArchiveError> {
         let objects = covering(&mut *single(self.pool).await?, source, ids).await?;
         for object in objects {
             self.add(shelf, &object).await?;
@@ -102,10 +123,14 @@ impl Reading<'_> {
     }
 
     async fn add(self, shelf: &mut Shelf, object: &Object) -> Result<(), ArchiveError> {
-        if shelf.objects.contains_key(&object.id) || object.contents.erased == object.contents.deliveries {
+        if shelf.objects.contains_key(&object.id)
+            || object.contents.erased == object.contents.deliveries
+        {
             return Ok(());
         }
-        let Some((object, mut records)) = read(self.pool, self.archive, object).await? else { return Ok(()) };
+        let Some((object, mut records)) = read(self.pool, self.archive, object).await? else {
+            return Ok(());
+        };
         records.retain(|record| record.erased_at.is_none());
         let range = (object.contents.first_id, object.contents.last_id);
         for records in records.chunks(DESCRIBED) {
@@ -114,13 +139,25 @@ impl Reading<'_> {
             let columns = self.columns(&mut tx, records).await?;
             for described in archived::describe(&mut tx, &columns, self.scope, range).await? {
                 let id = described.member.id;
-                let Some(record) = position(records, id).and_then(|at| records.get(at)) else { continue };
+                let Some(record) = position(records, id).and_then(|at| records.get(at)) else {
+                    continue;
+                };
                 let (children, parents) = (record.children.clone(), record.parents.clone());
-                shelf.entries.insert(id, Shelved { described, children, parents });
+                shelf.entries.insert(
+                    id,
+                    Shelved {
+                        described,
+                        children,
+                        parents,
+                    },
+                );
             }
             tx.commit().await?;
         }
-        shelf.objects.insert(object.id, (object, records.iter().map(|record| record.id).collect()));
+        shelf.objects.insert(
+            object.id,
+            (object, records.iter().map(|record| record.id).collect()),
+        );
         Ok(())
     }
 
@@ -136,20 +173,32 @@ impl Reading<'_> {
         };
         let mut all: Value = records.iter().map(columns).collect();
         let holds = legal_hold::counts(conn).await?;
-        if self.scope.ordering_key.is_none() && self.scope.tenant.is_none() && holds.made == holds.released
+        if self.scope.ordering_key.is_none()
+            && self.scope.tenant.is_none()
+            && holds.made == holds.released
             || !ordering_keys::are_defined(conn).await?
         {
             return Ok(all);
         }
         for unread in archived::unread(conn, &all).await? {
-            let Some((at, record)) = position(records, unread.id).and_then(|at| Some((at, records.get(at)?))) else {
+            let Some((at, record)) =
+                position(records, unread.id).and_then(|at| Some((at, records.get(at)?)))
+            else {
                 continue;
             };
             let (target, headers, body) = self.request(conn, record).await?;
-            let received = RequestParts { method: &record.method, target: &target, headers: &headers, body: &body };
+            let received = RequestParts {
+                method: &record.method,
+                target: &target,
+                headers: &headers,
+                body: &body,
+            };
             let events = record.batch.as_ref().and_then(Value::as_array);
-            let pointers = events.map_or(vec![None], |all| all.iter().map(|event| event["pointer"].as_str()).collect());
-            let found = stored_keys::of_request(received, &record.provider, &pointers, &unread.places);
+            let pointers = events.map_or(vec![None], |all| {
+                all.iter().map(|event| event["pointer"].as_str()).collect()
+            });
+            let found =
+                stored_keys::of_request(received, &record.provider, &pointers, &unread.places);
             for (place, keys) in found.as_object().into_iter().flatten() {
                 all[at]["handler_keys"][place] = keys.clone();
             }
@@ -160,13 +209,26 @@ impl Reading<'_> {
     }
 
     /// A record's target, headers and body. They are empty if their data key is gone, so that nobody can read them.
-    async fn request(self, conn: &mut PgConnection, record: &Record) -> sqlx::Result<(String, Vec<u8>, Vec<u8>)> {
+    async fn request(
+        self,
+        conn: &mut PgConnection,
+        record: &Record,
+    ) -> sqlx::Result<(String, Vec<u8>, Vec<u8>)> {
         let request = record.request();
         let Some(data_key) = request.data_key else {
             return Ok((record.target.clone(), request.headers, request.body));
         };
-        let Some((_, cipher)) = cipher_of(conn, self.keys, record).await? else { return Ok(Default::default()) };
-        Ok(cipher.open_request(record.id, &SealedRequest { data_key, head: request.headers, body: request.body })?)
+        let Some((_, cipher)) = cipher_of(conn, self.keys, record).await? else {
+            return Ok(Default::default());
+        };
+        Ok(cipher.open_request(
+            record.id,
+            &SealedRequest {
+                data_key,
+                head: request.headers,
+                body: request.body,
+            },
+        )?)
     }
 }
 
@@ -179,15 +241,31 @@ impl Shelf {
     /// The objects that have any of these deliveries, each with those that it has. Messages come before the deliveries
     /// that published them, because they can be found only as long as those are not erased.
     pub(super) fn homes(&self, ids: &BTreeSet<Uuid>) -> Vec<(&Object, Vec<Uuid>)> {
-        let among = |all: &[Uuid]| all.iter().copied().filter(|id| ids.contains(id)).collect::<Vec<_>>();
-        let mut homes: Vec<_> = self.objects.values().map(|(object, all)| (object, among(all))).collect();
+        let among = |all: &[Uuid]| {
+            all.iter()
+                .copied()
+                .filter(|id| ids.contains(id))
+                .collect::<Vec<_>>()
+        };
+        let mut homes: Vec<_> = self
+            .objects
+            .values()
+            .map(|(object, all)| (object, among(all)))
+            .collect();
         homes.retain(|(_, ids)| !ids.is_empty());
-        homes.sort_by_key(|(object, _)| (object.place.source != OUTBOX, std::cmp::Reverse(object.contents.first_id)));
+        homes.sort_by_key(|(object, _)| {
+            (
+                object.place.source != OUTBOX,
+                std::cmp::Reverse(object.contents.first_id),
+            )
+        });
         homes
     }
 
     /// The entry of a delivery that is in the archive, and not in Postgres.
     pub(super) fn only_archived(&self, id: &Uuid) -> Option<&Shelved> {
-        self.entries.get(id).filter(|entry| !entry.described.is_stored)
+        self.entries
+            .get(id)
+            .filter(|entry| !entry.described.is_stored)
     }
 }

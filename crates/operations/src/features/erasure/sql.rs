@@ -57,14 +57,35 @@ pub(super) async fn insert(
                  case when $7 is not null or (select is_template from hookgate.sources where id = $1) then $5::uuid end)
          returning {COLUMNS}"
     );
-    let NewErasure { asked_by, reason, request, unfinished, expected } = new;
-    sql!(AssertSqlSafe(query), scope, asked_by, reason, request, unfinished, expected, lanes as i64).one(conn).await
+    let NewErasure {
+        asked_by,
+        reason,
+        request,
+        unfinished,
+        expected,
+    } = new;
+    sql!(
+        AssertSqlSafe(query),
+        scope,
+        asked_by,
+        reason,
+        request,
+        unfinished,
+        expected,
+        lanes as i64
+    )
+    .one(conn)
+    .await
 }
 
 /// Returns the running erasure that was started with an identical request, if there is one.
-pub(super) async fn same(conn: &mut PgConnection, request: &Value) -> sqlx::Result<Option<Erasure>> {
-    let query =
-        format!("select {COLUMNS} from hookgate.erasures where state = 'running' and request = $1 order by id limit 1");
+pub(super) async fn same(
+    conn: &mut PgConnection,
+    request: &Value,
+) -> sqlx::Result<Option<Erasure>> {
+    let query = format!(
+        "select {COLUMNS} from hookgate.erasures where state = 'running' and request = $1 order by id limit 1"
+    );
     sql!(AssertSqlSafe(query), request).optional(conn).await
 }
 
@@ -88,39 +109,79 @@ pub(super) const RUNNING: &str = "
 
 /// Locks the erasure. Returns `false` if deliveries have been recorded late in its range since it was read, so that the
 /// step's search may have missed them.
-pub(super) async fn is_current(tx: &mut PgConnection, running: &RunningErasure) -> sqlx::Result<bool> {
+pub(super) async fn is_current(
+    tx: &mut PgConnection,
+    running: &RunningErasure,
+) -> sqlx::Result<bool> {
     let query = "select rescans from hookgate.erasures where id = $1 for no key update";
     Ok(sql!(query, running.id).optional_value(tx).await? == Some(running.rescans))
 }
 
 /// Lets the cursor of a tenant's or template's erasure move from `from` to `to`, or with `None` lets the erasure end.
 /// Call it in the transaction that moves the cursor.
-pub(super) async fn extend_reach(tx: &mut PgConnection, id: i64, from: Uuid, to: Option<Uuid>) -> sqlx::Result<()> {
+pub(super) async fn extend_reach(
+    tx: &mut PgConnection,
+    id: i64,
+    from: Uuid,
+    to: Option<Uuid>,
+) -> sqlx::Result<()> {
     let query = "\
          update hookgate.erasures set reach = $3
           where id = $1 and cursor = $2 and state = 'running' and reach is not null";
-    sql!(query, id, from, to.unwrap_or(Uuid::max())).run(tx).await
+    sql!(query, id, from, to.unwrap_or(Uuid::max()))
+        .run(tx)
+        .await
 }
 
 /// Returns the id and the source of each subscription of these sources.
-pub(super) async fn subscriptions_of(conn: &mut PgConnection, sources: &[i32]) -> sqlx::Result<Vec<(i32, i32)>> {
-    sql!("select id, source from hookgate.subscriptions where source = any($1)", sources).all(conn).await
+pub(super) async fn subscriptions_of(
+    conn: &mut PgConnection,
+    sources: &[i32],
+) -> sqlx::Result<Vec<(i32, i32)>> {
+    sql!(
+        "select id, source from hookgate.subscriptions where source = any($1)",
+        sources
+    )
+    .all(conn)
+    .await
 }
 
 /// Returns the ids of up to `limit` subscriptions of the scope's sources.
-pub(super) async fn subscriptions_in(conn: &mut PgConnection, scope: &Scope, limit: usize) -> sqlx::Result<Vec<i32>> {
-    let of_source = if scope.source.is_some() { "(s.id = $1 or s.template = $1)" } else { "$1::int is null" };
-    let of_tenant = if scope.tenant.is_some() { "s.tenant = $2" } else { "$2::text is null" };
+pub(super) async fn subscriptions_in(
+    conn: &mut PgConnection,
+    scope: &Scope,
+    limit: usize,
+) -> sqlx::Result<Vec<i32>> {
+    let of_source = if scope.source.is_some() {
+        "(s.id = $1 or s.template = $1)"
+    } else {
+        "$1::int is null"
+    };
+    let of_tenant = if scope.tenant.is_some() {
+        "s.tenant = $2"
+    } else {
+        "$2::text is null"
+    };
     let query = format!(
         "select u.id from hookgate.sources s
           cross join lateral (select id from hookgate.subscriptions where source = s.id offset 0) u
           where {of_source} and {of_tenant} limit $3"
     );
-    sql!(AssertSqlSafe(query), scope.source, &scope.tenant, limit as i64).values(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        scope.source,
+        &scope.tenant,
+        limit as i64
+    )
+    .values(conn)
+    .await
 }
 
 /// Returns the lanes of the scope's sources that show its key, or without one any key. It reads every lane.
-pub(super) async fn named_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<LaneKey>> {
+pub(super) async fn named_lanes(
+    conn: &mut PgConnection,
+    scope: &Scope,
+) -> sqlx::Result<Vec<LaneKey>> {
     let query = format!(
         "select l.lane from (select lane, subscription from hookgate.lanes
                               where label not in ('', $1) and label = coalesce($2::text, label) and {} offset 0) l
@@ -128,11 +189,22 @@ pub(super) async fn named_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx:
         serves(("subscription", "tenant_key"), "$4::text"),
         selects("(select u.source from hookgate.subscriptions u where u.id = l.subscription)", "$3::int", "null::text")
     );
-    sql!(AssertSqlSafe(query), NO_KEY, &scope.ordering_key, scope.source, &scope.tenant).values(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        NO_KEY,
+        &scope.ordering_key,
+        scope.source,
+        &scope.tenant
+    )
+    .values(conn)
+    .await
 }
 
 /// Returns the stopped lanes of the scope's deleted endpoints that have no jobs but erased ones.
-pub(super) async fn abandoned_lanes(conn: &mut PgConnection, scope: &Scope) -> sqlx::Result<Vec<LaneKey>> {
+pub(super) async fn abandoned_lanes(
+    conn: &mut PgConnection,
+    scope: &Scope,
+) -> sqlx::Result<Vec<LaneKey>> {
     let query = format!(
         "select l.lane from hookgate.lanes l
            join hookgate.subscriptions u on u.id = l.subscription
@@ -142,25 +214,40 @@ pub(super) async fn abandoned_lanes(conn: &mut PgConnection, scope: &Scope) -> s
             and not exists (select from hookgate.jobs j where j.home = l.lane)",
         selects("u.source", "$1::int", "$2::text")
     );
-    sql!(AssertSqlSafe(query), scope.source, &scope.tenant).values(conn).await
+    sql!(AssertSqlSafe(query), scope.source, &scope.tenant)
+        .values(conn)
+        .await
 }
 
 /// Stores what the erasure waits for, if that has changed.
-pub(super) async fn wait_for(conn: &mut PgConnection, id: i64, what: Option<&str>) -> sqlx::Result<()> {
+pub(super) async fn wait_for(
+    conn: &mut PgConnection,
+    id: i64,
+    what: Option<&str>,
+) -> sqlx::Result<()> {
     let query = "update hookgate.erasures set waits_for = $2 where id = $1 and waits_for is distinct from $2";
     sql!(query, id, what).run(conn).await
 }
 
 /// Adds to the number of requests that were deleted from what the bucket log has set aside. Returns `false` if the
 /// erasure no longer runs. Locks its row, so that two gateways do not count the same request.
-pub(super) async fn tally_set_aside(conn: &mut PgConnection, id: i64, requests: i64) -> sqlx::Result<bool> {
+pub(super) async fn tally_set_aside(
+    conn: &mut PgConnection,
+    id: i64,
+    requests: i64,
+) -> sqlx::Result<bool> {
     let query = "update hookgate.erasures set set_aside = set_aside + $2 where id = $1 and state = 'running'";
     Ok(sql!(query, id, requests).affected(conn).await? == 1)
 }
 
 /// Stores the number of objects that the erasure has to leave among those that the bucket log has set aside.
-pub(super) async fn leave_set_aside(conn: &mut PgConnection, id: i64, objects: i64) -> sqlx::Result<()> {
-    let query = "update hookgate.erasures set left_set_aside = $2 where id = $1 and left_set_aside <> $2";
+pub(super) async fn leave_set_aside(
+    conn: &mut PgConnection,
+    id: i64,
+    objects: i64,
+) -> sqlx::Result<()> {
+    let query =
+        "update hookgate.erasures set left_set_aside = $2 where id = $1 and left_set_aside <> $2";
     sql!(query, id, objects).run(conn).await
 }
 
@@ -169,7 +256,15 @@ pub(super) async fn tally(conn: &mut PgConnection, id: i64, done: &Verdict) -> s
     let query = "\
          update hookgate.erasures
             set erased = erased + $2, left_unfinished = left_unfinished + $3, left_held = left_held + $4 where id = $1";
-    sql!(query, id, done.erased.len() as i64, done.unfinished as i64, done.held as i64).run(conn).await
+    sql!(
+        query,
+        id,
+        done.erased.len() as i64,
+        done.unfinished as i64,
+        done.held as i64
+    )
+    .run(conn)
+    .await
 }
 
 /// Adds to the numbers of refused requests and of messages that the erasure has deleted. `held` is the number of
@@ -185,5 +280,7 @@ pub(super) async fn tally_rest(
          update hookgate.erasures
             set refusals = refusals + $2, messages = messages + $3, held_refusals = coalesce($4, held_refusals)
           where id = $1";
-    sql!(query, id, refusals as i64, messages as i64, held).run(conn).await
+    sql!(query, id, refusals as i64, messages as i64, held)
+        .run(conn)
+        .await
 }

@@ -29,9 +29,15 @@ pub(in crate::features) struct Period {
 
 impl Period {
     /// `start` converts the duration of `--since` to a time.
-    pub(in crate::features) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+    pub(in crate::features) fn filter(
+        &self,
+        start: fn(Duration) -> Option<String>,
+    ) -> DeliveryFilter {
         DeliveryFilter {
-            after: self.since.and_then(start).or_else(|| self.after.as_deref().map(expand_date)),
+            after: self
+                .since
+                .and_then(start)
+                .or_else(|| self.after.as_deref().map(expand_date)),
             before: self.before.as_deref().map(expand_date),
             ..DeliveryFilter::default()
         }
@@ -40,7 +46,10 @@ impl Period {
 
 // What is known of a delivery when it arrives.
 #[derive(Debug, Clone, clap::Args)]
-#[allow(missing_docs, reason = "clap would show a doc comment as the help of the command that has these options")]
+#[allow(
+    missing_docs,
+    reason = "clap would show a doc comment as the help of the command that has these options"
+)]
 pub struct Arriving {
     /// Filter by source or endpoint; a template's name selects all of its endpoints
     #[arg(long, help_heading = FILTERS)]
@@ -58,8 +67,19 @@ pub struct Arriving {
 
 impl Arriving {
     fn added_to(&self, filter: DeliveryFilter) -> DeliveryFilter {
-        let Self { source, tenant, event, key } = self.clone();
-        DeliveryFilter { source, tenant, event, ordering_key: key, ..filter }
+        let Self {
+            source,
+            tenant,
+            event,
+            key,
+        } = self.clone();
+        DeliveryFilter {
+            source,
+            tenant,
+            event,
+            ordering_key: key,
+            ..filter
+        }
     }
 
     /// Prints a note for a source or tenant that the gateway does not know.
@@ -69,7 +89,10 @@ impl Arriving {
             "tenant" => self.tenant.as_deref(),
             _ => None,
         };
-        super::names::notes(client, "tail", given, is_json).await.into_iter().for_each(print_stderr);
+        super::names::notes(client, "tail", given, is_json)
+            .await
+            .into_iter()
+            .for_each(print_stderr);
     }
 
     /// The options as the query of a list.
@@ -116,9 +139,15 @@ pub(in crate::features) struct SharedArgs {
 }
 
 fn field(text: &str) -> Result<(String, Option<String>), &'static str> {
-    match text.split_once('=').map_or((text, None), |(path, value)| (path, Some(value))) {
+    match text
+        .split_once('=')
+        .map_or((text, None), |(path, value)| (path, Some(value)))
+    {
         ("", _) => Err("begin with the field's path, as in data.object.id=in_1"),
-        (path, value) if path.contains(['!', '<', '>']) || value.is_some_and(|value| value.starts_with('=')) => {
+        (path, value)
+            if path.contains(['!', '<', '>'])
+                || value.is_some_and(|value| value.starts_with('=')) =>
+        {
             Err("only PATH=VALUE can be searched for, with one =")
         }
         (_, Some("")) => Err(r#"the value is missing: for an empty text, write 'PATH=""'"#),
@@ -128,10 +157,15 @@ fn field(text: &str) -> Result<(String, Option<String>), &'static str> {
 
 impl SharedArgs {
     /// The ids of these options, for a command that needs one of them.
-    pub(in crate::features) const IDS: [&str; 11] =
-        ["source", "tenant", "event", "key", "since", "after", "before", "status", "error", "field", "pointer"];
+    pub(in crate::features) const IDS: [&str; 11] = [
+        "source", "tenant", "event", "key", "since", "after", "before", "status", "error", "field",
+        "pointer",
+    ];
 
-    pub(in crate::features) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+    pub(in crate::features) fn filter(
+        &self,
+        start: fn(Duration) -> Option<String>,
+    ) -> DeliveryFilter {
         let (pointer, equals) = self.field.clone().unzip();
         DeliveryFilter {
             status: self.status.clone(),
@@ -168,10 +202,15 @@ pub(in crate::features) struct DeliveryArgs {
 impl DeliveryArgs {
     /// The ids of these options, for a command that needs one of them.
     pub(in crate::features) fn ids() -> impl Iterator<Item = &'static str> {
-        SharedArgs::IDS.into_iter().chain(["state", "retrying", "held", "with_id", "operation"])
+        SharedArgs::IDS
+            .into_iter()
+            .chain(["state", "retrying", "held", "with_id", "operation"])
     }
 
-    pub(in crate::features) fn filter(&self, start: fn(Duration) -> Option<String>) -> DeliveryFilter {
+    pub(in crate::features) fn filter(
+        &self,
+        start: fn(Duration) -> Option<String>,
+    ) -> DeliveryFilter {
         let is = |state| self.state.as_deref() == Some(state);
         let state = match self.state.as_deref() {
             None | Some("retrying" | "held") => None,
@@ -201,15 +240,22 @@ pub(in crate::features) struct Filters {
 
 impl Filters {
     pub(in crate::features) fn filter(&self) -> DeliveryFilter {
-        DeliveryFilter { handler: self.handler.clone(), ..self.deliveries.filter(ago) }
+        DeliveryFilter {
+            handler: self.handler.clone(),
+            ..self.deliveries.filter(ago)
+        }
     }
 }
 
 impl DeliveryFilter {
     /// The filter as the query of a list.
     pub(in crate::features) fn query(&self) -> Vec<(&'static str, String)> {
-        let mut all =
-            query(self.texts().map(|(name, text)| (if name == "ordering_key" { "key" } else { name }, text.clone())));
+        let mut all = query(self.texts().map(|(name, text)| {
+            (
+                if name == "ordering_key" { "key" } else { name },
+                text.clone(),
+            )
+        }));
         all.extend(query([
             ("state", self.state.as_ref().map(ToString::to_string)),
             ("retrying", self.retrying.map(|is| is.to_string())),
@@ -245,7 +291,10 @@ impl ScopeArgs {
     /// A replay rounds `--since` down to the minute, but this filter does not. Rounding would select extra deliveries,
     /// and erased content can't be restored.
     pub(in crate::features) fn filter(&self) -> DeliveryFilter {
-        DeliveryFilter { ids: (!self.ids.is_empty()).then(|| self.ids.clone()), ..self.filter.filter(ago) }
+        DeliveryFilter {
+            ids: (!self.ids.is_empty()).then(|| self.ids.clone()),
+            ..self.filter.filter(ago)
+        }
     }
 }
 
@@ -264,7 +313,10 @@ mod tests {
     #[test]
     fn dates_and_the_state_failed_are_accepted() {
         let line = "list --state failed --after 2027-01-01 --before 2027-01-02T10:00:00+01:00";
-        let filter = List::try_parse_from(line.split(' ')).unwrap().filters.filter();
+        let filter = List::try_parse_from(line.split(' '))
+            .unwrap()
+            .filters
+            .filter();
         assert_eq!(filter.state, Some(DeliveryState::Dead));
         assert_eq!(filter.after.as_deref(), Some("2027-01-01T00:00:00Z"));
         assert_eq!(filter.before.as_deref(), Some("2027-01-02T10:00:00+01:00"));

@@ -19,13 +19,23 @@ pub(in crate::features) async fn notes<'a>(
     given: impl Fn(&str) -> Option<&'a str>,
     is_json: bool,
 ) -> Vec<String> {
-    let misspelt = |what: &str, name: &str| format!("note: {what} '{}', so check its spelling", text(&name));
+    let misspelt =
+        |what: &str, name: &str| format!("note: {what} '{}', so check its spelling", text(&name));
     let mut notes = Vec::new();
-    if let Some(name) = given("source").filter(|name| ![OUTBOX, builtin_source::SOURCE].contains(name)) {
-        match client.get::<DeclaredSource>(&format!("sources/{}", segment(name)), &[]).await {
+    if let Some(name) =
+        given("source").filter(|name| ![OUTBOX, builtin_source::SOURCE].contains(name))
+    {
+        match client
+            .get::<DeclaredSource>(&format!("sources/{}", segment(name)), &[])
+            .await
+        {
             // A legal hold covers every name.
-            Ok(source) if !is_json && command != "legal-holds" => notes.extend(other_names(&source)),
-            Err(failure) if failure.exit == Exit::NotFound => notes.push(misspelt("no source has the name", name)),
+            Ok(source) if !is_json && command != "legal-holds" => {
+                notes.extend(other_names(&source))
+            }
+            Err(failure) if failure.exit == Exit::NotFound => {
+                notes.push(misspelt("no source has the name", name))
+            }
             _ => {}
         }
     }
@@ -38,7 +48,10 @@ pub(in crate::features) async fn notes<'a>(
     if let Some(name) = given("tenant").filter(|_| !WITH_NEW_TENANTS.contains(&command))
         && is_used(client, name).await == Ok(false)
     {
-        notes.push(misspelt("no source, endpoint or stored delivery has the tenant", name));
+        notes.push(misspelt(
+            "no source, endpoint or stored delivery has the tenant",
+            name,
+        ));
     }
     notes
 }
@@ -55,9 +68,18 @@ fn other_names(source: &DeclaredSource) -> impl Iterator<Item = String> {
 
 async fn is_used(client: &Client, tenant: &str) -> Result<bool, Failure> {
     for list in ["endpoints", "deliveries"] {
-        if !client.list::<IgnoredAny>(list, &[("tenant", tenant.to_owned())], 1).await?.0.is_empty() {
+        if !client
+            .list::<IgnoredAny>(list, &[("tenant", tenant.to_owned())], 1)
+            .await?
+            .0
+            .is_empty()
+        {
             return Ok(true);
         }
     }
-    Ok(client.all::<DeclaredSource>("sources").await?.iter().any(|source| source.tenant.as_deref() == Some(tenant)))
+    Ok(client
+        .all::<DeclaredSource>("sources")
+        .await?
+        .iter()
+        .any(|source| source.tenant.as_deref() == Some(tenant)))
 }

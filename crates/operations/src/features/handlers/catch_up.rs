@@ -67,7 +67,9 @@ pub(super) async fn repeat<F: Future<Output = sqlx::Result<bool>>>(step: impl Fn
 /// Transaction: the gap's cursor, what was found, and its jobs commit together.
 async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake) -> sqlx::Result<bool> {
     let mut tx = begin(pool).await?;
-    let Some(gap) = gaps::lock_gap(&mut tx).await? else { return tx.rollback().await.map(|()| false) };
+    let Some(gap) = gaps::lock_gap(&mut tx).await? else {
+        return tx.rollback().await.map(|()| false);
+    };
     let (ids, cursor) = gaps::next(&mut tx, &gap, AT_ONCE).await?;
     let queued = match gap.aspect {
         Some(_) => missed::add_dropped(&mut tx, &gap, &ids).await.map(|()| 0)?,
@@ -97,7 +99,9 @@ pub(super) async fn examine(
     registry::lock_shared(tx).await?;
     let found = missed_events(tx, keys, gap, &candidates, types).await?;
     missed::add(tx, gap, &found).await?;
-    let sure = found.iter().filter(|(delivery, ..)| gap.runs && !delivery.is_doubtful);
+    let sure = found
+        .iter()
+        .filter(|(delivery, ..)| gap.runs && !delivery.is_doubtful);
     let sure: Vec<Uuid> = sure.map(|(delivery, ..)| delivery.id).collect();
     Ok(queue(tx, keys, &gap.handler, &sure, "maintenance").await?.0)
 }
@@ -114,33 +118,63 @@ async fn missed_events<'a>(
     // A handler also keeps the old name of a renamed source, which its `from` does not match.
     let is_taken = |one: &&Candidate| {
         one.is_subscribed && gap.before.from == gap.after.from
-            || selections.iter().all(|selection| takes(&selection.from, &one.declared))
+            || selections
+                .iter()
+                .all(|selection| takes(&selection.from, &one.declared))
     };
-    let candidates: HashMap<Uuid, &Candidate> = candidates.iter().filter(is_taken).map(|one| (one.id, one)).collect();
+    let candidates: HashMap<Uuid, &Candidate> = candidates
+        .iter()
+        .filter(is_taken)
+        .map(|one| (one.id, one))
+        .collect();
     let ids: Vec<Uuid> = candidates.keys().copied().collect();
     let locked = deliveries::lock(tx, &ids).await?;
     let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
     let subscriptions = registry::subscriptions_on(tx, &sources, &|_| false).await?;
     let mut jobs = replays::existing_jobs(tx, &ids).await?;
-    jobs.retain(|job| subscriptions.iter().any(|one| one.id == job.subscription && one.handler == gap.handler));
+    jobs.retain(|job| {
+        subscriptions
+            .iter()
+            .any(|one| one.id == job.subscription && one.handler == gap.handler)
+    });
     let table = table_of(selections);
     let mut found = Vec::new();
     for locked in &locked {
-        let Some(&candidate) = candidates.get(&locked.id) else { continue };
-        let mut events: Vec<i32> = locked.own.clone().unwrap_or_else(|| (0..locked.events).collect());
+        let Some(&candidate) = candidates.get(&locked.id) else {
+            continue;
+        };
+        let mut events: Vec<i32> = locked
+            .own
+            .clone()
+            .unwrap_or_else(|| (0..locked.events).collect());
         let new_type = |event: i32| new_types.get(&(locked.id, event)).map(String::as_str);
-        let type_of = |event: i32| new_type(event).map(str::to_owned).or_else(|| facts(locked, event).0);
+        let type_of = |event: i32| {
+            new_type(event)
+                .map(str::to_owned)
+                .or_else(|| facts(locked, event).0)
+        };
         events.retain(|event| {
             gap.doubts_types == new_type(*event).is_some()
-                && table.on(0).iter().all(|selection| selection.wants(type_of(*event).as_deref()))
-                && !jobs.iter().any(|job| (job.delivery, job.event) == (locked.id, *event))
+                && table
+                    .on(0)
+                    .iter()
+                    .all(|selection| selection.wants(type_of(*event).as_deref()))
+                && !jobs
+                    .iter()
+                    .any(|job| (job.delivery, job.event) == (locked.id, *event))
         });
         if !events.is_empty() && selections.iter().any(|selection| selection.when.is_some()) {
-            let Some(stored) = deliveries::load(tx, keys, locked.id, None).await? else { continue };
+            let Some(stored) = deliveries::load(tx, keys, locked.id, None).await? else {
+                continue;
+            };
             let is_filtered = filtered(&table, locked, &stored, type_of);
             events.retain(|event| is_filtered.get(event.unsigned_abs() as usize) != Some(&true));
         }
-        found.extend(events.into_iter().map(|event| (candidate, event, new_type(event))));
+        found.extend(
+            events
+                .into_iter()
+                .map(|event| (candidate, event, new_type(event))),
+        );
     }
     Ok(found)
 }
@@ -153,13 +187,19 @@ fn table_of(selections: [&Selection; 2]) -> RoutingTable {
         handler: String::new(),
         patterns: selection.events.clone(),
         ordering: "none".to_owned(),
-        routing: Json(Routing { when: selection.when.clone(), ..Routing::default() }),
+        routing: Json(Routing {
+            when: selection.when.clone(),
+            ..Routing::default()
+        }),
         weight: 1,
         whole: false,
         active: true,
     };
     let subscriptions = (1..).zip(selections).map(row).collect();
-    RoutingTable::from_snapshot(Snapshot { subscriptions, ..Snapshot::default() })
+    RoutingTable::from_snapshot(Snapshot {
+        subscriptions,
+        ..Snapshot::default()
+    })
 }
 
 /// For each event of a delivery, whether a condition of [`table_of`] filters it out.
@@ -170,13 +210,22 @@ fn filtered(
     type_of: impl Fn(i32) -> Option<String>,
 ) -> Vec<bool> {
     let provider = find(&stored.provider).copied().unwrap_or(Provider::DEFAULT);
-    let read =
-        RequestParts { method: &stored.method, target: &stored.target, headers: &stored.headers, body: &stored.body };
+    let read = RequestParts {
+        method: &stored.method,
+        target: &stored.target,
+        headers: &stored.headers,
+        body: &stored.body,
+    };
     let first = request_events::nth(locked.batch.as_ref(), 0);
-    let array = first.and_then(|event| event.pointer.as_deref()?.rsplit_once('/')).map(|(array, _)| array);
+    let array = first
+        .and_then(|event| event.pointer.as_deref()?.rsplit_once('/'))
+        .map(|(array, _)| array);
     let types: Vec<Option<String>> = (0..locked.events).map(type_of).collect();
     let types: Vec<Option<&str>> = types.iter().map(Option::as_deref).collect();
-    matching::filtered(&provider, read, array, &types, table.on(0)).iter().map(|by| !by.is_empty()).collect()
+    matching::filtered(&provider, read, array, &types, table.on(0))
+        .iter()
+        .map(|by| !by.is_empty())
+        .collect()
 }
 
 /// Gives a handler the first jobs for those events of these deliveries that are on its list. Returns the number of events
@@ -195,7 +244,8 @@ async fn queue(
     locked.retain(|locked| locked.erased_at.is_none() && !locked.is_unguarded);
     stored_keys::read_locked(tx, keys, &mut locked).await?;
     let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
-    let subscriptions = registry::subscriptions_on(tx, &sources, &|one| one.handler == handler).await?;
+    let subscriptions =
+        registry::subscriptions_on(tx, &sources, &|one| one.handler == handler).await?;
     let existing = replays::existing_jobs(tx, ids).await?;
     let mut jobs = Vec::<(NewJob, _)>::new();
     let mut events = Vec::new();
@@ -203,13 +253,19 @@ async fn queue(
     let mut stored: Option<Stored> = None;
     for (id, event, received_at, new_type) in missed::take(tx, handler, ids).await? {
         let locked = locked.iter().find(|locked| locked.id == id);
-        let subscription =
-            locked.and_then(|locked| subscriptions.iter().find(|s| s.source == locked.source && s.handler == handler));
+        let subscription = locked.and_then(|locked| {
+            subscriptions
+                .iter()
+                .find(|s| s.source == locked.source && s.handler == handler)
+        });
         let (Some(locked), Some(subscription)) = (locked, subscription) else {
             gone += 1;
             continue;
         };
-        if existing.iter().any(|job| (job.delivery, job.event, job.subscription) == (id, event, subscription.id)) {
+        if existing
+            .iter()
+            .any(|job| (job.delivery, job.event, job.subscription) == (id, event, subscription.id))
+        {
             continue;
         }
         if let Some(new_type) = new_type {
@@ -222,18 +278,41 @@ async fn queue(
             elements.push(event);
             continue;
         }
-        if subscription.routing.placement().is_some() && stored.as_ref().is_none_or(|stored| stored.id != id) {
+        if subscription.routing.placement().is_some()
+            && stored.as_ref().is_none_or(|stored| stored.id != id)
+        {
             stored = deliveries::load(tx, keys, id, None).await?;
         }
         let stored = stored.as_ref().filter(|stored| stored.id == id);
-        jobs.push((job(stored, locked, event, subscription), missed::place(received_at)));
+        jobs.push((
+            job(stored, locked, event, subscription),
+            missed::place(received_at),
+        ));
     }
-    lanes::lock(tx, &events, &jobs.iter().map(|(job, _)| job).collect::<Vec<_>>()).await?;
-    let queued: Vec<_> = jobs.iter().map(|(job, place)| Queued { place: Some(*place), ..Queued::first(job) }).collect();
+    lanes::lock(
+        tx,
+        &events,
+        &jobs.iter().map(|(job, _)| job).collect::<Vec<_>>(),
+    )
+    .await?;
+    let queued: Vec<_> = jobs
+        .iter()
+        .map(|(job, place)| Queued {
+            place: Some(*place),
+            ..Queued::first(job)
+        })
+        .collect();
     replays::queue(tx, &queued).await?;
     let queued = events.len() as i64;
     if queued + gone > 0 {
-        audit(tx, actor, "handler.catch_up", handler, &json!({ "queued": queued, "gone": gone })).await?;
+        audit(
+            tx,
+            actor,
+            "handler.catch_up",
+            handler,
+            &json!({ "queued": queued, "gone": gone }),
+        )
+        .await?;
     }
     Ok((queued, gone))
 }
@@ -247,12 +326,22 @@ pub(super) async fn catch_up(
     actor: &str,
 ) -> Result<CaughtUp, ApiError> {
     must_exist(&mut *single(pool).await?, Some(handler), None).await?;
-    let mut done = CaughtUp { handler: handler.to_owned(), ..CaughtUp::default() };
+    let mut done = CaughtUp {
+        handler: handler.to_owned(),
+        ..CaughtUp::default()
+    };
     if asked.dismiss && !asked.dry_run {
         let mut tx = begin(pool).await?;
         done.dismissed = missed::dismiss(&mut tx, handler).await? as i64;
         if done.dismissed > 0 {
-            audit(&mut tx, actor, "handler.dismiss", handler, &json!({ "dismissed": done.dismissed })).await?;
+            audit(
+                &mut tx,
+                actor,
+                "handler.dismiss",
+                handler,
+                &json!({ "dismissed": done.dismissed }),
+            )
+            .await?;
         }
         tx.commit().await?;
     }
@@ -260,21 +349,33 @@ pub(super) async fn catch_up(
         let mut tx = begin(pool).await?;
         registry::lock_shared(&mut tx).await?;
         if registry::is_retired(&mut tx, handler).await? {
-            return Err(ApiError::Conflict(format!("handler '{}' is retired", handler.escape_debug())));
+            return Err(ApiError::Conflict(format!(
+                "handler '{}' is retired",
+                handler.escape_debug()
+            )));
         }
         let ids = missed::oldest(&mut tx, handler, (asked.force, false), AT_ONCE).await?;
         let (queued, gone) = queue(&mut tx, keys, handler, &ids, actor).await?;
         tx.commit().await?;
-        (done.queued, done.gone, done.more) = (done.queued + queued, done.gone + gone, ids.len() as i64 == AT_ONCE);
+        (done.queued, done.gone, done.more) = (
+            done.queued + queued,
+            done.gone + gone,
+            ids.len() as i64 == AT_ONCE,
+        );
         if !done.more {
             break;
         }
     }
     if !asked.dry_run {
-        done.gone += query(pool, async |conn| missed::close_gone(conn, handler).await).await? as i64;
+        done.gone +=
+            query(pool, async |conn| missed::close_gone(conn, handler).await).await? as i64;
     }
     let mut conn = single(pool).await?;
-    if let Some(left) = missed::by_handler(&mut conn).await?.into_iter().find(|left| left.handler == handler) {
+    if let Some(left) = missed::by_handler(&mut conn)
+        .await?
+        .into_iter()
+        .find(|left| left.handler == handler)
+    {
         (done.left, done.doubtful, done.dropped) = (left.events, left.doubtful, left.dropped);
         done.deliveries = missed::oldest(&mut conn, handler, (true, true), NAMED).await?;
     }

@@ -4,7 +4,8 @@ use hookgate_base::counted;
 use hookgate_config::Name;
 
 use super::api::{
-    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement,
+    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest,
+    Retirement,
 };
 use crate::attention::replaying_dropped;
 use crate::features::breakers::api::{Breaker, BreakerState};
@@ -67,30 +68,57 @@ impl Run for Command {
             Command::List => {
                 let items = client.all::<Handler>("handlers").await?;
                 let is_shown = !screen.json && !items.is_empty();
-                let breakers = if is_shown { client.all::<Breaker>("breakers").await? } else { Vec::new() };
+                let breakers = if is_shown {
+                    client.all::<Breaker>("breakers").await?
+                } else {
+                    Vec::new()
+                };
                 screen.table(&table(&items, &breakers));
                 screen.value(&serde_json::json!({ "items": items }));
             }
             Command::Retire { name, yes, count } => {
                 if !yes && is_served(client, &name).await? {
-                    let text = format!("{} is served by a worker, and would get no more events", name.as_str());
-                    return Err(Failure::usage(text).advise("remove it from the program first, or add --yes"));
+                    let text = format!(
+                        "{} is served by a worker, and would get no more events",
+                        name.as_str()
+                    );
+                    return Err(Failure::usage(text)
+                        .advise("remove it from the program first, or add --yes"));
                 }
                 let path = format!("handlers/{}/retire", name.as_str());
                 let request = |count| RetireRequest { force: yes, count };
-                let mut done = Retirement::clone(&*client.post(&path, &request(count.expected())).await?);
+                let mut done =
+                    Retirement::clone(&*client.post(&path, &request(count.expected())).await?);
                 while done.more {
                     let next = client.post::<Retirement>(&path, &request(None)).await?;
                     let cancelled = done.cancelled + next.cancelled;
-                    done = Retirement { cancelled, running: next.running, more: next.more, ..done };
+                    done = Retirement {
+                        cancelled,
+                        running: next.running,
+                        more: next.more,
+                        ..done
+                    };
                 }
-                screen.line(format!("{name} is retired: {} of its jobs are cancelled.", done.cancelled));
+                screen.line(format!(
+                    "{name} is retired: {} of its jobs are cancelled.",
+                    done.cancelled
+                ));
                 screen.value(&done);
             }
-            Command::Redrive { old, to, dry_run, count } => {
+            Command::Redrive {
+                old,
+                to,
+                dry_run,
+                count,
+            } => {
                 let path = format!("handlers/{old}/redrive");
-                let request = |count| RedriveRequest { to: to.to_string(), dry_run, count };
-                let mut done = Handover::clone(&*client.post(&path, &request(count.expected())).await?);
+                let request = |count| RedriveRequest {
+                    to: to.to_string(),
+                    dry_run,
+                    count,
+                };
+                let mut done =
+                    Handover::clone(&*client.post(&path, &request(count.expected())).await?);
                 // Moving all jobs may take several requests. Add up `moved` and `made` from their responses. Don't add up
                 // `left`, the number of jobs that can't be moved: every later response counts those jobs again.
                 while done.more {
@@ -105,13 +133,26 @@ impl Run for Command {
                 screen.line(moved(&done));
                 screen.value(&done);
             }
-            Command::CatchUp { name, dismiss, yes, dry_run } => {
+            Command::CatchUp {
+                name,
+                dismiss,
+                yes,
+                dry_run,
+            } => {
                 let path = format!("handlers/{name}/catch-up");
-                let request = CatchUpRequest { dismiss, force: yes, dry_run };
+                let request = CatchUpRequest {
+                    dismiss,
+                    force: yes,
+                    dry_run,
+                };
                 let mut done = CaughtUp::clone(&*client.post(&path, &request).await?);
                 while done.more {
                     let next = CaughtUp::clone(&*client.post(&path, &request).await?);
-                    done = CaughtUp { queued: done.queued + next.queued, gone: done.gone + next.gone, ..next };
+                    done = CaughtUp {
+                        queued: done.queued + next.queued,
+                        gone: done.gone + next.gone,
+                        ..next
+                    };
                 }
                 screen.lines(&caught_up(&done));
                 screen.value(&done);
@@ -126,7 +167,9 @@ impl Run for Command {
 
 async fn is_served(client: &Client, name: &Name) -> Result<bool, Failure> {
     let handlers = client.all::<Handler>("handlers").await?;
-    Ok(handlers.iter().any(|handler| handler.row.name == name.as_str() && handler.row.live_workers > 0))
+    Ok(handlers
+        .iter()
+        .any(|handler| handler.row.name == name.as_str() && handler.row.live_workers > 0))
 }
 
 fn moved(done: &Handover) -> String {
@@ -142,14 +185,18 @@ fn moved(done: &Handover) -> String {
     };
     if done.attempted > 0 && done.moved > 0 {
         let attempted = counted(done.attempted, "job", "jobs");
-        uncertain +=
-            &format!(" {from} has attempted {attempted}: {to} has other keys, so it repeats whatever took effect.");
+        uncertain += &format!(
+            " {from} has attempted {attempted}: {to} has other keys, so it repeats whatever took effect."
+        );
     }
     if done.dry_run {
         return format!("{jobs} of {from} would be examined and handed over to {to}.{uncertain}");
     }
     let were = if done.made == 1 { "was" } else { "were" };
-    let mut line = format!("{jobs} of {from} ended, and {} of {to} {were} made.", done.made);
+    let mut line = format!(
+        "{jobs} of {from} ended, and {} of {to} {were} made.",
+        done.made
+    );
     if done.left > 0 {
         line += &format!(
             " {} stay: {to} does not take their event type, their payload is gone, nobody approved them, or they may have had an \
@@ -174,15 +221,34 @@ fn caught_up(done: &CaughtUp) -> Vec<String> {
             "in doubt: a command, a conflict, or given to a handler that may have stood in (--yes runs these)",
         ),
     ];
-    let line = |(count, what)| format!("{} {what}.", counted(count, "missed event is", "missed events are"));
-    let mut lines: Vec<String> = counts.into_iter().filter(|(count, _)| *count > 0).map(line).collect();
+    let line = |(count, what)| {
+        format!(
+            "{} {what}.",
+            counted(count, "missed event is", "missed events are")
+        )
+    };
+    let mut lines: Vec<String> = counts
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(line)
+        .collect();
     if lines.is_empty() {
-        lines.push(format!("No event is known to have missed {}, so nothing was changed.", text(&done.handler)));
+        lines.push(format!(
+            "No event is known to have missed {}, so nothing was changed.",
+            text(&done.handler)
+        ));
     }
-    lines.extend(done.deliveries.iter().map(|id| format!("  hookgate deliveries show {id}")));
+    lines.extend(
+        done.deliveries
+            .iter()
+            .map(|id| format!("  hookgate deliveries show {id}")),
+    );
     if done.dropped > 0 {
         let dropped = counted(done.dropped, "of them was", "of them were");
-        lines.push(format!("{dropped} dropped by an order or a script. {}.", replaying_dropped(&text(&done.handler))));
+        lines.push(format!(
+            "{dropped} dropped by an order or a script. {}.",
+            replaying_dropped(&text(&done.handler))
+        ));
     }
     lines
 }
@@ -195,24 +261,38 @@ fn table(items: &[ApiResponse<Handler>], breakers: &[ApiResponse<Breaker>]) -> T
         .column("WORKERS", |handler| text(&handler.row.live_workers))
         .column("STATE", |handler| state(&handler.row, breakers))
         .column("SOURCES", |handler| handler.row.sources.join(" "))
-        .column("TO", |handler| format!("{} {}", text(&handler.to), text(&handler.place)).trim().to_owned())
+        .column("TO", |handler| {
+            format!("{} {}", text(&handler.to), text(&handler.place))
+                .trim()
+                .to_owned()
+        })
         .table()
 }
 
 /// The handler's state. If several states apply, returns the most severe.
 fn state(handler: &DeclaredHandler, breakers: &[ApiResponse<Breaker>]) -> String {
     let own = format!("#{}", handler.name);
-    let is_open = breakers.iter().any(|breaker| breaker.state != BreakerState::Closed && breaker.name.ends_with(&own));
+    let is_open = breakers
+        .iter()
+        .any(|breaker| breaker.state != BreakerState::Closed && breaker.name.ends_with(&own));
     if let Some(at) = &handler.retired_at {
         format!("retired {}", text(at))
     } else if let Some(unserved) = &handler.handler_unserved {
-        format!("unserved since {}: {}", text(&unserved.since), counted(unserved.jobs, "job waits", "jobs wait"))
+        format!(
+            "unserved since {}: {}",
+            text(&unserved.since),
+            counted(unserved.jobs, "job waits", "jobs wait")
+        )
     } else if handler.paused.is_empty() {
         String::from(if is_open { "breaker open" } else { "live" })
     } else if handler.paused.len() == handler.sources.len() {
         "paused".to_owned()
     } else {
-        format!("{}paused on {}", if is_open { "breaker open, " } else { "" }, handler.paused.join(" "))
+        format!(
+            "{}paused on {}",
+            if is_open { "breaker open, " } else { "" },
+            handler.paused.join(" ")
+        )
     }
 }
 
@@ -228,8 +308,14 @@ mod tests {
         let handler = json!({"name": "mail", "kind": "forward", "from": "*", "events": [], "order": "none", "when": [],
                              "respond": false, "release": 0, "sources": ["a", "b"], "paused": [], "live_workers": 1});
         let of = |changes| state(&answer(handler.clone(), changes), &[]);
-        let open = json!({"name": "http://app#mail", "state": "open", "failures": 5, "openings": 1});
-        let behind = |changes| state(&answer(handler.clone(), json!({})), &[answer(open.clone(), changes)]);
+        let open =
+            json!({"name": "http://app#mail", "state": "open", "failures": 5, "openings": 1});
+        let behind = |changes| {
+            state(
+                &answer(handler.clone(), json!({})),
+                &[answer(open.clone(), changes)],
+            )
+        };
         assert_eq!(behind(json!({})), "breaker open");
         assert_eq!(behind(json!({"state": "closed"})), "live");
         assert_eq!(behind(json!({"name": "http://app#email"})), "live");
@@ -237,7 +323,10 @@ mod tests {
         assert_eq!(of(json!({"paused": ["a"]})), "paused on a");
         assert_eq!(of(json!({"paused": ["a", "b"]})), "paused");
         let unserved = json!({"paused": ["a"], "handler_unserved": {"since": TIME, "jobs": 3}});
-        assert_eq!(of(unserved), "unserved since 2026-11-30T22:00:00Z: 3 jobs wait");
+        assert_eq!(
+            of(unserved),
+            "unserved since 2026-11-30T22:00:00Z: 3 jobs wait"
+        );
         assert_eq!(of(json!({"retired_at": TIME})), format!("retired {TIME}"));
     }
 }

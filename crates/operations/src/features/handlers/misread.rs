@@ -37,11 +37,20 @@ pub async fn search(pool: PgPool, keys: Arc<DataKeys>, wake: Arc<Wake>, own: Arc
 /// Takes the next step for a reading. Returns whether there was one.
 ///
 /// Transaction: the cursor, what was missed, and its jobs commit together.
-async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake, own: &OwnProcess) -> sqlx::Result<bool> {
-    let Some((providers, unsettled)) = own.readings().await else { return Ok(false) };
+async fn search_some(
+    pool: &PgPool,
+    keys: &DataKeys,
+    wake: &Wake,
+    own: &OwnProcess,
+) -> sqlx::Result<bool> {
+    let Some((providers, unsettled)) = own.readings().await else {
+        return Ok(false);
+    };
     let mut tx = begin(pool).await?;
     let reading = readings::lock_given_up(&mut tx, own.id, &unsettled).await?;
-    let Some((provider, reading)) = reading.and_then(|one| Some((*providers.get(&one.source)?, one))) else {
+    let Some((provider, reading)) =
+        reading.and_then(|one| Some((*providers.get(&one.source)?, one)))
+    else {
         return tx.rollback().await.map(|()| false);
     };
     let mut queued = 0;
@@ -61,7 +70,11 @@ async fn search_some(pool: &PgPool, keys: &DataKeys, wake: &Wake, own: &OwnProce
     }
     tx.commit().await?;
     if queued > 0 {
-        tracing::info!(source = reading.source, events = queued, "handler.caught_up");
+        tracing::info!(
+            source = reading.source,
+            events = queued,
+            "handler.caught_up"
+        );
         wake.notify();
     }
     Ok(true)
@@ -83,12 +96,21 @@ async fn read_again(
     let gaps = gaps::gaps_at(tx, &reading.source, reading.period, reading.has_outlived).await?;
     let mut candidates = BTreeSet::new();
     for gap in &gaps {
-        candidates.extend(gaps::candidates(tx, gap, ids).await?.into_iter().map(|candidate| candidate.id));
+        candidates.extend(
+            gaps::candidates(tx, gap, ids)
+                .await?
+                .into_iter()
+                .map(|candidate| candidate.id),
+        );
     }
     let mut types = NewTypes::new();
     for id in candidates {
         if let Some(stored) = deliveries::load(tx, keys, id, None).await? {
-            types.extend(other_types(provider, &stored).into_iter().map(|(event, new)| ((id, event), new)));
+            types.extend(
+                other_types(provider, &stored)
+                    .into_iter()
+                    .map(|(event, new)| ((id, event), new)),
+            );
         }
     }
     let retyped: Vec<Uuid> = types.keys().map(|(id, _)| *id).collect();
@@ -103,7 +125,12 @@ async fn read_again(
 /// signed body contradicts does not count.
 fn other_types(provider: &Provider, stored: &Stored) -> Vec<(i32, String)> {
     let headers = headers::decode(&stored.headers);
-    let request = Request { method: &stored.method, url: &stored.target, headers: &headers, body: &stored.body };
+    let request = Request {
+        method: &stored.method,
+        url: &stored.target,
+        headers: &headers,
+        body: &stored.body,
+    };
     let former: Vec<&Option<String>> = match &stored.batch {
         Some(events) => events.iter().map(|event| &event.event_type).collect(),
         None => vec![&stored.event_type],

@@ -48,7 +48,13 @@ pub(crate) async fn redrive(
     let subscriptions: Vec<i32> = old.iter().map(|counted| counted.subscription).collect();
     let movable: i64 = old.iter().map(|counted| counted.movable).sum();
     let running: i64 = old.iter().map(|counted| counted.running).sum();
-    let mut done = Handover { from: from.to_owned(), to: to.to_owned(), dry_run, running, ..Handover::default() };
+    let mut done = Handover {
+        from: from.to_owned(),
+        to: to.to_owned(),
+        dry_run,
+        running,
+        ..Handover::default()
+    };
     done.uncertain = old.iter().map(|counted| counted.uncertain).sum();
     done.attempted = old.iter().map(|counted| counted.attempted).sum();
     if dry_run {
@@ -77,7 +83,8 @@ pub(crate) async fn redrive(
             audit(&mut tx, actor, "handler.redrive", from, &detail).await?;
         }
         tx.commit().await?;
-        metrics::counter!(telemetry::REPLAYED, "how" => "redriven_to").increment(made.unsigned_abs());
+        metrics::counter!(telemetry::REPLAYED, "how" => "redriven_to")
+            .increment(made.unsigned_abs());
         done.moved += moved;
         done.made += made;
         done.left += picked.len() as i64 - moved;
@@ -91,7 +98,12 @@ pub(crate) async fn redrive(
 
 /// Selects the next jobs to move, without locking them. The transaction is only needed to keep the planner settings
 /// local to this query.
-async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -> sqlx::Result<Vec<Movable>> {
+async fn pick(
+    pool: &PgPool,
+    subscriptions: &[i32],
+    after: JobKey,
+    limit: i64,
+) -> sqlx::Result<Vec<Movable>> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
     store::pick(&mut tx, subscriptions, after, limit).await
@@ -99,7 +111,12 @@ async fn pick(pool: &PgPool, subscriptions: &[i32], after: JobKey, limit: i64) -
 
 /// Returns the old handler's subscriptions that have jobs to move. Fails unless the new handler subscribes
 /// to the sources of all those jobs.
-async fn load_subscriptions(pool: &PgPool, from: &str, to: &str, dry_run: bool) -> Result<Vec<Counted>, ApiError> {
+async fn load_subscriptions(
+    pool: &PgPool,
+    from: &str,
+    to: &str,
+    dry_run: bool,
+) -> Result<Vec<Counted>, ApiError> {
     if from == to {
         return Err(ApiError::Invalid(format!(
             "the jobs already belong to handler '{}': name another handler in \"to\", or replay the deliveries",
@@ -117,8 +134,11 @@ async fn load_subscriptions(pool: &PgPool, from: &str, to: &str, dry_run: bool) 
     old.retain(|place| busy.contains(&place.subscription));
     // No handler can subscribe to a source that was removed or renamed, so its jobs may go to any handler.
     let gone = processes::unreceived(&mut conn, false).await?;
-    let gone: Vec<i32> =
-        old.iter().filter(|place| gone.contains(&place.source_name)).map(|place| place.source).collect();
+    let gone: Vec<i32> = old
+        .iter()
+        .filter(|place| gone.contains(&place.source_name))
+        .map(|place| place.source)
+        .collect();
     conn.done().await?;
     if !gone.is_empty() && !dry_run {
         // Transaction: the subscriptions commit together with the registry's new generation number.
@@ -130,12 +150,17 @@ async fn load_subscriptions(pool: &PgPool, from: &str, to: &str, dry_run: bool) 
         tx.commit().await?;
     }
     let snapshot = registry::snapshot(&mut *single(pool).await?).await?;
-    let taken =
-        snapshot.subscriptions.into_iter().filter(|s| (s.active || gone.contains(&s.source)) && s.handler == to);
+    let taken = snapshot
+        .subscriptions
+        .into_iter()
+        .filter(|s| (s.active || gone.contains(&s.source)) && s.handler == to);
     let new: HashSet<i32> = taken.map(|subscription| subscription.source).collect();
     let is_taken = |source: &i32| new.contains(source) || dry_run && gone.contains(source);
-    let missing: Vec<String> =
-        old.iter().filter(|place| !is_taken(&place.source)).map(|place| place.source_name.clone()).collect();
+    let missing: Vec<String> = old
+        .iter()
+        .filter(|place| !is_taken(&place.source))
+        .map(|place| place.source_name.clone())
+        .collect();
     if missing.is_empty() {
         return Ok(counted);
     }
@@ -166,36 +191,70 @@ struct Move<'a> {
 impl RedriveStep<'_> {
     /// Moves a batch of jobs. Returns how many old jobs were ended and how many new jobs were created. The lock order
     /// is the same as in a replay: deliveries, dead jobs, lanes, jobs. Both handlers' lanes are locked together.
-    async fn move_all(&self, tx: &mut PgConnection, picked: &[Movable]) -> sqlx::Result<(i64, i64)> {
+    async fn move_all(
+        &self,
+        tx: &mut PgConnection,
+        picked: &[Movable],
+    ) -> sqlx::Result<(i64, i64)> {
         let ids: Vec<Uuid> = picked.iter().map(|job| job.delivery).collect();
         let mut locked = deliveries::lock(&mut *tx, &ids).await?;
         stored_keys::read_locked(&mut *tx, self.keys, &mut locked).await?;
-        let deliveries: HashMap<Uuid, Locked> =
-            locked.into_iter().filter(|locked| locked.erased_at.is_none()).map(|locked| (locked.id, locked)).collect();
+        let deliveries: HashMap<Uuid, Locked> = locked
+            .into_iter()
+            .filter(|locked| locked.erased_at.is_none())
+            .map(|locked| (locked.id, locked))
+            .collect();
         let sources: Vec<i32> = deliveries.values().map(|locked| locked.source).collect();
         let new = registry::subscriptions_on(&mut *tx, &sources, &|s| s.handler == self.to).await?;
-        let new: HashMap<i32, SubscriptionRow> =
-            new.into_iter().filter(|s| s.handler == self.to).map(|s| (s.source, s)).collect();
+        let new: HashMap<i32, SubscriptionRow> = new
+            .into_iter()
+            .filter(|s| s.handler == self.to)
+            .map(|s| (s.source, s))
+            .collect();
         let bodies = self.bodies(&mut *tx, &new, deliveries.values()).await?;
-        let moves: Vec<Move<'_>> =
-            picked.iter().filter_map(|job| Self::plan(job, &new, &deliveries, &bodies)).collect();
+        let moves: Vec<Move<'_>> = picked
+            .iter()
+            .filter_map(|job| Self::plan(job, &new, &deliveries, &bodies))
+            .collect();
         if moves.is_empty() {
             return Ok((0, 0));
         }
-        let events: Vec<(Uuid, i32)> = moves.iter().map(|m| (m.job.delivery, m.job.event)).collect();
+        let events: Vec<(Uuid, i32)> = moves
+            .iter()
+            .map(|m| (m.job.delivery, m.job.event))
+            .collect();
         let wanted: Vec<NewJob> = moves.iter().flat_map(Move::jobs).collect();
         lanes::lock(&mut *tx, &events, &wanted.iter().collect::<Vec<_>>()).await?;
 
         let moves = self.without_effects(&mut *tx, &ids, moves).await?;
         let ended = self.end(&mut *tx, &moves).await?;
         let subscriptions: Vec<i32> = new.values().map(|subscription| subscription.id).collect();
-        let covered = store::already_covered(&mut *tx, &ids, &subscriptions).await?.into_iter().collect();
+        let covered = store::already_covered(&mut *tx, &ids, &subscriptions)
+            .await?
+            .into_iter()
+            .collect();
         let mut made = 0;
-        for job in merged(moves.iter().filter(|m| ended.contains(&m.job.key())), &covered) {
-            let place = deliveries.get(&job.delivery).map(|delivery| missed::place(delivery.received_at));
-            made +=
-                replays::queue(&mut *tx, &[replays::Queued { place, ..replays::Queued::first(&job) }]).await? as i64;
-            let key = JobKey { delivery: job.delivery, event: job.event, subscription: job.subscription, run: 0 };
+        for job in merged(
+            moves.iter().filter(|m| ended.contains(&m.job.key())),
+            &covered,
+        ) {
+            let place = deliveries
+                .get(&job.delivery)
+                .map(|delivery| missed::place(delivery.received_at));
+            made += replays::queue(
+                &mut *tx,
+                &[replays::Queued {
+                    place,
+                    ..replays::Queued::first(&job)
+                }],
+            )
+            .await? as i64;
+            let key = JobKey {
+                delivery: job.delivery,
+                event: job.event,
+                subscription: job.subscription,
+                run: 0,
+            };
             if job.lane.is_some() {
                 store::mark_overtaken(&mut *tx, key, self.from).await?;
             }
@@ -218,7 +277,8 @@ impl RedriveStep<'_> {
         let tried = store::tried_commands(&mut *tx, deliveries, self.from).await?;
         let owners = durable_steps::owners(tx, deliveries).await?;
         moves.retain(|Move { job, .. }| {
-            !tried.contains(&job.delivery) && !owners.contains(&of_job(job.delivery, job.event, self.from, 0))
+            !tried.contains(&job.delivery)
+                && !owners.contains(&of_job(job.delivery, job.event, self.from, 0))
         });
         Ok(moves)
     }
@@ -253,7 +313,8 @@ impl RedriveStep<'_> {
         }
         let delivery = deliveries.get(&job.delivery)?;
         let subscription = new.get(&delivery.source)?;
-        let taken = |event: &i32| wants(&subscription.patterns, facts(delivery, *event).0.as_deref());
+        let taken =
+            |event: &i32| wants(&subscription.patterns, facts(delivery, *event).0.as_deref());
         let events = job.events();
         // Move the job only if the new handler accepts all of the job's events. Otherwise the events that it does not
         // accept would never be processed.
@@ -268,15 +329,32 @@ impl RedriveStep<'_> {
 
     /// Marks the old jobs as handed over, and returns their keys. Skips queued jobs that have started since they were
     /// selected, and dead jobs that were requeued since then.
-    async fn end(&self, tx: &mut PgConnection, moves: &[Move<'_>]) -> sqlx::Result<HashSet<JobKey>> {
+    async fn end(
+        &self,
+        tx: &mut PgConnection,
+        moves: &[Move<'_>],
+    ) -> sqlx::Result<HashSet<JobKey>> {
         let text = format!("handed over from {} to {}", self.from, self.to);
-        let (dead, queued): (Vec<_>, Vec<_>) = moves.iter().map(|m| m.job).partition(|job| job.is_dead);
+        let (dead, queued): (Vec<_>, Vec<_>) =
+            moves.iter().map(|m| m.job).partition(|job| job.is_dead);
         let dead: Vec<JobKey> = dead.iter().map(|job| job.key()).collect();
         let keys: Vec<JobKey> = queued.iter().map(|job| job.key()).collect();
-        let locked: Vec<&[u8]> = queued.iter().filter_map(|job| job.lane.as_deref()).collect();
-        let note = CancelNote { text: &text, redriven_to: Some(self.to) };
-        let mut ended = HashSet::from_iter(store::hand_over(&mut *tx, &dead, self.to, &text).await?);
-        ended.extend(cancel::cancel(tx, &keys, &locked, false, note).await?.iter().map(|job| job.key));
+        let locked: Vec<&[u8]> = queued
+            .iter()
+            .filter_map(|job| job.lane.as_deref())
+            .collect();
+        let note = CancelNote {
+            text: &text,
+            redriven_to: Some(self.to),
+        };
+        let mut ended =
+            HashSet::from_iter(store::hand_over(&mut *tx, &dead, self.to, &text).await?);
+        ended.extend(
+            cancel::cancel(tx, &keys, &locked, false, note)
+                .await?
+                .iter()
+                .map(|job| job.key),
+        );
         Ok(ended)
     }
 }
@@ -284,13 +362,18 @@ impl RedriveStep<'_> {
 impl Move<'_> {
     /// The new handler's job for each event.
     fn jobs(&self) -> impl Iterator<Item = NewJob> {
-        self.events.iter().map(move |&event| job(self.stored, self.delivery, event, self.subscription))
+        self.events
+            .iter()
+            .map(move |&event| job(self.stored, self.delivery, event, self.subscription))
     }
 }
 
 /// Builds a job for each event that the new handler has not received yet. If the handler processes whole requests, the
 /// events of each delivery are merged into one job.
-fn merged<'a>(moves: impl Iterator<Item = &'a Move<'a>>, covered: &HashSet<(Uuid, i32, i32)>) -> Vec<NewJob> {
+fn merged<'a>(
+    moves: impl Iterator<Item = &'a Move<'a>>,
+    covered: &HashSet<(Uuid, i32, i32)>,
+) -> Vec<NewJob> {
     let mut jobs: BTreeMap<(Uuid, i32), NewJob> = BTreeMap::new();
     let mut seen = covered.clone();
     for job in moves.flat_map(Move::jobs) {
@@ -298,7 +381,8 @@ fn merged<'a>(moves: impl Iterator<Item = &'a Move<'a>>, covered: &HashSet<(Uuid
             continue;
         }
         let is_whole = |made: &&mut NewJob| {
-            made.elements.is_some() && (made.delivery, made.subscription) == (job.delivery, job.subscription)
+            made.elements.is_some()
+                && (made.delivery, made.subscription) == (job.delivery, job.subscription)
         };
         // Jobs arrive here sorted by event index, so a merged job starts with its lowest event index.
         if let Some(elements) = &job.elements

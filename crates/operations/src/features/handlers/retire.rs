@@ -22,11 +22,20 @@ use crate::features::must_exist;
 ///
 /// A retired handler can't undo durable steps. If the handler may still be needed for that, retiring it requires
 /// `force`.
-pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: bool) -> Result<Retirement, ApiError> {
+pub(crate) async fn retire(
+    pool: &PgPool,
+    handler: &str,
+    actor: &str,
+    force: bool,
+) -> Result<Retirement, ApiError> {
     let mut tx = begin(pool).await?;
     must_exist(&mut tx, Some(handler), None).await?;
     registry::lock(&mut tx).await?;
-    let steps = if force { 0 } else { compensations::awaited(&mut tx, handler).await? };
+    let steps = if force {
+        0
+    } else {
+        compensations::awaited(&mut tx, handler).await?
+    };
     if steps > 0 {
         return Err(ApiError::Conflict(format!(
             "handler '{}' may still have to undo {steps} steps of jobs, and their effects would remain: wait until \
@@ -41,8 +50,19 @@ pub(crate) async fn retire(pool: &PgPool, handler: &str, actor: &str, force: boo
         audit(&mut tx, actor, "handler.retire", handler, &detail).await?;
     }
     tx.commit().await?;
-    let CancelResult { cancelled, running, more, .. } = end_all(pool, handler, actor).await?;
-    Ok(Retirement { handler: handler.to_owned(), changed, cancelled, running, more })
+    let CancelResult {
+        cancelled,
+        running,
+        more,
+        ..
+    } = end_all(pool, handler, actor).await?;
+    Ok(Retirement {
+        handler: handler.to_owned(),
+        changed,
+        cancelled,
+        running,
+        more,
+    })
 }
 
 /// Cancels jobs that are still queued for retired handlers, such as the retry of a job that was running at retirement.
@@ -57,9 +77,17 @@ pub(crate) async fn sweep(pool: &PgPool) -> sqlx::Result<()> {
 async fn end_all(pool: &PgPool, handler: &str, actor: &str) -> sqlx::Result<CancelResult> {
     let places = registry::places(&mut *single(pool).await?, Some(handler), None).await?;
     let subscriptions = Some(places.iter().map(|place| place.subscription).collect());
-    let wanted = JobSelection { subscriptions, ..JobSelection::default() };
+    let wanted = JobSelection {
+        subscriptions,
+        ..JobSelection::default()
+    };
     let asked = json!({ "handler": handler });
-    let order = Cancellation { text: "its handler was retired", actor, asked: &asked, retired: Some(handler) };
+    let order = Cancellation {
+        text: "its handler was retired",
+        actor,
+        asked: &asked,
+        retired: Some(handler),
+    };
     let mut done = end(pool, &wanted, order).await?;
     done.running = count(&mut *single(pool).await?, &wanted).await?.1;
     Ok(done)

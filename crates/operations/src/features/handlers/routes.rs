@@ -1,7 +1,8 @@
 //! `/handlers` and `/workers`. The lists are not paginated, because the configuration limits their size.
 
 use super::api::{
-    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest, Retirement, Worker,
+    CatchUpRequest, CaughtUp, DeclaredHandler, Handler, Handover, RedriveRequest, RetireRequest,
+    Retirement, Worker,
 };
 use super::sql;
 use crate::api::confirmation::confirm_jobs;
@@ -25,10 +26,18 @@ async fn retire(
     Body(RetireRequest { force, count }): Body<RetireRequest>,
 ) -> JsonResult<Retirement> {
     if let Some(count) = count {
-        let queued = JobFilter { handler: Some(name.clone()), ..JobFilter::default() };
-        confirm_jobs(count_cancellable(&operator.pool, &queued).await?.cancelled, count)?;
+        let queued = JobFilter {
+            handler: Some(name.clone()),
+            ..JobFilter::default()
+        };
+        confirm_jobs(
+            count_cancellable(&operator.pool, &queued).await?.cancelled,
+            count,
+        )?;
     }
-    super::retire::retire(&operator.pool, &name, &caller.name, force).await.map(Json)
+    super::retire::retire(&operator.pool, &name, &caller.name, force)
+        .await
+        .map(Json)
 }
 
 async fn redrive(
@@ -37,8 +46,16 @@ async fn redrive(
     Path(name): Path<String>,
     Body(RedriveRequest { to, dry_run, count }): Body<RedriveRequest>,
 ) -> JsonResult<Handover> {
-    let redrive =
-        |dry_run| super::redrive::redrive(&operator.pool, &operator.data_keys, &name, &to, &caller.name, dry_run);
+    let redrive = |dry_run| {
+        super::redrive::redrive(
+            &operator.pool,
+            &operator.data_keys,
+            &name,
+            &to,
+            &caller.name,
+            dry_run,
+        )
+    };
     if let Some(count) = count {
         confirm_jobs(redrive(true).await?.moved, count)?;
     }
@@ -55,7 +72,14 @@ async fn catch_up(
     Path(name): Path<String>,
     Body(asked): Body<CatchUpRequest>,
 ) -> JsonResult<CaughtUp> {
-    let done = super::catch_up::catch_up(&operator.pool, &operator.data_keys, &name, &asked, &caller.name).await?;
+    let done = super::catch_up::catch_up(
+        &operator.pool,
+        &operator.data_keys,
+        &name,
+        &asked,
+        &caller.name,
+    )
+    .await?;
     if done.queued > 0 {
         (operator.work_queued)();
     }

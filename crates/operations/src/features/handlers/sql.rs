@@ -8,7 +8,10 @@ use sqlx::PgConnection;
 use super::api::{DeclaredHandler, Worker};
 
 /// Lists all handlers, sorted by name.
-pub(crate) async fn handlers(conn: &mut PgConnection, lease: Duration) -> sqlx::Result<Vec<DeclaredHandler>> {
+pub(crate) async fn handlers(
+    conn: &mut PgConnection,
+    lease: Duration,
+) -> sqlx::Result<Vec<DeclaredHandler>> {
     let query = "\
          with lost as materialized (
              select id from hookgate.handlers
@@ -39,7 +42,13 @@ pub(crate) async fn handlers(conn: &mut PgConnection, lease: Duration) -> sqlx::
                   from hookgate.subscriptions u join hookgate.sources s on s.id = u.source
                  where u.handler = h.id and u.parent is null and u.active) u on true
           order by h.name";
-    sql!(query, lease.as_millis() as f64, unserved::TOLERATED.as_millis() as f64).all(conn).await
+    sql!(
+        query,
+        lease.as_millis() as f64,
+        unserved::TOLERATED.as_millis() as f64
+    )
+    .all(conn)
+    .await
 }
 
 /// Lists up to 1,000 worker processes, oldest first. External (pull) workers are excluded.

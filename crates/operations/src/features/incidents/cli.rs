@@ -12,7 +12,10 @@ use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run,
 
 /// List, acknowledge and mute incidents
 #[derive(Debug, clap::Parser)]
-#[command(name = "incidents", after_help = "An incident resolves automatically when its causes are gone.")]
+#[command(
+    name = "incidents",
+    after_help = "An incident resolves automatically when its causes are gone."
+)]
 pub(crate) enum Command {
     /// List the unresolved incidents
     List,
@@ -41,19 +44,41 @@ impl Run for Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let change: ApiResponse<IncidentChange> = match self {
             Self::List => return list(screen, client).await,
-            Self::Ack { id } => client.post("incidents/acknowledge", &IncidentRequest { id }).await?,
-            Self::Mute { id, duration } => {
-                client.post("incidents/mute", &MuteRequest { id, r#for: show_duration(duration) }).await?
+            Self::Ack { id } => {
+                client
+                    .post("incidents/acknowledge", &IncidentRequest { id })
+                    .await?
             }
-            Self::Unmute { id } => client.post("incidents/unmute", &IncidentRequest { id }).await?,
+            Self::Mute { id, duration } => {
+                client
+                    .post(
+                        "incidents/mute",
+                        &MuteRequest {
+                            id,
+                            r#for: show_duration(duration),
+                        },
+                    )
+                    .await?
+            }
+            Self::Unmute { id } => {
+                client
+                    .post("incidents/unmute", &IncidentRequest { id })
+                    .await?
+            }
         };
 
         let id = text(&change.id);
-        let until = change.muted_until.map(|until| format!(" until {}", text(&until))).unwrap_or_default();
+        let until = change
+            .muted_until
+            .map(|until| format!(" until {}", text(&until)))
+            .unwrap_or_default();
         if change.changed {
             screen.line(format!("{id} is now {}{until}.", change.state));
         } else {
-            screen.line(format!("Nothing changed: {id} is already {}{until}.", change.state));
+            screen.line(format!(
+                "Nothing changed: {id} is already {}{until}.",
+                change.state
+            ));
         }
         Ok(screen.done(&change))
     }
@@ -66,7 +91,10 @@ async fn list(screen: Screen, client: &Client) -> Result<Exit, Failure> {
         .column("SEVERITY", |incident| text(&incident.severity))
         .column("STATE", |incident| text(&incident.state_text()))
         .column("CAUSE", |incident| {
-            let cause = incident.findings.first().and_then(|position| attention.findings.get(*position));
+            let cause = incident
+                .findings
+                .first()
+                .and_then(|position| attention.findings.get(*position));
             text(&cause.map(|finding| &finding.summary))
         })
         .table();

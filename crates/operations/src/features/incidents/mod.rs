@@ -21,7 +21,10 @@ use crate::alerts::sql;
 use crate::api::{ApiError, Operator};
 use api::IncidentChange;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 #[derive(Debug, Clone, Copy)]
 enum Action {
@@ -31,13 +34,29 @@ enum Action {
 }
 
 /// Transaction: the incident's new state, its alert and the audit record commit together.
-async fn apply(operator: &Operator, id: &str, action: Action, actor: &str) -> Result<IncidentChange, ApiError> {
+async fn apply(
+    operator: &Operator,
+    id: &str,
+    action: Action,
+    actor: &str,
+) -> Result<IncidentChange, ApiError> {
     let snapshot = Snapshot::read(operator).await?;
-    let Some(incident) = snapshot.incidents.iter().find(|incident| incident.id() == id) else {
-        return Err(ApiError::NotFound("no open incident has this id; `hookgate incidents list` shows them"));
+    let Some(incident) = snapshot
+        .incidents
+        .iter()
+        .find(|incident| incident.id() == id)
+    else {
+        return Err(ApiError::NotFound(
+            "no open incident has this id; `hookgate incidents list` shows them",
+        ));
     };
-    if incident.causes(&snapshot.findings).any(|cause| cause.is(&kinds::NOT_STORING)) {
-        return Err(ApiError::Conflict("a database outage can only be acknowledged in your paging service".to_owned()));
+    if incident
+        .causes(&snapshot.findings)
+        .any(|cause| cause.is(&kinds::NOT_STORING))
+    {
+        return Err(ApiError::Conflict(
+            "a database outage can only be acknowledged in your paging service".to_owned(),
+        ));
     }
 
     let mut tx = begin(&operator.pool).await?;
@@ -45,12 +64,21 @@ async fn apply(operator: &Operator, id: &str, action: Action, actor: &str) -> Re
     let mut records = sql::records(&mut tx).await?;
     let mut record = match records.iter().position(|record| record.id == id) {
         Some(index) => records.remove(index),
-        None => Record::new(incident, &snapshot.findings, Poll { now, process: Uuid::nil() }),
+        None => Record::new(
+            incident,
+            &snapshot.findings,
+            Poll {
+                now,
+                process: Uuid::nil(),
+            },
+        ),
     };
 
     let state = IncidentState::of(&record);
     let (audited_as, alert) = match action {
-        Action::Acknowledge if state == IncidentState::Open => ("incident.acknowledge", record.acknowledge(actor, now)),
+        Action::Acknowledge if state == IncidentState::Open => {
+            ("incident.acknowledge", record.acknowledge(actor, now))
+        }
         Action::Mute(duration) => ("incident.mute", record.mute(actor, now + duration, now)),
         Action::Unmute if state == IncidentState::Muted => {
             record.muted_until = None;
@@ -65,12 +93,24 @@ async fn apply(operator: &Operator, id: &str, action: Action, actor: &str) -> Re
     if let Some(alert) = &alert {
         sql::enqueue(&mut tx, alert).await?;
     }
-    audit(&mut tx, actor, audited_as, id, &json!({ "muted_until": change.muted_until })).await?;
+    audit(
+        &mut tx,
+        actor,
+        audited_as,
+        id,
+        &json!({ "muted_until": change.muted_until }),
+    )
+    .await?;
     tx.commit().await?;
     Ok(change)
 }
 
 fn response(record: &Record, changed: bool) -> IncidentChange {
     let muted_until = record.muted_until.map(Stamp);
-    IncidentChange { id: record.id.clone(), state: IncidentState::of(record), muted_until, changed }
+    IncidentChange {
+        id: record.id.clone(),
+        state: IncidentState::of(record),
+        muted_until,
+        changed,
+    }
 }

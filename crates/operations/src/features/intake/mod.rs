@@ -24,7 +24,10 @@ use hookgate_store::sql::audit::audit;
 use hookgate_store::sql::scope::Scope;
 use hookgate_store::sql::{partitions, set_aside};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Args>()],
+};
 
 /// How long one call goes on with further objects.
 const TURN: Duration = Duration::from_secs(10);
@@ -38,7 +41,12 @@ enum Action {
 
 fn inspector(operator: &Operator) -> Result<&Inspector, ApiError> {
     let missing = "this process has no bucket log; a local log tries what it has set aside again at the next start";
-    operator.receiving.logs.bucket.as_deref().ok_or(ApiError::NotFound(missing))
+    operator
+        .receiving
+        .logs
+        .bucket
+        .as_deref()
+        .ok_or(ApiError::NotFound(missing))
 }
 
 async fn act(
@@ -48,12 +56,21 @@ async fn act(
     actor: &str,
 ) -> Result<SetAsideResult, ApiError> {
     if asked.all != asked.objects.is_empty() {
-        return Err(ApiError::invalid("objects: name at least one, or else set all"));
+        return Err(ApiError::invalid(
+            "objects: name at least one, or else set all",
+        ));
     }
     let inspector = inspector(operator)?;
     let mut objects = inspector.survey().await?.aside;
-    if let Some(unknown) = asked.objects.iter().find(|name| !objects.iter().any(|object| object.place == **name)) {
-        return Err(ApiError::Unknown(format!("objects: '{}' is not set aside", unknown.escape_debug())));
+    if let Some(unknown) = asked
+        .objects
+        .iter()
+        .find(|name| !objects.iter().any(|object| object.place == **name))
+    {
+        return Err(ApiError::Unknown(format!(
+            "objects: '{}' is not set aside",
+            unknown.escape_debug()
+        )));
     }
     objects.retain(|object| asked.all || asked.objects.contains(&object.place));
     let table = registry::load(&operator.pool).await?;
@@ -71,7 +88,10 @@ async fn act(
         };
         match left {
             None => result.done.push(object.place),
-            Some(why) => result.left.push(LeftObject { object: object.place, why }),
+            Some(why) => result.left.push(LeftObject {
+                object: object.place,
+                why,
+            }),
         }
     }
     Ok(result)
@@ -93,7 +113,9 @@ async fn retry(
     };
     let mut tx = begin(&operator.pool).await?;
     audit(&mut tx, actor, "intake.retry", &object.place, &json!({})).await?;
-    inspector(operator)?.retry(object, requests, partitions::now(&mut tx).await?).await?;
+    inspector(operator)?
+        .retry(object, requests, partitions::now(&mut tx).await?)
+        .await?;
     tx.commit().await?;
     Ok(None)
 }
@@ -132,7 +154,14 @@ async fn discard(
     if is_held {
         return Ok(Some("a legal hold may cover its requests".to_owned()));
     }
-    audit(&mut tx, actor, "intake.discard", &object.place, &json!({ "deliveries": deliveries })).await?;
+    audit(
+        &mut tx,
+        actor,
+        "intake.discard",
+        &object.place,
+        &json!({ "deliveries": deliveries }),
+    )
+    .await?;
     inspector.delete(object).await?;
     tx.commit().await?;
     Ok(None)

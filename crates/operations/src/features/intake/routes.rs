@@ -11,7 +11,8 @@ use hookgate_store::sql::session;
 use super::api::{SetAsideObject, SetAsideRequest, SetAsideResult, SetAsideSelection};
 use super::{Action, act, inspector};
 use crate::api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Role, Routes,
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, OperatorState, Page, Parameters, Role,
+    Routes,
 };
 use crate::features::status::health::TIME_LIMIT;
 
@@ -32,7 +33,9 @@ async fn show(operator: OperatorState) -> JsonResult<Report> {
     // The bucket may hold other gateways' requests, while this process has had none to notice an outage by.
     let takes_writes = async { logs.bucket.is_none() || takes_writes(&operator).await };
     let ((), takes_writes) = tokio::join!(logs.refresh(), takes_writes);
-    let mut report = logs.report().ok_or(ApiError::NotFound("this process has no intake log: see `intake.log`"))?;
+    let mut report = logs.report().ok_or(ApiError::NotFound(
+        "this process has no intake log: see `intake.log`",
+    ))?;
     report.status.database_away |= !takes_writes;
     Ok(Json(report))
 }
@@ -46,14 +49,32 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
     let limit = parameters.limit()?;
     let after = parameters.get("cursor").unwrap_or_default();
     let inspector = inspector(&operator)?;
-    let objects = inspector.survey().await?.aside.into_iter().filter(|object| *object.place > *after);
-    let Page { items, next } = Page::cut(objects.take(limit as usize + 1).collect(), limit, |last| last.place.clone());
-    let shown: Vec<_> = items.into_iter().map(|object| shown(inspector, object)).collect();
-    Ok(Json(Page { items: stream::iter(shown).buffered(OPENED.1).try_collect().await?, next }))
+    let objects = inspector
+        .survey()
+        .await?
+        .aside
+        .into_iter()
+        .filter(|object| *object.place > *after);
+    let Page { items, next } =
+        Page::cut(objects.take(limit as usize + 1).collect(), limit, |last| {
+            last.place.clone()
+        });
+    let shown: Vec<_> = items
+        .into_iter()
+        .map(|object| shown(inspector, object))
+        .collect();
+    Ok(Json(Page {
+        items: stream::iter(shown).buffered(OPENED.1).try_collect().await?,
+        next,
+    }))
 }
 
 async fn shown(inspector: &Inspector, object: SetAside) -> Result<SetAsideObject, ApiError> {
-    let content = if object.size <= OPENED.0 { Some(inspector.open(&object).await?) } else { None };
+    let content = if object.size <= OPENED.0 {
+        Some(inspector.open(&object).await?)
+    } else {
+        None
+    };
     let advice = match (&content, object.reason) {
         (_, Reason::Foreign) => {
             "hookgate did not write it: find out who can write to the bucket, and discard it".into()
@@ -82,7 +103,11 @@ async fn shown(inspector: &Inspector, object: SetAside) -> Result<SetAsideObject
         bytes: object.size,
         set_aside_at: Stamp(object.since),
         requests: requests
-            .map(|it| SetAsideRequest { id: it.id, source: it.source, received_at: Stamp(it.received_at) })
+            .map(|it| SetAsideRequest {
+                id: it.id,
+                source: it.source,
+                received_at: Stamp(it.received_at),
+            })
             .collect(),
     })
 }
@@ -92,7 +117,9 @@ async fn retry(
     caller: Caller,
     Body(asked): Body<SetAsideSelection>,
 ) -> JsonResult<SetAsideResult> {
-    act(&operator, Action::Retry, &asked, &caller.name).await.map(Json)
+    act(&operator, Action::Retry, &asked, &caller.name)
+        .await
+        .map(Json)
 }
 
 async fn discard(
@@ -100,5 +127,7 @@ async fn discard(
     caller: Caller,
     Body(asked): Body<SetAsideSelection>,
 ) -> JsonResult<SetAsideResult> {
-    act(&operator, Action::Discard, &asked, &caller.name).await.map(Json)
+    act(&operator, Action::Discard, &asked, &caller.name)
+        .await
+        .map(Json)
 }

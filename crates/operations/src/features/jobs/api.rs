@@ -170,7 +170,8 @@ pub(super) struct DismissJobsRequest {
 }
 
 impl RequestBody for DismissJobsRequest {
-    const EXAMPLE: &'static str = r#"{"filter": {"state": "dead", "status": "422"}, "dry_run": true}"#;
+    const EXAMPLE: &'static str =
+        r#"{"filter": {"state": "dead", "status": "422"}, "dry_run": true}"#;
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
@@ -182,12 +183,22 @@ pub(super) struct DismissResult {
 
 impl QueuedJob {
     pub(crate) fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
+        JobKey {
+            delivery: self.delivery,
+            event: self.event,
+            subscription: self.subscription,
+            run: self.run,
+        }
     }
 }
 
 impl DeadJob {
     pub(crate) fn key(&self) -> JobKey {
-        JobKey { delivery: self.delivery, event: self.event, subscription: self.subscription, run: self.run }
+        JobKey {
+            delivery: self.delivery,
+            event: self.event,
+            subscription: self.subscription,
+            run: self.run,
+        }
     }
 }

@@ -7,8 +7,8 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::api::{
-    CancelListRequest, CancelRequest, CancelResult, DismissJobsRequest, DismissResult, NamedJob, QueuedJob,
-    QueuedState, TOGETHER,
+    CancelListRequest, CancelRequest, CancelResult, DismissJobsRequest, DismissResult, NamedJob,
+    QueuedJob, QueuedState, TOGETHER,
 };
 use crate::api::confirmation::confirm_jobs;
 use crate::features::deliveries::api::DeliveryState;
@@ -16,8 +16,8 @@ use crate::features::filter::DeliveryFilter;
 use crate::features::filter::cli::SharedArgs;
 use crate::terminal::format::{ago, query, text};
 use crate::terminal::{
-    ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table, print_stderr,
-    refuse_unknown_source,
+    ApiResponse, Client, Columns, Context, Exit, Failure, Id, JobCount, Run, Screen, Table,
+    print_stderr, refuse_unknown_source,
 };
 
 /// List or cancel unfinished jobs, and dismiss dead jobs
@@ -138,13 +138,19 @@ impl Run for Command {
 const FINISHED_STATES: [&str; 4] = ["dead", "failed", "dismissed", "done"];
 
 fn state_parser() -> PossibleValuesParser {
-    let unfinished = QueuedState::NAMES.iter().map(|state| PossibleValue::new(*state));
+    let unfinished = QueuedState::NAMES
+        .iter()
+        .map(|state| PossibleValue::new(*state));
     let finished = FINISHED_STATES.map(|state| PossibleValue::new(state).hide(true));
     PossibleValuesParser::new(unfinished.chain(finished))
 }
 
 async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failure> {
-    if let Some(state) = args.state.as_deref().filter(|state| FINISHED_STATES.contains(state)) {
+    if let Some(state) = args
+        .state
+        .as_deref()
+        .filter(|state| FINISHED_STATES.contains(state))
+    {
         let advice = format!("use `hookgate deliveries list --state {state}`");
         return Err(Failure::usage("`jobs list` shows only unfinished jobs").advise(advice));
     }
@@ -159,7 +165,10 @@ async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failu
     let (items, next) = client.list("jobs", &filters, args.limit as usize).await?;
     screen.table(&table(&items));
     if next.is_some() {
-        screen.line(format!("\nThere may be more than these {}: --limit N shows them.", items.len()));
+        screen.line(format!(
+            "\nThere may be more than these {}: --limit N shows them.",
+            items.len()
+        ));
     }
     Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
@@ -171,10 +180,13 @@ async fn resolve_delivery(
     id: Option<&Id>,
     filter: &mut DeliveryFilter,
 ) -> Result<(Option<Uuid>, Option<u32>), Failure> {
-    let Some(id) = id else { return Ok((None, None)) };
+    let Some(id) = id else {
+        return Ok((None, None));
+    };
     let index = filter.event.take().map(|event| event.parse()).transpose();
-    let mut index =
-        index.map_err(|_| Failure::usage("with --delivery, --event takes the index of an event, such as 0"))?;
+    let mut index = index.map_err(|_| {
+        Failure::usage("with --delivery, --event takes the index of an event, such as 0")
+    })?;
 
     let delivery = id.delivery(client).await?;
     if index.is_none() {
@@ -184,9 +196,14 @@ async fn resolve_delivery(
 }
 
 fn filter_of(handler: Option<&Name>, shared: &SharedArgs) -> Result<DeliveryFilter, Failure> {
-    let filter = DeliveryFilter { handler: handler.map(Name::to_string), ..shared.filter(ago) };
+    let filter = DeliveryFilter {
+        handler: handler.map(Name::to_string),
+        ..shared.filter(ago)
+    };
     if let Some((name, _)) = filter.query().iter().find(|(_, value)| value.is_empty()) {
-        return Err(Failure::usage(format!("--{name} is empty: give it a value, or leave it out")));
+        return Err(Failure::usage(format!(
+            "--{name} is empty: give it a value, or leave it out"
+        )));
     }
     Ok(filter)
 }
@@ -208,13 +225,17 @@ async fn dismiss(screen: Screen, client: &Client, args: Dismiss) -> Result<Exit,
         count: args.count.expected(),
         reason: args.reason,
     };
-    let done = client.post::<DismissResult>("dead/dismiss", &request).await?;
+    let done = client
+        .post::<DismissResult>("dead/dismiss", &request)
+        .await?;
 
     let jobs = counted(done.dismissed, "dead job", "dead jobs");
     if done.dismissed == 0 {
         screen.line("Nothing to dismiss: no dead job matches. To stop a job's retries, use `hookgate jobs cancel`.");
     } else if args.yes {
-        screen.line(format!("Dismissed {jobs}. See `hookgate deliveries list --state dismissed`."));
+        screen.line(format!(
+            "Dismissed {jobs}. See `hookgate deliveries list --state dismissed`."
+        ));
     } else if args.dry_run {
         screen.line(format!("{jobs} would be dismissed."));
     } else {
@@ -239,23 +260,39 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         count: args.count.expected(),
         reason: args.reason,
     };
-    let done = match filter.query().iter().all(|(name, _)| ["handler", "source", "tenant"].contains(name)) {
+    let done = match filter
+        .query()
+        .iter()
+        .all(|(name, _)| ["handler", "source", "tenant"].contains(name))
+    {
         true => cancel_all(client, request).await?,
         false => cancel_listed(client, &filter, request).await?,
     };
     let jobs = counted(done.cancelled, "job", "jobs");
-    let dead_jobs = done.dismissed.map(|count| counted(count, "dead job", "dead jobs"));
+    let dead_jobs = done
+        .dismissed
+        .map(|count| counted(count, "dead job", "dead jobs"));
     let mut line = match (args.yes, args.dry_run) {
-        (true, _) => format!("{} cancelled.", counted(done.cancelled, "job is", "jobs are")),
+        (true, _) => format!(
+            "{} cancelled.",
+            counted(done.cancelled, "job is", "jobs are")
+        ),
         (false, true) => format!("{jobs} would be cancelled."),
         (false, false) => {
             let advice = format!("add --yes --count {} to confirm", done.cancelled);
-            let dismissal = dead_jobs.map(|jobs| format!(" and dismiss {jobs}")).unwrap_or_default();
-            return Err(Failure::usage(format!("this would cancel {jobs}{dismissal}")).advise(advice));
+            let dismissal = dead_jobs
+                .map(|jobs| format!(" and dismiss {jobs}"))
+                .unwrap_or_default();
+            return Err(
+                Failure::usage(format!("this would cancel {jobs}{dismissal}")).advise(advice),
+            );
         }
     };
     if done.running > 0 {
-        line += &format!(" {} still running or waiting for a batch: --running cancels them too.", done.running);
+        line += &format!(
+            " {} still running or waiting for a batch: --running cancels them too.",
+            done.running
+        );
     }
     screen.line(line);
     match dead_jobs {
@@ -266,7 +303,14 @@ async fn cancel(screen: Screen, client: &Client, args: Cancel) -> Result<Exit, F
         }
         None => {}
     }
-    if done.cancelled > 0 && (index.is_some() || filter.event.or(filter.ordering_key).or(filter.pointer).is_some()) {
+    if done.cancelled > 0
+        && (index.is_some()
+            || filter
+                .event
+                .or(filter.ordering_key)
+                .or(filter.pointer)
+                .is_some())
+    {
         screen.line("If a handler takes all events of a request in one job, that job is cancelled with all of them.");
     }
     if args.running && done.cancelled > 0 {
@@ -280,7 +324,11 @@ async fn cancel_all(client: &Client, mut request: CancelRequest) -> Result<Cance
     request.count = None;
     while !request.dry_run && done.more {
         let next = client.post::<CancelResult>("jobs/cancel", &request).await?;
-        done = CancelResult { cancelled: done.cancelled + next.cancelled, dismissed: done.dismissed, ..*next };
+        done = CancelResult {
+            cancelled: done.cancelled + next.cancelled,
+            dismissed: done.dismissed,
+            ..*next
+        };
     }
     Ok(done)
 }
@@ -292,14 +340,23 @@ async fn cancel_listed(
     mut request: CancelRequest,
 ) -> Result<CancelResult, Failure> {
     refuse_unknown_source(client, filter.source.as_deref()).await?;
-    let (jobs, _) = client.list::<QueuedJob>("jobs", &filter.query(), TOGETHER + 1).await?;
+    let (jobs, _) = client
+        .list::<QueuedJob>("jobs", &filter.query(), TOGETHER + 1)
+        .await?;
     if jobs.len() > TOGETHER {
         let advice = "pause the handler, and cancel them in parts with --after and --before";
         return Err(Failure::no(format!("more than {TOGETHER} jobs match")).advise(advice));
     }
-    let running = jobs.iter().filter(|job| job.state == QueuedState::Running && !request.running).count() as i64;
-    let planned =
-        CancelResult { dry_run: true, cancelled: jobs.len() as i64 - running, running, ..CancelResult::default() };
+    let running = jobs
+        .iter()
+        .filter(|job| job.state == QueuedState::Running && !request.running)
+        .count() as i64;
+    let planned = CancelResult {
+        dry_run: true,
+        cancelled: jobs.len() as i64 - running,
+        running,
+        ..CancelResult::default()
+    };
     if let Some(count) = request.count.take() {
         confirm_jobs(planned.cancelled, count).map_err(|error| Failure::no(error.to_string()))?;
     }
@@ -312,12 +369,18 @@ async fn cancel_listed(
         run: job.run,
         handler: job.handler.clone(),
     };
-    let request =
-        CancelListRequest { jobs: jobs.iter().map(named).collect(), running: request.running, reason: request.reason };
+    let request = CancelListRequest {
+        jobs: jobs.iter().map(named).collect(),
+        running: request.running,
+        reason: request.reason,
+    };
     let done = CancelResult::clone(&*client.post("jobs/cancel/bulk", &request).await?);
     let ended = jobs.len() as i64 - done.cancelled - done.running;
     if ended > 0 {
-        print_stderr(format!("note: {} before the cancellation", counted(ended, "job has ended", "jobs have ended")));
+        print_stderr(format!(
+            "note: {} before the cancellation",
+            counted(ended, "job has ended", "jobs have ended")
+        ));
     }
     Ok(done)
 }
@@ -330,7 +393,9 @@ fn table(items: &[ApiResponse<QueuedJob>]) -> Table {
         .column("SOURCE", |job| text(&job.source))
         .column("HANDLER", |job| text(&job.handler))
         .column("STATE", |job| state(job))
-        .column("DUE", |job| text(&(job.state != QueuedState::Held).then_some(job.due)))
+        .column("DUE", |job| {
+            text(&(job.state != QueuedState::Held).then_some(job.due))
+        })
         .column("FAILURES", |job| text(&job.failures))
         .column("LANE", |job| text(&job.lane))
         .table()
@@ -338,7 +403,11 @@ fn table(items: &[ApiResponse<QueuedJob>]) -> Table {
 
 fn state(job: &QueuedJob) -> String {
     let is_paused = job.paused && job.state != QueuedState::Running;
-    if is_paused { format!("{} (paused)", text(&job.state)) } else { text(&job.state) }
+    if is_paused {
+        format!("{} (paused)", text(&job.state))
+    } else {
+        text(&job.state)
+    }
 }
 
 #[cfg(test)]
@@ -351,7 +420,9 @@ mod tests {
         let job = json!({"delivery": ID, "event": 0, "run": 0, "source": "stripe", "handler": "mail", "paused": true,
                          "attempt": 2, "failures": 2, "rescues": 0, "due": TIME, "out_of_order": false});
         assert_eq!(
-            cells(&table(&["ready", "running"].map(|state| answer(job.clone(), json!({"state": state}))))),
+            cells(&table(
+                &["ready", "running"].map(|state| answer(job.clone(), json!({"state": state})))
+            )),
             [
                 "DELIVERY|EVENT|RUN|SOURCE|HANDLER|STATE|DUE|FAILURES|LANE",
                 "ID|0|0|stripe|mail|ready (paused)|T|2|-",

@@ -30,19 +30,35 @@ pub(super) async fn select(
 ) -> Result<Vec<Dismissible>, ApiError> {
     let deadline = Instant::now() + COUNTING;
     let handler = filter.handler.as_deref();
-    let search = Filter::of(&DeliveryFilter { state: Some(DeliveryState::Dead), ..filter.clone() })?;
+    let search = Filter::of(&DeliveryFilter {
+        state: Some(DeliveryState::Dead),
+        ..filter.clone()
+    })?;
     let mut range = Range {
-        from: filter.after.as_deref().map_or(Ok(Uuid::nil()), |text| bound("filter.after", text))?,
-        below: filter.before.as_deref().map_or(Ok(Uuid::max()), |text| bound("filter.before", text))?,
+        from: filter
+            .after
+            .as_deref()
+            .map_or(Ok(Uuid::nil()), |text| bound("filter.after", text))?,
+        below: filter
+            .before
+            .as_deref()
+            .map_or(Ok(Uuid::max()), |text| bound("filter.before", text))?,
     };
-    must_exist(&mut *operator.read().await?, handler, filter.source.as_deref()).await?;
+    must_exist(
+        &mut *operator.read().await?,
+        handler,
+        filter.source.as_deref(),
+    )
+    .await?;
 
     let mut selected = Vec::new();
     while Instant::now() < deadline {
         let Page { items: ids, next } = deliveries::ids(operator, range, search.clone()).await?;
         let items = sql::dismissible(&mut *operator.read().await?, &ids, handler, event).await?;
         let page = ByDelivery::within_delivery(filter)?
-            .keep(operator, Page { items, next }, |job| (job.key.delivery, (&job.handler, job.key.event)))
+            .keep(operator, Page { items, next }, |job| {
+                (job.key.delivery, (&job.handler, job.key.event))
+            })
             .await?;
         selected.extend(page.items);
 
@@ -51,15 +67,35 @@ pub(super) async fn select(
             None => return Ok(selected),
         }
     }
-    Err(ApiError::invalid("filter: finding the dead jobs took more than 20 s; narrow it with after and before"))
+    Err(ApiError::invalid(
+        "filter: finding the dead jobs took more than 20 s; narrow it with after and before",
+    ))
 }
 
 /// Returns the failed jobs that cancelling one delivery dismisses. A cancellation without a delivery dismisses none.
-pub(super) async fn select_for_cancel(operator: &Operator, cancel: &JobFilter) -> Result<Vec<Dismissible>, ApiError> {
-    let JobFilter { delivery: Some(delivery), event, run, handler, source, tenant, .. } = cancel.clone() else {
+pub(super) async fn select_for_cancel(
+    operator: &Operator,
+    cancel: &JobFilter,
+) -> Result<Vec<Dismissible>, ApiError> {
+    let JobFilter {
+        delivery: Some(delivery),
+        event,
+        run,
+        handler,
+        source,
+        tenant,
+        ..
+    } = cancel.clone()
+    else {
         return Ok(Vec::new());
     };
-    let filter = DeliveryFilter { ids: Some(vec![delivery]), handler, source, tenant, ..DeliveryFilter::default() };
+    let filter = DeliveryFilter {
+        ids: Some(vec![delivery]),
+        handler,
+        source,
+        tenant,
+        ..DeliveryFilter::default()
+    };
 
     let mut jobs = select(operator, &filter, event).await?;
     jobs.retain(|job| !job.is_cancelled && run.is_none_or(|run| run == job.key.run));
@@ -74,7 +110,14 @@ pub(super) async fn apply(
     reason: Option<&str>,
     actor: &str,
 ) -> sqlx::Result<i64> {
-    jobs.sort_unstable_by_key(|job| (job.key.delivery, job.key.event, job.key.subscription, job.key.run));
+    jobs.sort_unstable_by_key(|job| {
+        (
+            job.key.delivery,
+            job.key.event,
+            job.key.subscription,
+            job.key.run,
+        )
+    });
 
     let mut total = 0;
     for batch in jobs.chunks(MAX_JOBS_PER_TRANSACTION) {

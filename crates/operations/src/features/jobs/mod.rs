@@ -22,7 +22,10 @@ use super::{BATCH, BATCHES, Command, Feature, must_exist};
 use crate::api::ApiError;
 use api::{CancelListRequest, CancelResult, NamedJob, TOGETHER};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// Selects the jobs to cancel: those of a delivery, or all queued jobs of a handler, a source, a tenant, or a
 /// combination of these.
@@ -64,7 +67,12 @@ pub(crate) async fn cancel(
 ) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
     let text = note(reason, actor);
-    let order = Cancellation { text: &text, actor, asked: &json!(filter), retired: None };
+    let order = Cancellation {
+        text: &text,
+        actor,
+        asked: &json!(filter),
+        retired: None,
+    };
     let mut done = end(pool, &selection, order).await?;
     if !filter.running {
         done.running = store::count(&mut *single(pool).await?, &selection).await?.1;
@@ -73,7 +81,10 @@ pub(crate) async fn cancel(
 }
 
 fn note(reason: Option<&str>, actor: &str) -> String {
-    reason.map_or_else(|| format!("cancelled by {actor}"), |reason| format!("cancelled by {actor}: {reason}"))
+    reason.map_or_else(
+        || format!("cancelled by {actor}"),
+        |reason| format!("cancelled by {actor}: {reason}"),
+    )
 }
 
 /// Transaction: all jobs commit together with the audit record.
@@ -85,17 +96,38 @@ async fn cancel_list(
 ) -> sqlx::Result<CancelResult> {
     let picked = sql::named(&mut *single(pool).await?, &asked.jobs).await?;
     let shared = |of: fn(&NamedJob) -> Value| {
-        asked.jobs.first().map(of).filter(|first| asked.jobs.iter().all(|job| of(job) == *first))
+        asked
+            .jobs
+            .first()
+            .map(of)
+            .filter(|first| asked.jobs.iter().all(|job| of(job) == *first))
     };
-    let (delivery, handler) = (shared(|job| json!(job.delivery)), shared(|job| json!(job.handler)));
+    let (delivery, handler) = (
+        shared(|job| json!(job.delivery)),
+        shared(|job| json!(job.handler)),
+    );
     let summary = json!({"jobs": asked.jobs.len(), "delivery": delivery, "handler": handler, "running": asked.running});
-    let order = Cancellation { text: &note(reason, actor), actor, asked: &summary, retired: None };
-    let cancelled = end_together(pool, &picked, asked.running, order).await?.unwrap_or_default();
-    Ok(CancelResult { cancelled, running: picked.len() as i64 - cancelled, ..CancelResult::default() })
+    let order = Cancellation {
+        text: &note(reason, actor),
+        actor,
+        asked: &summary,
+        retired: None,
+    };
+    let cancelled = end_together(pool, &picked, asked.running, order)
+        .await?
+        .unwrap_or_default();
+    Ok(CancelResult {
+        cancelled,
+        running: picked.len() as i64 - cancelled,
+        ..CancelResult::default()
+    })
 }
 
 /// Counts the jobs that [`cancel`] would cancel, and the running ones that it would leave alone.
-pub(crate) async fn count_cancellable(pool: &PgPool, filter: &JobFilter) -> Result<CancelResult, ApiError> {
+pub(crate) async fn count_cancellable(
+    pool: &PgPool,
+    filter: &JobFilter,
+) -> Result<CancelResult, ApiError> {
     let selection = select(pool, filter).await?;
     let (cancelled, running) = store::count(&mut *single(pool).await?, &selection).await?;
     Ok(CancelResult {
@@ -112,27 +144,60 @@ async fn select(pool: &PgPool, filter: &JobFilter) -> Result<JobSelection, ApiEr
     must_exist(&mut conn, handler, source).await?;
     let subscriptions = match (handler, source) {
         (None, None) => None,
-        _ => Some(registry::places(&mut conn, handler, source).await?.iter().map(|place| place.subscription).collect()),
+        _ => Some(
+            registry::places(&mut conn, handler, source)
+                .await?
+                .iter()
+                .map(|place| place.subscription)
+                .collect(),
+        ),
     };
-    let JobFilter { delivery, event, run, running, .. } = *filter;
-    Ok(JobSelection { subscriptions, tenant: filter.tenant.clone(), delivery, event, run, running })
+    let JobFilter {
+        delivery,
+        event,
+        run,
+        running,
+        ..
+    } = *filter;
+    Ok(JobSelection {
+        subscriptions,
+        tenant: filter.tenant.clone(),
+        delivery,
+        event,
+        run,
+        running,
+    })
 }
 
 /// Selects the next jobs to cancel, without locking them, and says after which key to go on. A transaction is needed only
 /// to keep the planner settings local to these queries.
 ///
 /// A lane goes on once its first job is gone. So its later jobs are cancelled with that one, or before it if they are many.
-async fn pick(pool: &PgPool, selection: &JobSelection, after: JobKey) -> sqlx::Result<(Vec<Picked>, Option<JobKey>)> {
+async fn pick(
+    pool: &PgPool,
+    selection: &JobSelection,
+    after: JobKey,
+) -> sqlx::Result<(Vec<Picked>, Option<JobKey>)> {
     let mut tx = begin(pool).await?;
     session::plan_by_index(&mut tx).await?;
     let first = store::pick(&mut tx, selection, after, BATCH).await?;
-    let Some(last) = first.get(BATCH as usize - 1).map(|job| job.key) else { return Ok((first, None)) };
+    let Some(last) = first.get(BATCH as usize - 1).map(|job| job.key) else {
+        return Ok((first, None));
+    };
     let later = store::pick_in(&mut tx, selection, (&lanes(&first), last), TOGETHER as i64).await?;
-    Ok(if later.len() == TOGETHER { (later, Some(after)) } else { ([first, later].concat(), Some(last)) })
+    Ok(if later.len() == TOGETHER {
+        (later, Some(after))
+    } else {
+        ([first, later].concat(), Some(last))
+    })
 }
 
 fn lanes(jobs: &[Picked]) -> Vec<&[u8]> {
-    jobs.iter().filter_map(|job| job.lane.as_deref()).collect::<BTreeSet<_>>().into_iter().collect()
+    jobs.iter()
+        .filter_map(|job| job.lane.as_deref())
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
 /// Cancels the selected jobs in batches. Transaction: each batch commits together with its audit record.
@@ -145,11 +210,16 @@ pub(crate) async fn end(
     let (mut next, mut seen) = (Some(FIRST), 0);
     while let Some(after) = next.filter(|_| seen < BATCHES * BATCH as usize) {
         let (picked, rest) = pick(pool, selection, after).await?;
-        let Some(ended) = end_together(pool, &picked, selection.running, order).await? else { return Ok(done) };
+        let Some(ended) = end_together(pool, &picked, selection.running, order).await? else {
+            return Ok(done);
+        };
         done.cancelled += ended;
         (next, seen) = (rest, seen + picked.len());
     }
-    Ok(CancelResult { more: next.is_some(), ..done })
+    Ok(CancelResult {
+        more: next.is_some(),
+        ..done
+    })
 }
 
 /// Returns how many were cancelled, or `None` if there are none, or their retired handler is back.
@@ -157,7 +227,12 @@ async fn end_together(
     pool: &PgPool,
     picked: &[Picked],
     running: bool,
-    Cancellation { text, actor, asked, retired }: Cancellation<'_>,
+    Cancellation {
+        text,
+        actor,
+        asked,
+        retired,
+    }: Cancellation<'_>,
 ) -> sqlx::Result<Option<i64>> {
     if picked.is_empty() {
         return Ok(None);
@@ -173,8 +248,18 @@ async fn end_together(
     keys.sort_unstable_by_key(|key| (key.delivery, key.event, key.subscription, key.run));
     let lanes = lanes(picked);
     store::lock(&mut tx, &lanes).await?;
-    let ended =
-        store::cancel(&mut tx, &keys, &lanes, running, CancelNote { text, redriven_to: None }).await?.len() as i64;
+    let ended = store::cancel(
+        &mut tx,
+        &keys,
+        &lanes,
+        running,
+        CancelNote {
+            text,
+            redriven_to: None,
+        },
+    )
+    .await?
+    .len() as i64;
     if ended > 0 {
         let detail = json!({ "asked": asked, "cancelled": ended, "text": text });
         audit(&mut tx, actor, "jobs.cancel", "jobs", &detail).await?;

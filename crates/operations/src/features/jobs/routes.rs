@@ -6,15 +6,15 @@ use hookgate_store::sql::{JobKey, registry};
 use sqlx::PgConnection;
 
 use super::api::{
-    CancelListRequest, CancelRequest, CancelResult, DeadJob, DismissJobsRequest, DismissResult, QueuedJob, QueuedState,
-    TOGETHER,
+    CancelListRequest, CancelRequest, CancelResult, DeadJob, DismissJobsRequest, DismissResult,
+    QueuedJob, QueuedState, TOGETHER,
 };
 use super::sql::{self, Filter};
 use super::{JobFilter, dismiss};
 use crate::api::confirmation::{confirm_jobs, reason};
 use crate::api::{
-    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState, Page, Parameter,
-    Parameters, Role, Routes, SOURCE, TENANT, cursor,
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, OperatorState,
+    Page, Parameter, Parameters, Role, Routes, SOURCE, TENANT, cursor,
 };
 use crate::features::deliveries::api::DeliveryState;
 use crate::features::deliveries::{ByDelivery, delivery_id, must_exist};
@@ -33,7 +33,12 @@ pub(super) fn table(routes: Routes) -> Routes {
 /// How many jobs a filtered search examines for one page.
 const EXAMINED: i64 = 5_000;
 
-const LAST: JobKey = JobKey { delivery: uuid::Uuid::max(), event: i32::MAX, subscription: i32::MAX, run: i32::MAX };
+const LAST: JobKey = JobKey {
+    delivery: uuid::Uuid::max(),
+    event: i32::MAX,
+    subscription: i32::MAX,
+    run: i32::MAX,
+};
 
 const SEARCH: &[Parameter] = &[
     Parameter::word("state", QueuedState::NAMES, "Jobs in this state"),
@@ -56,34 +61,63 @@ const SEARCH: &[Parameter] = &[
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<QueuedJob>> {
     let limit = parameters.limit()?;
-    let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
+    let below = parameters
+        .get("cursor")
+        .map(cursor::job)
+        .transpose()?
+        .unwrap_or(LAST);
     let mut reading = operator.read().await?;
     let filter = filter(&mut reading, &parameters).await?;
     // A filtered search scans at most `EXAMINED` rows. If the page is not full, the next page starts where the scan
     // ended.
     let (end, examined) = match filter.is_open() {
         true => (None, limit + 1),
-        false => (sql::nth_newest(&mut reading, below, EXAMINED, &filter).await?, EXAMINED),
+        false => (
+            sql::nth_newest(&mut reading, below, EXAMINED, &filter).await?,
+            EXAMINED,
+        ),
     };
     let items = sql::list(&mut reading, below, examined, &filter, limit + 1).await?;
     let Page { items, next } = Page::cut(items, limit, |last| cursor::of_job(last.key()));
     drop(reading);
-    let page = Page { items, next: next.or(end.map(cursor::of_job)) };
-    ByDelivery::of(&parameters)?.keep(&operator, page, |job| (job.delivery, (&job.handler, job.event))).await.map(Json)
+    let page = Page {
+        items,
+        next: next.or(end.map(cursor::of_job)),
+    };
+    ByDelivery::of(&parameters)?
+        .keep(&operator, page, |job| {
+            (job.delivery, (&job.handler, job.event))
+        })
+        .await
+        .map(Json)
 }
 
 async fn dead(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<DeadJob>> {
     crate::features::filter::read_tenants(&operator, parameters.get("tenant")).await?;
     let limit = parameters.limit()?;
-    let below = parameters.get("cursor").map(cursor::job).transpose()?.unwrap_or(LAST);
+    let below = parameters
+        .get("cursor")
+        .map(cursor::job)
+        .transpose()?
+        .unwrap_or(LAST);
     let mut reading = operator.read().await?;
-    let whose = (parameters.get("handler"), parameters.get("source"), parameters.get("tenant"));
+    let whose = (
+        parameters.get("handler"),
+        parameters.get("source"),
+        parameters.get("tenant"),
+    );
     let items = sql::dead(&mut reading, &operator.data_keys, below, whose, limit + 1).await?;
-    Ok(Json(Page::cut(items, limit, |last| cursor::of_job(last.key()))))
+    Ok(Json(Page::cut(items, limit, |last| {
+        cursor::of_job(last.key())
+    })))
 }
 
 async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filter, ApiError> {
-    let (handler, source, key) = (parameters.get("handler"), parameters.get("source"), parameters.get("lane"));
+    let (handler, source, key) = (
+        parameters.get("handler"),
+        parameters.get("source"),
+        parameters.get("lane"),
+    );
     let mut filter = Filter {
         state: parameters.word("state")?,
         due: parameters.word("due")?.map(|due| due == "now"),
@@ -98,14 +132,23 @@ async fn filter(conn: &mut PgConnection, parameters: &Parameters) -> Result<Filt
     Ok(filter)
 }
 
-async fn cancel(operator: OperatorState, caller: Caller, Body(asked): Body<CancelRequest>) -> JsonResult<CancelResult> {
+async fn cancel(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<CancelRequest>,
+) -> JsonResult<CancelResult> {
     let reason = reason(asked.reason.as_deref())?;
     let filter = job_filter(&asked)?;
     if let Some(delivery) = filter.delivery {
         must_exist(&mut *operator.read().await?, delivery).await?;
     }
     if let Some(count) = asked.count {
-        confirm_jobs(super::count_cancellable(&operator.pool, &filter).await?.cancelled, count)?;
+        confirm_jobs(
+            super::count_cancellable(&operator.pool, &filter)
+                .await?
+                .cancelled,
+            count,
+        )?;
     }
     let failed = dismiss::select_for_cancel(&operator, &filter).await?;
     let mut done = if asked.dry_run {
@@ -142,18 +185,29 @@ async fn dismiss_dead(
     } else {
         dismiss::apply(&operator.pool, jobs, reason, &caller.name).await?
     };
-    Ok(Json(DismissResult { dry_run: asked.dry_run, dismissed }))
+    Ok(Json(DismissResult {
+        dry_run: asked.dry_run,
+        dismissed,
+    }))
 }
 
-fn check_dismissal(DismissJobsRequest { filter, event, .. }: &DismissJobsRequest) -> Result<(), ApiError> {
+fn check_dismissal(
+    DismissJobsRequest { filter, event, .. }: &DismissJobsRequest,
+) -> Result<(), ApiError> {
     if *filter == DeliveryFilter::default() {
-        return Err(ApiError::invalid(r#"filter is empty: to dismiss all dead jobs, use {"state": "dead"}"#));
+        return Err(ApiError::invalid(
+            r#"filter is empty: to dismiss all dead jobs, use {"state": "dead"}"#,
+        ));
     }
     if !matches!(filter.state, None | Some(DeliveryState::Dead)) {
-        return Err(ApiError::invalid("filter.state: only dead jobs can be dismissed"));
+        return Err(ApiError::invalid(
+            "filter.state: only dead jobs can be dismissed",
+        ));
     }
     if event.is_some() && filter.ids.as_ref().is_none_or(|ids| ids.len() != 1) {
-        return Err(ApiError::invalid("event needs exactly one delivery in filter.ids"));
+        return Err(ApiError::invalid(
+            "event needs exactly one delivery in filter.ids",
+        ));
     }
     filter.check_ids()?;
     filter.check_not_empty()
@@ -165,9 +219,17 @@ async fn cancel_list(
     Body(asked): Body<CancelListRequest>,
 ) -> JsonResult<CancelResult> {
     if asked.jobs.len() > TOGETHER || asked.jobs.iter().any(|job| job.handler.contains('\0')) {
-        return Err(ApiError::Invalid(format!("jobs: give at most {TOGETHER}, as GET /api/v1/jobs names them")));
+        return Err(ApiError::Invalid(format!(
+            "jobs: give at most {TOGETHER}, as GET /api/v1/jobs names them"
+        )));
     }
-    let done = super::cancel_list(&operator.pool, &asked, reason(asked.reason.as_deref())?, &caller.name).await?;
+    let done = super::cancel_list(
+        &operator.pool,
+        &asked,
+        reason(asked.reason.as_deref())?,
+        &caller.name,
+    )
+    .await?;
     (operator.work_queued)();
     Ok(Json(done))
 }
@@ -175,10 +237,18 @@ async fn cancel_list(
 fn job_filter(asked: &CancelRequest) -> Result<JobFilter, ApiError> {
     let delivery = asked.delivery.as_deref().map(delivery_id).transpose()?;
     if delivery.is_none() && (asked.event.is_some() || asked.run.is_some()) {
-        return Err(ApiError::invalid("\"event\" and \"run\" can only be used with \"delivery\""));
+        return Err(ApiError::invalid(
+            "\"event\" and \"run\" can only be used with \"delivery\"",
+        ));
     }
-    if delivery.is_none() && asked.handler.is_none() && asked.source.is_none() && asked.tenant.is_none() {
-        return Err(ApiError::invalid("select jobs by \"delivery\", \"handler\", \"source\" or \"tenant\""));
+    if delivery.is_none()
+        && asked.handler.is_none()
+        && asked.source.is_none()
+        && asked.tenant.is_none()
+    {
+        return Err(ApiError::invalid(
+            "select jobs by \"delivery\", \"handler\", \"source\" or \"tenant\"",
+        ));
     }
     if let Some(tenant) = &asked.tenant {
         check_tenant(tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
@@ -218,10 +288,19 @@ mod tests {
     fn nothing_is_cancelled_that_was_not_named() {
         let job_filter = |body: &str| job_filter(&CancelRequest::read(body.as_bytes())?);
         assert!(job_filter(r#"{"handler": "billing"}"#).is_ok());
-        assert!(job_filter(r#"{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 1, "run": 0}"#).is_ok());
-        for bad in
-            ["{}", r#"{"event": 1}"#, r#"{"handler": "a", "run": 1}"#, r#"{"delivery": "x"}"#, r#"{"all": true}"#]
-        {
+        assert!(
+            job_filter(
+                r#"{"delivery": "01998f6e-7a11-7c3e-9d0b-2f4c1a7be502", "event": 1, "run": 0}"#
+            )
+            .is_ok()
+        );
+        for bad in [
+            "{}",
+            r#"{"event": 1}"#,
+            r#"{"handler": "a", "run": 1}"#,
+            r#"{"delivery": "x"}"#,
+            r#"{"all": true}"#,
+        ] {
             assert!(job_filter(bad).is_err(), "{bad}");
         }
     }

@@ -63,10 +63,19 @@ pub(crate) async fn list(
           limit $10",
         serves(("subscription", "tenant_key"), "$11::text")
     );
-    sql!(AssertSqlSafe(query), below, examined, filter.state, &filter.subscriptions, &filter.lane, filter.due, limit)
-        .bind(&filter.tenant)
-        .all(conn)
-        .await
+    sql!(
+        AssertSqlSafe(query),
+        below,
+        examined,
+        filter.state,
+        &filter.subscriptions,
+        &filter.lane,
+        filter.due,
+        limit
+    )
+    .bind(&filter.tenant)
+    .all(conn)
+    .await
 }
 
 /// Returns the key at which a scan of `rows` jobs stops, or `None` if fewer jobs remain. The scan goes in descending
@@ -84,7 +93,9 @@ pub(crate) async fn nth_newest(
           limit 1 offset $5 - 1",
         serves(("subscription", "tenant_key"), "$6::text")
     );
-    sql!(AssertSqlSafe(query), below, rows, &filter.tenant).optional(conn).await
+    sql!(AssertSqlSafe(query), below, rows, &filter.tenant)
+        .optional(conn)
+        .await
 }
 
 /// Lists dead jobs with keys less than `below`, newest delivery first. The query scans the primary key backwards.
@@ -109,9 +120,12 @@ pub(crate) async fn dead(
         selects_by_name("s.id", "$7::text", "null::text"),
         serves(("d.subscription", &tenants::key_of("d")), "$8::text")
     );
-    let mut dead: Vec<DeadJob> = sql!(AssertSqlSafe(query), below, handler, limit, source, tenant).all(conn).await?;
+    let mut dead: Vec<DeadJob> = sql!(AssertSqlSafe(query), below, handler, limit, source, tenant)
+        .all(conn)
+        .await?;
     for one in &mut dead {
-        crate::features::deliveries::open_error(&mut *conn, keys, one.delivery, &mut one.error).await;
+        crate::features::deliveries::open_error(&mut *conn, keys, one.delivery, &mut one.error)
+            .await;
     }
     Ok(dead)
 }
@@ -153,7 +167,9 @@ pub(super) async fn dismissible(
             and ($3::int is null or d.event = $3 or $3 = any(d.elements))",
         all_dead()
     );
-    sql!(AssertSqlSafe(query), deliveries, handler, event).all(conn).await
+    sql!(AssertSqlSafe(query), deliveries, handler, event)
+        .all(conn)
+        .await
 }
 
 /// Dismisses those of these jobs that are still dead, and returns how many. `jobs` must be sorted by primary key, so that
@@ -175,7 +191,10 @@ pub(super) async fn dismiss(conn: &mut PgConnection, jobs: &[JobKey]) -> sqlx::R
              update hookgate.{table} d set dismissed_at = now() from target t
               where (d.delivery, d.event, d.subscription, d.run) = (t.delivery, t.event, t.subscription, t.run)"
         );
-        dismissed += sql!(AssertSqlSafe(query)).bind_jobs(jobs).affected(&mut *conn).await? as i64;
+        dismissed += sql!(AssertSqlSafe(query))
+            .bind_jobs(jobs)
+            .affected(&mut *conn)
+            .await? as i64;
     }
     Ok(dismissed)
 }

@@ -7,7 +7,9 @@ use serde_json::json;
 use super::LaneAction;
 use super::api::{Lane, LaneChange, LaneRequest};
 use crate::terminal::format::{query, text};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Screen, Table};
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, JobCount, Run, Screen, Table,
+};
 
 /// Inspect, pause and unblock lanes, the queues of ordering keys
 #[derive(Debug, clap::Parser)]
@@ -96,34 +98,71 @@ impl Run for Command {
             Command::Cancel { one, count } => (LaneAction::Cancel, one, count.expected()),
         };
         let path = format!("lanes/{}/{}", id.0, action.as_str());
-        let done = client.post::<LaneChange>(&path, &LaneRequest { count }).await?;
+        let done = client
+            .post::<LaneChange>(&path, &LaneRequest { count })
+            .await?;
         screen.line(result_line(action, &done));
         Ok(screen.done(&done))
     }
 }
 
 async fn list(screen: Screen, client: &Client, args: List) -> Result<Exit, Failure> {
-    let List { state, handler, source, tenant, key, limit } = args;
-    let filters = query([("state", state), ("handler", handler), ("source", source), ("tenant", tenant), ("key", key)]);
+    let List {
+        state,
+        handler,
+        source,
+        tenant,
+        key,
+        limit,
+    } = args;
+    let filters = query([
+        ("state", state),
+        ("handler", handler),
+        ("source", source),
+        ("tenant", tenant),
+        ("key", key),
+    ]);
     let (items, cursor) = client.list("lanes", &filters, limit.into()).await?;
     screen.table(&table(&items));
     Ok(screen.done(&json!({ "items": items, "next": cursor })))
 }
 
-fn result_line(action: LaneAction, LaneChange { left, uncertain, lane }: &LaneChange) -> String {
+fn result_line(
+    action: LaneAction,
+    LaneChange {
+        left,
+        uncertain,
+        lane,
+    }: &LaneChange,
+) -> String {
     // An erasure takes a lane's key.
-    let key = if lane.key.is_empty() { format!("Lane {}", text(&lane.id)) } else { text(&lane.key) };
+    let key = if lane.key.is_empty() {
+        format!("Lane {}", text(&lane.id))
+    } else {
+        text(&lane.key)
+    };
     let name = format!("{key} of {}", text(&lane.handler));
     let state = text(&lane.state);
     match action {
-        LaneAction::Pause if lane.pausing => format!("{name} will be paused when its running job ends."),
-        LaneAction::Skip if *left == 0 => format!("{name}: the job that halted it stays dead. The lane is {state}."),
-        LaneAction::Skip => format!("{name}: its first job is now marked dead. The lane is {state}."),
+        LaneAction::Pause if lane.pausing => {
+            format!("{name} will be paused when its running job ends.")
+        }
+        LaneAction::Skip if *left == 0 => {
+            format!("{name}: the job that halted it stays dead. The lane is {state}.")
+        }
+        LaneAction::Skip => {
+            format!("{name}: its first job is now marked dead. The lane is {state}.")
+        }
         LaneAction::Cancel => {
-            format!("{name}: {} now marked dead. The lane is {state}.", counted(left, "job is", "jobs are"))
+            format!(
+                "{name}: {} now marked dead. The lane is {state}.",
+                counted(left, "job is", "jobs are")
+            )
         }
         LaneAction::Resume if *uncertain => {
-            format!("{name} is {state}. The job that halted it runs again; an earlier run may have had its effect.")
+            format!(
+                "{name} is {state}. The job that halted it runs again; an earlier run may have had its effect."
+            )
         }
         LaneAction::Pause | LaneAction::Resume => format!("{name} is {state}."),
     }
@@ -136,8 +175,12 @@ fn table(items: &[ApiResponse<Lane>]) -> Table {
         .column("SOURCE", |lane| text(&lane.source))
         .column("STATE", |lane| state(lane))
         .column("PENDING", |lane| text(&lane.pending))
-        .column("FAILURES", |lane| text(&lane.head.as_ref().map(|head| head.failures)))
-        .column("NEXT TRY", |lane| text(&lane.head.as_ref().map(|head| head.next_try)))
+        .column("FAILURES", |lane| {
+            text(&lane.head.as_ref().map(|head| head.failures))
+        })
+        .column("NEXT TRY", |lane| {
+            text(&lane.head.as_ref().map(|head| head.next_try))
+        })
         .column("GAPS", |lane| text(&lane.gaps))
         .column("KEY", |lane| text(&lane.key))
         .table()
@@ -156,28 +199,50 @@ fn details(lane: &Lane) -> Vec<String> {
     let mut lines = vec![
         format!("lane       {}", text(&lane.id)),
         format!("key        {}", text(&lane.key).escape_debug()),
-        format!("handler    {} on {}, order {}", text(&lane.handler), text(&lane.source), text(&lane.order)),
+        format!(
+            "handler    {} on {}, order {}",
+            text(&lane.handler),
+            text(&lane.source),
+            text(&lane.order)
+        ),
         format!("state      {}, {} pending", state(lane), lane.pending),
     ];
     if let Some(head) = &lane.head {
-        lines.push(format!("head       {}  attempt {}, {} failures", head.delivery, head.attempt, head.failures));
+        lines.push(format!(
+            "head       {}  attempt {}, {} failures",
+            head.delivery, head.attempt, head.failures
+        ));
         if let Some(error) = head.error.as_ref().or(head.dead.as_ref()) {
-            lines.push(format!("error      {}", error.replace(char::is_control, " ")));
+            lines.push(format!(
+                "error      {}",
+                error.replace(char::is_control, " ")
+            ));
         }
         if let Some(reason) = &head.dead {
             lines.push(format!("halted     by this job, which is dead ({reason}): resume to try it again, or skip it"));
             if head.uncertain {
-                lines.push("uncertain  it may have had its effect: check that before you resume".to_owned());
+                lines.push(
+                    "uncertain  it may have had its effect: check that before you resume"
+                        .to_owned(),
+                );
             }
         } else if let Some(seconds) = head.blocked_seconds {
-            lines.push(format!("failing    for {seconds:.0} s, next try {}", text(&head.next_try)));
+            lines.push(format!(
+                "failing    for {seconds:.0} s, next try {}",
+                text(&head.next_try)
+            ));
         }
     }
     if lane.gaps != 0 || lane.outside != 0 {
-        lines.push(format!("missing    {} dead, {} retrying outside", lane.gaps, lane.outside));
+        lines.push(format!(
+            "missing    {} dead, {} retrying outside",
+            lane.gaps, lane.outside
+        ));
     }
     if let Some(delivery) = lane.unapplied {
-        lines.push(format!("unapplied  the newest event's job is dead: hookgate replay {delivery}"));
+        lines.push(format!(
+            "unapplied  the newest event's job is dead: hookgate replay {delivery}"
+        ));
     }
     lines
 }
@@ -199,13 +264,21 @@ mod tests {
     #[test]
     fn a_lane_without_its_key_is_named_by_its_id() {
         let lane = serde_json::to_value(halted(json!({"key": "", "state": "idle"}))).unwrap();
-        let change = LaneChange { left: 0, uncertain: false, lane: serde_json::from_value(lane).unwrap() };
-        assert_eq!(result_line(LaneAction::Resume, &change), "Lane 00ff of billing is idle.");
+        let change = LaneChange {
+            left: 0,
+            uncertain: false,
+            lane: serde_json::from_value(lane).unwrap(),
+        };
+        assert_eq!(
+            result_line(LaneAction::Resume, &change),
+            "Lane 00ff of billing is idle."
+        );
     }
 
     #[test]
     fn a_row_tells_what_holds_the_lane_up() {
-        let unapplied = halted(json!({"state": "idle", "pending": 0, "unapplied": ID, "head": null}));
+        let unapplied =
+            halted(json!({"state": "idle", "pending": 0, "unapplied": ID, "head": null}));
         assert_eq!(
             cells(&table(&[halted(json!({})), unapplied])),
             [
@@ -219,15 +292,32 @@ mod tests {
     #[test]
     fn the_details_name_the_head_and_what_is_missing() {
         let lines = details(&halted(json!({}))).join("\n");
-        assert!(lines.contains(&format!("head       {ID}  attempt 2, 2 failures")), "{lines}");
-        assert!(lines.contains(&format!("failing    for 61 s, next try {TIME}")), "{lines}");
-        assert!(lines.contains("missing    1 dead, 0 retrying outside"), "{lines}");
+        assert!(
+            lines.contains(&format!("head       {ID}  attempt 2, 2 failures")),
+            "{lines}"
+        );
+        assert!(
+            lines.contains(&format!("failing    for 61 s, next try {TIME}")),
+            "{lines}"
+        );
+        assert!(
+            lines.contains("missing    1 dead, 0 retrying outside"),
+            "{lines}"
+        );
     }
 
     #[test]
     fn what_was_done_is_told_in_a_sentence() {
-        let line = |action, changes| result_line(action, &answer(json!({"left": 2}), json!({"lane": halted(changes)})));
-        assert_eq!(line(LaneAction::Resume, json!({})), "in_1 of billing is halted.");
+        let line = |action, changes| {
+            result_line(
+                action,
+                &answer(json!({"left": 2}), json!({"lane": halted(changes)})),
+            )
+        };
+        assert_eq!(
+            line(LaneAction::Resume, json!({})),
+            "in_1 of billing is halted."
+        );
         assert_eq!(
             line(LaneAction::Cancel, json!({})),
             "in_1 of billing: 2 jobs are now marked dead. The lane is halted."

@@ -22,7 +22,10 @@ use uuid::Uuid;
 
 use super::{Command, Feature};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// A command for a lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,23 +104,46 @@ fn decide(act: LaneAction, locked: &LockedLane) -> Result<Change, LaneError> {
         (LaneAction::Resume, "claimed") if locked.pausing => Change::PauseNotAfterAll,
         (LaneAction::Resume, _) => Change::Nothing,
         (LaneAction::Skip, "claimed") => return Err(LaneError::Running),
-        (LaneAction::Skip, _) => Change::SkipHead { resumes: state == "halted" },
+        (LaneAction::Skip, _) => Change::SkipHead {
+            resumes: state == "halted",
+        },
         (LaneAction::Cancel, _) => Change::CancelAll,
     })
 }
 
 /// Executes an operator's command on a lane, and returns how many jobs were removed from the lane. Transaction: the
 /// changes to the lane and its jobs commit together with the audit record.
-pub async fn act(pool: &PgPool, lane: &LaneKey, act: LaneAction, actor: &str) -> Result<i64, LaneError> {
+pub async fn act(
+    pool: &PgPool,
+    lane: &LaneKey,
+    act: LaneAction,
+    actor: &str,
+) -> Result<i64, LaneError> {
     let (mut tx, locked, dead_head) = lock(pool, lane, act).await?;
     let change = match (act, dead_head) {
-        (LaneAction::Resume, Some(DeadHead { job, has_escaped: true })) => {
+        (
+            LaneAction::Resume,
+            Some(DeadHead {
+                job,
+                has_escaped: true,
+            }),
+        ) => {
             return Err(LaneError::Escaped(job.delivery));
         }
         (LaneAction::Resume, Some(DeadHead { job, .. })) => {
             let (events, subscriptions) = ([job.event], [job.subscription]);
-            let asking = Requester::Operator { bulk: None, runs_uncertain: true };
-            dead::redrive(&mut tx, &[job.delivery], Some(&events), Some(&subscriptions), asking).await?;
+            let asking = Requester::Operator {
+                bulk: None,
+                runs_uncertain: true,
+            };
+            dead::redrive(
+                &mut tx,
+                &[job.delivery],
+                Some(&events),
+                Some(&subscriptions),
+                asking,
+            )
+            .await?;
             Change::Resume
         }
         // The job to skip is dead already.
@@ -126,9 +152,18 @@ pub async fn act(pool: &PgPool, lane: &LaneKey, act: LaneAction, actor: &str) ->
     };
     let left = carry_out(&mut tx, lane, change, locked.latest).await?;
     let name = hex::encode(lane);
-    let after = lane_actions::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+    let after = lane_actions::lock(&mut tx, lane)
+        .await?
+        .ok_or(LaneError::NotFound)?;
     let detail = json!({ "was": locked.state, "left": left, "before": locked.as_text(), "after": after.as_text() });
-    audit(&mut tx, actor, &format!("lane.{}", act.as_str()), &name, &detail).await?;
+    audit(
+        &mut tx,
+        actor,
+        &format!("lane.{}", act.as_str()),
+        &name,
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     Ok(left)
 }
@@ -147,7 +182,9 @@ async fn lock(
             deliveries::lock(&mut tx, &[job.delivery]).await?;
             lanes::lock(&mut tx, &[(job.delivery, job.event)], &[]).await?;
         }
-        let locked = lane_actions::lock(&mut tx, lane).await?.ok_or(LaneError::NotFound)?;
+        let locked = lane_actions::lock(&mut tx, lane)
+            .await?
+            .ok_or(LaneError::NotFound)?;
         if locked.state != "halted" {
             return Ok((tx, locked, None));
         }
@@ -161,7 +198,12 @@ async fn lock(
     }
 }
 
-async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, change: Change, latest: bool) -> Result<i64, LaneError> {
+async fn carry_out(
+    tx: &mut PgConnection,
+    lane: &LaneKey,
+    change: Change,
+    latest: bool,
+) -> Result<i64, LaneError> {
     match change {
         Change::Nothing => {}
         Change::Pause => lane_actions::pause(tx, lane).await?,
@@ -169,17 +211,23 @@ async fn carry_out(tx: &mut PgConnection, lane: &LaneKey, change: Change, latest
         Change::PauseNotAfterAll => lane_actions::set_pausing(tx, lane, false).await?,
         Change::Resume => lane_actions::resume(tx, lane).await?,
         Change::SkipHead { resumes } => {
-            let (head, has_failed) = lane_actions::head(&mut *tx, lane, latest).await?.ok_or(LaneError::Empty)?;
+            let (head, has_failed) = lane_actions::head(&mut *tx, lane, latest)
+                .await?
+                .ok_or(LaneError::Empty)?;
             if resumes && !has_failed {
                 return Err(LaneError::HeadIsDead);
             }
-            let left = lane_actions::mark_dead(&mut *tx, lane, Some(head), "skipped by an operator").await?;
+            let left =
+                lane_actions::mark_dead(&mut *tx, lane, Some(head), "skipped by an operator")
+                    .await?;
             if resumes {
                 lane_actions::resume(tx, lane).await?;
             }
             return Ok(left);
         }
-        Change::CancelAll => return Ok(lane_actions::mark_dead(tx, lane, None, "cancelled by an operator").await?),
+        Change::CancelAll => {
+            return Ok(lane_actions::mark_dead(tx, lane, None, "cancelled by an operator").await?);
+        }
     }
     Ok(0)
 }
@@ -189,7 +237,15 @@ mod tests {
     use super::*;
 
     fn change_for(act: LaneAction, state: &str, pausing: bool) -> Option<Change> {
-        decide(act, &LockedLane { state: state.to_owned(), pausing, latest: false }).ok()
+        decide(
+            act,
+            &LockedLane {
+                state: state.to_owned(),
+                pausing,
+                latest: false,
+            },
+        )
+        .ok()
     }
 
     #[test]
@@ -198,12 +254,26 @@ mod tests {
         let of = |act| STATES.map(|state| change_for(act, state, false));
         let (nothing, resume) = (Some(Change::Nothing), Some(Change::Resume));
         let pause = Some(Change::Pause);
-        assert_eq!(of(LaneAction::Pause), [pause, pause, Some(Change::PauseLater), None, nothing]);
-        assert_eq!(of(LaneAction::Resume), [nothing, nothing, nothing, resume, resume]);
-        assert_eq!(change_for(LaneAction::Resume, "claimed", true), Some(Change::PauseNotAfterAll));
-        let (skip, skip_and_resume) =
-            (Some(Change::SkipHead { resumes: false }), Some(Change::SkipHead { resumes: true }));
-        assert_eq!(of(LaneAction::Skip), [skip, skip, None, skip_and_resume, skip]);
+        assert_eq!(
+            of(LaneAction::Pause),
+            [pause, pause, Some(Change::PauseLater), None, nothing]
+        );
+        assert_eq!(
+            of(LaneAction::Resume),
+            [nothing, nothing, nothing, resume, resume]
+        );
+        assert_eq!(
+            change_for(LaneAction::Resume, "claimed", true),
+            Some(Change::PauseNotAfterAll)
+        );
+        let (skip, skip_and_resume) = (
+            Some(Change::SkipHead { resumes: false }),
+            Some(Change::SkipHead { resumes: true }),
+        );
+        assert_eq!(
+            of(LaneAction::Skip),
+            [skip, skip, None, skip_and_resume, skip]
+        );
         assert_eq!(of(LaneAction::Cancel), [Some(Change::CancelAll); 5]);
     }
 }

@@ -10,8 +10,9 @@ use super::sql::{self, Filter, STATES};
 use super::{LaneAction, LaneError};
 use crate::api::confirmation::confirm_jobs;
 use crate::api::{
-    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Operator, OperatorState, Page,
-    Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, cursor,
+    ActionPath, ApiError, Body, CURSOR, Caller, HANDLER, Json, JsonResult, LIMIT, Operator,
+    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT,
+    cursor,
 };
 
 #[rustfmt::skip]
@@ -49,25 +50,51 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         source: owned("source"),
         tenant: owned("tenant"),
         // A NUL is refused, as in every other filter.
-        key: parameters.get("key").map(|key| if key.contains('\0') { key.to_owned() } else { storable_key(key) }),
+        key: parameters.get("key").map(|key| {
+            if key.contains('\0') {
+                key.to_owned()
+            } else {
+                storable_key(key)
+            }
+        }),
     };
     let after = parameters.get("cursor").map(cursor::lane).transpose()?;
     let after = after.as_ref().map_or(&[][..], |lane| &lane[..]);
     let mut reading = operator.read().await?;
-    let items = sql::list(&mut reading, &operator.data_keys, after, EXAMINED, &filter, limit + 1).await?;
+    let items = sql::list(
+        &mut reading,
+        &operator.data_keys,
+        after,
+        EXAMINED,
+        &filter,
+        limit + 1,
+    )
+    .await?;
     let mut page = Page::cut(items, limit, |last| cursor::of_lane(&last.lane));
     if page.next.is_none() {
-        page.next = sql::nth(&mut reading, after, EXAMINED, &filter).await?.map(|lane| cursor::of_lane(&lane));
+        page.next = sql::nth(&mut reading, after, EXAMINED, &filter)
+            .await?
+            .map(|lane| cursor::of_lane(&lane));
     }
     Ok(Json(page))
 }
 
-async fn show(operator: OperatorState, caller: Caller, Path(Id(lane)): Path<Id>) -> JsonResult<Lane> {
+async fn show(
+    operator: OperatorState,
+    caller: Caller,
+    Path(Id(lane)): Path<Id>,
+) -> JsonResult<Lane> {
     Ok(Json(read(&operator, &caller, &lane).await?))
 }
 
 async fn read(operator: &Operator, caller: &Caller, lane: &LaneKey) -> Result<Lane, ApiError> {
-    let row = sql::one(&mut *operator.read().await?, &operator.data_keys, lane, caller.tenant.as_deref()).await?;
+    let row = sql::one(
+        &mut *operator.read().await?,
+        &operator.data_keys,
+        lane,
+        caller.tenant.as_deref(),
+    )
+    .await?;
     row.ok_or(ApiError::NotFound(NO_LANE))
 }
 
@@ -80,11 +107,20 @@ async fn act(
     if let Some(count) = count {
         confirm_jobs(read(&operator, &caller, &lane).await?.pending.into(), count)?;
     }
-    let uncertain =
-        act == LaneAction::Resume && read(&operator, &caller, &lane).await?.head.is_some_and(|it| it.uncertain);
-    let left = super::act(&operator.pool, &lane, act, &caller.name).await.map_err(explain)?;
+    let uncertain = act == LaneAction::Resume
+        && read(&operator, &caller, &lane)
+            .await?
+            .head
+            .is_some_and(|it| it.uncertain);
+    let left = super::act(&operator.pool, &lane, act, &caller.name)
+        .await
+        .map_err(explain)?;
     (operator.work_queued)();
-    Ok(Json(LaneChange { left, uncertain, lane: read(&operator, &caller, &lane).await? }))
+    Ok(Json(LaneChange {
+        left,
+        uncertain,
+        lane: read(&operator, &caller, &lane).await?,
+    }))
 }
 
 fn explain(error: LaneError) -> ApiError {
@@ -107,12 +143,18 @@ impl Segment for Id {
     fn read(text: &str) -> Result<Self, ApiError> {
         let digits = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let lane = u128::from_str_radix(text, 16).ok().filter(|_| digits);
-        let wrong = || ApiError::invalid("a lane's id is 32 hexadecimal digits; see GET /api/v1/lanes");
+        let wrong =
+            || ApiError::invalid("a lane's id is 32 hexadecimal digits; see GET /api/v1/lanes");
         lane.map(|lane| Self(lane.to_be_bytes())).ok_or_else(wrong)
     }
 }
 
-const ACTIONS: [LaneAction; 4] = [LaneAction::Pause, LaneAction::Resume, LaneAction::Skip, LaneAction::Cancel];
+const ACTIONS: [LaneAction; 4] = [
+    LaneAction::Pause,
+    LaneAction::Resume,
+    LaneAction::Skip,
+    LaneAction::Cancel,
+];
 
 impl Segment for LaneAction {
     fn schema() -> Value {
@@ -121,7 +163,9 @@ impl Segment for LaneAction {
 
     fn read(text: &str) -> Result<Self, ApiError> {
         let act = ACTIONS.into_iter().find(|known| known.as_str() == text);
-        act.ok_or(ApiError::NotFound("the action on a lane must be pause, resume, skip or cancel"))
+        act.ok_or(ApiError::NotFound(
+            "the action on a lane must be pause, resume, skip or cancel",
+        ))
     }
 }
 
@@ -133,7 +177,13 @@ mod tests {
     fn an_id_is_its_bytes_in_hex_and_nothing_else_is_one() {
         let lane = [0, 1, 2, 250, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 255];
         assert_eq!(Id::read(&hex::encode(lane)).unwrap(), Id(lane));
-        for bad in ["", "+0102fa0405060708090a0b0c0d0eff", "00", "zz0102fa0405060708090a0b0c0d0eff", &"0".repeat(33)] {
+        for bad in [
+            "",
+            "+0102fa0405060708090a0b0c0d0eff",
+            "00",
+            "zz0102fa0405060708090a0b0c0d0eff",
+            &"0".repeat(33),
+        ] {
             assert!(Id::read(bad).is_err(), "{bad}");
         }
     }

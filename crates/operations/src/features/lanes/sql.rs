@@ -27,17 +27,34 @@ pub(crate) struct Filter {
 }
 
 /// The states by which lanes can be filtered. `blocked` and `unapplied` are computed by the query rather than stored.
-pub(crate) const STATES: [&str; 7] = ["ready", "blocked", "claimed", "halted", "paused", "idle", "unapplied"];
+pub(crate) const STATES: [&str; 7] = [
+    "ready",
+    "blocked",
+    "claimed",
+    "halted",
+    "paused",
+    "idle",
+    "unapplied",
+];
 
 /// Returns SQL that selects up to $2 candidate lanes for the filter's state, in key order after the key $1. `tenant` is the
 /// parameter with the filter's tenant. The lanes of others do not count, so a cursor tells nothing of them.
 fn examined(filter: &Filter, tenant: &str) -> String {
-    let key = if filter.state == Some("unapplied") { &tenants::key_of("dead") } else { "tenant_key" };
-    let next = format!("lane > $1 and {} order by lane limit $2", serves(("subscription", key), tenant));
+    let key = if filter.state == Some("unapplied") {
+        &tenants::key_of("dead")
+    } else {
+        "tenant_key"
+    };
+    let next = format!(
+        "lane > $1 and {} order by lane limit $2",
+        serves(("subscription", key), tenant)
+    );
     match filter.state {
         // Halted and paused lanes have an index of their own.
         Some(state @ ("halted" | "paused")) => {
-            format!("select * from hookgate.lanes where state in ('halted', 'paused') and state = '{state}' and {next}")
+            format!(
+                "select * from hookgate.lanes where state in ('halted', 'paused') and state = '{state}' and {next}"
+            )
         }
         Some("unapplied") => {
             format!(
@@ -100,7 +117,10 @@ const FROM: &str = "
                         then 'blocked' else l.state end as state) v";
 
 fn dead_head() -> String {
-    format!("select x.*, {} as is_uncertain from ({DEAD_HEAD}) x", is_uncertain("x"))
+    format!(
+        "select x.*, {} as is_uncertain from ({DEAD_HEAD}) x",
+        is_uncertain("x")
+    )
 }
 
 /// Scans up to `examine` lanes in key order, starting after the key `after`. Returns up to `limit` matches.
@@ -127,11 +147,19 @@ pub(crate) async fn list(
         examined(filter, "$8::text")
     );
     ordering_keys::without_jit(&mut *conn).await?;
-    let rows =
-        sql!(AssertSqlSafe(query), after, examine, &filter.handler, &filter.source, &filter.key, filter.state, limit)
-            .bind(&filter.tenant)
-            .rows(conn)
-            .await?;
+    let rows = sql!(
+        AssertSqlSafe(query),
+        after,
+        examine,
+        &filter.handler,
+        &filter.source,
+        &filter.key,
+        filter.state,
+        limit
+    )
+    .bind(&filter.tenant)
+    .rows(conn)
+    .await?;
     let mut lanes = Vec::with_capacity(rows.len());
     for row in &rows {
         lanes.push(decode(conn, keys, row).await?);
@@ -146,8 +174,13 @@ pub(crate) async fn nth(
     examine: i64,
     filter: &Filter,
 ) -> sqlx::Result<Option<Vec<u8>>> {
-    let query = format!("select lane from ({}) l order by lane offset $2 - 1", examined(filter, "$3::text"));
-    sql!(AssertSqlSafe(query), after, examine, &filter.tenant).optional_value(conn).await
+    let query = format!(
+        "select lane from ({}) l order by lane offset $2 - 1",
+        examined(filter, "$3::text")
+    );
+    sql!(AssertSqlSafe(query), after, examine, &filter.tenant)
+        .optional_value(conn)
+        .await
 }
 
 /// Reads the lane with this key, unless `tenant` is given and the lane is not theirs.
@@ -164,7 +197,10 @@ pub(crate) async fn one(
         serves(("l.subscription", "l.tenant_key"), "$2::text")
     );
     ordering_keys::without_jit(&mut *conn).await?;
-    match sql!(AssertSqlSafe(query), lane.as_slice(), tenant).optional_row(conn).await? {
+    match sql!(AssertSqlSafe(query), lane.as_slice(), tenant)
+        .optional_row(conn)
+        .await?
+    {
         Some(row) => decode(conn, keys, &row).await.map(Some),
         None => Ok(None),
     }

@@ -36,21 +36,32 @@ impl Run for Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
             Command::Add(add) => {
-                let request = LegalHoldRequest { filter: add.scope.filter(), reason: Some(add.reason) };
+                let request = LegalHoldRequest {
+                    filter: add.scope.filter(),
+                    reason: Some(add.reason),
+                };
                 let added = client.post::<NewLegalHold>("legal-holds", &request).await?;
                 screen.table(&table([&added.hold]));
                 let proxied = added.proxied.unwrap_or(0);
-                if let Some(counts) = added.deliveries.zip(added.refusals).filter(|it| *it != (0, 0) || proxied == 0) {
+                if let Some(counts) = added
+                    .deliveries
+                    .zip(added.refusals)
+                    .filter(|it| *it != (0, 0) || proxied == 0)
+                {
                     screen.line(protected(counts));
                 }
                 if proxied > 0 {
                     let stored = counted(proxied, "request or response", "requests or responses");
-                    screen.line(format!("It keeps {stored} of proxies from erasure, but these still expire."));
+                    screen.line(format!(
+                        "It keeps {stored} of proxies from erasure, but these still expire."
+                    ));
                 }
                 screen.value(&added);
             }
             Command::List => {
-                let (items, next) = client.list::<LegalHold>("legal-holds", &[], usize::MAX).await?;
+                let (items, next) = client
+                    .list::<LegalHold>("legal-holds", &[], usize::MAX)
+                    .await?;
                 screen.table(&table(items.iter().map(|hold| &**hold)));
                 screen.value(&json!({"items": items, "next": next}));
             }
@@ -82,9 +93,20 @@ fn protected(counts: (i64, i64)) -> String {
 fn table<'a>(holds: impl IntoIterator<Item = &'a LegalHold>) -> Table {
     let mut table = Table::new(["HOLD", "FILTER", "MADE AT", "BY", "RELEASED AT", "REASON"]);
     for hold in holds {
-        let filter = hold.filter.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        let mut filter: Vec<String> = filter.map(|(name, value)| format!("{name} {}", text(value))).collect();
-        filter.extend(hold.also_covers.iter().map(|name| format!("also under its name {}", text(name))));
+        let filter = hold
+            .filter
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter(|(_, value)| !value.is_null());
+        let mut filter: Vec<String> = filter
+            .map(|(name, value)| format!("{name} {}", text(value)))
+            .collect();
+        filter.extend(
+            hold.also_covers
+                .iter()
+                .map(|name| format!("also under its name {}", text(name))),
+        );
         table.row([
             text(&hold.id),
             filter.join(", "),
@@ -114,6 +136,10 @@ mod tests {
             "filter": {"ordering_key": "cus_1", "source": null},
         });
         let lines = table([&serde_json::from_value::<LegalHold>(hold).unwrap()]).lines(None);
-        assert!(lines[1].contains("7") && lines[1].contains("ordering_key cus_1 ") && lines[1].contains("case 12"));
+        assert!(
+            lines[1].contains("7")
+                && lines[1].contains("ordering_key cus_1 ")
+                && lines[1].contains("case 12")
+        );
     }
 }

@@ -16,15 +16,31 @@ use super::{Command, Feature, numbered};
 use api::LegalHold;
 pub(crate) use sql::{HoldCounts, counts, keep_out};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// Creates a legal hold. Transaction: the hold and its audit record commit together.
-async fn add(pool: &PgPool, scope: &Scope, filter: &Value, reason: &str, actor: &str) -> sqlx::Result<LegalHold> {
+async fn add(
+    pool: &PgPool,
+    scope: &Scope,
+    filter: &Value,
+    reason: &str,
+    actor: &str,
+) -> sqlx::Result<LegalHold> {
     let mut tx = begin(pool).await?;
     let hold = sql::insert(&mut tx, scope, (actor, reason, filter)).await?;
     renames::copy_holds(&mut tx).await?;
     let detail = json!({ "filter": filter, "reason": reason });
-    audit(&mut tx, actor, "legal_hold.add", &hold.id.to_string(), &detail).await?;
+    audit(
+        &mut tx,
+        actor,
+        "legal_hold.add",
+        &hold.id.to_string(),
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     Ok(hold)
 }
@@ -34,7 +50,14 @@ async fn add(pool: &PgPool, scope: &Scope, filter: &Value, reason: &str, actor: 
 async fn release(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<LegalHold>> {
     let mut tx = begin(pool).await?;
     if sql::release(&mut tx, id, actor).await? {
-        audit(&mut tx, actor, "legal_hold.release", &id.to_string(), &json!({})).await?;
+        audit(
+            &mut tx,
+            actor,
+            "legal_hold.release",
+            &id.to_string(),
+            &json!({}),
+        )
+        .await?;
     }
     let hold = numbered::read(&mut tx, id).await?;
     tx.commit().await?;

@@ -18,8 +18,9 @@ const COLUMNS: &str = "id, made_at, made_by, reason, filter, released_at, releas
 impl Numbered for LegalHold {
     const TABLE: &str = "(select * from hookgate.legal_holds where copy_of is null) legal_holds";
     const COLUMNS: &str = COLUMNS;
-    const NOT_FOUND: ApiError =
-        ApiError::NotFound("there is no legal hold with this number; GET /api/v1/legal-holds lists them");
+    const NOT_FOUND: ApiError = ApiError::NotFound(
+        "there is no legal hold with this number; GET /api/v1/legal-holds lists them",
+    );
 
     fn id(&self) -> i64 {
         self.id
@@ -38,7 +39,9 @@ pub(crate) struct HoldCounts {
 /// this lock before checking for holds. So once a hold has been created, no transaction can delete the content that it
 /// protects.
 pub(crate) async fn keep_out(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("select pg_advisory_xact_lock_shared(hashtext('hookgate.legal_holds'))").run(conn).await
+    sql!("select pg_advisory_xact_lock_shared(hashtext('hookgate.legal_holds'))")
+        .run(conn)
+        .await
 }
 
 /// Creates a legal hold. Waits for transactions that called [`keep_out`].
@@ -47,7 +50,9 @@ pub(super) async fn insert(
     scope: &Scope,
     (made_by, reason, filter): (&str, &str, &Value),
 ) -> sqlx::Result<LegalHold> {
-    sql!("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))").run(conn).await?;
+    sql!("select pg_advisory_xact_lock(hashtext('hookgate.legal_holds'))")
+        .run(conn)
+        .await?;
     let query = format!(
         "insert into hookgate.legal_holds
                 (source, template, event, ordering_key, ids, after, last, tenant, made_by, reason, filter)
@@ -55,7 +60,9 @@ pub(super) async fn insert(
            from (select (select id from hookgate.sources where id = $1 and is_template) as id) t
          returning {COLUMNS}"
     );
-    sql!(AssertSqlSafe(query), scope, made_by, reason, filter).one(conn).await
+    sql!(AssertSqlSafe(query), scope, made_by, reason, filter)
+        .one(conn)
+        .await
 }
 
 /// Returns the ids for which Postgres has no delivery.
@@ -67,7 +74,11 @@ pub(super) async fn absent(conn: &mut PgConnection, ids: &[Uuid]) -> sqlx::Resul
 }
 
 /// Releases a legal hold. Returns `false` if no active hold has this id.
-pub(super) async fn release(conn: &mut PgConnection, id: i64, released_by: &str) -> sqlx::Result<bool> {
+pub(super) async fn release(
+    conn: &mut PgConnection,
+    id: i64,
+    released_by: &str,
+) -> sqlx::Result<bool> {
     let query = "\
          update hookgate.legal_holds set released_at = clock_timestamp(), released_by = $2
           where id = $1 and released_at is null and copy_of is null";
@@ -76,5 +87,7 @@ pub(super) async fn release(conn: &mut PgConnection, id: i64, released_by: &str)
 
 /// Counts the legal holds that were ever made, and those that were released.
 pub(crate) async fn counts(conn: &mut PgConnection) -> sqlx::Result<HoldCounts> {
-    sql!("select count(*) as made, count(released_at) as released from hookgate.legal_holds").one(conn).await
+    sql!("select count(*) as made, count(released_at) as released from hookgate.legal_holds")
+        .one(conn)
+        .await
 }

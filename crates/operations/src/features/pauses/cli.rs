@@ -68,21 +68,27 @@ impl Target {
     /// Whether this pause is global, or names the same source or handler.
     fn overlaps(&self, pause: &PauseRow) -> bool {
         let is_same = |own: &Option<Name>, paused: &Option<String>| {
-            own.as_ref().is_some_and(|own| Some(own.as_str()) == paused.as_deref())
+            own.as_ref()
+                .is_some_and(|own| Some(own.as_str()) == paused.as_deref())
         };
         let is_global = pause.source.is_none() && pause.handler.is_none() && pause.tenant.is_none();
-        self.all || is_global || is_same(&self.source, &pause.source) || is_same(&self.handler, &pause.handler)
+        self.all
+            || is_global
+            || is_same(&self.source, &pause.source)
+            || is_same(&self.handler, &pause.handler)
     }
 
     fn subject(&self) -> String {
         match (&self.source, &self.handler) {
-            (Some(source), Some(handler)) => format!("Handler {} on source {}", handler.as_str(), source.as_str()),
+            (Some(source), Some(handler)) => {
+                format!("Handler {} on source {}", handler.as_str(), source.as_str())
+            }
             (Some(source), None) => format!("Source {}", source.as_str()),
             (None, Some(handler)) => format!("Handler {}", handler.as_str()),
-            (None, None) => self
-                .tenant
-                .as_ref()
-                .map_or_else(|| "Everything".to_owned(), |tenant| format!("Tenant {}", text(tenant))),
+            (None, None) => self.tenant.as_ref().map_or_else(
+                || "Everything".to_owned(),
+                |tenant| format!("Tenant {}", text(tenant)),
+            ),
         }
     }
 }
@@ -91,7 +97,11 @@ impl Run for Pause {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let request = self.what.request(self.reason);
         let done = client.post::<PauseChange>("pause", &request).await?;
-        let what = if done.changed { "is paused" } else { "was already paused" };
+        let what = if done.changed {
+            "is paused"
+        } else {
+            "was already paused"
+        };
         print_result(screen, &format!("{} {what}.", self.what.subject()), &done);
         Ok(Exit::Done)
     }
@@ -99,16 +109,24 @@ impl Run for Pause {
 
 impl Run for Resume {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
-        let done = client.post::<PauseChange>("resume", &self.what.request(None)).await?;
-        let remaining: Vec<String> =
-            done.pauses.iter().filter(|pause| self.what.overlaps(pause)).map(resume_command).collect();
+        let done = client
+            .post::<PauseChange>("resume", &self.what.request(None))
+            .await?;
+        let remaining: Vec<String> = done
+            .pauses
+            .iter()
+            .filter(|pause| self.what.overlaps(pause))
+            .map(resume_command)
+            .collect();
 
         let subject = self.what.subject();
         let sentence = match (self.what.all, done.changed, remaining.is_empty()) {
             (_, true, true) => format!("{subject} is resumed."),
             (true, true, false) => "The global pause is lifted.".to_owned(),
             (true, false, _) => "No global pause was active.".to_owned(),
-            (false, true, false) => format!("{subject} is resumed, but another pause still applies."),
+            (false, true, false) => {
+                format!("{subject} is resumed, but another pause still applies.")
+            }
             (false, false, true) => format!("{subject} was not paused."),
             (false, false, false) => format!("{subject} has no pause of its own."),
         };
@@ -118,17 +136,33 @@ impl Run for Resume {
         if remaining.is_empty() || done.changed && !self.what.all {
             return Ok(Exit::Done);
         }
-        Err(Failure::no("some jobs are still paused").advise(format!("run {}", remaining.join(", "))))
+        Err(Failure::no("some jobs are still paused")
+            .advise(format!("run {}", remaining.join(", "))))
     }
 }
 
 /// The command that lifts this pause.
 fn resume_command(pause: &PauseRow) -> String {
-    let options: String = [("source", &pause.source), ("handler", &pause.handler), ("tenant", &pause.tenant)]
-        .into_iter()
-        .filter_map(|(option, value)| value.as_ref().map(|value| format!(" --{option} {}", text(value))))
-        .collect();
-    format!("`hookgate resume{}`", if options.is_empty() { " --all" } else { &options })
+    let options: String = [
+        ("source", &pause.source),
+        ("handler", &pause.handler),
+        ("tenant", &pause.tenant),
+    ]
+    .into_iter()
+    .filter_map(|(option, value)| {
+        value
+            .as_ref()
+            .map(|value| format!(" --{option} {}", text(value)))
+    })
+    .collect();
+    format!(
+        "`hookgate resume{}`",
+        if options.is_empty() {
+            " --all"
+        } else {
+            &options
+        }
+    )
 }
 
 fn print_result(screen: Screen, sentence: &str, done: &ApiResponse<PauseChange>) {
@@ -156,7 +190,12 @@ fn table(pauses: &[PauseRow]) -> Table {
             PauseKind::Tenant => format!("tenant {}", text(&pause.tenant)),
             _ => "everything".to_owned(),
         };
-        table.row([what, text(&pause.paused_at), text(&pause.paused_by), text(&pause.reason)]);
+        table.row([
+            what,
+            text(&pause.paused_at),
+            text(&pause.paused_by),
+            text(&pause.reason),
+        ]);
     }
     table
 }
@@ -174,7 +213,11 @@ mod tests {
         ]);
         assert_eq!(
             cells(&table(&serde_json::from_value::<Vec<_>>(pauses).unwrap())),
-            ["WHAT|SINCE|BY|REASON", "everything|T|ops|migration", "handler mail on source stripe|T|ops|-"]
+            [
+                "WHAT|SINCE|BY|REASON",
+                "everything|T|ops|migration",
+                "handler mail on source stripe|T|ops|-"
+            ]
         );
     }
 }

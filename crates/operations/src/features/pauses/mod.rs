@@ -21,8 +21,10 @@ use super::{Command, Feature, must_exist};
 use crate::api::ApiError;
 use api::PauseChange;
 
-pub(super) const FEATURE: Feature =
-    Feature { routes: routes::table, commands: &[Command::of::<cli::Pause>(), Command::of::<cli::Resume>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Pause>(), Command::of::<cli::Resume>()],
+};
 
 /// Pauses a scope. Transaction: the pause, the updated subscriptions and the audit record commit together.
 pub async fn pause(
@@ -35,7 +37,10 @@ pub async fn pause(
         Some(tenant) => !tenants::is_known(&mut *pool.acquire().await?, tenant).await?,
         None => false,
     };
-    Ok(PauseChange { unknown_tenant, ..set_paused(pool, scope, Some(reason), actor).await? })
+    Ok(PauseChange {
+        unknown_tenant,
+        ..set_paused(pool, scope, Some(reason), actor).await?
+    })
 }
 
 /// Removes the pause with exactly this scope. Other pauses still apply, even if their scopes overlap it. Transaction:
@@ -64,7 +69,9 @@ async fn set_paused(
     if let Some(tenant) = scope.tenant().filter(|_| pausing.is_some())
         && !has_sources(&mut tx, tenant).await?
     {
-        return Err(ApiError::NotFound("no endpoint or source has this tenant; names are compared exactly"));
+        return Err(ApiError::NotFound(
+            "no endpoint or source has this tenant; names are compared exactly",
+        ));
     }
     let (changed, action) = match pausing {
         Some(reason) => (pauses::set(&mut tx, scope, actor, reason).await?, "pause"),
@@ -77,12 +84,22 @@ async fn set_paused(
             (Some(handler), Some(source)) => format!("handler {handler} on source {source}"),
             (Some(handler), None) => format!("handler {handler}"),
             (None, Some(source)) => format!("source {source}"),
-            (None, None) => scope.tenant().map_or_else(|| "all".to_owned(), |tenant| format!("tenant {tenant}")),
+            (None, None) => scope
+                .tenant()
+                .map_or_else(|| "all".to_owned(), |tenant| format!("tenant {tenant}")),
         };
-        let (before, after) = if pausing.is_some() { ("running", "paused") } else { ("paused", "running") };
+        let (before, after) = if pausing.is_some() {
+            ("running", "paused")
+        } else {
+            ("paused", "running")
+        };
         let detail = json!({ "reason": pausing.flatten(), "before": before, "after": after });
         audit(&mut tx, actor, action, &object, &detail).await?;
     }
     tx.commit().await?;
-    Ok(PauseChange { changed, pauses, unknown_tenant: false })
+    Ok(PauseChange {
+        changed,
+        pauses,
+        unknown_tenant: false,
+    })
 }

@@ -20,7 +20,11 @@ async fn list(operator: OperatorState) -> JsonResult<Page<PauseRow>> {
     Ok(Json(Page { items, next: None }))
 }
 
-async fn pause(operator: OperatorState, caller: Caller, Body(asked): Body<PauseRequest>) -> JsonResult<PauseChange> {
+async fn pause(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<PauseRequest>,
+) -> JsonResult<PauseChange> {
     let reason = reason(asked.reason.as_deref())?;
     let done = super::pause(&operator.pool, scope(&asked)?, reason, &caller.name).await?;
     // Wake the workers so that they see the pause at once. (`work_queued` does that, although no job was queued.) A
@@ -29,7 +33,11 @@ async fn pause(operator: OperatorState, caller: Caller, Body(asked): Body<PauseR
     Ok(Json(done))
 }
 
-async fn resume(operator: OperatorState, caller: Caller, Body(asked): Body<PauseRequest>) -> JsonResult<PauseChange> {
+async fn resume(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<PauseRequest>,
+) -> JsonResult<PauseChange> {
     if asked.reason.is_some() {
         return Err(ApiError::invalid("a resume takes no reason: leave it out"));
     }
@@ -41,7 +49,9 @@ async fn resume(operator: OperatorState, caller: Caller, Body(asked): Body<Pause
 fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
     if let Some(tenant) = &asked.tenant {
         if asked.all || asked.source.is_some() || asked.handler.is_some() {
-            return Err(ApiError::invalid("\"tenant\" can't be combined with \"all\", \"source\" or \"handler\""));
+            return Err(ApiError::invalid(
+                "\"tenant\" can't be combined with \"all\", \"source\" or \"handler\"",
+            ));
         }
         return Ok(Scope::Tenant(tenant));
     }
@@ -50,7 +60,9 @@ fn scope(asked: &PauseRequest) -> Result<Scope<'_>, ApiError> {
         (false, Some(source), None) => Ok(Scope::Source(source)),
         (false, None, Some(handler)) => Ok(Scope::Handler(handler)),
         (false, Some(source), Some(handler)) => Ok(Scope::Subscription { source, handler }),
-        (true, ..) => Err(ApiError::invalid("\"all\" can't be combined with \"source\" or \"handler\"")),
+        (true, ..) => Err(ApiError::invalid(
+            "\"all\" can't be combined with \"source\" or \"handler\"",
+        )),
         (false, None, None) => Err(ApiError::invalid(
             "specify a scope: {\"all\": true}, a \"tenant\", a \"source\", a \"handler\", or the last two",
         )),
@@ -65,11 +77,21 @@ mod tests {
     #[test]
     fn everything_is_paused_only_when_it_is_asked_for_by_name() {
         let scoped = |body: &str| {
-            PauseRequest::read(body.as_bytes()).and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")))
+            PauseRequest::read(body.as_bytes())
+                .and_then(|asked| scope(&asked).map(|scope| format!("{scope:?}")))
         };
         assert_eq!(scoped(r#"{"all": true}"#).ok().as_deref(), Some("All"));
-        assert!(scoped(r#"{"source": "a", "handler": "b"}"#).is_ok_and(|scope| scope.starts_with("Subscription")));
-        for bad in ["", "{}", r#"{"all": false}"#, r#"{"all": true, "source": "a"}"#, r#"{"sauce": "a"}"#] {
+        assert!(
+            scoped(r#"{"source": "a", "handler": "b"}"#)
+                .is_ok_and(|scope| scope.starts_with("Subscription"))
+        );
+        for bad in [
+            "",
+            "{}",
+            r#"{"all": false}"#,
+            r#"{"all": true, "source": "a"}"#,
+            r#"{"sauce": "a"}"#,
+        ] {
             assert!(scoped(bad).is_err(), "{bad}");
         }
     }

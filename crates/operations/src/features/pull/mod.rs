@@ -4,4 +4,7 @@ mod routes;
 
 use super::Feature;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[],
+};

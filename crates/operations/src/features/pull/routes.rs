@@ -27,7 +27,10 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use crate::api::openapi::Reads;
-use crate::api::{ApiError, Body, Json, JsonResult, Operator, OperatorState, Path, RequestBody, Role, Routes, masking};
+use crate::api::{
+    ApiError, Body, Json, JsonResult, Operator, OperatorState, Path, RequestBody, Role, Routes,
+    masking,
+};
 use reported_text::ReportedText;
 
 #[rustfmt::skip]
@@ -60,7 +63,10 @@ impl<S: Sync> FromRequestParts<S> for Wait {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        Ok(Self(preferred_wait(&parts.headers).min(LONGEST_WAIT), parts.extensions.remove().unwrap_or_default()))
+        Ok(Self(
+            preferred_wait(&parts.headers).min(LONGEST_WAIT),
+            parts.extensions.remove().unwrap_or_default(),
+        ))
     }
 }
 
@@ -134,14 +140,32 @@ struct JobObject {
 }
 
 impl ClaimedJob {
-    fn of(operator: &Operator, ticket: Ticket, Pulled { delivery, idempotency_key, body }: Pulled) -> Self {
+    fn of(
+        operator: &Operator,
+        ticket: Ticket,
+        Pulled {
+            delivery,
+            idempotency_key,
+            body,
+        }: Pulled,
+    ) -> Self {
         let about_job = remote::job_headers(&delivery).chain(remote::guard_headers(&delivery));
-        let about_job = about_job.chain([("hookgate-protocol", handler_protocol::VERSION.to_owned())]);
-        let hookgate_headers =
-            about_job.chain(remote::around_header(&delivery)).chain(delivery.facts().envelope.headers()).collect();
-        let object = delivery.object().cloned().map(|it| JobObject { kind: it.kind, id: it.id, account: it.account });
+        let about_job =
+            about_job.chain([("hookgate-protocol", handler_protocol::VERSION.to_owned())]);
+        let hookgate_headers = about_job
+            .chain(remote::around_header(&delivery))
+            .chain(delivery.facts().envelope.headers())
+            .collect();
+        let object = delivery.object().cloned().map(|it| JobObject {
+            kind: it.kind,
+            id: it.id,
+            account: it.account,
+        });
         let delivery = delivery.into_facts();
-        let provider = operator.settings().configured.provider(&delivery.source, delivery.provider.name);
+        let provider = operator
+            .settings()
+            .configured
+            .provider(&delivery.source, delivery.provider.name);
         let (encoding, body) = match std::str::from_utf8(&body) {
             Ok(text) => ("utf-8", text.to_owned()),
             Err(_) => ("base64", STANDARD.encode(&body)),
@@ -180,11 +204,22 @@ async fn claim(
         )));
     }
     if !(1..=MOST).contains(&max) {
-        return Err(ApiError::Invalid(format!("max must be a whole number from 1 to {MOST}")));
+        return Err(ApiError::Invalid(format!(
+            "max must be a whole number from 1 to {MOST}"
+        )));
     }
-    let given = worker(&operator)?.lend(&name, &claim, max, wait, || line.has_hung_up()).await?;
-    let jobs = given.jobs.into_iter().map(|(ticket, event)| ClaimedJob::of(&operator, ticket, event)).collect();
-    Ok(Json(ClaimedJobs { until: given.until.map(Stamp), jobs }))
+    let given = worker(&operator)?
+        .lend(&name, &claim, max, wait, || line.has_hung_up())
+        .await?;
+    let jobs = given
+        .jobs
+        .into_iter()
+        .map(|(ticket, event)| ClaimedJob::of(&operator, ticket, event))
+        .collect();
+    Ok(Json(ClaimedJobs {
+        until: given.until.map(Stamp),
+        jobs,
+    }))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -220,9 +255,19 @@ struct NewMessage {
 
 fn drafts(messages: Vec<NewMessage>) -> Result<Vec<Draft>, ApiError> {
     if messages.len() > MOST_MESSAGES {
-        return Err(ApiError::Invalid(format!("publish may have {MOST_MESSAGES} messages: put more into each")));
+        return Err(ApiError::Invalid(format!(
+            "publish may have {MOST_MESSAGES} messages: put more into each"
+        )));
     }
-    let draft = |(n, NewMessage { topic, payload, key, id }): (usize, NewMessage)| {
+    let draft = |(
+        n,
+        NewMessage {
+            topic,
+            payload,
+            key,
+            id,
+        },
+    ): (usize, NewMessage)| {
         Draft::of_worker(topic, payload.get().to_owned(), key, id)
             .map_err(|why| ApiError::Invalid(format!("publish[{n}]: {why}")))
     };
@@ -237,21 +282,44 @@ impl RequestBody for JobDone {
 async fn ack(
     operator: OperatorState,
     Path(name): Path<String>,
-    Body(JobDone { claim, job, result, publish, unhandled }): Body<JobDone>,
+    Body(JobDone {
+        claim,
+        job,
+        result,
+        publish,
+        unhandled,
+    }): Body<JobDone>,
 ) -> JsonResult<JobReported> {
     let drafts = drafts(publish.unwrap_or_default())?;
     if unhandled && (result.is_some() || !drafts.is_empty()) {
-        return Err(ApiError::invalid("an unhandled job can't have a result or publish messages"));
+        return Err(ApiError::invalid(
+            "an unhandled job can't have a result or publish messages",
+        ));
     }
-    let outcome = if unhandled { Outcome::Unhandled } else { Outcome::Ok };
+    let outcome = if unhandled {
+        Outcome::Unhandled
+    } else {
+        Outcome::Ok
+    };
 
     // The job is done even if its result can't be stored. The attempt then says why there is no result.
     let (answer, reason) = match result.map(|result| pull::result(&result)).transpose() {
         Ok(answer) => (answer, None),
-        Err(error) => (None, Some(format!("its result was dropped: {}", error.describe().trim_start_matches("cx.")))),
+        Err(error) => (
+            None,
+            Some(format!(
+                "its result was dropped: {}",
+                error.describe().trim_start_matches("cx.")
+            )),
+        ),
     };
-    let result = AttemptResult { answer, ..AttemptResult::new(outcome, reason) };
-    worker(&operator)?.report(&name, &claim, read(&job)?, result, drafts).await?;
+    let result = AttemptResult {
+        answer,
+        ..AttemptResult::new(outcome, reason)
+    };
+    worker(&operator)?
+        .report(&name, &claim, read(&job)?, result, drafts)
+        .await?;
     Ok(Json(JobReported {}))
 }
 
@@ -282,7 +350,8 @@ pub(crate) struct JobFailed {
 }
 
 impl RequestBody for JobFailed {
-    const EXAMPLE: &'static str = r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
+    const EXAMPLE: &'static str =
+        r#"{"claim": "id", "job": "id", "delay": "5m", "reason": "text"}"#;
     const LARGEST: usize = LARGEST_REPORT;
 }
 
@@ -293,35 +362,61 @@ pub(crate) struct JobReported {}
 async fn nack(
     operator: OperatorState,
     Path(name): Path<String>,
-    Body(JobFailed { claim, job, delay, reason: why, permanent, later, question, may_have_acted, failure }): Body<
-        JobFailed,
-    >,
+    Body(JobFailed {
+        claim,
+        job,
+        delay,
+        reason: why,
+        permanent,
+        later,
+        question,
+        may_have_acted,
+        failure,
+    }): Body<JobFailed>,
 ) -> JsonResult<JobReported> {
-    let retry_after = delay.as_deref().map(|text| length("delay", text)).transpose()?;
+    let retry_after = delay
+        .as_deref()
+        .map(|text| length("delay", text))
+        .transpose()?;
     if permanent && retry_after.is_some() {
-        return Err(ApiError::invalid("a permanent failure is not retried: set either delay or permanent, not both"));
+        return Err(ApiError::invalid(
+            "a permanent failure is not retried: set either delay or permanent, not both",
+        ));
     }
     let stated = match (permanent, retry_after, later, question) {
         (_, _, None, None) => permanent.then_some(Stated::Permanent),
         (false, None, Some(wait), None) => Some(Stated::Later(length("later", &wait)?)),
         (false, None, None, question) => Some(Stated::Uncertain(question)),
-        _ => return Err(ApiError::invalid("set only one of delay, permanent, later and question")),
+        _ => {
+            return Err(ApiError::invalid(
+                "set only one of delay, permanent, later and question",
+            ));
+        }
     };
 
-    let report = failure.and(why.as_ref()).and_then(|text| FailureReport::parse(text.as_str()));
+    let report = failure
+        .and(why.as_ref())
+        .and_then(|text| FailureReport::parse(text.as_str()));
     let (reason, output) = match report {
         Some(report) => (Some(report.summary), report.details),
         None => (why.and_then(ReportedText::into_text), None),
     };
     let reason = reason.unwrap_or_else(|| "its worker gave no reason".to_owned());
     let result = match stated {
-        Some(stated) => {
-            AttemptResult { called: may_have_acted.then_some(true), ..remote::ending(stated, reason).into() }
-        }
+        Some(stated) => AttemptResult {
+            called: may_have_acted.then_some(true),
+            ..remote::ending(stated, reason).into()
+        },
         None => AttemptResult::new(Outcome::Failed { retry_after }, Some(reason)),
     };
-    let result = AttemptResult { output, is_handler_failure: failure == Some(FailedPart::Handler), ..result };
-    worker(&operator)?.report(&name, &claim, read(&job)?, result, Vec::new()).await?;
+    let result = AttemptResult {
+        output,
+        is_handler_failure: failure == Some(FailedPart::Handler),
+        ..result
+    };
+    worker(&operator)?
+        .report(&name, &claim, read(&job)?, result, Vec::new())
+        .await?;
     Ok(Json(JobReported {}))
 }
 
@@ -345,21 +440,39 @@ pub(crate) struct LeaseExtended {
 async fn extend(
     operator: OperatorState,
     Path(name): Path<String>,
-    Body(LeaseRequest { claim, length: text }): Body<LeaseRequest>,
+    Body(LeaseRequest {
+        claim,
+        length: text,
+    }): Body<LeaseRequest>,
 ) -> JsonResult<LeaseExtended> {
-    let length = text.as_deref().map(|text| length("for", text)).transpose()?;
+    let length = text
+        .as_deref()
+        .map(|text| length("for", text))
+        .transpose()?;
     let until = worker(&operator)?.extend(&name, &claim, length).await?;
-    Ok(Json(LeaseExtended { until: Stamp(until) }))
+    Ok(Json(LeaseExtended {
+        until: Stamp(until),
+    }))
 }
 
 fn worker(operator: &Operator) -> Result<&Worker, ApiError> {
-    let none = || ApiError::Conflict("this process has no worker: ask a gateway with the role worker".to_owned());
+    let none = || {
+        ApiError::Conflict(
+            "this process has no worker: ask a gateway with the role worker".to_owned(),
+        )
+    };
     operator.pulls.0.as_deref().ok_or_else(none)
 }
 
 fn length(name: &str, text: &str) -> Result<Duration, ApiError> {
-    let length = parse_duration(text).ok().filter(|length| !length.is_zero() && *length <= LONGEST_LEASE);
-    length.ok_or_else(|| ApiError::Invalid(format!("{name} must be a duration of at most a day, such as \"10m\"")))
+    let length = parse_duration(text)
+        .ok()
+        .filter(|length| !length.is_zero() && *length <= LONGEST_LEASE);
+    length.ok_or_else(|| {
+        ApiError::Invalid(format!(
+            "{name} must be a duration of at most a day, such as \"10m\""
+        ))
+    })
 }
 
 impl From<PullError> for ApiError {
@@ -386,8 +499,17 @@ impl From<PullError> for ApiError {
 /// Builds the job id that external workers receive: the ticket's 40 bytes in base64. A ticket identifies one attempt of
 /// a job.
 fn encode_ticket(Ticket { key, attempt, n }: Ticket) -> String {
-    let numbers = [key.event, key.subscription, key.run, attempt].map(i32::to_be_bytes).concat();
-    URL_SAFE_NO_PAD.encode([key.delivery.as_bytes().as_slice(), &numbers, &n.to_be_bytes()].concat())
+    let numbers = [key.event, key.subscription, key.run, attempt]
+        .map(i32::to_be_bytes)
+        .concat();
+    URL_SAFE_NO_PAD.encode(
+        [
+            key.delivery.as_bytes().as_slice(),
+            &numbers,
+            &n.to_be_bytes(),
+        ]
+        .concat(),
+    )
 }
 
 fn read(job: &str) -> Result<Ticket, ApiError> {
@@ -395,10 +517,25 @@ fn read(job: &str) -> Result<Ticket, ApiError> {
         let bytes = URL_SAFE_NO_PAD.decode(job).ok()?;
         let (delivery, rest) = bytes.split_first_chunk::<16>()?;
         let (numbers, n) = rest.split_first_chunk::<16>()?;
-        let [event, subscription, run, attempt] = [0, 4, 8, 12]
-            .map(|at| i32::from_be_bytes([numbers[at], numbers[at + 1], numbers[at + 2], numbers[at + 3]]));
-        let key = JobKey { delivery: Uuid::from_bytes(*delivery), event, subscription, run };
-        Some(Ticket { key, attempt, n: i64::from_be_bytes(n.try_into().ok()?) })
+        let [event, subscription, run, attempt] = [0, 4, 8, 12].map(|at| {
+            i32::from_be_bytes([
+                numbers[at],
+                numbers[at + 1],
+                numbers[at + 2],
+                numbers[at + 3],
+            ])
+        });
+        let key = JobKey {
+            delivery: Uuid::from_bytes(*delivery),
+            event,
+            subscription,
+            run,
+        };
+        Some(Ticket {
+            key,
+            attempt,
+            n: i64::from_be_bytes(n.try_into().ok()?),
+        })
     };
     read().ok_or_else(|| ApiError::invalid("job must be the \"job\" of a claim's answer"))
 }
@@ -409,8 +546,17 @@ mod tests {
 
     #[test]
     fn a_ticket_is_read_as_it_was_written() {
-        let key = JobKey { delivery: Uuid::from_u128(7), event: 1, subscription: 2, run: -3 };
-        let ticket = Ticket { key, attempt: 4, n: i64::MIN };
+        let key = JobKey {
+            delivery: Uuid::from_u128(7),
+            event: 1,
+            subscription: 2,
+            run: -3,
+        };
+        let ticket = Ticket {
+            key,
+            attempt: 4,
+            n: i64::MIN,
+        };
         assert_eq!(read(&encode_ticket(ticket)).expect("a ticket"), ticket);
         for wrong in ["", "AAAA", "not base64!", &encode_ticket(ticket)[1..]] {
             assert!(read(wrong).is_err(), "{wrong}");

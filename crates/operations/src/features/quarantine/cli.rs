@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::advice;
 use super::api::{
-    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest, ReleaseStatus, Released,
-    ReleasedItem,
+    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest,
+    ReleaseStatus, Released, ReleasedItem,
 };
 use crate::features::filter::DeliveryFilter;
 use crate::features::filter::cli::Period;
@@ -114,7 +114,9 @@ impl Run for Args {
 }
 
 async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Failure> {
-    let recent = client.get::<RecentRefusals>("refusals", &[("limit", limit.to_string())]).await?;
+    let recent = client
+        .get::<RecentRefusals>("refusals", &[("limit", limit.to_string())])
+        .await?;
     if recent.items.is_empty() && recent.paths.is_empty() {
         screen.line("This gateway has refused nothing since it started.");
     }
@@ -132,7 +134,9 @@ async fn recent(screen: Screen, client: &Client, limit: u32) -> Result<Exit, Fai
     }
     if !recent.paths.is_empty() {
         let gap = if recent.items.is_empty() { "" } else { "\n" };
-        screen.line(format!("{gap}These requests look like webhooks, but no source has their path:"));
+        screen.line(format!(
+            "{gap}These requests look like webhooks, but no source has their path:"
+        ));
         screen.table(&paths_table(&recent.paths));
         screen.line(
             "\nThe right path is /in/SOURCE, and then its `url_key` if it has one. *** hides what may be a secret.",
@@ -145,7 +149,14 @@ fn paths_table(paths: &[StrayPath]) -> Table {
     Columns::of(paths)
         .column("PATH", |one| text(&one.path))
         .column("MEANT FOR", |one| text(&one.sources.join(" or ")))
-        .column("SIGNATURE", |one| if one.verified { "verified" } else { "not verified" }.to_owned())
+        .column("SIGNATURE", |one| {
+            if one.verified {
+                "verified"
+            } else {
+                "not verified"
+            }
+            .to_owned()
+        })
         .column("REQUESTS", |one| text(&one.requests))
         .column("LAST", |one| time(one.at))
         .table()
@@ -154,16 +165,36 @@ fn paths_table(paths: &[StrayPath]) -> Table {
 fn table(items: &[Refusal]) -> Table {
     let mut table = Table::new(["REFUSED", "SOURCE", "REASON", "SENDER", "BYTES"]);
     for item in items {
-        table.row([time(item.at), text(&item.source), text(&item.reason), text(&item.peer), text(&item.size)]);
+        table.row([
+            time(item.at),
+            text(&item.source),
+            text(&item.reason),
+            text(&item.peer),
+            text(&item.size),
+        ]);
     }
     table
 }
 
 async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Failure> {
-    let RefusalFilter { source, tenant, reason, after, before, .. } = args.filter.filter();
-    let filters =
-        query([("source", source), ("tenant", tenant), ("reason", reason), ("after", after), ("before", before)]);
-    let (items, next) = client.list::<RefusalSummary>("refusals/kept", &filters, args.limit as usize).await?;
+    let RefusalFilter {
+        source,
+        tenant,
+        reason,
+        after,
+        before,
+        ..
+    } = args.filter.filter();
+    let filters = query([
+        ("source", source),
+        ("tenant", tenant),
+        ("reason", reason),
+        ("after", after),
+        ("before", before),
+    ]);
+    let (items, next) = client
+        .list::<RefusalSummary>("refusals/kept", &filters, args.limit as usize)
+        .await?;
     if items.is_empty() {
         refuse_unknown_source(client, args.filter.source.as_deref()).await?;
         screen.line("No stored refused request matches.");
@@ -172,7 +203,10 @@ async fn list(screen: Screen, client: &Client, args: &List) -> Result<Exit, Fail
         screen.line("\n`hookgate refusals show ID` says why.");
     }
     if next.is_some() {
-        screen.line(format!("There are more than these {}: --limit N shows them.", items.len()));
+        screen.line(format!(
+            "There are more than these {}: --limit N shows them.",
+            items.len()
+        ));
     }
     Ok(screen.done(&json!({"items": items, "more": next.is_some()})))
 }
@@ -189,21 +223,28 @@ pub(crate) fn kept_table(items: &[ApiResponse<RefusalSummary>]) -> Table {
 }
 
 async fn show(screen: Screen, client: &Client, id: Uuid) -> Result<Exit, Failure> {
-    let refusal = client.get::<KeptRefusal>(&format!("refusals/{id}"), &[]).await?;
+    let refusal = client
+        .get::<KeptRefusal>(&format!("refusals/{id}"), &[])
+        .await?;
     let summary = &refusal.summary;
     for (label, value) in [
         ("refusal", text(&summary.id)),
         ("source", text(&summary.source)),
         ("received", time(summary.at)),
         ("sender", text(&summary.peer)),
-        ("request", format!("{} {}", text(&refusal.method), text(&refusal.target))),
+        (
+            "request",
+            format!("{} {}", text(&refusal.method), text(&refusal.target)),
+        ),
         ("bytes", text(&summary.size)),
         ("reason", text(&summary.reason)),
     ] {
         screen.line(format!("{label:<9} {value}"));
     }
     if summary.reason == "handshake_kept" {
-        screen.line("\nThis handshake was answered. The provider needs its content to finish the set-up:");
+        screen.line(
+            "\nThis handshake was answered. The provider needs its content to finish the set-up:",
+        );
         screen.line(text(&refusal.body.preview));
     } else {
         screen.lines(&explained(refusal.explanation.as_ref(), id));
@@ -221,12 +262,24 @@ fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
         ];
     };
     if explanation.accepted {
-        return vec![format!("now       it would be accepted: `hookgate refusals release {id}` records it")];
+        return vec![format!(
+            "now       it would be accepted: `hookgate refusals release {id}` records it"
+        )];
     }
-    let mut lines = vec![format!("now       it would be refused: {}", text(&explanation.verdict)), String::new()];
+    let mut lines = vec![
+        format!(
+            "now       it would be refused: {}",
+            text(&explanation.verdict)
+        ),
+        String::new(),
+    ];
     let reasons = explanation.reasons.iter().enumerate();
     lines.extend(reasons.map(|(n, reason)| {
-        let sure = if reason.is_certain { "certain" } else { "likely" };
+        let sure = if reason.is_certain {
+            "certain"
+        } else {
+            "likely"
+        };
         format!("{}. ({sure}) {}", n + 1, text(&reason.sentence))
     }));
     lines.push(format!(
@@ -237,28 +290,52 @@ fn explained(explanation: Option<&Explanation>, id: Uuid) -> Vec<String> {
 }
 
 async fn release(screen: Screen, client: &Client, args: &Release) -> Result<Exit, Failure> {
-    let filter = RefusalFilter { ids: (!args.ids.is_empty()).then(|| args.ids.clone()), ..args.filter.filter() };
-    let mut request = ReleaseRequest { filter, count: args.count, cursor: None };
+    let filter = RefusalFilter {
+        ids: (!args.ids.is_empty()).then(|| args.ids.clone()),
+        ..args.filter.filter()
+    };
+    let mut request = ReleaseRequest {
+        filter,
+        count: args.count,
+        cursor: None,
+    };
     let mut items = Vec::new();
     // One API call releases only a limited batch, so follow the cursor until all requests are processed.
     loop {
-        let page = client.post::<Released<ApiResponse<ReleasedItem>>>("refusals/release", &request).await?;
+        let page = client
+            .post::<Released<ApiResponse<ReleasedItem>>>("refusals/release", &request)
+            .await?;
         items.extend_from_slice(&page.items);
         request.cursor.clone_from(&page.next);
         if page.next.is_none() {
             break;
         }
     }
-    let refused: Vec<_> = items.iter().filter(|item| item.status == ReleaseStatus::Refused).collect();
-    screen.line(format!("{} released, {} still refused.", items.len() - refused.len(), refused.len()));
+    let refused: Vec<_> = items
+        .iter()
+        .filter(|item| item.status == ReleaseStatus::Refused)
+        .collect();
+    screen.line(format!(
+        "{} released, {} still refused.",
+        items.len() - refused.len(),
+        refused.len()
+    ));
     if !refused.is_empty() {
         let mut table = Table::new(["REFUSAL", "REASON"]);
-        refused.iter().for_each(|item| table.row([text(&item.id), text(&item.reason)]));
+        refused
+            .iter()
+            .for_each(|item| table.row([text(&item.id), text(&item.reason)]));
         screen.table(&table);
         screen.line("\n`hookgate refusals show ID` says why.");
     }
-    let exit = if refused.is_empty() { Exit::Done } else { Exit::No };
-    screen.value(&json!({"released": items.len() - refused.len(), "refused": refused.len(), "items": items}));
+    let exit = if refused.is_empty() {
+        Exit::Done
+    } else {
+        Exit::No
+    };
+    screen.value(
+        &json!({"released": items.len() - refused.len(), "refused": refused.len(), "items": items}),
+    );
     Ok(exit)
 }
 
@@ -276,7 +353,10 @@ mod tests {
         let mismatch = refusal(Some("github"), "signature_mismatch");
         assert!(advice(&mismatch).contains("hookgate explain --source github"));
         let lines = table(&[mismatch]).lines(None);
-        assert!(lines[1].contains("github  signature_mismatch  192.0.2.1  9"), "{lines:?}");
+        assert!(
+            lines[1].contains("github  signature_mismatch  192.0.2.1  9"),
+            "{lines:?}"
+        );
         assert!(advice(&refusal(None, "unknown_source")).contains("hookgate sources list"));
     }
 
@@ -286,9 +366,17 @@ mod tests {
         let refused = json!({"accepted": false, "verdict": "signature_mismatch",
                              "reasons": [{"code": "wrong_secret", "certain": false, "sentence": "another secret"}]});
         let refused: Explanation = serde_json::from_value(refused).unwrap();
-        assert_eq!(explained(Some(&refused), id)[2], "1. (likely) another secret");
-        let accepted = Explanation { accepted: true, ..refused };
-        assert!(explained(Some(&accepted), id)[0].contains(&format!("hookgate refusals release {id}")));
+        assert_eq!(
+            explained(Some(&refused), id)[2],
+            "1. (likely) another secret"
+        );
+        let accepted = Explanation {
+            accepted: true,
+            ..refused
+        };
+        assert!(
+            explained(Some(&accepted), id)[0].contains(&format!("hookgate refusals release {id}"))
+        );
         assert!(explained(None, id)[0].contains("--api"));
     }
 }

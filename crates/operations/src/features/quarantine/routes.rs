@@ -11,14 +11,15 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::api::{
-    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest, ReleaseStatus, Released,
-    ReleasedItem,
+    Explanation, KeptRefusal, RecentRefusals, RefusalFilter, RefusalSummary, ReleaseRequest,
+    ReleaseStatus, Released, ReleasedItem,
 };
 use super::{search, sql};
 use crate::api::confirmation::{UNCONFIRMED, is_confirmed};
 use crate::api::{
-    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Operator, OperatorState, Page, Parameter,
-    Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, bound, cursor, masking,
+    AFTER, ApiError, BEFORE, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Operator,
+    OperatorState, Page, Parameter, Parameters, Path, Role, Routes, SOURCE, Segment, TENANT, bound,
+    cursor, masking,
 };
 use crate::features::deliveries::{self, Range};
 
@@ -52,7 +53,11 @@ async fn recent(operator: OperatorState, parameters: Parameters) -> JsonResult<R
     let limit = parameters.limit()? as usize;
     let counts = operator.refusals.counts();
     let items = operator.refusals.recent(limit);
-    Ok(Json(RecentRefusals { counts, items, paths: operator.receiving.stray_paths() }))
+    Ok(Json(RecentRefusals {
+        counts,
+        items,
+        paths: operator.receiving.stray_paths(),
+    }))
 }
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<RefusalSummary>> {
@@ -67,18 +72,30 @@ async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Pag
         ..RefusalFilter::default()
     };
     if let Some(text) = parameters.get("search") {
-        return search::page(&operator, range, &filter, text, limit).await.map(Json);
+        return search::page(&operator, range, &filter, text, limit)
+            .await
+            .map(Json);
     }
     let items = sql::list(&mut *operator.read().await?, range, &filter, limit + 1).await?;
-    Ok(Json(Page::cut(items, limit, |last| cursor::of_delivery(last.id))))
+    Ok(Json(Page::cut(items, limit, |last| {
+        cursor::of_delivery(last.id)
+    })))
 }
 
 impl From<Treatment> for Explanation {
     fn from(answer: Treatment) -> Self {
         let verdict = answer.verdict().to_owned();
         match answer {
-            Treatment::Delivery | Treatment::Handshake => Self { accepted: true, verdict, reasons: Vec::new() },
-            Treatment::Refused(_, reasons) => Self { accepted: false, verdict, reasons },
+            Treatment::Delivery | Treatment::Handshake => Self {
+                accepted: true,
+                verdict,
+                reasons: Vec::new(),
+            },
+            Treatment::Refused(_, reasons) => Self {
+                accepted: false,
+                verdict,
+                reasons,
+            },
         }
     }
 }
@@ -107,9 +124,22 @@ async fn show(
     Path(RefusalId(id)): Path<RefusalId>,
 ) -> JsonResult<KeptRefusal> {
     let tenant = caller.tenant.as_deref().map(str::to_owned);
-    let visible = RefusalFilter { tenant, ids: Some(vec![id]), ..RefusalFilter::default() };
+    let visible = RefusalFilter {
+        tenant,
+        ids: Some(vec![id]),
+        ..RefusalFilter::default()
+    };
     let mut reading = operator.read().await?;
-    let refusal = match sql::count(&mut reading, Range { from: id, below: Uuid::max() }, &visible).await? {
+    let refusal = match sql::count(
+        &mut reading,
+        Range {
+            from: id,
+            below: Uuid::max(),
+        },
+        &visible,
+    )
+    .await?
+    {
         0 => None,
         _ => store::load(&mut reading, &operator.data_keys, id).await?,
     };
@@ -117,11 +147,27 @@ async fn show(
     let refusal = refusal.ok_or(ApiError::NotFound(
         "no refused request is kept under this id: it was released, has expired, or was replaced by newer ones",
     ))?;
-    let explanation = operator.receiving.explain(&refusal).await.map(Explanation::from);
-    let provider = operator.settings().configured.provider(&refusal.source, &refusal.provider);
+    let explanation = operator
+        .receiving
+        .explain(&refusal)
+        .await
+        .map(Explanation::from);
+    let provider = operator
+        .settings()
+        .configured
+        .provider(&refusal.source, &refusal.provider);
     let headers = headers::decode(&refusal.headers);
-    let content_type = headers.single("content-type").ok().flatten().map(|value| value.escape_ascii().to_string());
-    let request = Request { method: &refusal.method, url: &refusal.target, headers: &headers, body: &refusal.body };
+    let content_type = headers
+        .single("content-type")
+        .ok()
+        .flatten()
+        .map(|value| value.escape_ascii().to_string());
+    let request = Request {
+        method: &refusal.method,
+        url: &refusal.target,
+        headers: &headers,
+        body: &refusal.body,
+    };
     let body = deliveries::api::Body::of(&request, content_type, &refusal.provider);
     Ok(Json(KeptRefusal {
         method: refusal.method,
@@ -143,10 +189,19 @@ async fn show(
 impl ReleaseRequest {
     fn checked(self) -> Result<Self, ApiError> {
         if self.filter == RefusalFilter::default() {
-            return Err(ApiError::invalid("filter: select requests by source, tenant, reason, after, before or ids"));
+            return Err(ApiError::invalid(
+                "filter: select requests by source, tenant, reason, after, before or ids",
+            ));
         }
-        if self.filter.ids.as_ref().is_some_and(|ids| !(1..=MOST).contains(&ids.len())) {
-            return Err(ApiError::Invalid(format!("filter.ids must have 1 to {MOST} ids")));
+        if self
+            .filter
+            .ids
+            .as_ref()
+            .is_some_and(|ids| !(1..=MOST).contains(&ids.len()))
+        {
+            return Err(ApiError::Invalid(format!(
+                "filter.ids must have 1 to {MOST} ids"
+            )));
         }
         Ok(self)
     }
@@ -155,26 +210,45 @@ impl ReleaseRequest {
 impl ReleasedItem {
     fn of((id, released): (Uuid, release::Released)) -> Self {
         let (status, delivery, reason) = match released {
-            release::Released::Recorded(recorded) => {
-                (recorded.status.as_str().to_owned().into(), Some(recorded.delivery), None)
-            }
+            release::Released::Recorded(recorded) => (
+                recorded.status.as_str().to_owned().into(),
+                Some(recorded.delivery),
+                None,
+            ),
             release::Released::Handshake => (ReleaseStatus::Handshake, None, None),
             release::Released::Refused(why) => (ReleaseStatus::Refused, None, Some(why.to_owned())),
         };
-        Self { id, status, delivery, reason }
+        Self {
+            id,
+            status,
+            delivery,
+            reason,
+        }
     }
 }
 
-async fn release(operator: OperatorState, caller: Caller, Body(asked): Body<ReleaseRequest>) -> JsonResult<Released> {
-    let ReleaseRequest { filter, count, cursor } = asked.checked()?;
+async fn release(
+    operator: OperatorState,
+    caller: Caller,
+    Body(asked): Body<ReleaseRequest>,
+) -> JsonResult<Released> {
+    let ReleaseRequest {
+        filter,
+        count,
+        cursor,
+    } = asked.checked()?;
     crate::features::filter::read_tenants(&operator, filter.tenant.as_deref()).await?;
-    let bound = |name: &str, text: &Option<String>| text.as_deref().map(|text| bound(name, text)).transpose();
+    let bound = |name: &str, text: &Option<String>| {
+        text.as_deref().map(|text| bound(name, text)).transpose()
+    };
     let mut range = Range {
         from: bound("filter.after", &filter.after)?.unwrap_or(Uuid::nil()),
         below: bound("filter.before", &filter.before)?.unwrap_or(Uuid::max()),
     };
     if let Some(text) = &cursor {
-        range.from = range.from.max(Uuid::from_u128(cursor::delivery(text)?.as_u128().saturating_add(1)));
+        range.from = range.from.max(Uuid::from_u128(
+            cursor::delivery(text)?.as_u128().saturating_add(1),
+        ));
     }
     if !operator.receiving.is_on() {
         return Err(ApiError::Conflict(
@@ -186,7 +260,10 @@ async fn release(operator: OperatorState, caller: Caller, Body(asked): Body<Rele
     if let Some(source) = &filter.source
         && !registry::known(&mut reading, "", source).await?.1
     {
-        return Err(ApiError::Unknown(format!("filter.source: no source has the name '{}'", source.escape_debug())));
+        return Err(ApiError::Unknown(format!(
+            "filter.source: no source has the name '{}'",
+            source.escape_debug()
+        )));
     }
     if cursor.is_none() {
         let expected = sql::count(&mut reading, range, &filter).await?;
@@ -198,7 +275,12 @@ async fn release(operator: OperatorState, caller: Caller, Body(asked): Body<Rele
     }
     let mut ids = sql::oldest(&mut reading, range, &filter, MOST as i64 + 1).await?;
     drop(reading);
-    if let Some(missing) = filter.ids.iter().flatten().find(|id| cursor.is_none() && !ids.contains(id)) {
+    if let Some(missing) = filter
+        .ids
+        .iter()
+        .flatten()
+        .find(|id| cursor.is_none() && !ids.contains(id))
+    {
         return Err(ApiError::Unknown(format!(
             "filter.ids: no refused request is kept under {missing}: it was released, has expired, or \
              was replaced by newer ones"
@@ -207,14 +289,32 @@ async fn release(operator: OperatorState, caller: Caller, Body(asked): Body<Rele
     let more = ids.len() > MOST;
     ids.truncate(MOST);
     if ids.is_empty() {
-        return Ok(Json(Released { released: 0, refused: 0, items: Vec::new(), next: None }));
+        return Ok(Json(Released {
+            released: 0,
+            refused: 0,
+            items: Vec::new(),
+            next: None,
+        }));
     }
     let detail = json!({"filter": filter, "requests": ids.len()});
-    let Operator { receiving, pool, data_keys, .. } = &**operator;
-    let results = release::release(receiving, pool, data_keys, &ids, (&caller.name, &detail)).await?;
+    let Operator {
+        receiving,
+        pool,
+        data_keys,
+        ..
+    } = &**operator;
+    let results =
+        release::release(receiving, pool, data_keys, &ids, (&caller.name, &detail)).await?;
     let last = results.last().map(|(id, _)| *id);
-    let next = last.filter(|last| more || ids.last() != Some(last)).map(cursor::of_delivery);
+    let next = last
+        .filter(|last| more || ids.last() != Some(last))
+        .map(cursor::of_delivery);
     let items: Vec<ReleasedItem> = results.into_iter().map(ReleasedItem::of).collect();
     let refused = items.iter().filter(|item| item.reason.is_some()).count();
-    Ok(Json(Released { released: items.len() - refused, refused, items, next }))
+    Ok(Json(Released {
+        released: items.len() - refused,
+        refused,
+        items,
+        next,
+    }))
 }

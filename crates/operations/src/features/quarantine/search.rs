@@ -33,21 +33,39 @@ pub(super) async fn page(
     let mut items = Vec::new();
     for (examined, summary) in (1..).zip(candidates) {
         let id = summary.id;
-        let is_named = [&id.to_string(), &summary.source, &summary.reason, &summary.peer]
-            .iter()
-            .any(|name| name.eq_ignore_ascii_case(text));
+        let is_named = [
+            &id.to_string(),
+            &summary.source,
+            &summary.reason,
+            &summary.peer,
+        ]
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(text));
         let has_text = |refusal: StoredRefusal| {
-            contains(&refusal, settings.configured.provider(&refusal.source, &refusal.provider).as_ref(), text)
+            contains(
+                &refusal,
+                settings
+                    .configured
+                    .provider(&refusal.source, &refusal.provider)
+                    .as_ref(),
+                text,
+            )
         };
         if is_named
             || of_tenant.contains(&id)
-            || store::load(&mut reading, &operator.data_keys, id).await?.is_some_and(has_text)
+            || store::load(&mut reading, &operator.data_keys, id)
+                .await?
+                .is_some_and(has_text)
         {
             items.push(summary);
         }
-        let is_full = items.len() as i64 == limit || examined as i64 == EXAMINED || began.elapsed() > TIME;
+        let is_full =
+            items.len() as i64 == limit || examined as i64 == EXAMINED || began.elapsed() > TIME;
         if is_full && examined < all {
-            return Ok(Page { items, next: Some(cursor::of_delivery(id)) });
+            return Ok(Page {
+                items,
+                next: Some(cursor::of_delivery(id)),
+            });
         }
     }
     Ok(Page { items, next: None })
@@ -59,7 +77,9 @@ fn contains(refusal: &StoredRefusal, provider: Option<&Provider>, text: &str) ->
     let text = text.to_lowercase();
     let is_in = |content: &str| content.to_lowercase().contains(&text);
     let headers = masking::headers(&headers::decode(&refusal.headers), provider);
-    headers.iter().any(|header| header.value.as_deref().is_some_and(is_in))
+    headers
+        .iter()
+        .any(|header| header.value.as_deref().is_some_and(is_in))
         || is_in(&masking::target(&refusal.target, provider))
         || is_in(&String::from_utf8_lossy(&refusal.body))
 }

@@ -18,7 +18,10 @@ const CHOSEN: &str = "from hookgate.refusals r join hookgate.sources s on s.id =
 
 /// Binds the seven parameters of a query that contains [`CHOSEN`].
 fn chosen(query: String, range: Range, filter: &RefusalFilter) -> Statement {
-    let stored = filter.tenant.as_ref().map(|tenant| ordering_keys::hash(&format!("{MARK}{tenant}")));
+    let stored = filter
+        .tenant
+        .as_ref()
+        .map(|tenant| ordering_keys::hash(&format!("{MARK}{tenant}")));
     sql!(
         AssertSqlSafe(query),
         range.from,
@@ -58,7 +61,11 @@ pub(super) async fn oldest(
 }
 
 /// Counts the refused requests in the range that match the filter.
-pub(super) async fn count(conn: &mut PgConnection, range: Range, filter: &RefusalFilter) -> sqlx::Result<i64> {
+pub(super) async fn count(
+    conn: &mut PgConnection,
+    range: Range,
+    filter: &RefusalFilter,
+) -> sqlx::Result<i64> {
     let query = format!("select count(*) {CHOSEN}");
     chosen(query, range, filter).value(conn).await
 }

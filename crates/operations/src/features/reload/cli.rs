@@ -23,10 +23,17 @@ pub(crate) struct Args {
 
 impl Run for Args {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
-        let request = ReloadRequest { force: self.force, yes: self.yes };
+        let request = ReloadRequest {
+            force: self.force,
+            yes: self.yes,
+        };
         let done = client.post::<Reloaded>("reload", &request).await?;
         if done.changes.is_empty() {
-            screen.line(if self.force { "The file had not changed." } else { "Nothing had changed." });
+            screen.line(if self.force {
+                "The file had not changed."
+            } else {
+                "Nothing had changed."
+            });
         }
         screen.lines(&done.changes);
         for warning in &done.warnings {
@@ -36,6 +43,10 @@ impl Run for Args {
             screen.line("The file is in force.");
         }
         screen.value(&done);
-        Ok(if done.routed_otherwise { Exit::No } else { Exit::Done })
+        Ok(if done.routed_otherwise {
+            Exit::No
+        } else {
+            Exit::Done
+        })
     }
 }

@@ -6,4 +6,7 @@ pub(crate) mod routes;
 
 use super::{Command, Feature};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Args>()],
+};

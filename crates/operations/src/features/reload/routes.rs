@@ -11,7 +11,12 @@ use crate::api::openapi::Reads;
 use crate::api::{ApiError, Body, Caller, JsonResult, OperatorState, Role, Routes};
 
 pub(super) fn table(routes: Routes) -> Routes {
-    routes.post(Role::Operate, "/reload", "Reloads this process's configuration", reload)
+    routes.post(
+        Role::Operate,
+        "/reload",
+        "Reloads this process's configuration",
+        reload,
+    )
 }
 
 /// Reloads as the caller asked, and gives the whole answer. A gateway adds this to its router as an extension. A router
@@ -29,7 +34,12 @@ pub(crate) async fn reload(
     reloader: Option<Extension<Reloader>>,
     Body(asked): Body<ReloadRequest>,
 ) -> JsonResult<Reloaded> {
-    let plain = |changes| Reloaded { changes, in_force: true, routed_otherwise: false, warnings: Vec::new() };
+    let plain = |changes| Reloaded {
+        changes,
+        in_force: true,
+        routed_otherwise: false,
+        warnings: Vec::new(),
+    };
     let reloaded = match reloader {
         Some(Extension(Reloader(reload))) => reload(caller.name.to_string(), asked).await,
         None => (operator.reload)(caller.name.to_string()).await.map(plain),

@@ -53,9 +53,13 @@ impl FromStr for Moment {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let time = |_| DateTime::parse_from_rfc3339(&expand_date(text)).map(|time| Self::At(time.to_utc()));
+        let time = |_| {
+            DateTime::parse_from_rfc3339(&expand_date(text)).map(|time| Self::At(time.to_utc()))
+        };
         let moment = parse_duration(text).map(Self::Ago).or_else(time);
-        moment.map_err(|_| "write a duration such as 30m, 12h or 2d, or a time such as 2026-01-31T12:00:00Z")
+        moment.map_err(
+            |_| "write a duration such as 30m, 12h or 2d, or a time such as 2026-01-31T12:00:00Z",
+        )
     }
 }
 
@@ -64,7 +68,9 @@ impl Moment {
     pub(super) fn time(self, now: DateTime<Utc>) -> DateTime<Utc> {
         let time = match self {
             Self::At(time) => Some(time),
-            Self::Ago(length) => TimeDelta::from_std(length).ok().and_then(|length| now.checked_sub_signed(length)),
+            Self::Ago(length) => TimeDelta::from_std(length)
+                .ok()
+                .and_then(|length| now.checked_sub_signed(length)),
         };
         time.unwrap_or_default().max(DateTime::UNIX_EPOCH)
     }
@@ -164,7 +170,8 @@ pub(super) struct DismissRequest {
 }
 
 impl RequestBody for DismissRequest {
-    const EXAMPLE: &'static str = r#"{"gap": 3, "reason": "checked against the provider's export"}"#;
+    const EXAMPLE: &'static str =
+        r#"{"gap": 3, "reason": "checked against the provider's export"}"#;
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

@@ -11,11 +11,15 @@ use hookgate_repair::report::Completeness;
 use hookgate_repair::state::PassState;
 use serde_json::json;
 
-use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest};
+use super::api::{
+    DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest,
+};
 use super::words::{self, second};
 use crate::api::Page;
 use crate::terminal::format::{query, text};
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_stderr};
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_stderr,
+};
 
 /// How often a repair's progress is read.
 const POLL: Duration = Duration::from_millis(300);
@@ -54,7 +58,12 @@ pub(super) struct Start {
     before_source: bool,
     /// Recover the events of this gap, instead of comparing. Events that need review run too, even if they were handled
     /// elsewhere
-    #[arg(long, value_name = "NUMBER", requires = "source", conflicts_with = "since")]
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        requires = "source",
+        conflicts_with = "since"
+    )]
     gap: Option<u32>,
     /// Only list the missing events
     #[arg(long, alias = "dry-run", requires = "source")]
@@ -130,39 +139,86 @@ enum Command {
 impl Run for Start {
     async fn run(self, context: Context<'_>) -> Result<Exit, Failure> {
         let Context { screen, client, .. } = context;
-        let Self { command, source, since, until, before_source, gap, plan, no_wait } = self;
+        let Self {
+            command,
+            source,
+            since,
+            until,
+            before_source,
+            gap,
+            plan,
+            no_wait,
+        } = self;
         let source = match command {
             // A script that repairs a source of this name must not succeed by listing.
             Some(Command::List { source: None })
-                if client.get::<serde_json::Value>("sources/list", &[]).await.is_ok() =>
+                if client
+                    .get::<serde_json::Value>("sources/list", &[])
+                    .await
+                    .is_ok() =>
             {
                 Name::of_source("list").ok()
             }
             Some(command) => return command.run(context).await,
             None => source,
         };
-        let Some(source) = source else { return overview(screen, client).await };
-        let request = RepairRequest { since, until, before_source, gap: gap.map(i64::from), plan };
-        let queued = client.post::<Repair>(&format!("sources/{source}/repair"), &request).await?;
+        let Some(source) = source else {
+            return overview(screen, client).await;
+        };
+        let request = RepairRequest {
+            since,
+            until,
+            before_source,
+            gap: gap.map(i64::from),
+            plan,
+        };
+        let queued = client
+            .post::<Repair>(&format!("sources/{source}/repair"), &request)
+            .await?;
         let id = queued.id;
         if no_wait {
-            screen.line(format!("Repair {id} is queued. `hookgate repair show {id}` shows its progress."));
+            screen.line(format!(
+                "Repair {id} is queued. `hookgate repair show {id}` shows its progress."
+            ));
             return Ok(screen.done(&queued));
         }
-        screen.line(format!("Repair {id} continues in the gateway if this command exits."));
+        screen.line(format!(
+            "Repair {id} continues in the gateway if this command exits."
+        ));
         let ended = follow(screen, client, id).await?;
         show(screen, client, &ended, FIRST).await?;
         if let Some(state) = state_of(client, &ended.repair.source).await? {
             screen.line(format!("{source}: {}.", words::summary(&state, Utc::now())));
             for gap in state.gaps.iter().filter(|gap| gap.in_doubt) {
-                screen.line(format!("Gap {}: {}. {}.", gap.id, text(&gap.text()), gap.advice(&state.source)));
+                screen.line(format!(
+                    "Gap {}: {}. {}.",
+                    gap.id,
+                    text(&gap.text()),
+                    gap.advice(&state.source)
+                ));
             }
             let problems = state.problems.iter();
-            problems.for_each(|one| screen.line(format!("Note that {}: {}.", text(&one.text), text(&one.advice))));
+            problems.for_each(|one| {
+                screen.line(format!(
+                    "Note that {}: {}.",
+                    text(&one.text),
+                    text(&one.advice)
+                ))
+            });
         }
-        let Repair { state, failure, still_missing, lost, in_doubt, .. } = &ended.repair;
+        let Repair {
+            state,
+            failure,
+            still_missing,
+            lost,
+            in_doubt,
+            ..
+        } = &ended.repair;
         match state {
-            PassState::Failed => Err(Failure::no(format!("repair {id} failed: {}", text(failure)))),
+            PassState::Failed => Err(Failure::no(format!(
+                "repair {id} failed: {}",
+                text(failure)
+            ))),
             PassState::Done if plan || still_missing + lost + in_doubt == 0 => Ok(Exit::Done),
             _ => Ok(Exit::No),
         }
@@ -174,31 +230,58 @@ impl Command {
         let most = |all: bool| if all { usize::MAX } else { FIRST };
         match self {
             Self::List { source } => {
-                let page = client.get::<Page<Repair>>("repairs", &query([("source", source)])).await?;
-                screen.table_or(&repairs(&page.items), "Nobody has asked for a repair in the last week.");
+                let page = client
+                    .get::<Page<Repair>>("repairs", &query([("source", source)]))
+                    .await?;
+                screen.table_or(
+                    &repairs(&page.items),
+                    "Nobody has asked for a repair in the last week.",
+                );
                 screen.value(&page);
             }
             Self::Show { number, all } => {
-                let shown = client.get::<RepairDetail>(&format!("repairs/{number}"), &[]).await?;
+                let shown = client
+                    .get::<RepairDetail>(&format!("repairs/{number}"), &[])
+                    .await?;
                 show(screen, client, &shown, most(all)).await?;
-                shown.repair.failure.iter().for_each(|why| screen.line(format!("It failed: {}", text(why))));
+                shown
+                    .repair
+                    .failure
+                    .iter()
+                    .for_each(|why| screen.line(format!("It failed: {}", text(why))));
             }
             Self::Cancel { number } => {
-                let cancelled = client.post::<Repair>(&format!("repairs/{number}/cancel"), &()).await?;
+                let cancelled = client
+                    .post::<Repair>(&format!("repairs/{number}/cancel"), &())
+                    .await?;
                 screen.lines(&words::result(&cancelled));
                 screen.value(&cancelled);
             }
             Self::Missing { source, all } => {
-                let (items, next) = client.list(&format!("sources/{source}/missing"), &[], most(all)).await?;
-                screen.table_or(&events(&items), &format!("No event of {source} is known to be missing."));
+                let (items, next) = client
+                    .list(&format!("sources/{source}/missing"), &[], most(all))
+                    .await?;
+                screen.table_or(
+                    &events(&items),
+                    &format!("No event of {source} is known to be missing."),
+                );
                 if next.is_some() {
                     screen.line("There are more: add --all.");
                 }
                 screen.value(&json!({"items": items, "next": next}));
             }
-            Self::Dismiss { source, gap, reason } => {
-                let request = DismissRequest { gap: gap.map(i64::from), reason };
-                let done = client.post::<Dismissed>(&format!("sources/{source}/gaps/dismiss"), &request).await?;
+            Self::Dismiss {
+                source,
+                gap,
+                reason,
+            } => {
+                let request = DismissRequest {
+                    gap: gap.map(i64::from),
+                    reason,
+                };
+                let done = client
+                    .post::<Dismissed>(&format!("sources/{source}/gaps/dismiss"), &request)
+                    .await?;
                 screen.line(match done.gaps.len() {
                     0 => format!("Nothing changed, because {source} has no gap."),
                     gaps => format!("Dismissed {} of {source}.", counted(gaps, "gap", "gaps")),
@@ -211,31 +294,53 @@ impl Command {
 }
 
 /// The first sources with repair, and whether there are more. A gateway from before repair has none.
-pub(crate) async fn first_sources(client: &Client) -> Result<(Vec<ApiResponse<Completeness>>, bool), Failure> {
+pub(crate) async fn first_sources(
+    client: &Client,
+) -> Result<(Vec<ApiResponse<Completeness>>, bool), Failure> {
     match client.list("completeness", &[], 50).await {
         Err(failure) if failure.exit == Exit::NotFound => Ok((Vec::new(), false)),
         listed => listed.map(|(items, next)| (items, next.is_some())),
     }
 }
 
-async fn state_of(client: &Client, source: &str) -> Result<Option<ApiResponse<Completeness>>, Failure> {
-    Ok(client.list("completeness", &[("source", source.to_owned())], 1).await?.0.pop())
+async fn state_of(
+    client: &Client,
+    source: &str,
+) -> Result<Option<ApiResponse<Completeness>>, Failure> {
+    Ok(client
+        .list("completeness", &[("source", source.to_owned())], 1)
+        .await?
+        .0
+        .pop())
 }
 
 async fn overview(screen: Screen, client: &Client) -> Result<Exit, Failure> {
-    let (items, _) = client.list::<Completeness>("completeness", &[], usize::MAX).await?;
+    let (items, _) = client
+        .list::<Completeness>("completeness", &[], usize::MAX)
+        .await?;
     if items.is_empty() {
-        screen.line("No source has repair. To turn it on, put an API key into [source.NAME.repair].");
+        screen
+            .line("No source has repair. To turn it on, put an API key into [source.NAME.repair].");
     }
     for state in &items {
-        screen.line(format!("{}: {}", text(&state.source), words::summary(state, Utc::now())));
-        words::faults(state).iter().for_each(|(label, phrase)| screen.line(format!("  {label:<8} {phrase}")));
+        screen.line(format!(
+            "{}: {}",
+            text(&state.source),
+            words::summary(state, Utc::now())
+        ));
+        words::faults(state)
+            .iter()
+            .for_each(|(label, phrase)| screen.line(format!("  {label:<8} {phrase}")));
     }
     Ok(screen.done(&json!({ "items": items })))
 }
 
 /// Waits for the end of a repair, and says on standard error what delays it. Fails if no gateway works on it.
-async fn follow(screen: Screen, client: &Client, id: i64) -> Result<ApiResponse<RepairDetail>, Failure> {
+async fn follow(
+    screen: Screen,
+    client: &Client,
+    id: i64,
+) -> Result<ApiResponse<RepairDetail>, Failure> {
     let draws = !screen.json && io::stderr().is_terminal();
     let draw = |line: &str| {
         if draws {
@@ -246,21 +351,32 @@ async fn follow(screen: Screen, client: &Client, id: i64) -> Result<ApiResponse<
     let mut taken_at = Instant::now();
     loop {
         tokio::time::sleep(POLL).await;
-        let detail = client.get::<RepairDetail>(&format!("repairs/{id}"), &[]).await?;
+        let detail = client
+            .get::<RepairDetail>(&format!("repairs/{id}"), &[])
+            .await?;
         draw("");
         if detail.repair.ended_at.is_some() {
             return Ok(detail);
         }
         let state = state_of(client, &detail.repair.source).await?;
-        if state.as_ref().is_some_and(|state| state.due_since.is_none()) {
+        if state
+            .as_ref()
+            .is_some_and(|state| state.due_since.is_none())
+        {
             taken_at = Instant::now();
         } else if taken_at.elapsed() > UNTAKEN {
             let advice = format!(
                 "start a process that has the role `ingest` and the source's `repair`, or run `hookgate repair cancel {id}`"
             );
-            return Err(Failure::no(format!("no gateway works on repair {id}, so it stays queued")).advise(advice));
+            return Err(Failure::no(format!(
+                "no gateway works on repair {id}, so it stays queued"
+            ))
+            .advise(advice));
         }
-        if let Some(delay) = state.and_then(|state| words::delay(&state)).filter(|delay| told.as_ref() != Some(delay)) {
+        if let Some(delay) = state
+            .and_then(|state| words::delay(&state))
+            .filter(|delay| told.as_ref() != Some(delay))
+        {
             print_stderr(&delay);
             told = Some(delay);
         }
@@ -269,9 +385,16 @@ async fn follow(screen: Screen, client: &Client, id: i64) -> Result<ApiResponse<
 }
 
 /// Prints a repair with up to `most` of its events.
-async fn show(screen: Screen, client: &Client, shown: &ApiResponse<RepairDetail>, most: usize) -> Result<(), Failure> {
+async fn show(
+    screen: Screen,
+    client: &Client,
+    shown: &ApiResponse<RepairDetail>,
+    most: usize,
+) -> Result<(), Failure> {
     let RepairDetail { repair, types } = &**shown;
-    let (items, next) = client.list(&format!("repairs/{}/events", repair.id), &[], most).await?;
+    let (items, next) = client
+        .list(&format!("repairs/{}/events", repair.id), &[], most)
+        .await?;
     if !items.is_empty() {
         screen.table(&events(&items));
         screen.line("");
@@ -279,7 +402,10 @@ async fn show(screen: Screen, client: &Client, shown: &ApiResponse<RepairDetail>
     if next.is_some() {
         let types = Columns::of(types).column("TYPE", |one| text(&one.event_type));
         screen.table(&types.column("MISSING", |one| text(&one.events)).table());
-        screen.line(format!("\n`hookgate repair show {} --all` lists every event.", repair.id));
+        screen.line(format!(
+            "\n`hookgate repair show {} --all` lists every event.",
+            repair.id
+        ));
     }
     screen.lines(&words::result(repair));
     let mut value = json!(shown);
@@ -294,7 +420,11 @@ fn events(items: &[ApiResponse<MissingEvent>]) -> Table {
         .column("TYPE", |event| text(&event.event_type))
         .column("HAPPENED AT", |event| second(event.happened_at))
         .column("STATE", |event| text(&event.state))
-        .column_if(items.iter().any(|event| event.problem.is_some()), "WHY", |event| text(&event.problem))
+        .column_if(
+            items.iter().any(|event| event.problem.is_some()),
+            "WHY",
+            |event| text(&event.problem),
+        )
         .table()
 }
 
@@ -307,7 +437,13 @@ fn repairs(items: &[Repair]) -> Table {
         .column("UNTIL", |repair| second(repair.until))
         .column("LISTED", |repair| text(&repair.listed))
         .column("MISSING", |repair| text(&repair.missing))
-        .column("RECOVERED", |repair| if repair.plan { "(plan)".to_owned() } else { text(&repair.recovered) })
+        .column("RECOVERED", |repair| {
+            if repair.plan {
+                "(plan)".to_owned()
+            } else {
+                text(&repair.recovered)
+            }
+        })
         .column("BY", |repair| text(&repair.asked_by))
         .table()
 }

@@ -17,17 +17,25 @@ use hookgate_repair::state::{self, Request};
 use hookgate_store::database::begin;
 use hookgate_store::sql::audit::audit;
 
-pub(super) const FEATURE: Feature =
-    Feature { routes: routes::table, commands: &[Command::of::<cli::Start>(), Command::of::<cli::Plural>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Start>(), Command::of::<cli::Plural>()],
+};
 
 /// The most repairs of one source that may be unfinished. They share the provider's rate limit.
 const UNFINISHED: i64 = 10;
 
 /// Queues a comparison. Returns `None` if the source has no repair. Transaction: the request and, unless it is a plan, its
 /// audit record commit together.
-async fn start(pool: &PgPool, request: Request<'_>, gap: Option<i64>) -> Result<Option<Repair>, ApiError> {
+async fn start(
+    pool: &PgPool,
+    request: Request<'_>,
+    gap: Option<i64>,
+) -> Result<Option<Repair>, ApiError> {
     let mut tx = begin(pool).await?;
-    let Some(id) = state::ask(&mut tx, request).await? else { return Ok(None) };
+    let Some(id) = state::ask(&mut tx, request).await? else {
+        return Ok(None);
+    };
     // Asking has locked the source, so concurrent requests are counted too.
     if sql::unfinished(&mut tx, request.source).await? > UNFINISHED {
         return Err(ApiError::Conflict(format!(
@@ -43,12 +51,25 @@ async fn start(pool: &PgPool, request: Request<'_>, gap: Option<i64>) -> Result<
         ));
     }
     if !request.is_plan {
-        let Request { since, until, before_source, .. } = request;
-        let mut detail = json!({ "repair": id, "since": since, "until": until, "before_source": before_source });
+        let Request {
+            since,
+            until,
+            before_source,
+            ..
+        } = request;
+        let mut detail =
+            json!({ "repair": id, "since": since, "until": until, "before_source": before_source });
         if gap.is_some() {
             detail["gaps"] = taken;
         }
-        audit(&mut tx, request.actor, "repair.start", request.source, &detail).await?;
+        audit(
+            &mut tx,
+            request.actor,
+            "repair.start",
+            request.source,
+            &detail,
+        )
+        .await?;
     }
     let repair = sql::repair(&mut tx, id).await?;
     tx.commit().await?;
@@ -62,7 +83,14 @@ async fn cancel(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Option<Repa
     let is_cancelled = state::cancel(&mut tx, id).await?;
     let repair = sql::repair(&mut tx, id).await?;
     if let Some(repair) = repair.as_ref().filter(|_| is_cancelled) {
-        audit(&mut tx, actor, "repair.cancel", &repair.source, &json!({ "repair": id })).await?;
+        audit(
+            &mut tx,
+            actor,
+            "repair.cancel",
+            &repair.source,
+            &json!({ "repair": id }),
+        )
+        .await?;
     }
     tx.commit().await?;
     Ok(repair)

@@ -8,13 +8,15 @@ use hookgate_repair::state::{PassState, Request};
 use hookgate_store::sql::partitions;
 use sqlx::PgConnection;
 
-use super::api::{DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest};
+use super::api::{
+    DismissRequest, Dismissed, MissingEvent, Moment, Repair, RepairDetail, RepairRequest,
+};
 use super::sql::{self, After};
 use crate::api::confirmation::reason;
 use crate::api::openapi::Accepted;
 use crate::api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page, Parameters, Path, Role,
-    Routes, SOURCE, cursor,
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page,
+    Parameters, Path, Role, Routes, SOURCE, cursor,
 };
 use crate::features::must_exist;
 
@@ -31,17 +33,29 @@ pub(super) fn table(routes: Routes) -> Routes {
         .post(Role::Operate, "/repairs/{id}/cancel", "Cancels a repair; missing events that it has already found are still recovered", cancel)
 }
 
-const NO_REPAIR: ApiError =
-    ApiError::NotFound("there is no repair with this number; GET /api/v1/repairs lists those of the last week");
-const NO_SOURCE: ApiError = ApiError::NotFound("there is no source of this name; GET /api/v1/sources lists them");
+const NO_REPAIR: ApiError = ApiError::NotFound(
+    "there is no repair with this number; GET /api/v1/repairs lists those of the last week",
+);
+const NO_SOURCE: ApiError =
+    ApiError::NotFound("there is no source of this name; GET /api/v1/sources lists them");
 
-async fn completeness(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Completeness>> {
+async fn completeness(
+    operator: OperatorState,
+    parameters: Parameters,
+) -> JsonResult<Page<Completeness>> {
     let source = parameters.get("source");
     let limit = parameters.limit()?;
     let mut reading = operator.read().await?;
     must_exist(&mut reading, None, source).await?;
-    let which = source.map_or(Which::After(parameters.get("cursor").unwrap_or_default(), limit + 1), Which::Named);
-    Ok(Json(Page::cut(report::read(&mut reading, which).await?, limit, |last| last.source.clone())))
+    let which = source.map_or(
+        Which::After(parameters.get("cursor").unwrap_or_default(), limit + 1),
+        Which::Named,
+    );
+    Ok(Json(Page::cut(
+        report::read(&mut reading, which).await?,
+        limit,
+        |last| last.source.clone(),
+    )))
 }
 
 /// Fails with `error` unless the source has repair, and says how to get it.
@@ -63,7 +77,10 @@ async fn must_have_repair(
             "no running gateway has `repair` for the source {source}: put the credentials for its provider's API into \
              [source.{source}.repair], and reload"
         ),
-        false => format!("the events of \"{provider}\" can't be repaired, only those of: {}", providers.join(", ")),
+        false => format!(
+            "the events of \"{provider}\" can't be repaired, only those of: {}",
+            providers.join(", ")
+        ),
     }))
 }
 
@@ -77,10 +94,24 @@ async fn start(
     let (since, until) = range(&asked, partitions::now(&mut reading).await?)?;
     must_have_repair(&mut reading, &name, ApiError::Conflict).await?;
     drop(reading);
-    let RepairRequest { before_source, plan, .. } = asked;
-    let request = Request { source: &name, since, until, before_source, is_plan: plan, actor: &caller.name };
+    let RepairRequest {
+        before_source,
+        plan,
+        ..
+    } = asked;
+    let request = Request {
+        source: &name,
+        since,
+        until,
+        before_source,
+        is_plan: plan,
+        actor: &caller.name,
+    };
     let removed = || ApiError::Conflict("the source's `repair` has just been removed".to_owned());
-    super::start(&operator.pool, request, asked.gap).await?.map(Accepted).ok_or_else(removed)
+    super::start(&operator.pool, request, asked.gap)
+        .await?
+        .map(Accepted)
+        .ok_or_else(removed)
 }
 
 /// The ends that a request names.
@@ -89,14 +120,25 @@ type Range = (Option<DateTime<Utc>>, Option<DateTime<Utc>>);
 fn range(asked: &RepairRequest, now: DateTime<Utc>) -> Result<Range, ApiError> {
     let time = |name: &str, text: Option<&str>| {
         let moment = text.map(str::parse::<Moment>).transpose();
-        moment.map(|moment| moment.map(|it| it.time(now))).map_err(|how| ApiError::Invalid(format!("{name}: {how}")))
+        moment
+            .map(|moment| moment.map(|it| it.time(now)))
+            .map_err(|how| ApiError::Invalid(format!("{name}: {how}")))
     };
-    match (time("since", asked.since.as_deref())?, time("until", asked.until.as_deref())?) {
-        (Some(_), _) if asked.gap.is_some() => Err(ApiError::invalid("a gap has its own times: leave out since")),
+    match (
+        time("since", asked.since.as_deref())?,
+        time("until", asked.until.as_deref())?,
+    ) {
+        (Some(_), _) if asked.gap.is_some() => Err(ApiError::invalid(
+            "a gap has its own times: leave out since",
+        )),
         (None, Some(_)) => Err(ApiError::invalid("until requires since")),
-        (None, None) if asked.before_source => Err(ApiError::invalid("before_source requires since")),
+        (None, None) if asked.before_source => {
+            Err(ApiError::invalid("before_source requires since"))
+        }
         (Some(since), _) if since > now => Err(ApiError::invalid("since is in the future")),
-        (Some(since), Some(until)) if since > until => Err(ApiError::invalid("since is later than until: swap them")),
+        (Some(since), Some(until)) if since > until => {
+            Err(ApiError::invalid("since is later than until: swap them"))
+        }
         (since, until) => Ok((since, until.filter(|until| *until < now))),
     }
 }
@@ -111,7 +153,11 @@ async fn missing(
     let mut reading = operator.read().await?;
     // An empty list would say that nothing is missing.
     must_have_repair(&mut reading, &name, ApiError::Unknown).await?;
-    Ok(Json(Page::cut(sql::missing(&mut reading, &name, &after, limit + 1).await?, limit, cursor_of)))
+    Ok(Json(Page::cut(
+        sql::missing(&mut reading, &name, &after, limit + 1).await?,
+        limit,
+        cursor_of,
+    )))
 }
 
 async fn dismiss(
@@ -124,25 +170,34 @@ async fn dismiss(
     must_exist(&mut *operator.read().await?, None, Some(&source)).await?;
     let gaps = super::dismiss(&operator.pool, &source, asked.gap, (&caller.name, reason)).await?;
     if asked.gap.is_some() && gaps.is_empty() {
-        return Err(ApiError::NotFound("the source has no gap of this number, or it is dismissed already"));
+        return Err(ApiError::NotFound(
+            "the source has no gap of this number, or it is dismissed already",
+        ));
     }
     Ok(Json(Dismissed { source, gaps }))
 }
 
 async fn list(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<Repair>> {
-    let below = parameters.get("cursor").map_or(Ok(i64::MAX), cursor::number)?;
+    let below = parameters
+        .get("cursor")
+        .map_or(Ok(i64::MAX), cursor::number)?;
     let source = parameters.get("source");
     let limit = parameters.limit()?;
     let mut reading = operator.read().await?;
     must_exist(&mut reading, None, source).await?;
     let items = sql::repairs(&mut reading, source, below, limit + 1).await?;
-    Ok(Json(Page::cut(items, limit, |last| cursor::of_number(last.id))))
+    Ok(Json(Page::cut(items, limit, |last| {
+        cursor::of_number(last.id)
+    })))
 }
 
 async fn show(operator: OperatorState, Path(Number(id)): Path<Number>) -> JsonResult<RepairDetail> {
     let mut reading = operator.read().await?;
     let repair = sql::repair(&mut reading, id).await?.ok_or(NO_REPAIR)?;
-    Ok(Json(RepairDetail { repair, types: sql::types(&mut reading, id).await? }))
+    Ok(Json(RepairDetail {
+        repair,
+        types: sql::types(&mut reading, id).await?,
+    }))
 }
 
 async fn events(
@@ -156,28 +211,53 @@ async fn events(
     if !sql::exists(&mut reading, id).await? {
         return Err(NO_REPAIR);
     }
-    Ok(Json(Page::cut(sql::found(&mut reading, id, &after, limit + 1).await?, limit, cursor_of)))
+    Ok(Json(Page::cut(
+        sql::found(&mut reading, id, &after, limit + 1).await?,
+        limit,
+        cursor_of,
+    )))
 }
 
-async fn cancel(operator: OperatorState, caller: Caller, Path(Number(id)): Path<Number>) -> JsonResult<Repair> {
-    match super::cancel(&operator.pool, id, &caller.name).await?.ok_or(NO_REPAIR)? {
+async fn cancel(
+    operator: OperatorState,
+    caller: Caller,
+    Path(Number(id)): Path<Number>,
+) -> JsonResult<Repair> {
+    match super::cancel(&operator.pool, id, &caller.name)
+        .await?
+        .ok_or(NO_REPAIR)?
+    {
         repair if repair.state == PassState::Cancelled => Ok(Json(repair)),
-        repair => Err(ApiError::Conflict(format!("repair {id} has ended already: it is {}", repair.state))),
+        repair => Err(ApiError::Conflict(format!(
+            "repair {id} has ended already: it is {}",
+            repair.state
+        ))),
     }
 }
 
 /// The cursor holds the event's time too, because its row is gone once the event has arrived.
 fn cursor_of(event: &MissingEvent) -> String {
-    format!("{}.{}", event.happened_at.0.timestamp_micros(), hex::encode(&event.key))
+    format!(
+        "{}.{}",
+        event.happened_at.0.timestamp_micros(),
+        hex::encode(&event.key)
+    )
 }
 
 fn after(parameters: &Parameters) -> Result<After, ApiError> {
     let read = |text: &str| {
         let (micros, key) = text.split_once('.')?;
-        let time = DateTime::from_timestamp_micros(micros.parse().ok()?).filter(|time| time.year() > 0)?;
-        Some(After { happened_at: Some(time), key: hex::decode(key).ok()? })
+        let time =
+            DateTime::from_timestamp_micros(micros.parse().ok()?).filter(|time| time.year() > 0)?;
+        Some(After {
+            happened_at: Some(time),
+            key: hex::decode(key).ok()?,
+        })
     };
-    parameters.get("cursor").map_or(Some(After::default()), read).ok_or_else(cursor::invalid)
+    parameters
+        .get("cursor")
+        .map_or(Some(After::default()), read)
+        .ok_or_else(cursor::invalid)
 }
 
 #[cfg(test)]
@@ -196,8 +276,14 @@ mod tests {
             range(&asked, at(100_000).unwrap()).map_err(|error| error.to_string())
         };
         assert_eq!(of(None, None), Ok((None, None)));
-        assert_eq!(of(Some("1d"), Some("1970-01-02T01:00:00+01:00")), Ok((at(13_600), at(86_400))));
-        assert_eq!(of(Some("99999999999d"), Some("2999-01-01T00:00:00Z")), Ok((at(0), None)));
+        assert_eq!(
+            of(Some("1d"), Some("1970-01-02T01:00:00+01:00")),
+            Ok((at(13_600), at(86_400)))
+        );
+        assert_eq!(
+            of(Some("99999999999d"), Some("2999-01-01T00:00:00Z")),
+            Ok((at(0), None))
+        );
         for (since, until, part) in [
             (Some("yesterday"), None, "since: write a duration"),
             (Some("1h"), Some("1970-01"), "until: write a duration"),
@@ -205,7 +291,10 @@ mod tests {
             (Some("2999-01-01T00:00:00Z"), None, "future"),
             (None, Some("1h"), "requires since"),
         ] {
-            assert!(of(since, until).is_err_and(|error| error.contains(part)), "{since:?} {until:?}");
+            assert!(
+                of(since, until).is_err_and(|error| error.contains(part)),
+                "{since:?} {until:?}"
+            );
         }
     }
 }

@@ -39,7 +39,9 @@ fn repairs_where(condition: &str) -> AssertSqlSafe<String> {
 }
 
 pub(super) async fn repair(conn: &mut PgConnection, id: i64) -> sqlx::Result<Option<Repair>> {
-    sql!(repairs_where("p.id = $1"), id, 1_i64).optional(conn).await
+    sql!(repairs_where("p.id = $1"), id, 1_i64)
+        .optional(conn)
+        .await
 }
 
 /// Lists the repairs with an id below `below`, newest first.
@@ -49,11 +51,23 @@ pub(super) async fn repairs(
     below: i64,
     limit: i64,
 ) -> sqlx::Result<Vec<Repair>> {
-    sql!(repairs_where("p.id < $1 and ($3::text is null or s.name = $3)"), below, limit, source).all(conn).await
+    sql!(
+        repairs_where("p.id < $1 and ($3::text is null or s.name = $3)"),
+        below,
+        limit,
+        source
+    )
+    .all(conn)
+    .await
 }
 
 pub(super) async fn exists(conn: &mut PgConnection, id: i64) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.repair_passes where id = $1 and cause = 'command')", id).value(conn).await
+    sql!(
+        "select exists (select from hookgate.repair_passes where id = $1 and cause = 'command')",
+        id
+    )
+    .value(conn)
+    .await
 }
 
 pub(super) async fn unfinished(conn: &mut PgConnection, source: &str) -> sqlx::Result<i64> {
@@ -77,7 +91,8 @@ pub(super) struct After {
     pub(super) key: Vec<u8>,
 }
 
-const AFTER: &str = "($2::timestamptz is null or (happened_at, key) > ($2, $3)) order by happened_at, key limit $4";
+const AFTER: &str =
+    "($2::timestamptz is null or (happened_at, key) > ($2, $3)) order by happened_at, key limit $4";
 
 /// Lists the events that a repair found missing, oldest first.
 pub(super) async fn found(
@@ -86,8 +101,18 @@ pub(super) async fn found(
     after: &After,
     limit: i64,
 ) -> sqlx::Result<Vec<MissingEvent>> {
-    let query = format!("select e.* from hookgate.repair_passes p, lateral ({FOUND}) e where p.id = $1 and {AFTER}");
-    sql!(AssertSqlSafe(query), repair, after.happened_at, after.key.as_slice(), limit).all(conn).await
+    let query = format!(
+        "select e.* from hookgate.repair_passes p, lateral ({FOUND}) e where p.id = $1 and {AFTER}"
+    );
+    sql!(
+        AssertSqlSafe(query),
+        repair,
+        after.happened_at,
+        after.key.as_slice(),
+        limit
+    )
+    .all(conn)
+    .await
 }
 
 /// Lists a source's events that are missing, or in a gap that is not dismissed, oldest first.
@@ -106,7 +131,15 @@ pub(super) async fn missing(
             and not exists (select from hookgate.repair_gaps g where g.id = m.gap and g.dismissed_at is not null)
             and {AFTER}"
     );
-    sql!(AssertSqlSafe(query), source, after.happened_at, after.key.as_slice(), limit).all(conn).await
+    sql!(
+        AssertSqlSafe(query),
+        source,
+        after.happened_at,
+        after.key.as_slice(),
+        limit
+    )
+    .all(conn)
+    .await
 }
 
 /// Describes gaps for the audit trail.
@@ -118,6 +151,14 @@ pub(super) async fn gaps(conn: &mut PgConnection, ids: &[i64]) -> sqlx::Result<V
 }
 
 /// The provider of a source, if there is one of this name.
-pub(super) async fn provider(conn: &mut PgConnection, source: &str) -> sqlx::Result<Option<String>> {
-    sql!("select provider from hookgate.sources where name = $1", source).optional_value(conn).await
+pub(super) async fn provider(
+    conn: &mut PgConnection,
+    source: &str,
+) -> sqlx::Result<Option<String>> {
+    sql!(
+        "select provider from hookgate.sources where name = $1",
+        source
+    )
+    .optional_value(conn)
+    .await
 }

@@ -69,6 +69,9 @@ pub struct Skipped {
 
 impl Replayed {
     pub(super) fn skip(&mut self, handler: &str, why: &str) {
-        self.skipped.push(Skipped { handler: handler.to_owned(), why: why.to_owned() });
+        self.skipped.push(Skipped {
+            handler: handler.to_owned(),
+            why: why.to_owned(),
+        });
     }
 }

@@ -22,7 +22,8 @@ const HELD: &str = "held for review; approve or reject it, see `hookgate held li
 const SKIPPED: &str = "its script skipped this event; use --handler to run the script again";
 
 /// The reason shown when a replay leaves an uncertain dead job alone.
-const UNCERTAIN: &str = "the job is dead but may have taken effect, so only an operator can run it again";
+const UNCERTAIN: &str =
+    "the job is dead but may have taken effect, so only an operator can run it again";
 
 /// The action that a replay takes for one handler and event, depending on the job's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +56,11 @@ impl Action {
 impl Only {
     /// A replay that is meant for dead jobs, or a backfill, must not end the delays that the configuration asks for.
     pub(crate) fn delays(self) -> Delays {
-        if self == Self::Unfinished { Delays::End } else { Delays::Shorten }
+        if self == Self::Unfinished {
+            Delays::End
+        } else {
+            Delays::Shorten
+        }
     }
 
     fn allows(self, action: Action) -> bool {
@@ -109,7 +114,11 @@ pub(crate) fn runs_job(job: Option<WorkState>, request: &ReplayRequest, only: On
 }
 
 /// Returns the states in which a bulk replay runs a handler, provided that its current condition matches.
-pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts: bool) -> Vec<PartState> {
+pub(crate) fn states_to_run(
+    request: &ReplayRequest,
+    only: Only,
+    runs_conflicts: bool,
+) -> Vec<PartState> {
     let states = [
         (PartState::Dead, Some(WorkState::Dead), true),
         (PartState::Uncertain, Some(WorkState::Uncertain), true),
@@ -121,7 +130,9 @@ pub(crate) fn states_to_run(request: &ReplayRequest, only: Only, runs_conflicts:
         (PartState::Filtered, None, true),
         (PartState::Conflict, None, runs_conflicts),
     ];
-    let states = states.into_iter().filter(|(_, job, is_asked)| *is_asked && runs_job(*job, request, only));
+    let states = states
+        .into_iter()
+        .filter(|(_, job, is_asked)| *is_asked && runs_job(*job, request, only));
     states.map(|(state, ..)| state).collect()
 }
 
@@ -147,7 +158,10 @@ pub(super) async fn apply(
         let action = Action::on(state, request);
         let job = &part.job;
         let handler = part.subscription.handler.clone();
-        let ended_at = part.existing.and_then(|existing| existing.ended_at).filter(|_| action != Action::RunNow);
+        let ended_at = part
+            .existing
+            .and_then(|existing| existing.ended_at)
+            .filter(|_| action != Action::RunNow);
         if bulk.is_some_and(|bulk| !bulk.only.allows(action) || ended_at > Some(bulk.counted_at)) {
             continue;
         }
@@ -161,14 +175,22 @@ pub(super) async fn apply(
             Action::Redrive => {
                 dead.entry(job.subscription).or_default().push(job.delivery);
                 if part.has_excluded_events {
-                    dead_events.entry((job.subscription, job.delivery)).or_default().push(job.event);
+                    dead_events
+                        .entry((job.subscription, job.delivery))
+                        .or_default()
+                        .push(job.event);
                 }
-                done.uncertain.extend((state == Some(WorkState::Uncertain)).then(|| handler.clone()));
+                done.uncertain
+                    .extend((state == Some(WorkState::Uncertain)).then(|| handler.clone()));
                 done.redriven.push(handler);
             }
             Action::Begin => {
                 let seq = part.existing.and_then(|existing| existing.seq);
-                queued.push(Queued { place, seq, ..Queued::first(job) });
+                queued.push(Queued {
+                    place,
+                    seq,
+                    ..Queued::first(job)
+                });
                 done.queued.push(handler);
             }
             Action::Repeat => {
@@ -177,12 +199,18 @@ pub(super) async fn apply(
                     Some((delivery, run)) if delivery == job.delivery => run,
                     _ => {
                         let handlers = request.handlers.as_deref().unwrap_or_default();
-                        replays::insert(&mut *tx, actor, job.delivery, handlers, request.force).await?
+                        replays::insert(&mut *tx, actor, job.delivery, handlers, request.force)
+                            .await?
                     }
                 };
                 (numbered, done.run) = (Some((job.delivery, run)), Some(run));
                 let seq = part.existing.and_then(|existing| existing.seq);
-                queued.push(Queued { job, run, seq, place: place.filter(|_| seq.is_none()) });
+                queued.push(Queued {
+                    job,
+                    run,
+                    seq,
+                    place: place.filter(|_| seq.is_none()),
+                });
                 done.queued.push(handler);
             }
         }
@@ -193,15 +221,30 @@ pub(super) async fn apply(
     for (subscription, deliveries) in &dead {
         restored::revive(&mut *tx, deliveries, *subscription, runs_uncertain).await?;
     }
-    lanes::lock(&mut *tx, &events, &queued.iter().map(|queued| queued.job).collect::<Vec<_>>()).await?;
-    let asking = Requester::Operator { bulk: bulk.map(|bulk| bulk.counted_at), runs_uncertain };
+    lanes::lock(
+        &mut *tx,
+        &events,
+        &queued.iter().map(|queued| queued.job).collect::<Vec<_>>(),
+    )
+    .await?;
+    let asking = Requester::Operator {
+        bulk: bulk.map(|bulk| bulk.counted_at),
+        runs_uncertain,
+    };
     for (subscription, mut deliveries) in dead {
         deliveries.dedup();
         deliveries.retain(|delivery| !dead_events.contains_key(&(subscription, *delivery)));
         dead::redrive(&mut *tx, &deliveries, None, Some(&[subscription]), asking).await?;
     }
     for ((subscription, delivery), events) in dead_events {
-        dead::redrive(&mut *tx, &[delivery], Some(&events), Some(&[subscription]), asking).await?;
+        dead::redrive(
+            &mut *tx,
+            &[delivery],
+            Some(&events),
+            Some(&[subscription]),
+            asking,
+        )
+        .await?;
     }
 
     let delays = match bulk {
@@ -210,9 +253,12 @@ pub(super) async fn apply(
         None if request.leaves_uncertain => Delays::Shorten,
         None => Delays::End,
     };
-    let (events, subscriptions): (Vec<_>, Vec<_>) =
-        unfinished.iter().map(|(job, _)| ((job.delivery, job.event), job.subscription)).unzip();
-    let hastened = waiting::run_now(&mut *tx, &events, Some(&subscriptions), asking, delays).await?;
+    let (events, subscriptions): (Vec<_>, Vec<_>) = unfinished
+        .iter()
+        .map(|(job, _)| ((job.delivery, job.event), job.subscription))
+        .unzip();
+    let hastened =
+        waiting::run_now(&mut *tx, &events, Some(&subscriptions), asking, delays).await?;
     for (job, handler) in unfinished {
         let key = (job.delivery, job.event, job.subscription);
         if hastened.contains(&key) {
@@ -234,16 +280,42 @@ mod tests {
     #[test]
     fn a_bulk_replay_runs_only_what_it_was_asked_for() {
         let runs = |request: &ReplayRequest, only, conflicts| {
-            states_to_run(request, only, conflicts).iter().map(PartState::as_str).collect::<Vec<_>>().join(" ")
+            states_to_run(request, only, conflicts)
+                .iter()
+                .map(PartState::as_str)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
-        let plain = ReplayRequest { leaves_uncertain: true, ..ReplayRequest::default() };
-        let named = ReplayRequest { handlers: Some(vec!["billing".to_owned()]), ..plain.clone() };
-        let forced = ReplayRequest { handlers: None, force: true, ..plain.clone() };
-        assert_eq!(runs(&ReplayRequest::default(), Only::Failed, true), "dead uncertain");
+        let plain = ReplayRequest {
+            leaves_uncertain: true,
+            ..ReplayRequest::default()
+        };
+        let named = ReplayRequest {
+            handlers: Some(vec!["billing".to_owned()]),
+            ..plain.clone()
+        };
+        let forced = ReplayRequest {
+            handlers: None,
+            force: true,
+            ..plain.clone()
+        };
+        assert_eq!(
+            runs(&ReplayRequest::default(), Only::Failed, true),
+            "dead uncertain"
+        );
         assert_eq!(runs(&named, Only::Failed, true), "dead");
         assert_eq!(runs(&named, Only::Unfinished, true), "dead waiting");
-        assert_eq!(runs(&named, Only::Unhandled, true), "unhandled taken filtered conflict");
-        assert_eq!(runs(&plain, Only::All, false), "dead waiting unhandled filtered");
-        assert_eq!(runs(&forced, Only::All, false), "dead waiting done skipped unhandled filtered");
+        assert_eq!(
+            runs(&named, Only::Unhandled, true),
+            "unhandled taken filtered conflict"
+        );
+        assert_eq!(
+            runs(&plain, Only::All, false),
+            "dead waiting unhandled filtered"
+        );
+        assert_eq!(
+            runs(&forced, Only::All, false),
+            "dead waiting done skipped unhandled filtered"
+        );
     }
 }

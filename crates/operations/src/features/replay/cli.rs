@@ -87,7 +87,8 @@ impl Run for Args {
             return self.many.run(screen, client, request).await;
         };
         if self.many.plan {
-            return Err(Failure::usage("--plan needs a filter").advise("use `hookgate replay --id ID --plan`"));
+            return Err(Failure::usage("--plan needs a filter")
+                .advise("use `hookgate replay --id ID --plan`"));
         }
         let id = named.delivery(client).await?;
         // The replay says best why a delivery's events can't be read.
@@ -96,7 +97,9 @@ impl Run for Args {
                 "note: this event came in a request with {events} events, and the replay covers them all"
             ));
         }
-        let done = client.post::<Replayed>(&format!("deliveries/{id}/replay"), &request).await?;
+        let done = client
+            .post::<Replayed>(&format!("deliveries/{id}/replay"), &request)
+            .await?;
         screen.line(format!("delivery {id}"));
         if is_empty(&done) {
             screen.line(NOBODY);
@@ -112,14 +115,22 @@ impl Run for Args {
         let reasons = blockers(client, id, &done).await.unwrap_or_default();
         screen.lines(&reasons);
         if reasons.is_empty() && !to_run(&done).is_empty() {
-            screen.line(format!("To see the result, run `hookgate deliveries show {id}`."));
+            screen.line(format!(
+                "To see the result, run `hookgate deliveries show {id}`."
+            ));
         }
-        Ok(screen.done(&Output { done: &done, delivery: id, held: reasons }))
+        Ok(screen.done(&Output {
+            done: &done,
+            delivery: id,
+            held: reasons,
+        }))
     }
 }
 
 async fn is_an_id(client: &Client, text: &str) -> bool {
-    let found = client.list::<DeliverySummary>("deliveries", &[("id", text.to_owned())], 1).await;
+    let found = client
+        .list::<DeliverySummary>("deliveries", &[("id", text.to_owned())], 1)
+        .await;
     found.is_ok_and(|(found, _)| !found.is_empty())
 }
 
@@ -127,7 +138,11 @@ const NOBODY: &str = "Nothing was queued: no handler subscribes to this event. A
 
 /// The handlers that the replay runs.
 fn to_run(done: &Replayed) -> Vec<&str> {
-    [&done.queued, &done.redriven, &done.hastened].into_iter().flatten().map(String::as_str).collect()
+    [&done.queued, &done.redriven, &done.hastened]
+        .into_iter()
+        .flatten()
+        .map(String::as_str)
+        .collect()
 }
 
 /// Whether the replay's response shows that no handler subscribes to the event.
@@ -146,8 +161,12 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
     if queued.is_empty() {
         return Ok(reasons);
     }
-    let found = client.all::<DeliverySummary>(&format!("deliveries?id={id}")).await?;
-    let source = found.first().map_or("", |delivery| delivery.source.as_str());
+    let found = client
+        .all::<DeliverySummary>(&format!("deliveries?id={id}"))
+        .await?;
+    let source = found
+        .first()
+        .map_or("", |delivery| delivery.source.as_str());
     let tenant = found.first().and_then(|delivery| delivery.tenant.as_ref());
     for pause in client.all::<PauseRow>("pauses").await? {
         reasons.extend(match &pause.tenant {
@@ -163,24 +182,42 @@ async fn blockers(client: &Client, id: Uuid, done: &Replayed) -> Result<Vec<Stri
         reasons.extend(breaker_warning(&breaker, &queued));
     }
     for handler in client.all::<Handler>("handlers").await? {
-        reasons.extend(unserved(&handler.row.name, handler.row.live_workers, &queued));
+        reasons.extend(unserved(
+            &handler.row.name,
+            handler.row.live_workers,
+            &queued,
+        ));
     }
     Ok(reasons)
 }
 
 /// Returns a warning if the pause of this source and handler covers one of the `queued` handlers on `source`.
-fn paused(of_source: Option<&str>, of_handler: Option<&str>, source: &str, queued: &[&str]) -> Option<String> {
-    let is_about = of_source.is_none_or(|paused| paused == source || paused == hookgate_config::declared_name(source))
+fn paused(
+    of_source: Option<&str>,
+    of_handler: Option<&str>,
+    source: &str,
+    queued: &[&str],
+) -> Option<String> {
+    let is_about = of_source
+        .is_none_or(|paused| paused == source || paused == hookgate_config::declared_name(source))
         && of_handler.is_none_or(|handler| queued.contains(&handler));
     let (what, scope) = match (of_source, of_handler) {
         (None, None) => ("everything is paused".to_owned(), "--all".to_owned()),
-        (Some(source), None) => (format!("source {source} is paused"), format!("--source {source}")),
-        (None, Some(handler)) => (format!("handler {handler} is paused"), format!("--handler {handler}")),
-        (Some(source), Some(handler)) => {
-            (format!("handler {handler} is paused on {source}"), format!("--source {source} --handler {handler}"))
-        }
+        (Some(source), None) => (
+            format!("source {source} is paused"),
+            format!("--source {source}"),
+        ),
+        (None, Some(handler)) => (
+            format!("handler {handler} is paused"),
+            format!("--handler {handler}"),
+        ),
+        (Some(source), Some(handler)) => (
+            format!("handler {handler} is paused on {source}"),
+            format!("--source {source} --handler {handler}"),
+        ),
     };
-    is_about.then(|| format!("The job can't start yet: {what}. `hookgate resume {scope}` starts it."))
+    is_about
+        .then(|| format!("The job can't start yet: {what}. `hookgate resume {scope}` starts it."))
 }
 
 /// Returns a warning if this breaker blocks one of the `queued` forwards. A forward's breaker is named `HOST#FORWARD`.
@@ -204,11 +241,17 @@ fn unserved(name: &str, live_workers: i64, queued: &[&str]) -> Option<String> {
 
 fn table(done: &Replayed) -> Table {
     let mut table = Table::new(["HANDLER", "RESULT"]);
-    for (handlers, what) in
-        [(&done.queued, "queued"), (&done.redriven, "dead job requeued"), (&done.hastened, "waiting job will run now")]
-    {
+    for (handlers, what) in [
+        (&done.queued, "queued"),
+        (&done.redriven, "dead job requeued"),
+        (&done.hastened, "waiting job will run now"),
+    ] {
         for handler in handlers {
-            let doubt = if done.uncertain.contains(handler) { "; an earlier run may have taken effect" } else { "" };
+            let doubt = if done.uncertain.contains(handler) {
+                "; an earlier run may have taken effect"
+            } else {
+                ""
+            };
             table.row([text(handler), format!("{what}{doubt}")]);
         }
     }
@@ -219,7 +262,10 @@ fn table(done: &Replayed) -> Table {
             OTHER_TYPE => "not subscribed to this event type",
             other => other.strip_prefix("filtered: ").unwrap_or(other),
         };
-        table.row([text(&skipped.handler), format!("skipped: {}", text(&reason))]);
+        table.row([
+            text(&skipped.handler),
+            format!("skipped: {}", text(&reason)),
+        ]);
     }
     table
 }
@@ -250,7 +296,8 @@ mod tests {
 
     #[test]
     fn what_keeps_a_job_from_starting_is_told_with_the_command_that_helps() {
-        let told = |source, handler| paused(source, handler, "stripe", &["billing"]).unwrap_or_default();
+        let told =
+            |source, handler| paused(source, handler, "stripe", &["billing"]).unwrap_or_default();
         assert!(told(None, None).contains("hookgate resume --all"));
         assert!(told(Some("stripe"), None).contains("hookgate resume --source stripe"));
         assert!(told(None, Some("billing")).contains("hookgate resume --handler billing"));
@@ -259,7 +306,10 @@ mod tests {
             from_value(json!({"name": "http://a:80#billing", "state": state, "failures": 5, "openings": 1})).unwrap()
         };
         let told = breaker_warning(&breaker("open"), &["billing"]).unwrap_or_default();
-        assert!(told.contains("hookgate breakers close 'http://a:80#billing'"), "{told}");
+        assert!(
+            told.contains("hookgate breakers close 'http://a:80#billing'"),
+            "{told}"
+        );
         assert_eq!(breaker_warning(&breaker("open"), &["mail"]), None);
         assert_eq!(breaker_warning(&breaker("closed"), &["billing"]), None);
         assert!(unserved("billing", 0, &["billing"]).is_some());
@@ -267,9 +317,14 @@ mod tests {
 
     #[test]
     fn a_delivery_that_no_handler_takes_is_told_from_one_whose_handlers_are_done() {
-        let done = |skipped: Value| Replayed { skipped: from_value(skipped).unwrap(), ..Replayed::default() };
+        let done = |skipped: Value| Replayed {
+            skipped: from_value(skipped).unwrap(),
+            ..Replayed::default()
+        };
         assert!(is_empty(&done(json!([]))));
-        assert!(is_empty(&done(json!([{"handler": "a", "why": OTHER_TYPE}]))));
+        assert!(is_empty(&done(
+            json!([{"handler": "a", "why": OTHER_TYPE}])
+        )));
         assert!(!is_empty(&done(json!([{"handler": "a", "why": "done"}]))));
     }
 }

@@ -10,12 +10,27 @@ use hookgate_store::sql::deliveries::Stored;
 use serde_json::Value;
 
 /// Returns the indexes of the events that the condition excludes. `events` is the number of events in the delivery.
-pub(in crate::features) fn excluded_events(stored: &Stored, events: i32, when: Option<&Value>) -> HashSet<i32> {
-    let Some(condition) = when.map(Filter::stored) else { return HashSet::new() };
+pub(in crate::features) fn excluded_events(
+    stored: &Stored,
+    events: i32,
+    when: Option<&Value>,
+) -> HashSet<i32> {
+    let Some(condition) = when.map(Filter::stored) else {
+        return HashSet::new();
+    };
     let provider = find(&stored.provider).copied().unwrap_or(Provider::DEFAULT);
     let checks: Vec<_> = (0..events).map(|event| (event, &condition)).collect();
 
-    let is_compressed = Packed::of(&hookgate_base::headers::decode(&stored.headers), &stored.body).is_some();
-    let misses = aside(is_compressed, || matching::misses(&provider, stored, &checks));
-    (0..events).zip(misses).filter_map(|(event, miss)| miss.map(|_| event)).collect()
+    let is_compressed = Packed::of(
+        &hookgate_base::headers::decode(&stored.headers),
+        &stored.body,
+    )
+    .is_some();
+    let misses = aside(is_compressed, || {
+        matching::misses(&provider, stored, &checks)
+    });
+    (0..events)
+        .zip(misses)
+        .filter_map(|(event, miss)| miss.map(|_| event))
+        .collect()
 }

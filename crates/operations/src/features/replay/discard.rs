@@ -25,14 +25,19 @@ pub(super) async fn record(
         return Ok(());
     }
 
-    let is_valid = |name: &String| (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
+    let is_valid = |name: &String| {
+        (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control)
+    };
     if steps.len() > MAX_STEPS || !steps.iter().all(is_valid) {
         return Err(ReplayError::CannotDiscard(format!(
             "a replay can discard up to {MAX_STEPS} steps, and each name must have 1 to {MAX_NAME_BYTES} bytes of printable text"
         )));
     }
 
-    let runs_again = |part: &&Part<'_>| part.existing.is_some_and(|job| runs_job(Some(job.state), request, Only::All));
+    let runs_again = |part: &&Part<'_>| {
+        part.existing
+            .is_some_and(|job| runs_job(Some(job.state), request, Only::All))
+    };
     let parts: Vec<&Part<'_>> = parts.iter().filter(runs_again).collect();
     let Some(first) = parts.first() else {
         let reason = "the replay would run no job again; use --force if the job has finished";
@@ -40,7 +45,10 @@ pub(super) async fn record(
     };
 
     // Another handler may have a step of the same name, whose call must not be repeated.
-    let handlers: BTreeSet<&str> = parts.iter().map(|part| part.subscription.handler.as_str()).collect();
+    let handlers: BTreeSet<&str> = parts
+        .iter()
+        .map(|part| part.subscription.handler.as_str())
+        .collect();
     if handlers.len() > 1 {
         let names = Vec::from_iter(handlers).join(", ");
         return Err(ReplayError::CannotDiscard(format!(
@@ -58,7 +66,14 @@ pub(super) async fn record(
     let run = match run {
         Some(run) => run,
         None => {
-            replays::insert(&mut *tx, actor, first.job.delivery, std::slice::from_ref(handler), request.force).await?
+            replays::insert(
+                &mut *tx,
+                actor,
+                first.job.delivery,
+                std::slice::from_ref(handler),
+                request.force,
+            )
+            .await?
         }
     };
     let jobs: Vec<_> = parts.iter().map(|part| &part.job).collect();

@@ -47,7 +47,10 @@ use hookgate_store::sql::request_events;
 use hookgate_store::sql::session;
 use hookgate_telemetry as telemetry;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Args>()],
+};
 
 /// Why a delivery could not be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -71,11 +74,13 @@ const DONE: &str = "done";
 const QUEUED: &str = "queued already";
 
 /// The reason shown when the event does not match the handler's current condition.
-const FILTERED: &str = "filtered: the event does not match the handler's condition; use --handler to run it anyway";
+const FILTERED: &str =
+    "filtered: the event does not match the handler's condition; use --handler to run it anyway";
 
 /// The reason shown when a replay skips a handler because another handler already received the command. The skipped
 /// handler may be that same handler under a new name, so running it could execute the command twice.
-const TAKEN: &str = "another handler received this command; if it had no effect there, run this one with --handler";
+const TAKEN: &str =
+    "another handler received this command; if it had no effect there, run this one with --handler";
 
 /// The reason shown when a replay skips a handler that may be the new name of a handler with an undecided call.
 const UNDECIDED: &str = "a handler that no longer runs made a call that may have taken effect (see `hookgate held list` \
@@ -101,8 +106,14 @@ type Excluded = HashMap<i32, HashSet<i32>>;
 impl Part<'_> {
     /// A job for several events runs if any of them matches the condition.
     fn is_excluded(&self, excluded: &Excluded) -> bool {
-        let events = self.job.elements.as_deref().unwrap_or(std::slice::from_ref(&self.job.event));
-        excluded.get(&self.subscription.id).is_some_and(|excluded| events.iter().all(|event| excluded.contains(event)))
+        let events = self
+            .job
+            .elements
+            .as_deref()
+            .unwrap_or(std::slice::from_ref(&self.job.event));
+        excluded
+            .get(&self.subscription.id)
+            .is_some_and(|excluded| events.iter().all(|event| excluded.contains(event)))
     }
 }
 
@@ -127,14 +138,28 @@ pub async fn replay_delivery(
 ) -> Result<Replayed, ReplayError> {
     let mut tx = begin(pool).await?;
     let done = replay_in_transaction(&mut tx, keys, &[delivery], request, None, actor).await?;
-    let Replayed { run, queued, redriven, hastened, skipped, .. } = &done;
+    let Replayed {
+        run,
+        queued,
+        redriven,
+        hastened,
+        skipped,
+        ..
+    } = &done;
     let skipped: Vec<_> = skipped.iter().map(|one| [&one.handler, &one.why]).collect();
     let result = json!({"run": run, "queued": queued, "redriven": redriven, "hastened": hastened, "skipped": skipped});
     let mut detail = json!({ "force": request.force, "result": result });
     if !request.discard_steps.is_empty() {
         detail["discard_steps"] = json!(request.discard_steps);
     }
-    audit(&mut tx, actor, "delivery.replay", &delivery.to_string(), &detail).await?;
+    audit(
+        &mut tx,
+        actor,
+        "delivery.replay",
+        &delivery.to_string(),
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     done.count();
     Ok(done)
@@ -166,24 +191,39 @@ pub(super) async fn replay_in_transaction(
     // another one only if the replay of that one delivery names it.
     let is_named = bulk.is_none() && request.handlers.is_some();
     let sources: Vec<i32> = locked.iter().map(|locked| locked.source).collect();
-    let subscriptions = registry::subscriptions_on(&mut *tx, &sources, &|s| s.active || is_named).await?;
+    let subscriptions =
+        registry::subscriptions_on(&mut *tx, &sources, &|s| s.active || is_named).await?;
     let jobs = replays::existing_jobs(&mut *tx, ids).await?;
 
     let ignores_conditions = bulk.map_or(is_named || request.force, |bulk| bulk.run_filtered);
     let mut done = Replayed::default();
     let mut all = Vec::new();
     for locked in locked.iter().filter(|locked| locked.erased_at.is_none()) {
-        let jobs: Vec<_> = jobs.iter().filter(|existing| existing.delivery == locked.id).collect();
-        let takes_part =
-            |s: &&SubscriptionRow| s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id);
-        let on_source: Vec<_> = subscriptions.iter().filter(|s| s.source == locked.source).filter(takes_part).collect();
+        let jobs: Vec<_> = jobs
+            .iter()
+            .filter(|existing| existing.delivery == locked.id)
+            .collect();
+        let takes_part = |s: &&SubscriptionRow| {
+            s.active || is_named || jobs.iter().any(|existing| existing.subscription == s.id)
+        };
+        let on_source: Vec<_> = subscriptions
+            .iter()
+            .filter(|s| s.source == locked.source)
+            .filter(takes_part)
+            .collect();
         let mut chosen = choose(&on_source, request, bulk.is_some())?;
-        chosen.retain(|s| bulk.is_none_or(|bulk| bulk.among.contains(&(locked.id, s.handler.clone()))));
+        chosen.retain(|s| {
+            bulk.is_none_or(|bulk| bulk.among.contains(&(locked.id, s.handler.clone())))
+        });
 
         // If a handler sets its own `ordering_key` or `version`, the values must be read from the stored request.
-        let looked_into = chosen.iter().any(|subscription| subscription.routing.placement().is_some());
-        let has_conditions =
-            !ignores_conditions && chosen.iter().any(|subscription| subscription.routing.when.is_some());
+        let looked_into = chosen
+            .iter()
+            .any(|subscription| subscription.routing.placement().is_some());
+        let has_conditions = !ignores_conditions
+            && chosen
+                .iter()
+                .any(|subscription| subscription.routing.when.is_some());
         let stored = if looked_into || has_conditions {
             deliveries::load(&mut *tx, keys, locked.id, Some(&locked.retention)).await?
         } else {
@@ -193,26 +233,46 @@ pub(super) async fn replay_in_transaction(
         let mut excluded = Excluded::new();
         if let Some(stored) = stored.as_ref().filter(|_| has_conditions) {
             for subscription in &chosen {
-                let events = conditions::excluded_events(stored, locked.events, subscription.routing.when.as_ref());
+                let events = conditions::excluded_events(
+                    stored,
+                    locked.events,
+                    subscription.routing.when.as_ref(),
+                );
                 excluded.insert(subscription.id, events);
             }
         }
 
         if bulk.is_some_and(|bulk| !bulk.runs_dismissed) {
             for dismissed in jobs.iter().filter(|existing| existing.is_dismissed) {
-                excluded.entry(dismissed.subscription).or_default().insert(dismissed.event);
+                excluded
+                    .entry(dismissed.subscription)
+                    .or_default()
+                    .insert(dismissed.event);
             }
         }
 
-        let mut parts = select_parts(locked, stored.as_ref(), &chosen, &jobs, &excluded, request, &mut done);
+        let mut parts = select_parts(
+            locked,
+            stored.as_ref(),
+            &chosen,
+            &jobs,
+            &excluded,
+            request,
+            &mut done,
+        );
         if bulk.is_some() {
             parts.retain(|part| !part.is_excluded(&excluded));
         }
-        if !request.runs_taken() && !jobs.is_empty() && parts.iter().any(|part| part.existing.is_none()) {
+        if !request.runs_taken()
+            && !jobs.is_empty()
+            && parts.iter().any(|part| part.existing.is_none())
+        {
             let why = if commands::come_from(&mut *tx, locked.source).await? {
                 Some(TAKEN)
             } else {
-                replays::has_orphaned_call(&mut *tx, locked.id).await?.then_some(UNDECIDED)
+                replays::has_orphaned_call(&mut *tx, locked.id)
+                    .await?
+                    .then_some(UNDECIDED)
             };
             if let Some(why) = why {
                 for part in parts.extract_if(.., |part| part.existing.is_none()) {
@@ -221,7 +281,9 @@ pub(super) async fn replay_in_transaction(
             }
         }
         if locked.is_unguarded && !request.force {
-            parts.drain(..).for_each(|part| done.skip(&part.subscription.handler, UNGUARDED));
+            parts
+                .drain(..)
+                .for_each(|part| done.skip(&part.subscription.handler, UNGUARDED));
         }
         all.extend(parts);
     }
@@ -233,7 +295,11 @@ pub(super) async fn replay_in_transaction(
 impl Replayed {
     /// Updates the metrics. Called after the commit.
     pub(super) fn count(&self) {
-        for (how, handlers) in [("queued", &self.queued), ("redriven", &self.redriven), ("hastened", &self.hastened)] {
+        for (how, handlers) in [
+            ("queued", &self.queued),
+            ("redriven", &self.redriven),
+            ("hastened", &self.hastened),
+        ] {
             metrics::counter!(telemetry::REPLAYED, "how" => how).increment(handlers.len() as u64);
         }
     }
@@ -250,14 +316,20 @@ fn select_parts<'a>(
     request: &ReplayRequest,
     done: &mut Replayed,
 ) -> Vec<Part<'a>> {
-    let by_place: HashMap<_, _> = jobs.iter().map(|s| ((s.event, s.subscription), *s)).collect();
+    let by_place: HashMap<_, _> = jobs
+        .iter()
+        .map(|s| ((s.event, s.subscription), *s))
+        .collect();
     let mut parts: Vec<Part<'a>> = Vec::new();
     for event in 0..locked.events {
         let is_own = locked.own.as_ref().is_none_or(|own| own.contains(&event));
         let (event_type, ..) = facts(locked, event);
         for &subscription in chosen {
             if !is_own {
-                done.skip(&subscription.handler, "this event is a duplicate from an earlier delivery");
+                done.skip(
+                    &subscription.handler,
+                    "this event is a duplicate from an earlier delivery",
+                );
                 continue;
             }
             let is_given = event_type.is_none() && request.runs_untyped();
@@ -266,23 +338,32 @@ fn select_parts<'a>(
                 continue;
             }
             let existing = by_place.get(&(event, subscription.id)).copied();
-            let excluded = excluded.get(&subscription.id).filter(|events| !events.is_empty());
+            let excluded = excluded
+                .get(&subscription.id)
+                .filter(|events| !events.is_empty());
             if existing.is_none() && excluded.is_some_and(|events| events.contains(&event)) {
                 done.skip(&subscription.handler, FILTERED);
                 continue;
             }
             // A job keeps its form, and so its downstream key, even if the handler now takes batches in another way.
-            let whole = existing.map_or(subscription.whole && locked.events > 1, |existing| existing.is_whole);
+            let whole = existing.map_or(subscription.whole && locked.events > 1, |existing| {
+                existing.is_whole
+            });
             let named = existing.map(|existing| existing.job);
             let is_mine = |part: &&mut Part<'_>| {
-                part.subscription.id == subscription.id && part.existing.map(|existing| existing.job) == named
+                part.subscription.id == subscription.id
+                    && part.existing.map(|existing| existing.job) == named
             };
             if whole && let Some(part) = parts.iter_mut().find(is_mine) {
                 part.job.elements.get_or_insert_default().push(event);
                 continue;
             }
             let elements = whole.then(|| vec![event]);
-            let job = NewJob { event: named.unwrap_or(event), elements, ..job(stored, locked, event, subscription) };
+            let job = NewJob {
+                event: named.unwrap_or(event),
+                elements,
+                ..job(stored, locked, event, subscription)
+            };
             parts.push(Part {
                 subscription,
                 existing,
@@ -303,44 +384,70 @@ fn choose<'a>(
     let Some(names) = &request.handlers else {
         return Ok(on_source.to_vec());
     };
-    if !is_bulk && let Some(unknown) = names.iter().find(|name| !on_source.iter().any(|s| s.handler == **name)) {
+    if !is_bulk
+        && let Some(unknown) = names
+            .iter()
+            .find(|name| !on_source.iter().any(|s| s.handler == **name))
+    {
         return Err(ReplayError::UnknownHandler(unknown.clone()));
     }
-    Ok(on_source.iter().copied().filter(|s| names.contains(&s.handler)).collect())
+    Ok(on_source
+        .iter()
+        .copied()
+        .filter(|s| names.contains(&s.handler))
+        .collect())
 }
 
 /// Returns the type, ordering key and version of one event in a delivery.
 pub(super) fn facts(locked: &Locked, event: i32) -> (Option<String>, Option<String>, Option<i64>) {
     let Some(element) = request_events::nth(locked.batch.as_ref(), event) else {
-        return (locked.event_type.clone(), locked.ordering_key.clone(), locked.version);
+        return (
+            locked.event_type.clone(),
+            locked.ordering_key.clone(),
+            locked.version,
+        );
     };
-    (element.event_type.clone(), element.key.clone(), element.version)
+    (
+        element.event_type.clone(),
+        element.key.clone(),
+        element.version,
+    )
 }
 
 /// Builds the job that runs a subscription's handler on an event of a stored delivery. The ordering key and version are
 /// extracted in the same way as when the event first arrived.
-pub(super) fn job(stored: Option<&Stored>, locked: &Locked, event: i32, subscription: &SubscriptionRow) -> NewJob {
+pub(super) fn job(
+    stored: Option<&Stored>,
+    locked: &Locked,
+    event: i32,
+    subscription: &SubscriptionRow,
+) -> NewJob {
     let (_, key, version) = facts(locked, event);
     let stored = stored.filter(|stored| !stored.is_test());
-    let placed = stored.zip(subscription.routing.placement()).map(|(stored, placement)| {
-        let element = request_events::nth(locked.batch.as_ref(), event).and_then(|event| event.pointer.as_deref());
-        let received = RequestParts {
-            method: &stored.method,
-            target: &stored.target,
-            headers: &stored.headers,
-            body: &stored.body,
-        };
-        received.place_one(&stored.provider, element, &placement)
-    });
+    let placed = stored
+        .zip(subscription.routing.placement())
+        .map(|(stored, placement)| {
+            let element = request_events::nth(locked.batch.as_ref(), event)
+                .and_then(|event| event.pointer.as_deref());
+            let received = RequestParts {
+                method: &stored.method,
+                target: &stored.target,
+                headers: &stored.headers,
+                body: &stored.body,
+            };
+            received.place_one(&stored.provider, element, &placement)
+        });
     let placed = placed.unwrap_or_default();
     let key = placed.ordering_key.map(|key| storable_key(&key)).or(key);
     let place = (key.as_deref(), placed.version.or(version));
-    JobOptions::from(subscription).of_tenant(locked.tenant_key).job(
-        (locked.id, event),
-        locked.events > 1,
-        &locked.retention,
-        place,
-    )
+    JobOptions::from(subscription)
+        .of_tenant(locked.tenant_key)
+        .job(
+            (locked.id, event),
+            locked.events > 1,
+            &locked.retention,
+            place,
+        )
 }
 
 pub(super) fn wants(patterns: &[String], event_type: Option<&str>) -> bool {

@@ -8,7 +8,12 @@ use crate::features::archive::or_archived;
 use crate::features::deliveries::{NO_DELIVERY, Visible};
 
 pub(super) fn table(routes: Routes) -> Routes {
-    routes.post_for_tenants(Role::Operate, "/deliveries/{id}/replay", "Replays a delivery", post_replay)
+    routes.post_for_tenants(
+        Role::Operate,
+        "/deliveries/{id}/replay",
+        "Replays a delivery",
+        post_replay,
+    )
 }
 
 async fn post_replay(
@@ -19,13 +24,25 @@ async fn post_replay(
 ) -> Result<Accepted<Replayed>, ApiError> {
     // Both can repeat an effect, or run a handler that was kept from the event. That is not for a customer to decide.
     if caller.tenant.is_some() && (request.force || request.handlers.is_some()) {
-        return Err(ApiError::Confined("It can't replay with `force` or `handlers`."));
+        return Err(ApiError::Confined(
+            "It can't replay with `force` or `handlers`.",
+        ));
     }
     if caller.tenant.is_some() && !request.discard_steps.is_empty() {
         return Err(ApiError::Confined("It can't replay with `discard_steps`."));
     }
-    let request = ReplayRequest { leaves_uncertain: caller.tenant.is_some(), ..request };
-    let done = super::replay_delivery(&operator.pool, &operator.data_keys, id, &request, &caller.name).await;
+    let request = ReplayRequest {
+        leaves_uncertain: caller.tenant.is_some(),
+        ..request
+    };
+    let done = super::replay_delivery(
+        &operator.pool,
+        &operator.data_keys,
+        id,
+        &request,
+        &caller.name,
+    )
+    .await;
     let done = or_archived(&operator, id, done.map_err(to_api_error)).await?;
     (operator.work_queued)();
     Ok(Accepted(done))
@@ -39,7 +56,9 @@ fn to_api_error(error: ReplayError) -> ApiError {
             "no handler '{}' subscribes to this delivery's source; GET /api/v1/handlers lists them",
             name.escape_debug()
         )),
-        ReplayError::CannotDiscard(reason) => ApiError::Invalid(format!("nothing was discarded or replayed: {reason}")),
+        ReplayError::CannotDiscard(reason) => {
+            ApiError::Invalid(format!("nothing was discarded or replayed: {reason}"))
+        }
         ReplayError::Database(error) => error.into(),
     }
 }

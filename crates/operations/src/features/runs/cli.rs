@@ -24,7 +24,11 @@ const LATEST: usize = 50;
 impl Run for Args {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         let (path, most, none) = match &self.task {
-            Some(task) => (format!("runs/{}", segment(task)), usize::MAX, "No calls were recorded for this task."),
+            Some(task) => (
+                format!("runs/{}", segment(task)),
+                usize::MAX,
+                "No calls were recorded for this task.",
+            ),
             None => ("runs".to_owned(), LATEST, "No calls were recorded."),
         };
         let (items, _) = client.list(&path, &[], most).await?;
@@ -38,19 +42,33 @@ fn table(items: &[ApiResponse<Call>], with_tasks: bool) -> Table {
     Columns::of(items)
         .column("CALLED", |item| time(item.called_at))
         .column_if(with_tasks, "TASK", |item| text(&item.task))
-        .column_if(any(|item| item.tool.is_some()), "TOOL", |item| text(&item.tool))
+        .column_if(any(|item| item.tool.is_some()), "TOOL", |item| {
+            text(&item.tool)
+        })
         // A tool's keys are hashes, whose start shows which calls are the same.
-        .column_if(any(|item| item.tool.is_some()), "KEY", |item| text(&item.key).chars().take(8).collect())
+        .column_if(any(|item| item.tool.is_some()), "KEY", |item| {
+            text(&item.key).chars().take(8).collect()
+        })
         .column("STEP", |item| text(&item.step))
         .column("CALLER", |item| text(&item.tenant))
-        .column("OPERATION", |item| format!("{}/{}", text(&item.source), text(&item.operation)))
+        .column("OPERATION", |item| {
+            format!("{}/{}", text(&item.source), text(&item.operation))
+        })
         .column("OUTCOME", |item| text(&item.outcome))
-        .column_if(any(|item| item.status.is_some()), "STATUS", |item| text(&item.status))
+        .column_if(any(|item| item.status.is_some()), "STATUS", |item| {
+            text(&item.status)
+        })
         .column("DELIVERY", |item| text(&item.delivery))
         .column("STATE", |item| text(&item.state))
         .column_if(any(|item| item.hold.is_some()), "HOLD", |item| {
-            let doubt = if item.hold_uncertain { " (uncertain)" } else { "" };
-            format!("{} {}{doubt}", text(&item.hold), text(&item.hold_state)).trim().to_owned()
+            let doubt = if item.hold_uncertain {
+                " (uncertain)"
+            } else {
+                ""
+            };
+            format!("{} {}{doubt}", text(&item.hold), text(&item.hold_state))
+                .trim()
+                .to_owned()
         })
         .table()
 }
@@ -74,8 +92,20 @@ mod tests {
                 "state": delivery.map(|_| "done")});
             serde_json::from_value(call).unwrap()
         };
-        let lines = table(&[call("accepted", Some(id)), call("key_reused", None)], false).lines(None);
-        assert!(lines[1].ends_with(&format!("charge  acme    payments/charge  accepted    {id}  done")), "{lines:?}");
-        assert!(lines[2].ends_with(&format!("key_reused  {:36}  -", "-")), "{lines:?}");
+        let lines = table(
+            &[call("accepted", Some(id)), call("key_reused", None)],
+            false,
+        )
+        .lines(None);
+        assert!(
+            lines[1].ends_with(&format!(
+                "charge  acme    payments/charge  accepted    {id}  done"
+            )),
+            "{lines:?}"
+        );
+        assert!(
+            lines[2].ends_with(&format!("key_reused  {:36}  -", "-")),
+            "{lines:?}"
+        );
     }
 }

@@ -7,4 +7,7 @@ mod sql;
 
 use super::{Command, Feature};
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Args>()],
+};

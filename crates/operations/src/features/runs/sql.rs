@@ -8,13 +8,24 @@ use uuid::Uuid;
 use super::api::Call;
 
 /// Returns up to `limit` of a task's calls with ids above `after`, in arrival order.
-pub(super) async fn calls(conn: &mut PgConnection, task: &str, after: Uuid, limit: i64) -> sqlx::Result<Vec<Call>> {
+pub(super) async fn calls(
+    conn: &mut PgConnection,
+    task: &str,
+    after: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Call>> {
     let query = shown("where task = $1 and id > $2 order by id limit $3", "asc");
-    sql!(AssertSqlSafe(query), task, after, limit).all(conn).await
+    sql!(AssertSqlSafe(query), task, after, limit)
+        .all(conn)
+        .await
 }
 
 /// Returns up to `limit` calls with ids below `before`, newest first.
-pub(super) async fn latest(conn: &mut PgConnection, before: Uuid, limit: i64) -> sqlx::Result<Vec<Call>> {
+pub(super) async fn latest(
+    conn: &mut PgConnection,
+    before: Uuid,
+    limit: i64,
+) -> sqlx::Result<Vec<Call>> {
     let query = shown("where id < $1 order by id desc limit $2", "desc");
     sql!(AssertSqlSafe(query), before, limit).all(conn).await
 }

@@ -49,16 +49,32 @@ impl Run for Args {
             return Err(Failure::usage("search does not take --id or --operation").advise(advice));
         }
 
-        let exact = DeliveryFilter { exact: Some(self.text.clone()), ..asked.clone() }.query();
-        let text = DeliveryFilter { search: Some(self.text.clone()), ..asked.clone() }.query();
+        let exact = DeliveryFilter {
+            exact: Some(self.text.clone()),
+            ..asked.clone()
+        }
+        .query();
+        let text = DeliveryFilter {
+            search: Some(self.text.clone()),
+            ..asked.clone()
+        }
+        .query();
         let limit = self.limit;
         // A refused request has no event, no key and no job.
-        let (refusals, more_refusals) =
-            match text.iter().all(|(name, _)| ["search", "source", "tenant", "after", "before"].contains(name)) {
-                true => client.list::<RefusalSummary>("refusals/kept", &text, limit).await?,
-                false => (Vec::new(), None),
-            };
-        let (mut found, next) = client.list::<DeliverySummary>("deliveries", &exact, limit).await?;
+        let (refusals, more_refusals) = match text
+            .iter()
+            .all(|(name, _)| ["search", "source", "tenant", "after", "before"].contains(name))
+        {
+            true => {
+                client
+                    .list::<RefusalSummary>("refusals/kept", &text, limit)
+                    .await?
+            }
+            false => (Vec::new(), None),
+        };
+        let (mut found, next) = client
+            .list::<DeliverySummary>("deliveries", &exact, limit)
+            .await?;
         let mut more = next.is_some() || more_refusals.is_some();
         let mut is_cut = false;
         // A filter must never add matches, as it would if it excluded all exact ones.
@@ -71,10 +87,15 @@ impl Run for Args {
                     .is_empty();
         let reads_bodies = self.bodies || !is_a_name;
         if reads_bodies {
-            let text: Vec<_> = text.into_iter().chain(self.bodies.then(|| ("bodies", "true".to_owned()))).collect();
+            let text: Vec<_> = text
+                .into_iter()
+                .chain(self.bodies.then(|| ("bodies", "true".to_owned())))
+                .collect();
             let began = Instant::now();
             let goes_on = || self.all || began.elapsed() < TIME_LIMIT;
-            let (others, next) = client.list_while::<DeliverySummary>("deliveries", &text, limit, goes_on).await?;
+            let (others, next) = client
+                .list_while::<DeliverySummary>("deliveries", &text, limit, goes_on)
+                .await?;
             is_cut = next.is_some() && others.len() < limit;
             found.extend(others);
             found.sort_by_key(|delivery| std::cmp::Reverse(delivery.id));

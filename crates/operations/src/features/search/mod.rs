@@ -4,4 +4,7 @@ mod cli;
 
 use super::{Command, Feature};
 
-pub(super) const FEATURE: Feature = Feature { routes: std::convert::identity, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: std::convert::identity,
+    commands: &[Command::of::<cli::Args>()],
+};

@@ -167,17 +167,33 @@ impl From<Provider> for ProviderFacts {
             ack_deadline_seconds: provider.ack_deadline.as_secs(),
             resends_automatically: provider.resends_automatically,
             retry_horizon_seconds: provider.retry_horizon.as_secs(),
-            samples: provider.samples.iter().map(|sample| sample.event.to_owned()).collect(),
+            samples: provider
+                .samples
+                .iter()
+                .map(|sample| sample.event.to_owned())
+                .collect(),
             quirks: provider.quirks.to_owned(),
-            repairable: KINDS.iter().any(|kind| kind.rules.provider == provider.name),
+            repairable: KINDS
+                .iter()
+                .any(|kind| kind.rules.provider == provider.name),
         }
     }
 }
 
 impl From<Coverage> for Signed {
     fn from(covers: Coverage) -> Self {
-        let Coverage { body, id, event_type, time } = covers;
-        Self { body, id, event_type, time }
+        let Coverage {
+            body,
+            id,
+            event_type,
+            time,
+        } = covers;
+        Self {
+            body,
+            id,
+            event_type,
+            time,
+        }
     }
 }
 

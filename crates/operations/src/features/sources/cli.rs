@@ -9,11 +9,14 @@ use hookgate_config::{Name, parse_duration, show_duration};
 use serde_json::json;
 
 use super::api::{
-    ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail, secret_name,
+    ForgetRequest, PairRequest, PairingOpened, SecretForgotten, Signed, Source, SourceDetail,
+    secret_name,
 };
 use crate::features::repair::words;
 use crate::terminal::format::text;
-use crate::terminal::{ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_list};
+use crate::terminal::{
+    ApiResponse, Client, Columns, Context, Exit, Failure, Run, Screen, Table, print_list,
+};
 
 /// How often `sources pair --wait` polls the operator API.
 const ASK: Duration = Duration::from_millis(500);
@@ -66,14 +69,18 @@ impl Run for Command {
         match self {
             Command::List => print_list(screen, client, "sources", table).await?,
             Command::Show { name } => {
-                let source = client.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
+                let source = client
+                    .get::<SourceDetail>(&format!("sources/{name}"), &[])
+                    .await?;
                 screen.lines(&details(&source));
                 screen.value(&source);
             }
             Command::Pair(args) => return pair(screen, client, &args).await,
             Command::Forget { name, secret } => {
                 let request = ForgetRequest { secret };
-                let done = client.post::<SecretForgotten>(&format!("sources/{name}/forget"), &request).await?;
+                let done = client
+                    .post::<SecretForgotten>(&format!("sources/{name}/forget"), &request)
+                    .await?;
                 screen.line(format!(
                     "Secret {secret} of {name} is wiped. Every gateway stops accepting it within seconds."
                 ));
@@ -86,8 +93,12 @@ impl Run for Command {
 
 async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Failure> {
     let name = &args.name;
-    let request = PairRequest { r#for: Some(show_duration(args.length)) };
-    let opened = client.post::<PairingOpened>(&format!("sources/{name}/pair"), &request).await?;
+    let request = PairRequest {
+        r#for: Some(show_duration(args.length)),
+    };
+    let opened = client
+        .post::<PairingOpened>(&format!("sources/{name}/pair"), &request)
+        .await?;
     screen.line(format!(
         "{name} takes one secret until {}. Create the webhook at the provider now.",
         text(&opened.closes_at)
@@ -96,7 +107,9 @@ async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Fail
         return Ok(screen.done(&opened));
     }
     loop {
-        let source = client.get::<SourceDetail>(&format!("sources/{name}"), &[]).await?;
+        let source = client
+            .get::<SourceDetail>(&format!("sources/{name}"), &[])
+            .await?;
         let window = source.window.as_ref();
         if let Some(secret) = window.and_then(|window| window.secret) {
             screen.line(format!("Paired: secret {secret} of {name} is live."));
@@ -104,8 +117,10 @@ async fn pair(screen: Screen, client: &Client, args: &Pair) -> Result<Exit, Fail
         }
         if !window.is_some_and(|window| window.open) {
             screen.value(&window);
-            return Err(Failure::no(format!("no secret came for {name} while the window was open"))
-                .advise("open it again, and look at the refusals: does the provider reach this URL?"));
+            return Err(Failure::no(format!(
+                "no secret came for {name} while the window was open"
+            ))
+            .advise("open it again, and look at the refusals: does the provider reach this URL?"));
         }
         tokio::time::sleep(ASK).await;
     }
@@ -122,9 +137,17 @@ fn table(items: &[ApiResponse<Source>]) -> Table {
         .column("PAIRED", |source| text(&source.row.paired_at))
         .column("SIGNED", |source| signed(source))
         .column("PAIRING", |source| pairing(source))
-        .column_if(items.iter().any(|source| source.repair.is_some()), "REPAIR", |source| {
-            source.repair.as_ref().map(|state| words::summary(state, Utc::now())).unwrap_or_default()
-        })
+        .column_if(
+            items.iter().any(|source| source.repair.is_some()),
+            "REPAIR",
+            |source| {
+                source
+                    .repair
+                    .as_ref()
+                    .map(|state| words::summary(state, Utc::now()))
+                    .unwrap_or_default()
+            },
+        )
         .column("SECRETS LAST USED", |source| last_uses(source))
         .table()
 }
@@ -132,7 +155,11 @@ fn table(items: &[ApiResponse<Source>]) -> Table {
 /// Formats the time at which each of the source's secrets last verified a request, ordered by secret number.
 fn last_uses(source: &Source) -> String {
     let each = source.secret_uses.iter().map(|one| match one.last_used_at {
-        Some(at) => format!("{}: {}", secret_name(one.secret_index), at.0.format("%Y-%m-%d %H:%MZ")),
+        Some(at) => format!(
+            "{}: {}",
+            secret_name(one.secret_index),
+            at.0.format("%Y-%m-%d %H:%MZ")
+        ),
         None => format!("{}: never", secret_name(one.secret_index)),
     });
     each.collect::<Vec<_>>().join(", ")
@@ -144,27 +171,57 @@ fn live(source: &Source) -> i64 {
 }
 
 fn signed(source: &Source) -> String {
-    let Some(Signed { body, id, event_type, time }) = source.signed else { return String::new() };
-    let parts = [(body, "body"), (id, "id"), (event_type, "type"), (time, "time")];
-    let signed: Vec<&str> = parts.into_iter().filter_map(|(is_signed, part)| is_signed.then_some(part)).collect();
-    if signed.is_empty() { "nothing".to_owned() } else { signed.join(" ") }
+    let Some(Signed {
+        body,
+        id,
+        event_type,
+        time,
+    }) = source.signed
+    else {
+        return String::new();
+    };
+    let parts = [
+        (body, "body"),
+        (id, "id"),
+        (event_type, "type"),
+        (time, "time"),
+    ];
+    let signed: Vec<&str> = parts
+        .into_iter()
+        .filter_map(|(is_signed, part)| is_signed.then_some(part))
+        .collect();
+    if signed.is_empty() {
+        "nothing".to_owned()
+    } else {
+        signed.join(" ")
+    }
 }
 
 fn pairing(source: &Source) -> String {
-    match (source.row.pairing_until, source.offers_secrets && !source.row.template && live(source) == 0) {
+    match (
+        source.row.pairing_until,
+        source.offers_secrets && !source.row.template && live(source) == 0,
+    ) {
         (Some(until), _) => format!("open until {}", text(&until)),
         (None, true) => "waits for `hookgate sources pair`".to_owned(),
         (None, false) => String::new(),
     }
 }
 
-fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
+fn details(
+    SourceDetail {
+        source, secrets, ..
+    }: &SourceDetail,
+) -> Vec<String> {
     let mut lines = vec![
         format!("source     {}", text(&source.row.name)),
         format!("provider   {}", text(&source.row.provider)),
         format!("signed     {}", signed(source)),
         match source.row.template {
-            true => format!("template   see `hookgate endpoints list --template {}`", text(&source.row.name)),
+            true => format!(
+                "template   see `hookgate endpoints list --template {}`",
+                text(&source.row.name)
+            ),
             false => {
                 format!(
                     "secrets    {} configured, {} paired",
@@ -183,8 +240,15 @@ fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
             None => "never verified a request".to_owned(),
             Some(at) => format!("last verified a request {}", text(at)),
         };
-        let name = secret.name.as_ref().map(|name| format!(" ({})", text(name))).unwrap_or_default();
-        lines.push(format!("secret     {}{name}  {last}", secret_name(secret.secret_index)));
+        let name = secret
+            .name
+            .as_ref()
+            .map(|name| format!(" ({})", text(name)))
+            .unwrap_or_default();
+        lines.push(format!(
+            "secret     {}{name}  {last}",
+            secret_name(secret.secret_index)
+        ));
     }
     for secret in secrets {
         let state = match (&secret.row.forgotten_at, &secret.sealed_with) {
@@ -193,10 +257,22 @@ fn details(SourceDetail { source, secrets, .. }: &SourceDetail) -> Vec<String> {
             (None, KeyAge::Old) => "live, sealed with an old key".to_owned(),
             (None, _) => "sealed with a key this gateway does not have".to_owned(),
         };
-        let paired = format!("paired {} by {}", text(&secret.row.paired_at), text(&secret.row.opened_by));
-        lines.push(format!("secret     {}  {paired}: {state}", secret.row.number));
+        let paired = format!(
+            "paired {} by {}",
+            text(&secret.row.paired_at),
+            text(&secret.row.opened_by)
+        );
+        lines.push(format!(
+            "secret     {}  {paired}: {state}",
+            secret.row.number
+        ));
     }
-    lines.extend(source.repair.iter().flat_map(|state| words::details(state, Utc::now())));
+    lines.extend(
+        source
+            .repair
+            .iter()
+            .flat_map(|state| words::details(state, Utc::now())),
+    );
     lines
 }
 
@@ -225,7 +301,10 @@ mod tests {
         let waiting = json!({"name": "n", "provider": "notion", "paired_secrets": 0, "paired_at": null, "secret_uses": [],
                              "signed": {"body": false, "id": false, "event_type": false, "time": false}});
         assert_eq!(
-            cells(&table(&[answer(asana(), json!({})), answer(asana(), waiting)])),
+            cells(&table(&[
+                answer(asana(), json!({})),
+                answer(asana(), waiting)
+            ])),
             [
                 "SOURCE|PROVIDER|SECRETS|PAIRED|SIGNED|PAIRING|SECRETS LAST USED",
                 "asana|asana|1|T|body type|-|1st: never, 101: 2026-11-30 22:05Z",
@@ -236,9 +315,20 @@ mod tests {
 
     #[test]
     fn each_paired_secret_is_shown_by_number_and_state() {
-        let lines = details(&answer(asana(), json!({}))).join("\n").replace(TIME, "T");
-        assert!(lines.contains("101  paired T by ops: sealed with a key this gateway does not have"), "{lines}");
-        assert!(lines.contains("secret     100  paired T by ops: forgotten T"), "{lines}");
-        assert!(lines.contains("secret     1st (old)  never verified a request"), "{lines}");
+        let lines = details(&answer(asana(), json!({})))
+            .join("\n")
+            .replace(TIME, "T");
+        assert!(
+            lines.contains("101  paired T by ops: sealed with a key this gateway does not have"),
+            "{lines}"
+        );
+        assert!(
+            lines.contains("secret     100  paired T by ops: forgotten T"),
+            "{lines}"
+        );
+        assert!(
+            lines.contains("secret     1st (old)  never verified a request"),
+            "{lines}"
+        );
     }
 }

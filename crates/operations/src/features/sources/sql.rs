@@ -16,16 +16,29 @@ pub(super) async fn in_file(
     // With `offset 0`, Postgres does not walk the names of all endpoints for the sake of their order.
     let rows = "select * from (select * from hookgate.sources where template is null offset 0) f
                  where name > $1 and strpos(name, $2) > 0 and is_template = coalesce($4, is_template) order by name limit $3";
-    sql!(described(rows), after, part, limit, is_template).all(conn).await
+    sql!(described(rows), after, part, limit, is_template)
+        .all(conn)
+        .await
 }
 
 /// The source, template or endpoint of this name.
-pub(super) async fn named(conn: &mut PgConnection, name: &str) -> sqlx::Result<Option<DeclaredSource>> {
-    sql!(described("select * from hookgate.sources where name = $1"), name).optional(conn).await
+pub(super) async fn named(
+    conn: &mut PgConnection,
+    name: &str,
+) -> sqlx::Result<Option<DeclaredSource>> {
+    sql!(
+        described("select * from hookgate.sources where name = $1"),
+        name
+    )
+    .optional(conn)
+    .await
 }
 
 /// The numbers of an endpoint's own secrets that have not expired.
-pub(super) async fn secrets_of_endpoint(conn: &mut PgConnection, name: &str) -> sqlx::Result<Vec<i32>> {
+pub(super) async fn secrets_of_endpoint(
+    conn: &mut PgConnection,
+    name: &str,
+) -> sqlx::Result<Vec<i32>> {
     let query = "\
          select (one ->> 'number')::int
            from hookgate.sources s join hookgate.endpoints e on e.source = s.id, jsonb_array_elements(e.secrets) one

@@ -9,4 +9,7 @@ mod snapshot;
 use super::{Command, Feature};
 pub(crate) use snapshot::Snapshot;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Args>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Args>()],
+};

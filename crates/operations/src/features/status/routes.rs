@@ -5,7 +5,12 @@ use super::api::Attention;
 use crate::api::{Json, JsonResult, OperatorState, Routes};
 
 pub(super) fn table(routes: Routes) -> Routes {
-    routes.get("/attention", "Lists the current incidents and notices", &[], show)
+    routes.get(
+        "/attention",
+        "Lists the current incidents and notices",
+        &[],
+        show,
+    )
 }
 
 pub(crate) async fn show(operator: OperatorState) -> JsonResult<Attention> {

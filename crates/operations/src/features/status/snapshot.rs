@@ -12,8 +12,12 @@ use crate::attention::incident::{self, Detected};
 use crate::attention::{self, Finding, Severity};
 
 /// The findings that depend on heartbeats. While the database accepts no writes, a running process can't send any.
-static OF_HEARTBEATS: [&FindingKind; 4] =
-    [&kinds::WORKERS_NONE, &kinds::INGEST_NONE, &kinds::HANDLER_UNSERVED, &kinds::SOURCE_MISSING];
+static OF_HEARTBEATS: [&FindingKind; 4] = [
+    &kinds::WORKERS_NONE,
+    &kinds::INGEST_NONE,
+    &kinds::HANDLER_UNSERVED,
+    &kinds::SOURCE_MISSING,
+];
 
 pub(crate) struct Snapshot {
     /// The most severe first.
@@ -33,7 +37,10 @@ impl Snapshot {
         reading: impl Future<Output = sqlx::Result<Reading<'o>>>,
     ) -> sqlx::Result<Self> {
         let obstacles = health::obstacles_to_recording(operator).await?;
-        let mut findings: Vec<Finding> = obstacles.iter().map(|(name, why)| Finding::not_storing(name, why)).collect();
+        let mut findings: Vec<Finding> = obstacles
+            .iter()
+            .map(|(name, why)| Finding::not_storing(name, why))
+            .collect();
         let stored = async {
             let mut reading = reading.await?;
             findings.extend(attention::no_worker(&mut reading, operator.lease).await?);
@@ -44,7 +51,9 @@ impl Snapshot {
         let records = match stored.await {
             Ok(records) => records,
             // Commits that wait for a standby may hold all connections. That cause is among the obstacles.
-            Err(_) if operator.recording.replication.is_failing() && !obstacles.is_empty() => Vec::new(),
+            Err(_) if operator.recording.replication.is_failing() && !obstacles.is_empty() => {
+                Vec::new()
+            }
             Err(error) => return Err(error),
         };
         if obstacles.iter().any(|(name, _)| *name == "database") {
@@ -57,21 +66,31 @@ impl Snapshot {
         findings.sort_by_key(Finding::rank);
         let mut incidents = incident::group(&findings, &records);
         incidents.sort_by_key(|incident| incident.findings.iter().min().copied());
-        Self { findings, incidents, records }
+        Self {
+            findings,
+            incidents,
+            records,
+        }
     }
 
     /// The incidents that are not muted.
     pub(crate) fn alerting(&self) -> impl Iterator<Item = &Detected> {
-        self.incidents.iter().filter(|incident| !self.record(incident).is_some_and(Record::is_muted))
+        self.incidents
+            .iter()
+            .filter(|incident| !self.record(incident).is_some_and(Record::is_muted))
     }
 
     fn record(&self, incident: &Detected) -> Option<&Record> {
-        self.records.iter().find(|record| record.id == incident.id())
+        self.records
+            .iter()
+            .find(|record| record.id == incident.id())
     }
 
     fn describe(&self, incident: &Detected) -> Incident {
         let record = self.record(incident);
-        let worst = incident.causes(&self.findings).min_by_key(|cause| cause.rank());
+        let worst = incident
+            .causes(&self.findings)
+            .min_by_key(|cause| cause.rank());
         Incident {
             id: incident.id(),
             kind: incident.kind.name().to_owned(),
@@ -87,16 +106,37 @@ impl Snapshot {
     }
 
     pub(super) fn into_response(self) -> Attention {
-        let incidents: Vec<Incident> = self.incidents.iter().map(|incident| self.describe(incident)).collect();
-        let mut problems: Vec<Problem> =
-            self.incidents.into_iter().map(|incident| Problem { findings: incident.findings }).collect();
+        let incidents: Vec<Incident> = self
+            .incidents
+            .iter()
+            .map(|incident| self.describe(incident))
+            .collect();
+        let mut problems: Vec<Problem> = self
+            .incidents
+            .into_iter()
+            .map(|incident| Problem {
+                findings: incident.findings,
+            })
+            .collect();
         for position in 0..self.findings.len() {
-            if !incidents.iter().any(|incident| incident.findings.contains(&position)) {
-                problems.push(Problem { findings: vec![position] });
+            if !incidents
+                .iter()
+                .any(|incident| incident.findings.contains(&position))
+            {
+                problems.push(Problem {
+                    findings: vec![position],
+                });
             }
         }
 
-        let ok = incidents.iter().all(|incident| incident.state == IncidentState::Muted);
-        Attention { ok, incidents, findings: self.findings, problems }
+        let ok = incidents
+            .iter()
+            .all(|incident| incident.state == IncidentState::Muted);
+        Attention {
+            ok,
+            incidents,
+            findings: self.findings,
+            problems,
+        }
     }
 }

@@ -50,7 +50,9 @@ pub(super) struct TenantDeletion {
 }
 
 /// The permissions of a tenant's token.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::ValueEnum,
+)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum TenantRole {
     /// View the tenant's deliveries and their payloads

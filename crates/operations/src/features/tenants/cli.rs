@@ -3,7 +3,10 @@
 use hookgate_base::counted;
 use serde_json::json;
 
-use super::api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken, TenantTokenRequest};
+use super::api::{
+    NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken,
+    TenantTokenRequest,
+};
 use crate::features::bulk::BulkOperation;
 use crate::features::erasure::{self, ErasureRequest};
 use crate::features::numbered::Numbered;
@@ -71,16 +74,30 @@ impl Run for Command {
     async fn run(self, Context { screen, client, .. }: Context<'_>) -> Result<Exit, Failure> {
         match self {
             Self::Delete(delete) => return delete.run(screen, client).await,
-            Self::AddToken(AddToken { tenant, name, role, expires_in }) => {
-                let request = TenantTokenRequest { tenant, name, role: Some(role), expires_in };
-                let made = client.post::<NewTenantToken>("tenant-tokens", &request).await?;
+            Self::AddToken(AddToken {
+                tenant,
+                name,
+                role,
+                expires_in,
+            }) => {
+                let request = TenantTokenRequest {
+                    tenant,
+                    name,
+                    role: Some(role),
+                    expires_in,
+                };
+                let made = client
+                    .post::<NewTenantToken>("tenant-tokens", &request)
+                    .await?;
                 screen.line(format!("Token, shown only now: {}\n", text(&made.token)));
                 screen.table(&table([&made.stored]));
                 screen.value(&made);
             }
             Self::Tokens { tenant, limit } => {
                 let filters = query([("tenant", tenant)]);
-                let (items, next) = client.list::<TenantToken>("tenant-tokens", &filters, limit as usize).await?;
+                let (items, next) = client
+                    .list::<TenantToken>("tenant-tokens", &filters, limit as usize)
+                    .await?;
                 screen.table(&table(items.iter().map(|token| &**token)));
                 if next.is_some() {
                     screen.line("There are more: raise --limit.");
@@ -100,13 +117,28 @@ impl Run for Command {
 
 impl Delete {
     async fn run(self, screen: Screen, client: &Client) -> Result<Exit, Failure> {
-        let Self { tenant, erase, reason, plan, count } = self;
-        let request = TenantDeletionRequest { erase, reason, plan, count };
-        let done = client.post::<TenantDeletion>(&format!("tenants/{}/delete", segment(&tenant)), &request).await?;
+        let Self {
+            tenant,
+            erase,
+            reason,
+            plan,
+            count,
+        } = self;
+        let request = TenantDeletionRequest {
+            erase,
+            reason,
+            plan,
+            count,
+        };
+        let done = client
+            .post::<TenantDeletion>(&format!("tenants/{}/delete", segment(&tenant)), &request)
+            .await?;
         screen.line(summary(&done));
         match (&done.erasure, &done.content) {
             (Some(erasure), _) => {
-                let running = client.get(&format!("erasures/{}", erasure.id()), &[]).await?;
+                let running = client
+                    .get(&format!("erasures/{}", erasure.id()), &[])
+                    .await?;
                 let ended = erasure::watch(screen, client, running, true).await?;
                 // The response has the erasure as it began.
                 let mut shown = json!(done);
@@ -115,10 +147,17 @@ impl Delete {
                 return Ok(ended.exit());
             }
             (None, Some(content)) => {
-                screen
-                    .line(erasure::summary(content, &ErasureRequest { unfinished: true, ..ErasureRequest::default() }));
+                screen.line(erasure::summary(
+                    content,
+                    &ErasureRequest {
+                        unfinished: true,
+                        ..ErasureRequest::default()
+                    },
+                ));
             }
-            (None, None) => screen.line("Its deliveries stay until they expire. --erase erases them."),
+            (None, None) => {
+                screen.line("Its deliveries stay until they expire. --erase erases them.")
+            }
         }
         Ok(screen.done(&done))
     }
@@ -133,7 +172,10 @@ fn summary(done: &TenantDeletion) -> String {
     };
     if !done.sources_in_file.is_empty() {
         let names: Vec<String> = done.sources_in_file.iter().map(text).collect();
-        said += &format!(" These sources go on receiving until you remove them from the file: {}.", names.join(", "));
+        said += &format!(
+            " These sources go on receiving until you remove them from the file: {}.",
+            names.join(", ")
+        );
     }
     if done.tokens_in_file > 0 {
         let stay = counted(done.tokens_in_file, "token stays", "tokens stay");

@@ -23,7 +23,10 @@ use crate::api::{ApiError, Operator, tenant_tokens};
 use api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantToken};
 use sql::Grant;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[Command::of::<cli::Command>()] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[Command::of::<cli::Command>()],
+};
 
 /// The number of endpoints that one transaction deletes.
 const BATCH: i64 = 500;
@@ -35,9 +38,15 @@ async fn add_token(pool: &PgPool, grant: &Grant<'_>, actor: &str) -> sqlx::Resul
     let token = tenant_tokens::make();
     let mut tx = begin(pool).await?;
     let stored = sql::insert(&mut tx, grant, TokenHash::of(token.as_bytes()), actor).await?;
-    let detail =
-        json!({"tenant": stored.tenant, "name": stored.name, "role": stored.role, "expires_at": stored.expires_at});
-    audit(&mut tx, actor, "tenant_token.add", &stored.id.to_string(), &detail).await?;
+    let detail = json!({"tenant": stored.tenant, "name": stored.name, "role": stored.role, "expires_at": stored.expires_at});
+    audit(
+        &mut tx,
+        actor,
+        "tenant_token.add",
+        &stored.id.to_string(),
+        &detail,
+    )
+    .await?;
     tx.commit().await?;
     Ok(NewTenantToken { stored, token })
 }
@@ -50,7 +59,14 @@ async fn revoke_token(pool: &PgPool, id: i64, actor: &str) -> sqlx::Result<Optio
     let token = numbered::read::<TenantToken>(&mut tx, id).await?;
     if let Some(token) = token.as_ref().filter(|_| is_revoked) {
         let detail = json!({"tenant": token.tenant, "name": token.name});
-        audit(&mut tx, actor, "tenant_token.revoke", &id.to_string(), &detail).await?;
+        audit(
+            &mut tx,
+            actor,
+            "tenant_token.revoke",
+            &id.to_string(),
+            &detail,
+        )
+        .await?;
     }
     tx.commit().await?;
     Ok(token)
@@ -67,9 +83,15 @@ async fn delete(
     actor: &str,
 ) -> Result<TenantDeletion, ApiError> {
     let reason = reason(asked.reason.as_deref())?;
-    let mut done = TenantDeletion { plan: asked.plan, ..standing(operator, tenant).await? };
+    let mut done = TenantDeletion {
+        plan: asked.plan,
+        ..standing(operator, tenant).await?
+    };
     let mut erasing = ErasureRequest {
-        filter: DeliveryFilter { tenant: Some(tenant.to_owned()), ..DeliveryFilter::default() },
+        filter: DeliveryFilter {
+            tenant: Some(tenant.to_owned()),
+            ..DeliveryFilter::default()
+        },
         unfinished: true,
         reason: asked.reason.clone(),
         plan: true,
@@ -80,7 +102,11 @@ async fn delete(
     {
         if !asked.plan {
             // What arrives until the endpoints are gone must not get a small erasure refused.
-            erasing.count = Some(content.confirmed(&erasing.filter, asked.count)?.max(UNCONFIRMED));
+            erasing.count = Some(
+                content
+                    .confirmed(&erasing.filter, asked.count)?
+                    .max(UNCONFIRMED),
+            );
         }
         done.content = Some(content);
     }
@@ -113,26 +139,45 @@ async fn standing(operator: &Operator, tenant: &str) -> Result<TenantDeletion, A
     let tokens_in_file = settings.configured.tenant_tokens.count(tenant);
     let mut reading = operator.read().await?;
     if tokens_in_file == 0 && !sql::is_known(&mut reading, tenant).await? {
-        return Err(ApiError::NotFound("no endpoint, source or token has this tenant; names are compared exactly"));
+        return Err(ApiError::NotFound(
+            "no endpoint, source or token has this tenant; names are compared exactly",
+        ));
     }
     let mut sources_in_file = sql::sources(&mut reading, tenant).await?;
     sources_in_file.retain(|name| settings.configured.sources.contains_key(name));
     let tokens = sql::count_valid(&mut reading, tenant).await?;
     let paused = sql::is_paused(&mut reading, tenant).await?;
-    Ok(TenantDeletion { tokens, sources_in_file, tokens_in_file, paused, ..TenantDeletion::default() })
+    Ok(TenantDeletion {
+        tokens,
+        sources_in_file,
+        tokens_in_file,
+        paused,
+        ..TenantDeletion::default()
+    })
 }
 
 /// Deletes a tenant's endpoints and returns their number. Without an actor, it only counts them.
-async fn delete_endpoints(operator: &Operator, tenant: &str, actor: Option<&str>) -> Result<usize, ApiError> {
+async fn delete_endpoints(
+    operator: &Operator,
+    tenant: &str,
+    actor: Option<&str>,
+) -> Result<usize, ApiError> {
     let settings = operator.settings();
     let (mut after, mut count) = (0, 0);
     loop {
         let batch = sql::endpoints(&mut *operator.read().await?, tenant, after, BATCH).await?;
-        let Some((last, _)) = batch.last() else { return Ok(count) };
+        let Some((last, _)) = batch.last() else {
+            return Ok(count);
+        };
         (after, count) = (*last, count + batch.len());
         if let Some(actor) = actor {
-            let asked: Vec<_> = batch.iter().map(|(_, name)| endpoints::asked(name, Change::Delete)).collect();
-            for result in endpoints::apply(&operator.pool, &settings.configured, actor, &asked).await? {
+            let asked: Vec<_> = batch
+                .iter()
+                .map(|(_, name)| endpoints::asked(name, Change::Delete))
+                .collect();
+            for result in
+                endpoints::apply(&operator.pool, &settings.configured, actor, &asked).await?
+            {
                 result?;
             }
         }

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use hookgate_config::{check_tenant, parse_duration};
 
-use super::api::{NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken, TenantTokenRequest};
+use super::api::{
+    NewTenantToken, TenantDeletion, TenantDeletionRequest, TenantRole, TenantToken,
+    TenantTokenRequest,
+};
 use super::sql::{self, Grant};
 use crate::api::openapi::Created;
 use crate::api::{
-    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page, Parameters, Path, Role,
-    Routes, TENANT, cursor,
+    ApiError, Body, CURSOR, Caller, Json, JsonResult, LIMIT, Number, OperatorState, Page,
+    Parameters, Path, Role, Routes, TENANT, cursor,
 };
 use crate::features::numbered::Numbered;
 
@@ -32,13 +35,24 @@ async fn delete(
     Body(asked): Body<TenantDeletionRequest>,
 ) -> JsonResult<TenantDeletion> {
     check_tenant(&tenant).map_err(|why| ApiError::Invalid(why.into()))?;
-    super::delete(&operator, &tenant, &asked, &caller.name).await.map(Json)
+    super::delete(&operator, &tenant, &asked, &caller.name)
+        .await
+        .map(Json)
 }
 
 async fn tokens(operator: OperatorState, parameters: Parameters) -> JsonResult<Page<TenantToken>> {
-    let below = parameters.get("cursor").map_or(Ok(i64::MAX), str::parse).map_err(|_| cursor::invalid())?;
+    let below = parameters
+        .get("cursor")
+        .map_or(Ok(i64::MAX), str::parse)
+        .map_err(|_| cursor::invalid())?;
     let limit = parameters.limit()?;
-    let items = sql::tokens(&mut *operator.read().await?, parameters.get("tenant"), below, limit + 1).await?;
+    let items = sql::tokens(
+        &mut *operator.read().await?,
+        parameters.get("tenant"),
+        below,
+        limit + 1,
+    )
+    .await?;
     Ok(Json(Page::cut(items, limit, |last| last.id.to_string())))
 }
 
@@ -49,18 +63,28 @@ async fn add_token(
 ) -> Result<Created<NewTenantToken>, ApiError> {
     check_tenant(&asked.tenant).map_err(|why| ApiError::Invalid(format!("tenant: {why}")))?;
     let name = asked.name.as_deref().unwrap_or("token");
-    check_tenant(name).map_err(|why| ApiError::Invalid(format!("name: write it like a tenant: {why}")))?;
+    check_tenant(name)
+        .map_err(|why| ApiError::Invalid(format!("name: write it like a tenant: {why}")))?;
     let lasts = parse_duration(asked.expires_in.as_deref().unwrap_or("24h"))
         .map_err(|why| ApiError::Invalid(format!("expires_in: {why}")))?;
     if !(SHORTEST..=LONGEST).contains(&lasts) {
-        return Err(ApiError::invalid("expires_in: a token lasts from 1s to 366d"));
+        return Err(ApiError::invalid(
+            "expires_in: a token lasts from 1s to 366d",
+        ));
     }
     let role = match asked.role.unwrap_or_default() {
         TenantRole::Read => Role::Read,
         TenantRole::Operate => Role::Operate,
     };
-    let grant = Grant { tenant: &asked.tenant, name, role, lasts };
-    Ok(Created(super::add_token(&operator.pool, &grant, &caller.name).await?))
+    let grant = Grant {
+        tenant: &asked.tenant,
+        name,
+        role,
+        lasts,
+    };
+    Ok(Created(
+        super::add_token(&operator.pool, &grant, &caller.name).await?,
+    ))
 }
 
 async fn revoke_token(
@@ -68,5 +92,8 @@ async fn revoke_token(
     caller: Caller,
     Path(Number(id)): Path<Number>,
 ) -> JsonResult<TenantToken> {
-    super::revoke_token(&operator.pool, id, &caller.name).await?.map(Json).ok_or(TenantToken::NOT_FOUND)
+    super::revoke_token(&operator.pool, id, &caller.name)
+        .await?
+        .map(Json)
+        .ok_or(TenantToken::NOT_FOUND)
 }

@@ -16,8 +16,9 @@ const COLUMNS: &str = "id, tenant, name, role, created_at, created_by, expires_a
 impl Numbered for TenantToken {
     const TABLE: &str = "hookgate.tenant_tokens";
     const COLUMNS: &str = COLUMNS;
-    const NOT_FOUND: ApiError =
-        ApiError::NotFound("there is no token with this number; GET /api/v1/tenant-tokens lists them");
+    const NOT_FOUND: ApiError = ApiError::NotFound(
+        "there is no token with this number; GET /api/v1/tenant-tokens lists them",
+    );
 
     fn id(&self) -> i64 {
         self.id
@@ -49,10 +50,23 @@ pub(super) async fn insert(
          insert into hookgate.tenant_tokens (tenant, name, role, hash, created_by, expires_at)
          values ($1, $2, $3, $4, $5, now() + make_interval(secs => $6)) returning {COLUMNS}"
     );
-    let Grant { tenant, name, role, lasts } = grant;
-    sql!(AssertSqlSafe(query), tenant, name, role.as_str(), hash.0.as_slice(), actor, lasts.as_secs_f64())
-        .one(conn)
-        .await
+    let Grant {
+        tenant,
+        name,
+        role,
+        lasts,
+    } = grant;
+    sql!(
+        AssertSqlSafe(query),
+        tenant,
+        name,
+        role.as_str(),
+        hash.0.as_slice(),
+        actor,
+        lasts.as_secs_f64()
+    )
+    .one(conn)
+    .await
 }
 
 /// Returns up to `limit` tokens whose id is less than `below`, newest first.
@@ -62,27 +76,42 @@ pub(super) async fn tokens(
     below: i64,
     limit: i64,
 ) -> sqlx::Result<Vec<TenantToken>> {
-    let whose = if tenant.is_some() { "tenant = $1" } else { "$1::text is null" };
-    let query =
-        format!("select {COLUMNS} from hookgate.tenant_tokens where {whose} and id < $2 order by id desc limit $3");
-    sql!(AssertSqlSafe(query), tenant, below, limit).all(conn).await
+    let whose = if tenant.is_some() {
+        "tenant = $1"
+    } else {
+        "$1::text is null"
+    };
+    let query = format!(
+        "select {COLUMNS} from hookgate.tenant_tokens where {whose} and id < $2 order by id desc limit $3"
+    );
+    sql!(AssertSqlSafe(query), tenant, below, limit)
+        .all(conn)
+        .await
 }
 
 /// Revokes a token. Returns `false` if no valid token has this id.
 pub(super) async fn revoke(conn: &mut PgConnection, id: i64) -> sqlx::Result<bool> {
-    let query = format!("update hookgate.tenant_tokens set revoked_at = now() where id = $1 and {IS_VALID}");
+    let query = format!(
+        "update hookgate.tenant_tokens set revoked_at = now() where id = $1 and {IS_VALID}"
+    );
     Ok(sql!(AssertSqlSafe(query), id).affected(conn).await? == 1)
 }
 
 /// Revokes a tenant's valid tokens, and returns their number.
 pub(super) async fn revoke_all(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<i64> {
-    let query = format!("update hookgate.tenant_tokens set revoked_at = now() where tenant = $1 and {IS_VALID}");
-    Ok(sql!(AssertSqlSafe(query), tenant).affected(conn).await?.cast_signed())
+    let query = format!(
+        "update hookgate.tenant_tokens set revoked_at = now() where tenant = $1 and {IS_VALID}"
+    );
+    Ok(sql!(AssertSqlSafe(query), tenant)
+        .affected(conn)
+        .await?
+        .cast_signed())
 }
 
 /// Counts the tokens that [`revoke_all`] would revoke.
 pub(super) async fn count_valid(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<i64> {
-    let query = format!("select count(*) from hookgate.tenant_tokens where tenant = $1 and {IS_VALID}");
+    let query =
+        format!("select count(*) from hookgate.tenant_tokens where tenant = $1 and {IS_VALID}");
     sql!(AssertSqlSafe(query), tenant).value(conn).await
 }
 
@@ -96,12 +125,18 @@ pub(super) async fn is_known(conn: &mut PgConnection, tenant: &str) -> sqlx::Res
 
 /// Whether the tenant has a pause of its own.
 pub(super) async fn is_paused(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<bool> {
-    sql!("select exists (select from hookgate.tenant_pauses where tenant = $1)", tenant).value(conn).await
+    sql!(
+        "select exists (select from hookgate.tenant_pauses where tenant = $1)",
+        tenant
+    )
+    .value(conn)
+    .await
 }
 
 /// The names of the tenant's sources that are no endpoints.
 pub(super) async fn sources(conn: &mut PgConnection, tenant: &str) -> sqlx::Result<Vec<String>> {
-    let query = "select name from hookgate.sources where tenant = $1 and template is null order by name";
+    let query =
+        "select name from hookgate.sources where tenant = $1 and template is null order by name";
     sql!(query, tenant).values(conn).await
 }
 

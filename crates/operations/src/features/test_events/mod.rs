@@ -15,12 +15,17 @@ use uuid::Uuid;
 
 use super::Feature;
 use crate::api::openapi::Created;
-use crate::api::{ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Path, Role, Routes};
+use crate::api::{
+    ApiError, Body, Caller, Json, JsonResult, Operator, OperatorState, Page, Path, Role, Routes,
+};
 use crate::sample::{Signed, Wish, filled, signed, unsigned};
 use crate::terminal::Failure;
 use api::{EventSample, TestEvent, TestEventRequest};
 
-pub(super) const FEATURE: Feature = Feature { routes: table, commands: &[] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: table,
+    commands: &[],
+};
 
 #[rustfmt::skip]
 fn table(routes: Routes) -> Routes {
@@ -33,15 +38,22 @@ fn table(routes: Routes) -> Routes {
 const PLAIN: &str = "test.event";
 const LONGEST_TYPE: usize = 200;
 
-async fn samples(operator: OperatorState, Path(name): Path<String>) -> JsonResult<Page<EventSample>> {
+async fn samples(
+    operator: OperatorState,
+    Path(name): Path<String>,
+) -> JsonResult<Page<EventSample>> {
     let target = target(&operator, &name).await?;
     let provider = target.provider();
     let known = provider.samples.iter().map(|sample| sample.event);
     let mut items = Vec::new();
     for event in known.chain(provider.samples.is_empty().then_some(PLAIN)) {
         let id = new_id(provider);
-        let (_, body) = unsigned(&Wish::new(provider, event, &id, "")).map_err(|why| ApiError::Conflict(told(&why)))?;
-        items.push(EventSample { event: event.to_owned(), body: String::from_utf8_lossy(&body).into_owned() });
+        let (_, body) = unsigned(&Wish::new(provider, event, &id, ""))
+            .map_err(|why| ApiError::Conflict(told(&why)))?;
+        items.push(EventSample {
+            event: event.to_owned(),
+            body: String::from_utf8_lossy(&body).into_owned(),
+        });
     }
     Ok(Json(Page { items, next: None }))
 }
@@ -59,30 +71,54 @@ async fn send(
         )));
     }
     let target = target(&operator, &name).await?;
-    let request = sign(&target, &event, body.as_deref()).map_err(|why| ApiError::invalid(why.sentence()))?;
-    let verified = target.verify(request.method, &request.query, &request.headers, &request.body).await;
+    let request =
+        sign(&target, &event, body.as_deref()).map_err(|why| ApiError::invalid(why.sentence()))?;
+    let verified = target
+        .verify(
+            request.method,
+            &request.query,
+            &request.headers,
+            &request.body,
+        )
+        .await;
     let arrival = verified.map_err(ApiError::Invalid)?;
     let detail = json!({"delivery": arrival.id, "own_body": body.is_some()});
-    query(&operator.pool, async |conn| audit(conn, &caller.name, "source.test", &name, &detail).await).await?;
+    query(&operator.pool, async |conn| {
+        audit(conn, &caller.name, "source.test", &name, &detail).await
+    })
+    .await?;
     // From now on, the trigger `check_test_events` keeps out the workers that would not hold it.
     check_workers(&operator).await?;
-    let recorded = target.record(arrival).await.map_err(|_| sqlx::Error::PoolTimedOut)?;
-    Ok(Created(TestEvent { delivery: recorded.delivery, status: recorded.status.as_str().to_owned() }))
+    let recorded = target
+        .record(arrival)
+        .await
+        .map_err(|_| sqlx::Error::PoolTimedOut)?;
+    Ok(Created(TestEvent {
+        delivery: recorded.delivery,
+        status: recorded.status.as_str().to_owned(),
+    }))
 }
 
 /// Finds the source, and checks that this process can sign for it.
 async fn target(operator: &Operator, name: &str) -> Result<Target, ApiError> {
-    let target = operator.receiving.test_target(name).await.map_err(|why| ApiError::Conflict(why.to_owned()))?;
+    let target = operator
+        .receiving
+        .test_target(name)
+        .await
+        .map_err(|why| ApiError::Conflict(why.to_owned()))?;
     check_workers(operator).await?;
-    let event = target.provider().samples.first().map_or(PLAIN, |sample| sample.event);
+    let event = target
+        .provider()
+        .samples
+        .first()
+        .map_or(PLAIN, |sample| sample.event);
     sign(&target, event, None).map_err(|why| ApiError::Conflict(told(&why)))?;
     Ok(target)
 }
 
 async fn check_workers(operator: &Operator) -> Result<(), ApiError> {
     if !workers::all_mark_tests(&mut *operator.read().await?).await? {
-        let why =
-            "a worker of an earlier release is running, and would pass a test event on as a real one: upgrade it first";
+        let why = "a worker of an earlier release is running, and would pass a test event on as a real one: upgrade it first";
         return Err(ApiError::Conflict(why.to_owned()));
     }
     Ok(())
@@ -92,27 +128,57 @@ async fn check_workers(operator: &Operator) -> Result<(), ApiError> {
 fn sign(target: &Target, event: &str, body: Option<&str>) -> Result<Signed, Failure> {
     let provider = target.provider();
     let (id, url) = (new_id(provider), target.url());
-    let wish = Wish { now: target.now(), ..Wish::new(provider, event, &id, &url) };
+    let wish = Wish {
+        now: target.now(),
+        ..Wish::new(provider, event, &id, &url)
+    };
     let with = |secret: &Secret| {
         let token = str::from_utf8(secret.expose()).ok();
         // Bodies are shown, so a secret goes only into those in which the provider has it too.
-        let body = body.map(|body| filled(body.into(), token.filter(|_| writes(provider, "{{secret}}"))));
-        signed(&Wish { token, data: body.as_deref(), ..wish }, secret)
+        let body = body.map(|body| {
+            filled(
+                body.into(),
+                token.filter(|_| writes(provider, "{{secret}}")),
+            )
+        });
+        signed(
+            &Wish {
+                token,
+                data: body.as_deref(),
+                ..wish
+            },
+            secret,
+        )
     };
     let made = target.secrets().iter().map(with).reduce(Result::or);
-    made.unwrap_or_else(|| Err(Failure::no("the source has no secret yet, so nothing can be signed for it")))
+    made.unwrap_or_else(|| {
+        Err(Failure::no(
+            "the source has no secret yet, so nothing can be signed for it",
+        ))
+    })
 }
 
 /// A number if the provider's ids are numbers, so that the id keeps its type in a pasted body.
 fn new_id(provider: &Provider) -> String {
     let id = Uuid::now_v7();
-    if writes(provider, "{{number}}") { (id.as_u128() % (1 << 48) + 1).to_string() } else { id.to_string() }
+    if writes(provider, "{{number}}") {
+        (id.as_u128() % (1 << 48) + 1).to_string()
+    } else {
+        id.to_string()
+    }
 }
 
 fn writes(provider: &Provider, placeholder: &str) -> bool {
-    provider.samples.iter().any(|sample| sample.body.contains(placeholder))
+    provider
+        .samples
+        .iter()
+        .any(|sample| sample.body.contains(placeholder))
 }
 
 fn told(failure: &Failure) -> String {
-    [failure.sentence()].into_iter().chain(failure.advice()).collect::<Vec<_>>().join("; ")
+    [failure.sentence()]
+        .into_iter()
+        .chain(failure.advice())
+        .collect::<Vec<_>>()
+        .join("; ")
 }

@@ -8,4 +8,7 @@ pub(crate) mod sums;
 
 use super::Feature;
 
-pub(super) const FEATURE: Feature = Feature { routes: routes::table, commands: &[] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::table,
+    commands: &[],
+};

@@ -32,8 +32,17 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
     let lead = Lead::of(conn, lookup::Clue::None, None, asked.tenant).await?;
     // The sums know no tenants.
     let grain = sums::grain(step_seconds).filter(|_| asked.tenant.is_none());
-    let mut hours = if grain.is_some() { hours::summed(conn, asked.range).await? } else { Vec::new() };
-    let mut traffic = Traffic { step_seconds, sources: Vec::new(), handlers: Vec::new(), next: None };
+    let mut hours = if grain.is_some() {
+        hours::summed(conn, asked.range).await?
+    } else {
+        Vec::new()
+    };
+    let mut traffic = Traffic {
+        step_seconds,
+        sources: Vec::new(),
+        handlers: Vec::new(),
+        next: None,
+    };
     let mut rest = asked.range;
     let mut room = (INTERVALS * step_seconds / 3600).max(1) as usize;
     for _ in 0..STRETCHES {
@@ -42,11 +51,22 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
             (Some(oldest), Some(newest), Some(grain)) => {
                 room -= run.len();
                 rest.last = oldest.range().after;
-                (Counted::Hours { first: oldest.first, last: newest.first, grain }, room == 0)
+                (
+                    Counted::Hours {
+                        first: oldest.first,
+                        last: newest.first,
+                        grain,
+                    },
+                    room == 0,
+                )
             }
             _ => {
-                let gap = Range { after: hours.last().map_or(rest.after, |hour| hour.range().last), ..rest };
-                let mut window = lookup::window(conn, &lead, (gap, Order::NewestFirst), COUNTED).await?;
+                let gap = Range {
+                    after: hours.last().map_or(rest.after, |hour| hour.range().last),
+                    ..rest
+                };
+                let mut window =
+                    lookup::window(conn, &lead, (gap, Order::NewestFirst), COUNTED).await?;
                 if let lookup::Clue::Term { text, .. } = &lead.clue {
                     window.keep_tenants(conn, text).await?;
                 }
@@ -56,15 +76,23 @@ pub(super) async fn count(conn: &mut PgConnection, asked: &Asked<'_>) -> sqlx::R
             }
         };
         if asked.handler.is_none() {
-            traffic.sources.extend(sums::received(conn, &counted, seconds).await?);
+            traffic
+                .sources
+                .extend(sums::received(conn, &counted, seconds).await?);
         }
-        traffic.handlers.extend(sums::handled(conn, &counted, seconds, asked.handler).await?);
+        traffic
+            .handlers
+            .extend(sums::handled(conn, &counted, seconds, asked.handler).await?);
         if is_cut || rest.is_empty() {
             break;
         }
     }
     if !rest.is_empty() {
-        let below = Range { after: rest.last, ..rest }.far_end(Order::NewestFirst);
+        let below = Range {
+            after: rest.last,
+            ..rest
+        }
+        .far_end(Order::NewestFirst);
         traffic.next = Some(cursor::of_delivery(below));
     }
     merge(&mut traffic);
@@ -82,7 +110,11 @@ fn take_run(hours: &mut Vec<Hour>, mut rest: Range, most: usize) -> Vec<Hour> {
 }
 
 /// Adds up the rows of an interval that spans several stretches.
-fn merge(Traffic { sources, handlers, .. }: &mut Traffic) {
+fn merge(
+    Traffic {
+        sources, handlers, ..
+    }: &mut Traffic,
+) {
     sources.sort_by(|a, b| (a.at, &a.source).cmp(&(b.at, &b.source)));
     sources.dedup_by(|row: &mut Received, sum| {
         let is_same = (row.at, &row.source) == (sum.at, &sum.source);
@@ -103,8 +135,11 @@ fn merge(Traffic { sources, handlers, .. }: &mut Traffic) {
             sum.failed += row.failed;
             sum.delayed += row.delayed;
             sum.delay_seconds = (sum.delayed > 0).then(|| delay / sum.delayed as f64);
-            sum.longest_delay_seconds =
-                sum.longest_delay_seconds.into_iter().chain(row.longest_delay_seconds).reduce(f64::max);
+            sum.longest_delay_seconds = sum
+                .longest_delay_seconds
+                .into_iter()
+                .chain(row.longest_delay_seconds)
+                .reduce(f64::max);
         }
         is_same
     });

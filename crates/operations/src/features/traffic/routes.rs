@@ -11,7 +11,8 @@ use super::api::{Backlog, Traffic};
 use super::page::{self, Asked};
 use super::sql;
 use crate::api::{
-    AFTER, ApiError, BEFORE, CURSOR, Json, JsonResult, OperatorState, Page, Parameter, Parameters, Routes, TENANT,
+    AFTER, ApiError, BEFORE, CURSOR, Json, JsonResult, OperatorState, Page, Parameter, Parameters,
+    Routes, TENANT,
 };
 use crate::features::deliveries::Range;
 use crate::features::deliveries::api::JobState;
@@ -36,7 +37,10 @@ const SEARCH: &[Parameter] = &[
         "step",
         "The length of each interval, from 1s to 1d; 1m by default. Whole minutes are much quicker",
     ),
-    Parameter::text("handler", "Count only this handler's attempts, and omit the counts by source"),
+    Parameter::text(
+        "handler",
+        "Count only this handler's attempts, and omit the counts by source",
+    ),
     TENANT,
     CURSOR,
 ];
@@ -49,15 +53,21 @@ async fn show(operator: OperatorState, parameters: Parameters) -> JsonResult<Tra
         tenant: parameters.get("tenant"),
         handler: parameters.get("handler"),
     };
-    Ok(Json(page::count(&mut *operator.read().await?, &asked).await?))
+    Ok(Json(
+        page::count(&mut *operator.read().await?, &asked).await?,
+    ))
 }
 
 fn step(text: Option<&str>) -> Result<Duration, ApiError> {
-    let step = text.map_or(Ok(STEP), parse_duration).map_err(ApiError::Invalid)?;
+    let step = text
+        .map_or(Ok(STEP), parse_duration)
+        .map_err(ApiError::Invalid)?;
     if (SHORTEST..=LONGEST).contains(&step) && step.subsec_nanos() == 0 {
         return Ok(step);
     }
-    Err(ApiError::invalid("step must be whole seconds from 1s to 1d, such as 15m"))
+    Err(ApiError::invalid(
+        "step must be whole seconds from 1s to 1d, such as 15m",
+    ))
 }
 
 /// Lists each handler's unfinished and dead jobs as counts. Handlers that have none are left out.
@@ -79,7 +89,10 @@ async fn backlog(operator: OperatorState) -> JsonResult<Page<Backlog>> {
         let entry = found.entry(handler).or_default();
         (entry.dead, entry.cancelled) = (dead, cancelled);
     }
-    let items = found.into_iter().map(|(handler, backlog)| Backlog { handler, ..backlog }).collect();
+    let items = found
+        .into_iter()
+        .map(|(handler, backlog)| Backlog { handler, ..backlog })
+        .collect();
     Ok(Json(Page { items, next: None }))
 }
 

@@ -35,7 +35,10 @@ pub(crate) async fn unfinished(conn: &mut PgConnection) -> sqlx::Result<Vec<Unfi
 
 /// Reads the `examined` oldest unfinished jobs, and returns each handler's oldest delivery among them. The scan follows
 /// the primary key, so its cost does not grow with the backlog.
-pub(super) async fn oldest(conn: &mut PgConnection, examined: i64) -> sqlx::Result<Vec<(String, Uuid)>> {
+pub(super) async fn oldest(
+    conn: &mut PgConnection,
+    examined: i64,
+) -> sqlx::Result<Vec<(String, Uuid)>> {
     let query = "\
          select distinct on (h.name) h.name, o.delivery
            from (select delivery, subscription from hookgate.jobs

@@ -14,7 +14,10 @@ const GRAINS: [i32; 2] = [60, 3600];
 
 /// The longest stored interval of which a step of this many seconds is a multiple.
 pub(super) fn grain(step: u64) -> Option<i32> {
-    GRAINS.into_iter().rev().find(|grain| step.is_multiple_of(*grain as u64))
+    GRAINS
+        .into_iter()
+        .rev()
+        .find(|grain| step.is_multiple_of(*grain as u64))
 }
 
 /// What to count.
@@ -71,7 +74,11 @@ fn handled_in(window: &Window) -> String {
 }
 
 /// Counts deliveries by source and by intervals that are `seconds` long. Endpoints count as their template.
-pub(super) async fn received(conn: &mut PgConnection, counted: &Counted, seconds: f64) -> sqlx::Result<Vec<Received>> {
+pub(super) async fn received(
+    conn: &mut PgConnection,
+    counted: &Counted,
+    seconds: f64,
+) -> sqlx::Result<Vec<Received>> {
     let query = |rows: &str| {
         AssertSqlSafe(format!(
             "select t.at, s.name as source, t.deliveries, t.copies, t.newest
@@ -84,10 +91,16 @@ pub(super) async fn received(conn: &mut PgConnection, counted: &Counted, seconds
         ))
     };
     match counted {
-        Counted::Rows(window) => sql!(query(&received_in(window)), window, seconds).all(conn).await,
+        Counted::Rows(window) => {
+            sql!(query(&received_in(window)), window, seconds)
+                .all(conn)
+                .await
+        }
         Counted::Hours { first, last, grain } => {
             let rows = format!("select * from hookgate.received_sums where {OF_HOURS}");
-            sql!(query(&rows), first, last, grain, seconds).all(conn).await
+            sql!(query(&rows), first, last, grain, seconds)
+                .all(conn)
+                .await
         }
     }
 }
@@ -115,10 +128,16 @@ pub(super) async fn handled(
         ))
     };
     match counted {
-        Counted::Rows(window) => sql!(query(&handled_in(window)), window, seconds, handler).all(conn).await,
+        Counted::Rows(window) => {
+            sql!(query(&handled_in(window)), window, seconds, handler)
+                .all(conn)
+                .await
+        }
         Counted::Hours { first, last, grain } => {
             let rows = format!("select * from hookgate.handled_sums where {OF_HOURS}");
-            sql!(query(&rows), first, last, grain, seconds, handler).all(conn).await
+            sql!(query(&rows), first, last, grain, seconds, handler)
+                .all(conn)
+                .await
         }
     }
 }
@@ -143,5 +162,13 @@ pub(crate) async fn store(tx: &mut PgConnection, hour: Hour) -> sqlx::Result<()>
         received_in(&window),
         handled_in(&window)
     );
-    sql!(AssertSqlSafe(query), &window, f64::from(GRAINS[0]), hour.first, GRAINS.as_slice()).run(tx).await
+    sql!(
+        AssertSqlSafe(query),
+        &window,
+        f64::from(GRAINS[0]),
+        hour.first,
+        GRAINS.as_slice()
+    )
+    .run(tx)
+    .await
 }

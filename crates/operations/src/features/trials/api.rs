@@ -106,7 +106,12 @@ pub(super) struct TrialResult {
 
 impl TrialResult {
     pub(super) fn of(outcome: TrialOutcome, reasons: Vec<String>) -> Self {
-        Self { outcome, reasons, log: Vec::new(), message: None }
+        Self {
+            outcome,
+            reasons,
+            log: Vec::new(),
+            message: None,
+        }
     }
 }
 

@@ -26,33 +26,65 @@ pub(super) struct Handler {
 
 impl Deployed {
     pub(crate) fn of(config: &Settings) -> Self {
-        let forwards = config.forwards.iter().map(|it| (it.name.to_string(), Handler::of_forward(it)));
-        let pulls = config
-            .pulls
+        let forwards = config
+            .forwards
             .iter()
-            .map(|it| (it.name.to_string(), Handler::of(&it.from, &it.events, &it.when, it.hold_when.clone())));
-        Self { handlers: forwards.chain(pulls).collect(), schemes: OwnSchemes::of(config) }
+            .map(|it| (it.name.to_string(), Handler::of_forward(it)));
+        let pulls = config.pulls.iter().map(|it| {
+            (
+                it.name.to_string(),
+                Handler::of(&it.from, &it.events, &it.when, it.hold_when.clone()),
+            )
+        });
+        Self {
+            handlers: forwards.chain(pulls).collect(),
+            schemes: OwnSchemes::of(config),
+        }
     }
 }
 
 impl Handler {
-    fn of(from: &Pattern, events: &[Pattern], when: &[Condition], hold_when: Option<HoldWhen>) -> Self {
+    fn of(
+        from: &Pattern,
+        events: &[Pattern],
+        when: &[Condition],
+        hold_when: Option<HoldWhen>,
+    ) -> Self {
         let events = events.iter().map(ToString::to_string).collect();
-        Self { from: from.clone(), events, when: when.to_vec(), hold_when, forward: None, secrets: Vec::new() }
+        Self {
+            from: from.clone(),
+            events,
+            when: when.to_vec(),
+            hold_when,
+            forward: None,
+            secrets: Vec::new(),
+        }
     }
 
     fn of_forward(forward: &ForwardSettings) -> Self {
         let (mut masked, mut secrets) = (forward.clone(), Vec::new());
-        let env = forward.transform_env.entries().map(|(name, value, reference)| {
-            let is_secret = *reference != Reference::Literal;
-            secrets.extend(is_secret.then(|| name.to_owned()));
-            (name.to_owned(), if is_secret { "***" } else { value }.to_owned(), Reference::Literal)
-        });
+        let env = forward
+            .transform_env
+            .entries()
+            .map(|(name, value, reference)| {
+                let is_secret = *reference != Reference::Literal;
+                secrets.extend(is_secret.then(|| name.to_owned()));
+                (
+                    name.to_owned(),
+                    if is_secret { "***" } else { value }.to_owned(),
+                    Reference::Literal,
+                )
+            });
         masked.transform_env = env.collect();
         Self {
             forward: Some(masked),
             secrets,
-            ..Self::of(&forward.from, &forward.events, &forward.when, forward.hold_when.clone())
+            ..Self::of(
+                &forward.from,
+                &forward.events,
+                &forward.when,
+                forward.hold_when.clone(),
+            )
         }
     }
 }

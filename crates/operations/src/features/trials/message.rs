@@ -31,10 +31,15 @@ impl Maker {
         now: i64,
     ) -> Result<Self, String> {
         let compile = move || match Composer::for_preview(forward.clone(), schemes, is_any_kind) {
-            Ok(composer) => Ok(Self { forward, composer: composer.signing_at(now) }),
+            Ok(composer) => Ok(Self {
+                forward,
+                composer: composer.signing_at(now),
+            }),
             Err(error) => Err(error.to_string()),
         };
-        tokio::task::spawn_blocking(compile).await.map_err(|error| error.to_string())?
+        tokio::task::spawn_blocking(compile)
+            .await
+            .map_err(|error| error.to_string())?
     }
 
     /// Whether a provider's batch is one job, and so one request.
@@ -42,8 +47,20 @@ impl Maker {
         !self.composer.is_per_event()
     }
 
-    pub(super) async fn make(&self, stored: &Stored, job: &Job, provider: &Provider) -> TrialResult {
-        let placement = Placement::of(self.forward.policy.ordering_key.as_deref().unwrap_or_default(), &[]);
+    pub(super) async fn make(
+        &self,
+        stored: &Stored,
+        job: &Job,
+        provider: &Provider,
+    ) -> TrialResult {
+        let placement = Placement::of(
+            self.forward
+                .policy
+                .ordering_key
+                .as_deref()
+                .unwrap_or_default(),
+            &[],
+        );
         let mut delivery = placed_delivery(without_secret(stored, provider), job, Some(&placement));
         let envelope = &mut delivery.facts_mut().envelope;
         envelope.query = envelope.shown_query();
@@ -53,37 +70,83 @@ impl Maker {
         let Preview { verdict, log } = polled_aside(is_packed, preview).await;
         let (outcome, reasons, message) = match verdict {
             Verdict::Sent(shown) => {
-                let packed =
-                    self.forward.batch.is_some().then(|| "`batch` would make this one item of a request".to_owned());
-                (TrialOutcome::Sent, packed.into_iter().collect(), Some(self.masked(*shown, provider)))
+                let packed = self
+                    .forward
+                    .batch
+                    .is_some()
+                    .then(|| "`batch` would make this one item of a request".to_owned());
+                (
+                    TrialOutcome::Sent,
+                    packed.into_iter().collect(),
+                    Some(self.masked(*shown, provider)),
+                )
             }
             Verdict::Skipped => (TrialOutcome::Skipped, Vec::new(), None),
             Verdict::Failed(why) => (TrialOutcome::Failed, vec![why], None),
         };
-        TrialResult { outcome, reasons, log, message }
+        TrialResult {
+            outcome,
+            reasons,
+            log,
+            message,
+        }
     }
 
     /// A preview shows what the file has in plain text, but the API's callers can't read the file.
     fn masked(
         &self,
-        Shown { method, url, headers, body, key, subject, args }: Shown,
+        Shown {
+            method,
+            url,
+            headers,
+            body,
+            key,
+            subject,
+            args,
+        }: Shown,
         provider: &Provider,
     ) -> TrialMessage {
         let mut lines = Headers::new();
         for (name, value) in &headers {
-            let is_configured = self.forward.headers.iter().any(|header| header.name == name.as_str());
-            lines.push(name.as_str(), if is_configured && name != "content-type" { "***" } else { value.as_str() });
+            let is_configured = self
+                .forward
+                .headers
+                .iter()
+                .any(|header| header.name == name.as_str());
+            lines.push(
+                name.as_str(),
+                if is_configured && name != "content-type" {
+                    "***"
+                } else {
+                    value.as_str()
+                },
+            );
         }
-        let content_type = headers.into_iter().find(|(name, _)| name == "content-type").map(|(_, value)| value);
+        let content_type = headers
+            .into_iter()
+            .find(|(name, _)| name == "content-type")
+            .map(|(_, value)| value);
         let own = self.forward.to.query().unwrap_or_default();
         TrialMessage {
             method,
-            url: with_masked(&url, |name| own.split('&').any(|pair| pair.split('=').next() == Some(name))),
+            url: with_masked(&url, |name| {
+                own.split('&')
+                    .any(|pair| pair.split('=').next() == Some(name))
+            }),
             key,
             subject,
             args,
             headers: masking::headers(&lines, Some(provider)),
-            body: Body::of(&Request { method: "POST", url: "/", headers: &lines, body: &body }, content_type, ""),
+            body: Body::of(
+                &Request {
+                    method: "POST",
+                    url: "/",
+                    headers: &lines,
+                    body: &body,
+                },
+                content_type,
+                "",
+            ),
         }
     }
 }
@@ -92,9 +155,16 @@ impl Maker {
 pub(super) fn without_secret(stored: &Stored, provider: &Provider) -> Stored {
     // A condition also reads a parameter whose name differs in case, which `refuse_guessing` does not know.
     let target = with_masked(&stored.target, |name| {
-        provider.vouches_in_query(name) || stored.sender.iter().any(|it| it.credentials.iter().any(|it| it == name))
+        provider.vouches_in_query(name)
+            || stored
+                .sender
+                .iter()
+                .any(|it| it.credentials.iter().any(|it| it == name))
     });
-    let mut masked = Stored { target, ..stored.clone() };
+    let mut masked = Stored {
+        target,
+        ..stored.clone()
+    };
     let content_type = stored.content_type.as_deref().unwrap_or_default();
     masked.body = without_token(masked.body.into(), content_type, provider).into();
     masked
@@ -102,7 +172,9 @@ pub(super) fn without_secret(stored: &Stored, provider: &Provider) -> Stored {
 
 /// Writes `***` for the query's parameters with certain names.
 fn with_masked(url: &str, is_secret: impl Fn(&str) -> bool) -> String {
-    let Some((path, query)) = url.split_once('?') else { return url.to_owned() };
+    let Some((path, query)) = url.split_once('?') else {
+        return url.to_owned();
+    };
     let pairs = query.split('&').map(|pair| match pair.split_once('=') {
         Some((name, _)) if is_secret(name) => format!("{name}=***"),
         None if is_secret(pair) => "***".to_owned(),

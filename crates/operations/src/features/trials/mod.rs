@@ -29,7 +29,10 @@ use api::{Trial, TrialOutcome, TrialRequest, TrialResult, TriedEvent};
 pub(crate) use deployed::Deployed;
 use draft::{Arrived, Draft};
 
-pub(super) const FEATURE: Feature = Feature { routes: table, commands: &[] };
+pub(super) const FEATURE: Feature = Feature {
+    routes: table,
+    commands: &[],
+};
 
 fn table(routes: Routes) -> Routes {
     routes.post(
@@ -51,23 +54,40 @@ const WAIT: Duration = Duration::from_secs(10);
 
 static TURN: Semaphore = Semaphore::const_new(1);
 
-async fn route(State(operator): OperatorState, Body(asked): Body<TrialRequest>) -> JsonResult<Trial> {
-    let busy = |_| ApiError::Conflict("another trial is still running in this gateway: try again".to_owned());
+async fn route(
+    State(operator): OperatorState,
+    Body(asked): Body<TrialRequest>,
+) -> JsonResult<Trial> {
+    let busy = |_| {
+        ApiError::Conflict("another trial is still running in this gateway: try again".to_owned())
+    };
     let turn = timeout(WAIT, TURN.acquire()).await.map_err(busy)?;
     // A script runs on when its caller hangs up, so the turn must not end with the request.
     let running = tokio::spawn(async move {
         let _turn = turn;
         run(&operator, &asked).await
     });
-    running.await.map_err(|error| sqlx::Error::Decode(error.into()))?.map(Json)
+    running
+        .await
+        .map_err(|error| sqlx::Error::Decode(error.into()))?
+        .map(Json)
 }
 
 async fn run(operator: &Operator, asked: &TrialRequest) -> Result<Trial, ApiError> {
     let settings = operator.settings();
-    let unknown = ApiError::NotFound("this gateway's file has no forward or pull handler of this name");
+    let unknown =
+        ApiError::NotFound("this gateway's file has no forward or pull handler of this name");
     let handlers = &settings.configured.deployed.handlers;
-    let handler = asked.handler.as_ref().map(|name| handlers.get(name).ok_or(unknown)).transpose()?;
-    if asked.source.as_ref().is_some_and(|name| name.contains('\0')) {
+    let handler = asked
+        .handler
+        .as_ref()
+        .map(|name| handlers.get(name).ok_or(unknown))
+        .transpose()?;
+    if asked
+        .source
+        .as_ref()
+        .is_some_and(|name| name.contains('\0'))
+    {
         return Err(ApiError::invalid("source: a name has no NUL"));
     }
     must_exist(&mut *operator.read().await?, None, asked.source.as_deref()).await?;
@@ -78,11 +98,25 @@ async fn run(operator: &Operator, asked: &TrialRequest) -> Result<Trial, ApiErro
     let mut trial = Trial::default();
     let draft = match Draft::new(asked, handler, &settings.configured, &mut trial).await {
         Ok(draft) => draft,
-        Err(error) => return Ok(Trial { error: Some(error), ..trial }),
+        Err(error) => {
+            return Ok(Trial {
+                error: Some(error),
+                ..trial
+            });
+        }
     };
-    let only = handler.map(|handler| &handler.from).filter(|from| from.is_exact() && asked.delivery.is_none());
+    let only = handler
+        .map(|handler| &handler.from)
+        .filter(|from| from.is_exact() && asked.delivery.is_none());
     let source = asked.source.as_deref().or(only.map(|from| from.as_str()));
-    let mut walk = Walk { operator, draft, trial, chosen: asked.delivery, began: Instant::now(), bytes: 0 };
+    let mut walk = Walk {
+        operator,
+        draft,
+        trial,
+        chosen: asked.delivery,
+        began: Instant::now(),
+        bytes: 0,
+    };
     walk.deliveries(source, asked.cursor.as_deref()).await?;
     Ok(walk.trial)
 }
@@ -99,14 +133,22 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    async fn deliveries(&mut self, source: Option<&str>, from: Option<&str>) -> Result<(), ApiError> {
+    async fn deliveries(
+        &mut self,
+        source: Option<&str>,
+        from: Option<&str>,
+    ) -> Result<(), ApiError> {
         let (newest, event) = from.map_or(Ok((Uuid::max(), 0)), place)?;
         let below = Uuid::from_u128(self.chosen.unwrap_or(newest).as_u128().saturating_add(1));
-        let mut range = Range { from: self.chosen.unwrap_or_default(), below };
+        let mut range = Range {
+            from: self.chosen.unwrap_or_default(),
+            below,
+        };
         loop {
             let page = deliveries::newest(self.operator, source, range, LISTED).await?;
             for summary in &page.items {
-                self.delivery(summary, if summary.id == newest { event } else { 0 }).await?;
+                self.delivery(summary, if summary.id == newest { event } else { 0 })
+                    .await?;
                 if self.trial.next.is_some() || self.trial.error.is_some() {
                     return Ok(());
                 }
@@ -114,7 +156,10 @@ impl Walk<'_> {
             let Some(next) = page.next else { return Ok(()) };
             range.below = cursor::delivery(&next)?;
             if self.began.elapsed() > TIME {
-                self.trial.next = Some(format!("{}.0", Uuid::from_u128(range.below.as_u128().saturating_sub(1))));
+                self.trial.next = Some(format!(
+                    "{}.0",
+                    Uuid::from_u128(range.below.as_u128().saturating_sub(1))
+                ));
                 return Ok(());
             }
         }
@@ -130,20 +175,39 @@ impl Walk<'_> {
         let stored = match load(self.operator, summary.id).await? {
             Ok(stored) => stored,
             Err(why) => {
-                self.add(item(summary, TrialResult::of(TrialOutcome::Unavailable, vec![why])));
+                self.add(item(
+                    summary,
+                    TrialResult::of(TrialOutcome::Unavailable, vec![why]),
+                ));
                 return Ok(());
             }
         };
-        let provider = self.operator.settings().configured.provider(&stored.source, &stored.provider);
+        let provider = self
+            .operator
+            .settings()
+            .configured
+            .provider(&stored.source, &stored.provider);
         let provider = provider.unwrap_or(Provider::DEFAULT);
         if let Err(error) = self.draft.refuse_guessing(&provider) {
             (self.trial.error, self.trial.items) = (Some(error), Vec::new());
             return Ok(());
         }
-        let own = if summary.events > 1 { own_events(self.operator, summary.id).await? } else { None };
+        let own = if summary.events > 1 {
+            own_events(self.operator, summary.id).await?
+        } else {
+            None
+        };
         let is_parked = matches!(summary.state, DeliveryState::Conflict);
-        let own = own.filter(|_| !is_parked).unwrap_or_else(|| (0..summary.events).collect());
-        let arrived = Arrived { stored: &stored, provider: &provider, own, is_batch: summary.events > 1, is_parked };
+        let own = own
+            .filter(|_| !is_parked)
+            .unwrap_or_else(|| (0..summary.events).collect());
+        let arrived = Arrived {
+            stored: &stored,
+            provider: &provider,
+            own,
+            is_batch: summary.events > 1,
+            is_parked,
+        };
         for event in first..summary.events {
             let event_type = matching::type_of(&stored, event).map(str::to_owned);
             if self.chosen.is_none() && !self.draft.takes_type(event_type.as_deref()) {
@@ -154,7 +218,12 @@ impl Walk<'_> {
             }
             let (tried, deployed) = self.draft.judge(&arrived, event).await;
             let event = stored.batch.is_some().then_some(event);
-            self.add(TriedEvent { event, event_type, deployed, ..item(summary, tried) });
+            self.add(TriedEvent {
+                event,
+                event_type,
+                deployed,
+                ..item(summary, tried)
+            });
         }
         Ok(())
     }
@@ -166,7 +235,8 @@ impl Walk<'_> {
 
     /// Leaves this event to the next request if a limit is reached.
     fn ends_before(&mut self, delivery: Uuid, event: i32) -> bool {
-        let is_full = self.trial.items.len() >= EVENTS || self.bytes > BYTES || self.began.elapsed() > TIME;
+        let is_full =
+            self.trial.items.len() >= EVENTS || self.bytes > BYTES || self.began.elapsed() > TIME;
         self.trial.next = is_full.then(|| format!("{delivery}.{event}"));
         is_full
     }
@@ -174,8 +244,12 @@ impl Walk<'_> {
 
 /// Reads a cursor: a delivery, and the first of its events that is still to be tried.
 fn place(cursor: &str) -> Result<(Uuid, i32), ApiError> {
-    let read =
-        |(id, event): (&str, &str)| Some((id.parse().ok()?, event.parse().ok().filter(|event: &i32| *event >= 0)?));
+    let read = |(id, event): (&str, &str)| {
+        Some((
+            id.parse().ok()?,
+            event.parse().ok().filter(|event: &i32| *event >= 0)?,
+        ))
+    };
     cursor
         .split_once('.')
         .and_then(read)
@@ -198,10 +272,29 @@ async fn load(operator: &Operator, id: Uuid) -> sqlx::Result<Result<Stored, Stri
 async fn own_events(operator: &Operator, id: Uuid) -> sqlx::Result<Option<Vec<i32>>> {
     let mut reading = operator.read().await?;
     let conn: &mut sqlx::PgConnection = &mut reading;
-    sql!("select own from hookgate.deliveries where id = $1 and own is not null", id).optional_value(conn).await
+    sql!(
+        "select own from hookgate.deliveries where id = $1 and own is not null",
+        id
+    )
+    .optional_value(conn)
+    .await
 }
 
 fn item(summary: &DeliverySummary, tried: TrialResult) -> TriedEvent {
-    let DeliverySummary { id, source, event_type, received_at, .. } = summary.clone();
-    TriedEvent { delivery: id, event: None, source, event_type, received_at, tried, deployed: None }
+    let DeliverySummary {
+        id,
+        source,
+        event_type,
+        received_at,
+        ..
+    } = summary.clone();
+    TriedEvent {
+        delivery: id,
+        event: None,
+        source,
+        event_type,
+        received_at,
+        tried,
+        deployed: None,
+    }
 }

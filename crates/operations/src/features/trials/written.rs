@@ -12,7 +12,11 @@ pub(super) fn read_when(text: &str) -> Result<Vec<Condition>, String> {
         when: When,
     }
     let text = text.trim();
-    let line = if text.starts_with(['[', '{']) { format!("when = {text}") } else { text.to_owned() };
+    let line = if text.starts_with(['[', '{']) {
+        format!("when = {text}")
+    } else {
+        text.to_owned()
+    };
     toml::from_str(&line).map(|Line { when }| when.0).map_err(|error| {
         let before = error.span().and_then(|span| line.get(..span.start)).unwrap_or_default();
         let (number, why) = (before.matches('\n').count() + 1, error.message());
@@ -25,17 +29,32 @@ pub(super) fn when(conditions: &[Condition]) -> Result<String, String> {
     let mut lines = String::new();
     for condition in conditions {
         let mut line = String::new();
-        condition.serialize(toml::ser::ValueSerializer::new(&mut line)).map_err(|error| error.to_string())?;
+        condition
+            .serialize(toml::ser::ValueSerializer::new(&mut line))
+            .map_err(|error| error.to_string())?;
         lines += &format!("  {line},\n");
     }
-    Ok(if lines.is_empty() { lines } else { format!("[\n{lines}]") })
+    Ok(if lines.is_empty() {
+        lines
+    } else {
+        format!("[\n{lines}]")
+    })
 }
 
 /// The lines for a handler's table.
-pub(super) fn settings(conditions: &[Condition], has_hidden: bool, script: &str) -> Result<String, String> {
+pub(super) fn settings(
+    conditions: &[Condition],
+    has_hidden: bool,
+    script: &str,
+) -> Result<String, String> {
     let lines = [
-        has_hidden.then(|| "# Keep the conditions of `when` that compare a credential. They are not shown.".to_owned()),
-        Some(when(conditions)?).filter(|when| !when.is_empty()).map(|when| format!("when = {when}")),
+        has_hidden.then(|| {
+            "# Keep the conditions of `when` that compare a credential. They are not shown."
+                .to_owned()
+        }),
+        Some(when(conditions)?)
+            .filter(|when| !when.is_empty())
+            .map(|when| format!("when = {when}")),
         (!script.trim().is_empty()).then(|| format!("transform = {}", toml::Value::from(script))),
     ];
     Ok(lines.into_iter().flatten().collect::<Vec<_>>().join("\n"))
@@ -48,7 +67,10 @@ mod tests {
     #[test]
     fn what_is_written_is_read_as_it_was_tried() {
         let tried = read_when("{ not = { json = '/a', in = [1, 2.5, true, 'x\"'] } }").unwrap();
-        assert_eq!(read_when(&settings(&tried, true, "").unwrap()).unwrap(), tried);
+        assert_eq!(
+            read_when(&settings(&tried, true, "").unwrap()).unwrap(),
+            tried
+        );
         let script = "e => ({\n  body: `''' \"\"\" \\d`\n})";
         let file: toml::Table = settings(&tried, false, script).unwrap().parse().unwrap();
         assert_eq!(file["transform"].as_str(), Some(script));
@@ -57,6 +79,9 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_line() {
         let error = read_when("[\n{ json = '/a', equal = 1 }]").unwrap_err();
-        assert!(error.starts_with("when, line 2: unknown field `equal`"), "{error}");
+        assert!(
+            error.starts_with("when, line 2: unknown field `equal`"),
+            "{error}"
+        );
     }
 }

@@ -53,13 +53,21 @@ fn stamped(day: &Day, selection: &str) -> String {
 }
 
 pub(super) async fn has_deliveries(conn: &mut PgConnection, day: &Day) -> sqlx::Result<bool> {
-    sql!(AssertSqlSafe(format!("select exists (select from {})", table("deliveries", day)))).value(conn).await
+    sql!(AssertSqlSafe(format!(
+        "select exists (select from {})",
+        table("deliveries", day)
+    )))
+    .value(conn)
+    .await
 }
 
 /// Makes the ledger, unless it exists.
 pub(super) async fn open(tx: &mut PgConnection, day: &Day) -> sqlx::Result<()> {
     let ledger = ledger(day);
-    if sql!("select to_regclass($1) is not null", &ledger).value(tx).await? {
+    if sql!("select to_regclass($1) is not null", &ledger)
+        .value(tx)
+        .await?
+    {
         return Ok(());
     }
     let create = format!(
@@ -68,7 +76,11 @@ pub(super) async fn open(tx: &mut PgConnection, day: &Day) -> sqlx::Result<()> {
              written boolean not null default false)"
     );
     sql!(AssertSqlSafe(create)).run(tx).await?;
-    sql!(AssertSqlSafe(format!("create index on {ledger} (source, id) where not written"))).run(tx).await
+    sql!(AssertSqlSafe(format!(
+        "create index on {ledger} (source, id) where not written"
+    )))
+    .run(tx)
+    .await
 }
 
 /// Drops the ledger, and notes that the archive now has the only copy of the day.
@@ -76,7 +88,12 @@ pub(in crate::maintenance) async fn close(tx: &mut PgConnection, day: &Day) -> s
     // A day has an object for each source.
     sql!("set local statement_timeout = '50s'").run(tx).await?;
     catalog::mark_stored(tx, (day.class, day.day)).await?;
-    sql!(AssertSqlSafe(format!("drop table if exists {}", ledger(day)))).run(tx).await
+    sql!(AssertSqlSafe(format!(
+        "drop table if exists {}",
+        ledger(day)
+    )))
+    .run(tx)
+    .await
 }
 
 /// The days that have a ledger and no deliveries, because an earlier release has dropped them.
@@ -86,7 +103,12 @@ pub(super) async fn orphans(conn: &mut PgConnection) -> sqlx::Result<Vec<Day>> {
           where relnamespace = 'hookgate'::regnamespace and relkind = 'r' and relname ~ '^archiving_[a-z]+_[0-9]{8}$'
             and to_regclass('hookgate.' || replace(relname, 'archiving', 'deliveries')) is null";
     let found: Vec<(String, NaiveDate)> = sql!(query).all(conn).await?;
-    let day = |(class, day): (String, _)| Some(Day { class: CLASSES.into_iter().find(|known| *known == class)?, day });
+    let day = |(class, day): (String, _)| {
+        Some(Day {
+            class: CLASSES.into_iter().find(|known| *known == class)?,
+            day,
+        })
+    };
     Ok(found.into_iter().filter_map(day).collect())
 }
 
@@ -127,11 +149,25 @@ pub(super) async fn waiting(
     );
     // The table is new and has no statistics, so the planner might sort all of it for each call.
     sql!("set local enable_sort = off").run(conn).await?;
-    sql!(AssertSqlSafe(query), source, id, limit).all(conn).await
+    sql!(AssertSqlSafe(query), source, id, limit)
+        .all(conn)
+        .await
 }
 
-pub(super) async fn mark_written(tx: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sqlx::Result<()> {
-    sql!(AssertSqlSafe(format!("update {} set written = true where id = any($1)", ledger(day))), ids).run(tx).await
+pub(super) async fn mark_written(
+    tx: &mut PgConnection,
+    day: &Day,
+    ids: &[Uuid],
+) -> sqlx::Result<()> {
+    sql!(
+        AssertSqlSafe(format!(
+            "update {} set written = true where id = any($1)",
+            ledger(day)
+        )),
+        ids
+    )
+    .run(tx)
+    .await
 }
 
 /// Lets up to `limit` deliveries that a lost object may have had wait again, from the id `from`. Returns the id to go
@@ -151,12 +187,27 @@ pub(super) async fn mark_lost(
          select id from page order by id offset $3 - 1",
         ledger = ledger(day)
     );
-    sql!(AssertSqlSafe(query), from, object.contents.last_id, limit, &object.place.source).optional_value(tx).await
+    sql!(
+        AssertSqlSafe(query),
+        from,
+        object.contents.last_id,
+        limit,
+        &object.place.source
+    )
+    .optional_value(tx)
+    .await
 }
 
 /// Locks these deliveries against replays and erasures, and returns whether the archive has them as they are.
-pub(super) async fn lock_if_written(tx: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sqlx::Result<bool> {
-    let lock = format!("select from {} where id = any($1) order by id for update", table("deliveries", day));
+pub(super) async fn lock_if_written(
+    tx: &mut PgConnection,
+    day: &Day,
+    ids: &[Uuid],
+) -> sqlx::Result<bool> {
+    let lock = format!(
+        "select from {} where id = any($1) order by id for update",
+        table("deliveries", day)
+    );
     sql!(AssertSqlSafe(lock), ids).run(tx).await?;
     let query = format!(
         "select not exists (select from ({}) p

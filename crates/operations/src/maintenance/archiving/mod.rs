@@ -67,7 +67,8 @@ pub(super) async fn run_forever(
     loop {
         due.notified().await;
         let lease = loop {
-            let taken = with_timeout(TIME_LIMIT, lease::take(pool, lease_time, archive.is_some())).await;
+            let taken =
+                with_timeout(TIME_LIMIT, lease::take(pool, lease_time, archive.is_some())).await;
             outage::noted("archive_lease", &taken);
             match taken {
                 // Whoever has the lease may be gone, as after a restart.
@@ -78,14 +79,27 @@ pub(super) async fn run_forever(
         };
         let Some(lease) = lease else { continue };
         let archive = archive.map(|archive| archive.in_pass(lease.holder));
-        let mut pass = Pass { pool, archive, keys, lease: &lease, checked: None, waiting: Vec::new(), failure: None };
+        let mut pass = Pass {
+            pool,
+            archive,
+            keys,
+            lease: &lease,
+            checked: None,
+            waiting: Vec::new(),
+            failure: None,
+        };
         let days = tokio::select! {
             days = pass.run(&mut kept, &mut held) => days,
             // A failed renewal does no harm by itself, and the pass's own statements report the cause.
             () = lease.keep(pool, STUCK, |_, _| true) => continue,
         };
         let released = loop {
-            match with_timeout(TIME_LIMIT, query(pool, async |conn| lease.release(conn).await)).await {
+            match with_timeout(
+                TIME_LIMIT,
+                query(pool, async |conn| lease.release(conn).await),
+            )
+            .await
+            {
                 Err(error) if may_pass(&error) => tokio::time::sleep(RETRY).await,
                 released => break released,
             }
@@ -161,9 +175,13 @@ impl Pass<'_> {
     async fn expire(&self) -> sqlx::Result<()> {
         while self.archive.is_some() {
             let mut tx = lease::begin(self.pool, self.lease).await?;
-            let Some(keep) = configuration::limits(&mut tx).await?.archive_keep() else { break };
+            let Some(keep) = configuration::limits(&mut tx).await?.archive_keep() else {
+                break;
+            };
             let keep = TimeDelta::from_std(keep).unwrap_or(TimeDelta::MAX);
-            let Some(end) = partitions::now(&mut tx).await?.checked_sub_signed(keep) else { break };
+            let Some(end) = partitions::now(&mut tx).await?.checked_sub_signed(keep) else {
+                break;
+            };
             legal_hold::keep_out(&mut tx).await?;
             let objects = catalog::expire(&mut tx, end.date_naive(), EXPIRED as i64).await?;
             tx.commit().await?;
@@ -183,8 +201,12 @@ impl Pass<'_> {
         let mut conn = single(self.pool).await?;
         let retention = configuration::limits(&mut conn).await?.retention();
         let now = partitions::now(&mut conn).await?;
-        let class = RetentionClass::ALL.into_iter().find(|class| class.as_str() == day.class);
-        let end = class.and_then(|class| now.checked_sub_signed(TimeDelta::from_std(retention.of(class)).ok()?));
+        let class = RetentionClass::ALL
+            .into_iter()
+            .find(|class| class.as_str() == day.class);
+        let end = class.and_then(|class| {
+            now.checked_sub_signed(TimeDelta::from_std(retention.of(class)).ok()?)
+        });
         Ok(end.is_some_and(|end| day.day < end.date_naive()))
     }
 
@@ -197,9 +219,18 @@ impl Pass<'_> {
         }
         ledger::open(&mut tx, day).await?;
         // While the bucket is away, this spares each pass the comparison of the whole day.
-        let is_behind = !ledger::waiting(&mut tx, day, (i32::MIN, Uuid::nil()), 1).await?.is_empty()
+        let is_behind = !ledger::waiting(&mut tx, day, (i32::MIN, Uuid::nil()), 1)
+            .await?
+            .is_empty()
             || self.checked.as_ref() != Some(day)
-                && !catalog::copied_before(&mut tx, (day.class, day.day), self.lease.holder, (0, 1)).await?.is_empty();
+                && !catalog::copied_before(
+                    &mut tx,
+                    (day.class, day.day),
+                    self.lease.holder,
+                    (0, 1),
+                )
+                .await?
+                .is_empty();
         tx.commit().await?;
         let mut next = (!is_behind).then_some(Uuid::nil());
         let mut has_all = !is_behind;
@@ -213,7 +244,12 @@ impl Pass<'_> {
     }
 
     /// Locks some deliveries of a day for which [`Self::has_all`] was true, and returns whether it still is for them.
-    pub(super) async fn has(&self, tx: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sqlx::Result<bool> {
+    pub(super) async fn has(
+        &self,
+        tx: &mut PgConnection,
+        day: &Day,
+        ids: &[Uuid],
+    ) -> sqlx::Result<bool> {
         self.lease.check(tx).await?;
         ledger::open(tx, day).await?;
         ledger::lock_if_written(tx, day, ids).await
@@ -226,7 +262,10 @@ impl Pass<'_> {
 
     /// Writes what the archive lacks of the day. Returns `false` if that failed, and keeps the cause for the report.
     pub(super) async fn write(&mut self, day: &Day) -> bool {
-        if !matches!(self.failure, Some(Failure::NotInFile | Failure::OfBucket(_))) {
+        if !matches!(
+            self.failure,
+            Some(Failure::NotInFile | Failure::OfBucket(_))
+        ) {
             match self.try_to_write(day).await {
                 Ok(()) => {
                     self.checked = Some(day.clone());
@@ -243,22 +282,32 @@ impl Pass<'_> {
         let archive = self.archive.as_ref().ok_or(Failure::NotInFile)?;
         // Somebody may have switched versioning on since the start, and erased payloads would then survive.
         archive.examine().await.map_err(Failure::OfBucket)?;
-        let writing = Writing { pool: self.pool, archive, keys: self.keys, lease: self.lease, day };
+        let writing = Writing {
+            pool: self.pool,
+            archive,
+            keys: self.keys,
+            lease: self.lease,
+            day,
+        };
         if self.checked.as_ref() != Some(day) {
             writing.check_earlier().await.map_err(Failure::Other)?;
         }
-        writing.write_waiting().await.map_err(|error| match error.is_outage() {
-            true => Failure::OfBucket(error),
-            false => Failure::Other(error),
-        })
+        writing
+            .write_waiting()
+            .await
+            .map_err(|error| match error.is_outage() {
+                true => Failure::OfBucket(error),
+                false => Failure::Other(error),
+            })
     }
 
     /// The database's error that ended the pass or kept a day, if there was one.
     fn database_error<'e>(&'e self, days: &'e sqlx::Result<()>) -> Option<&'e sqlx::Error> {
         match &self.failure {
-            Some(Failure::OfBucket(ArchiveError::Database(error)) | Failure::Other(ArchiveError::Database(error))) => {
-                Some(error)
-            }
+            Some(
+                Failure::OfBucket(ArchiveError::Database(error))
+                | Failure::Other(ArchiveError::Database(error)),
+            ) => Some(error),
             _ => days.as_ref().err(),
         }
     }

@@ -16,7 +16,11 @@ pub(in crate::maintenance) async fn watch(pool: &PgPool, archive: Option<&Archiv
     let mut is_cleared = false;
     loop {
         tokio::time::sleep(probe.pause()).await;
-        let error = probe.check(false).await.err().map(|error| error.to_string());
+        let error = probe
+            .check(false)
+            .await
+            .err()
+            .map(|error| error.to_string());
         let is_well = error.is_none();
         if is_well && is_cleared {
             continue;

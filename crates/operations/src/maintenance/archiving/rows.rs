@@ -27,7 +27,11 @@ pub(super) struct Row {
 impl Row {
     /// Hashes the body, so call it on a blocking thread.
     pub(super) fn into_record(self) -> Record {
-        let Self { record: Json(mut record), request, origins } = self;
+        let Self {
+            record: Json(mut record),
+            request,
+            origins,
+        } = self;
         record.set_request(request);
         (record.origins, record.copies) = (origins.map(Base64), record.received_again.len());
         record
@@ -40,7 +44,11 @@ const HANDLER: &str =
                                    where u.id = r.subscription), '')";
 
 /// Reads those of these deliveries that exist.
-pub(super) async fn read(conn: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sqlx::Result<Vec<Row>> {
+pub(super) async fn read(
+    conn: &mut PgConnection,
+    day: &Day,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<Row>> {
     let state = state(None);
     let query = format!(
         "select to_json(line) as record, d.headers, d.body, d.data_key, d.origins
@@ -66,24 +74,42 @@ pub(super) async fn read(conn: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sq
         copies = table("copies", day)
     );
     let mut rows: Vec<Row> = sql!(AssertSqlSafe(query), ids).all(conn).await?;
-    link(conn, rows.iter_mut().map(|row| (row.record.id, &mut row.record.0)).collect()).await?;
+    link(
+        conn,
+        rows.iter_mut()
+            .map(|row| (row.record.id, &mut row.record.0))
+            .collect(),
+    )
+    .await?;
     Ok(rows)
 }
 
 /// Notes which deliveries came from which. An erasure follows these links, and Postgres forgets them with the receipts.
-async fn link(conn: &mut PgConnection, mut records: BTreeMap<Uuid, &mut Record>) -> sqlx::Result<()> {
+async fn link(
+    conn: &mut PgConnection,
+    mut records: BTreeMap<Uuid, &mut Record>,
+) -> sqlx::Result<()> {
     for (parent, child) in children(conn, &records.keys().copied().collect::<Vec<_>>()).await? {
-        records.entry(parent).and_modify(|record| record.children.push(child));
+        records
+            .entry(parent)
+            .and_modify(|record| record.children.push(child));
     }
     let published = || records.values().filter(|record| record.source == OUTBOX);
-    let messages: BTreeMap<Uuid, Uuid> =
-        published().filter_map(|record| Some((record.provider_id.as_deref()?.parse().ok()?, record.id))).collect();
+    let messages: BTreeMap<Uuid, Uuid> = published()
+        .filter_map(|record| Some((record.provider_id.as_deref()?.parse().ok()?, record.id)))
+        .collect();
     if messages.is_empty() {
         return Ok(());
     }
-    let undoing =
-        published().any(|record| record.event_type.as_deref().is_some_and(|it| it.starts_with("compensate.")));
-    for (parent, message) in erase::origins(conn, &messages.keys().copied().collect::<Vec<_>>(), undoing).await? {
+    let undoing = published().any(|record| {
+        record
+            .event_type
+            .as_deref()
+            .is_some_and(|it| it.starts_with("compensate."))
+    });
+    for (parent, message) in
+        erase::origins(conn, &messages.keys().copied().collect::<Vec<_>>(), undoing).await?
+    {
         if let Some(record) = messages.get(&message).and_then(|id| records.get_mut(id)) {
             record.parents.push(parent);
         }
@@ -92,8 +118,14 @@ async fn link(conn: &mut PgConnection, mut records: BTreeMap<Uuid, &mut Record>)
 }
 
 /// Returns those of these deliveries that are erased, and when.
-pub(super) async fn erased(conn: &mut PgConnection, day: &Day, ids: &[Uuid]) -> sqlx::Result<Vec<(Uuid, Stamp)>> {
-    let query =
-        format!("select id, erased_at from {} where id = any($1) and erased_at is not null", table("deliveries", day));
+pub(super) async fn erased(
+    conn: &mut PgConnection,
+    day: &Day,
+    ids: &[Uuid],
+) -> sqlx::Result<Vec<(Uuid, Stamp)>> {
+    let query = format!(
+        "select id, erased_at from {} where id = any($1) and erased_at is not null",
+        table("deliveries", day)
+    );
     sql!(AssertSqlSafe(query), ids).all(conn).await
 }

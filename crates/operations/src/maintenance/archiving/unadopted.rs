@@ -50,7 +50,11 @@ pub(in crate::maintenance) async fn watch(pool: &PgPool, archive: Option<&Archiv
 /// Whether an adoption has withdrawn the last survey's findings.
 async fn is_withdrawn(pool: &PgPool) -> bool {
     let steps = query(pool, async |conn| failing_steps::lasting(conn).await).await;
-    steps.is_ok_and(|steps| !steps.iter().any(|it| [UNADOPTED, OF_OTHERS].contains(&it.step.as_str())))
+    steps.is_ok_and(|steps| {
+        !steps
+            .iter()
+            .any(|it| [UNADOPTED, OF_OTHERS].contains(&it.step.as_str()))
+    })
 }
 
 /// Stores what is unknown, so that every process can report it. Returns whether there is any.
@@ -62,7 +66,9 @@ async fn survey(pool: &PgPool, archive: &Archive) -> Result<bool, ArchiveError> 
         for stem in stems {
             let name = format!("{stem}{MANIFEST_SUFFIX}");
             // The object may have been deleted and forgotten since it was listed.
-            let Some(bytes) = archive.bucket().get(&name).await? else { continue };
+            let Some(bytes) = archive.bucket().get(&name).await? else {
+                continue;
+            };
             match Manifest::parse(&name, &bytes) {
                 Ok(manifest) if manifest.deployment == deployment => own += 1,
                 Ok(_) => of_others += 1,
@@ -72,9 +78,10 @@ async fn survey(pool: &PgPool, archive: &Archive) -> Result<bool, ArchiveError> 
     }
     let mut round = Round::default();
     let at_least = if are_more { "at least " } else { "" };
-    for (step, objects, whose) in
-        [(UNADOPTED, own, "this database wrote but"), (OF_OTHERS, of_others, "another database wrote and this one")]
-    {
+    for (step, objects, whose) in [
+        (UNADOPTED, own, "this database wrote but"),
+        (OF_OTHERS, of_others, "another database wrote and this one"),
+    ] {
         let found = counted(objects, "object", "objects");
         let error = format!("The archive has {at_least}{found} that {whose} does not know");
         round.note_failure(step, (objects > 0).then_some(error));
@@ -93,14 +100,21 @@ async fn unknown(pool: &PgPool, archive: &Archive) -> Result<(Vec<String>, bool)
         let mut names = Vec::new();
         while !is_over && names.len() < NAMES {
             match listing.try_next().await? {
-                Some(it) => {
-                    names.extend(it.name.strip_suffix(MANIFEST_SUFFIX).map(|stem| format!("{stem}{OBJECT_SUFFIX}")))
-                }
+                Some(it) => names.extend(
+                    it.name
+                        .strip_suffix(MANIFEST_SUFFIX)
+                        .map(|stem| format!("{stem}{OBJECT_SUFFIX}")),
+                ),
                 None => is_over = true,
             }
         }
         let lacking = query(pool, async |conn| catalog::unlisted(conn, &names).await).await?;
-        stems.extend(lacking.iter().filter_map(|name| name.strip_suffix(OBJECT_SUFFIX)).map(str::to_owned));
+        stems.extend(
+            lacking
+                .iter()
+                .filter_map(|name| name.strip_suffix(OBJECT_SUFFIX))
+                .map(str::to_owned),
+        );
         // The last part of a name begins with the time of writing.
         stems.sort_by(|one, other| other.rsplit('/').next().cmp(&one.rsplit('/').next()));
         are_more |= stems.len() > READ;

@@ -19,12 +19,22 @@ use uuid::Uuid;
 use super::lease;
 use super::ledger::{self, Waiting};
 use super::rows::{self, Row};
-use crate::archive::{Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, computed, while_uploading};
+use crate::archive::{
+    Archive, ArchiveError, Object, Provenance, Record, Writer, catalog, computed, while_uploading,
+};
 
 /// The most deliveries, uncompressed bytes and sources of a run. A larger delivery is a run by itself.
-const RUN: Limit = Limit { deliveries: 5_000, bytes: 16 << 20, sources: 64 };
+const RUN: Limit = Limit {
+    deliveries: 5_000,
+    bytes: 16 << 20,
+    sources: 64,
+};
 /// The most that one statement reads.
-const READ: Limit = Limit { deliveries: 500, bytes: 2 << 20, sources: usize::MAX };
+const READ: Limit = Limit {
+    deliveries: 500,
+    bytes: 2 << 20,
+    sources: usize::MAX,
+};
 /// How many objects of a run are uploaded at once.
 const TOGETHER: usize = 8;
 /// How many rows of the catalog, and of the ledger, one statement takes.
@@ -48,7 +58,15 @@ impl Limit {
             sources += usize::from(source.replace(one.source) != Some(one.source));
             bytes <= self.bytes && sources <= self.sources
         };
-        waiting.split_at(waiting.iter().take(self.deliveries).take_while(fits).count().max(1).min(waiting.len()))
+        waiting.split_at(
+            waiting
+                .iter()
+                .take(self.deliveries)
+                .take_while(fits)
+                .count()
+                .max(1)
+                .min(waiting.len()),
+        )
     }
 }
 
@@ -69,9 +87,16 @@ impl Writing<'_> {
         let mut after = 0;
         loop {
             let page = (after, OBJECTS);
-            let objects =
-                catalog::copied_before(&mut *single(self.pool).await?, of_day, self.lease.holder, page).await?;
-            let Some(last) = objects.last() else { return Ok(()) };
+            let objects = catalog::copied_before(
+                &mut *single(self.pool).await?,
+                of_day,
+                self.lease.holder,
+                page,
+            )
+            .await?;
+            let Some(last) = objects.last() else {
+                return Ok(());
+            };
             after = last.id;
             for object in &objects {
                 self.lease.step();
@@ -117,7 +142,9 @@ impl Writing<'_> {
             let waiting = ledger::waiting(&mut tx, self.day, after, RUN.deliveries as i64).await?;
             tx.commit().await?;
             let (run, _) = RUN.cut(&waiting);
-            let Some(last) = run.last() else { return Ok(()) };
+            let Some(last) = run.last() else {
+                return Ok(());
+            };
             after = (last.source, last.id);
             self.write_run(run).await?;
         }
@@ -128,12 +155,19 @@ impl Writing<'_> {
         let mut done: BTreeSet<Uuid> = run.iter().map(|one| one.id).collect();
         for record in self.read(run).await? {
             done.remove(&record.id);
-            by_source.entry(record.source.clone()).or_default().insert(record.id, record);
+            by_source
+                .entry(record.source.clone())
+                .or_default()
+                .insert(record.id, record);
         }
         // What is left in `done` is no longer in Postgres.
         let mut new = Vec::new();
         for (source, records) in by_source {
-            let place = Provenance { source, retention: self.day.class.to_owned(), day: self.day.day };
+            let place = Provenance {
+                source,
+                retention: self.day.class.to_owned(),
+                day: self.day.day,
+            };
             let records = self.merge(&place, records, &mut done).await?;
             if !records.is_empty() {
                 new.push((place, records));
@@ -152,14 +186,27 @@ impl Writing<'_> {
         let ids: Vec<Uuid> = run.iter().map(|one| one.id).collect();
         let erased = rows::erased(&mut *single(self.pool).await?, self.day, &ids).await?;
         for (id, at) in erased {
-            for record in begun.iter_mut().filter_map(|(_, records)| records.get_mut(&id)) {
+            for record in begun
+                .iter_mut()
+                .filter_map(|(_, records)| records.get_mut(&id))
+            {
                 record.erase(at);
             }
         }
         let objects: Vec<i64> = begun.iter().map(|(object, _)| object.id).collect();
-        let uploads: Vec<_> = begun.into_iter().map(|(object, records)| self.upload(object, records)).collect();
+        let uploads: Vec<_> = begun
+            .into_iter()
+            .map(|(object, records)| self.upload(object, records))
+            .collect();
         // The first failure ends the other uploads. The next pass discards their objects.
-        while_uploading(self.pool, &objects, stream::iter(uploads).buffer_unordered(TOGETHER).try_collect()).await
+        while_uploading(
+            self.pool,
+            &objects,
+            stream::iter(uploads)
+                .buffer_unordered(TOGETHER)
+                .try_collect(),
+        )
+        .await
     }
 
     async fn read(&self, mut run: &[Waiting]) -> Result<Vec<Record>, ArchiveError> {
@@ -192,12 +239,18 @@ impl Writing<'_> {
         mut records: BTreeMap<Uuid, Record>,
         done: &mut BTreeSet<Uuid>,
     ) -> Result<BTreeMap<Uuid, Record>, ArchiveError> {
-        let Some((&first, &last)) = records.keys().next().zip(records.keys().last()) else { return Ok(records) };
-        let objects = catalog::between(&mut *single(self.pool).await?, place, (first, last)).await?;
+        let Some((&first, &last)) = records.keys().next().zip(records.keys().last()) else {
+            return Ok(records);
+        };
+        let objects =
+            catalog::between(&mut *single(self.pool).await?, place, (first, last)).await?;
         for object in objects {
             self.lease.step();
             let range = object.contents.first_id..=object.contents.last_id;
-            let later: BTreeMap<Uuid, Record> = records.range(range).map(|(id, one)| (*id, one.clone())).collect();
+            let later: BTreeMap<Uuid, Record> = records
+                .range(range)
+                .map(|(id, one)| (*id, one.clone()))
+                .collect();
             if later.is_empty() {
                 continue;
             }
@@ -219,7 +272,9 @@ impl Writing<'_> {
                 }
                 // Unless an erasure has just replaced the object, the copy in Postgres is the only sound one.
                 Err(error @ (ArchiveError::Missing { .. } | ArchiveError::Damaged { .. })) => {
-                    let listed = catalog::between(&mut *single(self.pool).await?, place, (first, last)).await?;
+                    let listed =
+                        catalog::between(&mut *single(self.pool).await?, place, (first, last))
+                            .await?;
                     if !listed.contains(&object) {
                         return Ok(BTreeMap::new());
                     }
@@ -238,14 +293,23 @@ impl Writing<'_> {
     }
 
     /// Transaction: the object enters the catalog together with the marks of its deliveries.
-    async fn upload(&self, begun: Object, records: BTreeMap<Uuid, Record>) -> Result<(), ArchiveError> {
+    async fn upload(
+        &self,
+        begun: Object,
+        records: BTreeMap<Uuid, Record>,
+    ) -> Result<(), ArchiveError> {
         let ids: Vec<Uuid> = records.keys().copied().collect();
         let packed = computed(move || {
             let mut writer = Writer::new()?;
-            records.into_values().try_for_each(|record| writer.push(&record))?;
+            records
+                .into_values()
+                .try_for_each(|record| writer.push(&record))?;
             Ok(writer.finish()?)
         });
-        let object = self.archive.upload(self.pool, begun, packed.await?, None).await?;
+        let object = self
+            .archive
+            .upload(self.pool, begun, packed.await?, None)
+            .await?;
         let entered = async {
             let mut tx = lease::begin(self.pool, self.lease).await?;
             let is_entered = catalog::mark_copied(&mut tx, &object).await?;
@@ -257,12 +321,16 @@ impl Writing<'_> {
         match entered.await {
             Ok(true) => {
                 metrics::counter!(telemetry::ARCHIVED).increment(ids.len() as u64);
-                metrics::counter!(telemetry::ARCHIVED_BYTES).increment(object.contents.bytes.unsigned_abs());
+                metrics::counter!(telemetry::ARCHIVED_BYTES)
+                    .increment(object.contents.bytes.unsigned_abs());
                 Ok(())
             }
             // If the commit has succeeded after all, this changes nothing.
             other => {
-                query(self.pool, async |conn| catalog::give_up(conn, &object).await).await?;
+                query(self.pool, async |conn| {
+                    catalog::give_up(conn, &object).await
+                })
+                .await?;
                 Ok(other.map(drop)?)
             }
         }
@@ -275,9 +343,20 @@ mod tests {
 
     #[test]
     fn a_run_ends_at_its_first_limit_and_takes_a_large_delivery_alone() {
-        let limit = Limit { deliveries: 4, bytes: 100, sources: 2 };
+        let limit = Limit {
+            deliveries: 4,
+            bytes: 100,
+            sources: 2,
+        };
         let cut = |all: &[(i32, i64)]| {
-            let all: Vec<_> = all.iter().map(|&(source, bytes)| Waiting { source, id: Uuid::nil(), bytes }).collect();
+            let all: Vec<_> = all
+                .iter()
+                .map(|&(source, bytes)| Waiting {
+                    source,
+                    id: Uuid::nil(),
+                    bytes,
+                })
+                .collect();
             limit.cut(&all).0.len()
         };
         assert_eq!(cut(&[(1, 1); 9]), 4);

@@ -1,6 +1,9 @@
 //! Test helpers that start services, locate the example programs and run scenarios.
 
-#[allow(dead_code, reason = "the tests of hookgate-idempotency need more of it")]
+#[allow(
+    dead_code,
+    reason = "the tests of hookgate-idempotency need more of it"
+)]
 #[path = "../../../../../idempotency/tests/it/support/postgres.rs"]
 pub(crate) mod postgres;
 
@@ -22,27 +25,49 @@ pub(crate) async fn serve(router: Router) -> String {
 
 /// Runs a scenario against a service.
 pub(crate) async fn probe(url: &str, scenario: &str) -> Result<Report, Trouble> {
-    let surroundings = Surroundings { url: Some(url.to_owned()), ..Surroundings::default() };
-    Scenario::read(scenario, &surroundings).unwrap_or_else(|error| panic!("{error}")).run().await
+    let surroundings = Surroundings {
+        url: Some(url.to_owned()),
+        ..Surroundings::default()
+    };
+    Scenario::read(scenario, &surroundings)
+        .unwrap_or_else(|error| panic!("{error}"))
+        .run()
+        .await
 }
 
 /// Returns the outcome and the message of a check.
 pub(crate) fn found<'r>(report: &'r Report, check: &str) -> (Outcome, &'r str) {
-    let finding = report.findings.iter().find(|finding| finding.check.name() == check);
-    finding.map(|finding| (finding.outcome, finding.detail.as_str())).unwrap_or_else(|| panic!("{check}: {report:?}"))
+    let finding = report
+        .findings
+        .iter()
+        .find(|finding| finding.check.name() == check);
+    finding
+        .map(|finding| (finding.outcome, finding.detail.as_str()))
+        .unwrap_or_else(|| panic!("{check}: {report:?}"))
 }
 
 /// Returns an example's source folder, which contains its `probe.toml`.
 pub(crate) fn folder(example: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("examples").join(example)
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("examples")
+        .join(example)
 }
 
 /// Returns the path of an example's binary, which `cargo test -p hookgate-probe` builds.
 pub(crate) fn program(example: &str) -> PathBuf {
     let this = std::env::current_exe().expect("this program");
     // The test binary is in `target/debug/deps`, and the examples are in `target/debug/examples`.
-    let program = this.parent().and_then(Path::parent).expect("a target folder").join("examples").join(example);
-    assert!(program.exists(), "run `cargo test -p hookgate-probe`, which builds {}", program.display());
+    let program = this
+        .parent()
+        .and_then(Path::parent)
+        .expect("a target folder")
+        .join("examples")
+        .join(example);
+    assert!(
+        program.exists(),
+        "run `cargo test -p hookgate-probe`, which builds {}",
+        program.display()
+    );
     program
 }
 
@@ -55,12 +80,24 @@ pub(crate) struct Service {
 impl Service {
     pub(crate) fn start(example: &str, variables: &[(&str, &str)]) -> Self {
         let mut command = Command::new(program(example));
-        command.arg("127.0.0.1:0").envs(variables.iter().copied()).stdin(Stdio::null()).stdout(Stdio::piped());
+        command
+            .arg("127.0.0.1:0")
+            .envs(variables.iter().copied())
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped());
         let mut child = command.spawn().expect("start the example");
         let mut url = String::new();
-        BufReader::new(child.stdout.take().expect("its output")).read_line(&mut url).expect("its URL");
-        let service = Self { child, url: url.trim().to_owned() };
-        assert!(service.url.starts_with("http://"), "{example} did not start");
+        BufReader::new(child.stdout.take().expect("its output"))
+            .read_line(&mut url)
+            .expect("its URL");
+        let service = Self {
+            child,
+            url: url.trim().to_owned(),
+        };
+        assert!(
+            service.url.starts_with("http://"),
+            "{example} did not start"
+        );
         service
     }
 }

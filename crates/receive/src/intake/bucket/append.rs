@@ -55,14 +55,29 @@ impl Appender {
 
     /// Appends an entry, and returns when it was stored. The error is `Busy` if the log is full. After any other error
     /// the entry may still appear. It is then recorded, and its sender's retry is a duplicate.
-    pub(super) async fn append(&self, entry: LogEntry, memory: Memory) -> Result<Instant, NotDurable> {
-        let room = self.log.reserve(entry.bytes.len() as u64).ok_or(NotDurable::Busy)?;
-        let stored = self.queue.submit((entry, memory, room)).map_err(|_| NotDurable::Failed)?;
+    pub(super) async fn append(
+        &self,
+        entry: LogEntry,
+        memory: Memory,
+    ) -> Result<Instant, NotDurable> {
+        let room = self
+            .log
+            .reserve(entry.bytes.len() as u64)
+            .ok_or(NotDurable::Busy)?;
+        let stored = self
+            .queue
+            .submit((entry, memory, room))
+            .map_err(|_| NotDurable::Failed)?;
         stored.await.map_err(|_| NotDurable::Failed)
     }
 }
 
-async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>, timeout: Duration, mut batches: Batches<Queued>) {
+async fn run(
+    log: Arc<BucketLog>,
+    clock: Arc<DatabaseClock>,
+    timeout: Duration,
+    mut batches: Batches<Queued>,
+) {
     let gateway = rand::random();
     let mut counter = 0_u32;
     // Writes overlap, so that a slow or large one holds up no other.
@@ -74,7 +89,12 @@ async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>, timeout: Duration, 
             let count = fitting(batch.iter().map(|((entry, ..), _)| entry), OBJECT);
             counter = counter.wrapping_add(1);
             let name = Name::new(time, gateway, counter, count as u16);
-            writes.spawn(write(Arc::clone(&log), name, batch.drain(..count).collect(), timeout));
+            writes.spawn(write(
+                Arc::clone(&log),
+                name,
+                batch.drain(..count).collect(),
+                timeout,
+            ));
         }
         let is_backlog = log.look(|known| known.sight.count()) >= BACKLOG_PACE.1;
         tokio::time::sleep(if is_backlog { BACKLOG_PACE.0 } else { PACE }).await;
@@ -84,11 +104,16 @@ async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>, timeout: Duration, 
 }
 
 async fn write(log: Arc<BucketLog>, name: Name, queued: Vec<Queued>, timeout: Duration) {
-    let entries = queued.iter().map(|((entry, ..), _)| entry.clone()).collect();
+    let entries = queued
+        .iter()
+        .map(|((entry, ..), _)| entry.clone())
+        .collect();
     let written = async {
         let object = log.store.seal(name, entries).await?;
         let size = object.len() as u64;
-        put(&log.store, &name.waiting(), object, timeout).await.map(|()| size)
+        put(&log.store, &name.waiting(), object, timeout)
+            .await
+            .map(|()| size)
     };
     let written = written.await;
     log.note_fault(written.as_ref().err());

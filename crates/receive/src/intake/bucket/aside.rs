@@ -43,10 +43,24 @@ pub struct Requests {
 }
 
 impl SetAside {
-    pub(super) fn of(Listed { name: place, size, modified }: Listed) -> Self {
+    pub(super) fn of(
+        Listed {
+            name: place,
+            size,
+            modified,
+        }: Listed,
+    ) -> Self {
         let known = Reason::of_place(&place).filter(|(reason, _)| *reason != Reason::Foreign);
-        let (reason, name) = known.map_or((Reason::Foreign, None), |(reason, name)| (reason, Name::parse(name)));
-        Self { place, reason, name, size, since: modified }
+        let (reason, name) = known.map_or((Reason::Foreign, None), |(reason, name)| {
+            (reason, Name::parse(name))
+        });
+        Self {
+            place,
+            reason,
+            name,
+            size,
+            since: modified,
+        }
     }
 }
 
@@ -56,17 +70,28 @@ impl Inspector {
         let Some(name) = object.name.filter(|_| object.reason != Reason::Damaged) else {
             return Ok(Content::Unreadable(Unreadable::Damaged.to_string()));
         };
-        Ok(match self.store.fetch(object.place.clone(), name, object.size).await? {
-            Fetched::Gone => Content::Gone,
-            Fetched::Unreadable(why, _) => Content::Unreadable(why.to_string()),
-            Fetched::Entries(entries) => Content::Requests(Requests { name, entries }),
-        })
+        Ok(
+            match self
+                .store
+                .fetch(object.place.clone(), name, object.size)
+                .await?
+            {
+                Fetched::Gone => Content::Gone,
+                Fetched::Unreadable(why, _) => Content::Unreadable(why.to_string()),
+                Fetched::Entries(entries) => Content::Requests(Requests { name, entries }),
+            },
+        )
     }
 
     /// Describes each request as a filter sees it. With a `table`, that includes the keys of handlers.
     pub fn describe(&self, requests: &Requests, table: Option<&RoutingTable>) -> Vec<Unrecorded> {
         let describe = |kept: &StoredEntry| {
-            Arrival::describe(kept, self.sources.provider(&kept.entry().source), &self.store.keys, table)
+            Arrival::describe(
+                kept,
+                self.sources.provider(&kept.entry().source),
+                &self.store.keys,
+                table,
+            )
         };
         requests.entries.iter().map(describe).collect()
     }
@@ -78,19 +103,50 @@ impl Inspector {
 
     /// Puts the requests back at the end of the log. They get a new name, because under the old one a gateway that is
     /// still setting them aside would delete them.
-    pub async fn retry(&self, object: &SetAside, requests: Requests, now: DateTime<Utc>) -> Result<(), Fault> {
-        let name = Name::new(now, Uuid::new_v4().as_u64_pair().1, 0, requests.name.entries);
-        let bytes = self.store.seal(name, requests.entries.into_iter().map(|kept| kept.entry).collect()).await?;
-        self.store.relocate(object.place.clone(), &name.waiting(), bytes).await
+    pub async fn retry(
+        &self,
+        object: &SetAside,
+        requests: Requests,
+        now: DateTime<Utc>,
+    ) -> Result<(), Fault> {
+        let name = Name::new(
+            now,
+            Uuid::new_v4().as_u64_pair().1,
+            0,
+            requests.name.entries,
+        );
+        let bytes = self
+            .store
+            .seal(
+                name,
+                requests
+                    .entries
+                    .into_iter()
+                    .map(|kept| kept.entry)
+                    .collect(),
+            )
+            .await?;
+        self.store
+            .relocate(object.place.clone(), &name.waiting(), bytes)
+            .await
     }
 
     /// Copies the requests with these indices to objects of their own, so that they outlast the object.
-    pub async fn spare(&self, object: &SetAside, requests: &Requests, indices: &[usize]) -> Result<(), Fault> {
+    pub async fn spare(
+        &self,
+        object: &SetAside,
+        requests: &Requests,
+        indices: &[usize],
+    ) -> Result<(), Fault> {
         for &index in indices {
-            let Some(kept) = requests.entries.get(index) else { continue };
+            let Some(kept) = requests.entries.get(index) else {
+                continue;
+            };
             let name = requests.name.of_entry(index as u16);
             let bytes = self.store.seal(name, vec![kept.entry.clone()]).await?;
-            self.store.put(&object.reason.place(name), bytes, CALL).await?;
+            self.store
+                .put(&object.reason.place(name), bytes, CALL)
+                .await?;
         }
         Ok(())
     }
@@ -111,7 +167,10 @@ pub struct Resealed {
 /// Seals each object of the log with the newest key. One that a gateway records meanwhile may come back, and is then
 /// found to be recorded already.
 pub async fn reseal(bucket: Bucket, keys: DataKeys) -> Result<Resealed, Fault> {
-    let store = Store { bucket, keys: keys.into() };
+    let store = Store {
+        bucket,
+        keys: keys.into(),
+    };
     let mut done = Resealed::default();
     // In this order, because objects move from the first folder to the second.
     for folder in [WAITING, ASIDE] {
@@ -119,13 +178,23 @@ pub async fn reseal(bucket: Bucket, keys: DataKeys) -> Result<Resealed, Fault> {
         store.list(folder, |listed| objects.push(listed)).await?;
         for listed in objects {
             let waiting = within(WAITING, &listed.name).and_then(Name::parse);
-            let SetAside { place, reason, name, size, .. } = SetAside::of(listed);
-            let Some(name) = waiting.or(name).filter(|_| reason != Reason::Damaged) else { continue };
+            let SetAside {
+                place,
+                reason,
+                name,
+                size,
+                ..
+            } = SetAside::of(listed);
+            let Some(name) = waiting.or(name).filter(|_| reason != Reason::Damaged) else {
+                continue;
+            };
             match store.fetch(place.clone(), name, size).await? {
                 Fetched::Gone | Fetched::Unreadable(Unreadable::Damaged, _) => {}
                 Fetched::Unreadable(why, _) => done.unreadable.push((place, why.to_string())),
                 Fetched::Entries(entries) => {
-                    let bytes = store.seal(name, entries.into_iter().map(|kept| kept.entry).collect()).await?;
+                    let bytes = store
+                        .seal(name, entries.into_iter().map(|kept| kept.entry).collect())
+                        .await?;
                     store.put(&place, bytes, CALL).await?;
                     done.objects += 1;
                 }

@@ -60,7 +60,13 @@ enum Turn {
 
 impl Drain {
     pub(super) fn new(log: Arc<BucketLog>, settler: Settler, locks: PgPool) -> Self {
-        Self { fetches: Fetches::new(Arc::clone(&log)), log, settler, locks, patience: Patience::default() }
+        Self {
+            fetches: Fetches::new(Arc::clone(&log)),
+            log,
+            settler,
+            locks,
+            patience: Patience::default(),
+        }
     }
 
     /// Drains until the future is dropped. Any gateway repeats interrupted work.
@@ -87,7 +93,8 @@ impl Drain {
             if turn.is_err() {
                 self.fetches.clear();
             }
-            let was_failing = std::mem::replace(&mut is_failing, matches!(turn, Err(Halt::Bucket(_))));
+            let was_failing =
+                std::mem::replace(&mut is_failing, matches!(turn, Err(Halt::Bucket(_))));
             match turn {
                 Ok(Turn::Taken) => self.log.wake_lister.notify_one(),
                 Ok(Turn::OfAnother) => tokio::time::sleep(FOLLOWING.0).await,
@@ -103,7 +110,14 @@ impl Drain {
 
     /// Learns what other gateways have recorded, and records the next objects unless one of them is at work.
     async fn take_turn(&mut self) -> Result<Turn, Halt> {
-        let due: Vec<_> = self.log.look(|known| known.sight.due().take(FOLLOWING.1).map(|(name, _)| name).collect());
+        let due: Vec<_> = self.log.look(|known| {
+            known
+                .sight
+                .due()
+                .take(FOLLOWING.1)
+                .map(|(name, _)| name)
+                .collect()
+        });
         if due.is_empty() || !self.log.store.bucket.is_own() {
             self.fetches.clear();
             return Ok(Turn::NothingDue);
@@ -113,8 +127,11 @@ impl Drain {
         }
         let lock = match with_timeout(LOCKING, lock(&self.locks, &due)).await {
             Ok((lock, recorded)) => {
-                self.log.learn(|known| known.sight.recorded(&recorded, Instant::now()));
-                let Some(lock) = lock else { return Ok(Turn::OfAnother) };
+                self.log
+                    .learn(|known| known.sight.recorded(&recorded, Instant::now()));
+                let Some(lock) = lock else {
+                    return Ok(Turn::OfAnother);
+                };
                 Some(lock)
             }
             // If the database is away, recording will tell.
@@ -162,7 +179,10 @@ impl Drain {
                 Fetched::Entries(entries) => readable.push((name, entries)),
                 Fetched::Unreadable(why, bytes) => {
                     let object = why.reason().place(name);
-                    self.log.store.relocate(name.waiting(), &object, bytes).await?;
+                    self.log
+                        .store
+                        .relocate(name.waiting(), &object, bytes)
+                        .await?;
                     tracing::error!(object, %why, "intake.set_aside: an object in the bucket can't be read");
                     self.log.wake_keeper.notify_one();
                     gone.push(name);
@@ -171,8 +191,11 @@ impl Drain {
         }
         let settled = self.settler.settle(readable).await;
         // An object that was set aside under its own name may be put back, and must then be recorded.
-        let (moved, recorded): (Vec<_>, Vec<_>) =
-            settled.objects.iter().copied().partition(|name| settled.set_aside.contains(name));
+        let (moved, recorded): (Vec<_>, Vec<_>) = settled
+            .objects
+            .iter()
+            .copied()
+            .partition(|name| settled.set_aside.contains(name));
         self.log.learn(|known| {
             known.sight.gone(&gone);
             known.sight.recorded(&recorded, Instant::now());
@@ -183,7 +206,8 @@ impl Drain {
         if !recorded.is_empty() && !matches!(settled.end, Err(Halt::Database)) {
             let pool = &self.settler.transfer.writer.pool;
             let names = texts(&recorded);
-            let noted = ingest_query(pool, async |conn| intake::note_recorded(conn, &names).await).await;
+            let noted =
+                ingest_query(pool, async |conn| intake::note_recorded(conn, &names).await).await;
             outage::noted("intake_recorded", &noted);
         }
         if !moved.is_empty() {
@@ -199,10 +223,16 @@ impl Drain {
         let is_beyond_us = match fetched {
             _ if self.patience.is_over(name) => false,
             Fetched::Gone | Fetched::Unreadable(Unreadable::Damaged, _) => false,
-            Fetched::Unreadable(Unreadable::UnknownKey(_) | Unreadable::UnknownFormat(_), _) => true,
+            Fetched::Unreadable(Unreadable::UnknownKey(_) | Unreadable::UnknownFormat(_), _) => {
+                true
+            }
             Fetched::Entries(entries) => !self.knows_sources(entries).await?,
         };
-        let newest = || self.log.look(|known| known.sight.due().last()).map_or(name, |(newest, _)| newest);
+        let newest = || {
+            self.log
+                .look(|known| known.sight.due().last())
+                .map_or(name, |(newest, _)| newest)
+        };
         Ok(is_beyond_us && self.patience.waits_for(name, newest(), Instant::now()))
     }
 
@@ -212,10 +242,15 @@ impl Drain {
         let writer = &self.settler.transfer.writer;
         let knows = || {
             let table = writer.routing_table();
-            entries.iter().all(|kept| table.declared(&kept.entry.source).is_some())
+            entries
+                .iter()
+                .all(|kept| table.declared(&kept.entry.source).is_some())
         };
         if !knows() {
-            writer.reload_routing_table().await.map_err(|_| Halt::Database)?;
+            writer
+                .reload_routing_table()
+                .await
+                .map_err(|_| Halt::Database)?;
         }
         Ok(knows())
     }
@@ -223,11 +258,17 @@ impl Drain {
 
 /// Takes the turn to drain, which lasts as long as the returned transaction. That is `None` if another gateway has the
 /// turn. Also returns which of `due` are recorded already.
-async fn lock(pool: &PgPool, due: &[Name]) -> sqlx::Result<(Option<Transaction<'static, Postgres>>, Vec<Name>)> {
+async fn lock(
+    pool: &PgPool,
+    due: &[Name],
+) -> sqlx::Result<(Option<Transaction<'static, Postgres>>, Vec<Name>)> {
     let mut tx = begin(pool).await?;
     let is_ours = intake::try_lock(&mut tx, LONGEST_TURN).await?;
     let recorded = intake::recorded_among(&mut tx, &texts(due)).await?;
-    let recorded = recorded.iter().filter_map(|name| Name::parse(name)).collect();
+    let recorded = recorded
+        .iter()
+        .filter_map(|name| Name::parse(name))
+        .collect();
     if is_ours {
         return Ok((Some(tx), recorded));
     }
@@ -254,7 +295,10 @@ impl Patience {
 
     /// Whether to wait longer for `name`. `newest` is the last object that is due.
     fn waits_for(&mut self, name: Name, newest: Name, now: Instant) -> bool {
-        let since = self.waiting.filter(|(waiting, _)| *waiting == name).map_or(now, |(_, since)| since);
+        let since = self
+            .waiting
+            .filter(|(waiting, _)| *waiting == name)
+            .map_or(now, |(_, since)| since);
         self.waiting = Some((name, since));
         if since + PATIENCE <= now {
             self.over_through = Some(newest.max(name));
@@ -274,8 +318,14 @@ mod tests {
         let name = |counter| Name::new(DateTime::default(), 1, counter, 1);
         let (mut patience, zero) = (Patience::default(), Instant::now());
         assert!(patience.waits_for(name(1), name(5), zero));
-        assert!(patience.waits_for(name(2), name(5), zero + PATIENCE), "another gateway took the first");
+        assert!(
+            patience.waits_for(name(2), name(5), zero + PATIENCE),
+            "another gateway took the first"
+        );
         assert!(!patience.waits_for(name(2), name(5), zero + 2 * PATIENCE));
-        assert_eq!([5, 6].map(|counter| patience.is_over(name(counter))), [true, false]);
+        assert_eq!(
+            [5, 6].map(|counter| patience.is_over(name(counter))),
+            [true, false]
+        );
     }
 }

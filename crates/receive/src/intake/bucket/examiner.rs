@@ -17,8 +17,12 @@ pub(super) async fn run(log: Arc<BucketLog>, mut is_examined: bool) {
         let _ = timeout(probe.pause(), log.wake_examiner.notified()).await;
         let checked = probe.check(!is_examined).await;
         is_examined |= checked.is_ok();
-        let before =
-            log.learn(|known| std::mem::replace(&mut known.unfit, checked.as_ref().err().map(ToString::to_string)));
+        let before = log.learn(|known| {
+            std::mem::replace(
+                &mut known.unfit,
+                checked.as_ref().err().map(ToString::to_string),
+            )
+        });
         match (&checked, before) {
             (Err(error), None) => {
                 tracing::error!(%error, "intake.unfit: the log may fail in an outage of the database")
@@ -27,7 +31,11 @@ pub(super) async fn run(log: Arc<BucketLog>, mut is_examined: bool) {
             _ => {}
         }
         // A bucket that only refuses to read or delete still keeps requests safe.
-        let written = if checked.is_ok() { Ok(()) } else { probe.write().await };
+        let written = if checked.is_ok() {
+            Ok(())
+        } else {
+            probe.write().await
+        };
         log.note_fault(written.err().map(Fault::from).as_ref());
     }
 }

@@ -27,7 +27,10 @@ pub(super) struct Fetches {
 
 impl Fetches {
     pub(super) fn new(log: Arc<BucketLog>) -> Self {
-        Self { log, started: BTreeMap::new() }
+        Self {
+            log,
+            started: BTreeMap::new(),
+        }
     }
 
     pub(super) fn clear(&mut self) {
@@ -38,7 +41,9 @@ impl Fetches {
     pub(super) async fn wait_for_first(&mut self) {
         loop {
             self.start(None);
-            let Some(first) = self.started.values_mut().next() else { return };
+            let Some(first) = self.started.values_mut().next() else {
+                return;
+            };
             tokio::select! {
                 () = first => return,
                 () = self.log.wake_drain.notified() => {}
@@ -67,9 +72,14 @@ impl Fetches {
 
     /// Reads the first objects that are due after `after`, and no others.
     fn start(&mut self, after: Option<Name>) {
-        let due: Vec<_> = self
-            .log
-            .look(|known| known.sight.due().skip_while(|(name, _)| Some(*name) <= after).take(AHEAD.0).collect());
+        let due: Vec<_> = self.log.look(|known| {
+            known
+                .sight
+                .due()
+                .skip_while(|(name, _)| Some(*name) <= after)
+                .take(AHEAD.0)
+                .collect()
+        });
         let mut earlier = std::mem::take(&mut self.started);
         let mut bytes = 0;
         for (name, size) in due {

@@ -58,13 +58,22 @@ pub struct Sighting {
 impl Survey {
     /// The number of requests that are set aside. An object whose name does not tell counts as one.
     pub fn set_aside(&self) -> u64 {
-        self.aside.iter().map(|object| object.name.map_or(1, |name| name.entries.into())).sum()
+        self.aside
+            .iter()
+            .map(|object| object.name.map_or(1, |name| name.entries.into()))
+            .sum()
     }
 }
 
 impl Inspector {
     pub fn new(bucket: Bucket, keys: Arc<DataKeys>, sources: Arc<Sources>, limit: u64) -> Self {
-        Self { store: Store { bucket, keys }, sources, limit, latest: watch::Sender::default(), wanted: Notify::new() }
+        Self {
+            store: Store { bucket, keys },
+            sources,
+            limit,
+            latest: watch::Sender::default(),
+            wanted: Notify::new(),
+        }
     }
 
     pub fn url(&self) -> String {
@@ -73,19 +82,32 @@ impl Inspector {
 
     /// Lists the log. An object moves only from waiting to aside, so none is missed on its way.
     pub async fn survey(&self) -> Result<Survey, Fault> {
-        let mut found = Survey { at: Some(Utc::now()), ..Survey::default() };
-        let waiting = self.store.list(WAITING, |listed| match within(WAITING, &listed.name).and_then(Name::parse) {
-            Some(name) => {
-                found.objects += 1;
-                found.deliveries += u64::from(name.entries);
-                found.bytes += listed.size;
-                found.oldest = Some(found.oldest.map_or(name.time, |oldest| oldest.min(name.time)));
+        let mut found = Survey {
+            at: Some(Utc::now()),
+            ..Survey::default()
+        };
+        let waiting = self.store.list(WAITING, |listed| {
+            match within(WAITING, &listed.name).and_then(Name::parse) {
+                Some(name) => {
+                    found.objects += 1;
+                    found.deliveries += u64::from(name.entries);
+                    found.bytes += listed.size;
+                    found.oldest = Some(
+                        found
+                            .oldest
+                            .map_or(name.time, |oldest| oldest.min(name.time)),
+                    );
+                }
+                None => found.aside.push(SetAside::of(listed)),
             }
-            None => found.aside.push(SetAside::of(listed)),
         });
         waiting.await?;
-        self.store.list(ASIDE, |listed| found.aside.push(SetAside::of(listed))).await?;
-        found.aside.sort_by(|one, other| one.place.cmp(&other.place));
+        self.store
+            .list(ASIDE, |listed| found.aside.push(SetAside::of(listed)))
+            .await?;
+        found
+            .aside
+            .sort_by(|one, other| one.place.cmp(&other.place));
         Ok(found)
     }
 
@@ -102,7 +124,13 @@ impl Inspector {
     pub async fn refresh(&self) {
         let asked = Some(Instant::now());
         self.look_again();
-        let _ = timeout(PATIENCE, self.latest.subscribe().wait_for(|latest| latest.began >= asked)).await;
+        let _ = timeout(
+            PATIENCE,
+            self.latest
+                .subscribe()
+                .wait_for(|latest| latest.began >= asked),
+        )
+        .await;
     }
 
     /// Keeps [`Self::latest`] and the gauges current, until the future is dropped. `own` is the log as this process
@@ -111,10 +139,21 @@ impl Inspector {
         loop {
             let began = Some(Instant::now());
             let sighting = match self.survey().await {
-                Ok(survey) => Sighting { survey: Arc::new(survey), fault: None, began },
-                Err(fault) => Sighting { survey: self.latest().survey, fault: Some(fault.to_string()), began },
+                Ok(survey) => Sighting {
+                    survey: Arc::new(survey),
+                    fault: None,
+                    began,
+                },
+                Err(fault) => Sighting {
+                    survey: self.latest().survey,
+                    fault: Some(fault.to_string()),
+                    began,
+                },
             };
-            show(&sighting, own.as_ref().is_some_and(|own| own.fault().is_some()));
+            show(
+                &sighting,
+                own.as_ref().is_some_and(|own| own.fault().is_some()),
+            );
             self.latest.send_replace(sighting);
             let _ = timeout(EVERY, self.wanted.notified()).await;
         }
@@ -122,7 +161,10 @@ impl Inspector {
 }
 
 fn show(Sighting { survey, fault, .. }: &Sighting, is_unfit: bool) {
-    let age = survey.oldest.and_then(|oldest| (Utc::now() - oldest).to_std().ok()).unwrap_or_default();
+    let age = survey
+        .oldest
+        .and_then(|oldest| (Utc::now() - oldest).to_std().ok())
+        .unwrap_or_default();
     // A listing does not tell sources.
     gauge!(telemetry::INTAKE_DELIVERIES, "source" => "").set(survey.deliveries as f64);
     gauge!(telemetry::INTAKE_BYTES).set(survey.bytes as f64);

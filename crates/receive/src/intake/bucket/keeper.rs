@@ -34,7 +34,12 @@ pub(super) struct Keeper {
 
 impl Keeper {
     pub(super) fn new(log: Arc<BucketLog>, settler: Settler) -> Self {
-        Self { log, settler, immovable: HashSet::new(), tried: HashMap::new() }
+        Self {
+            log,
+            settler,
+            immovable: HashSet::new(),
+            tried: HashMap::new(),
+        }
     }
 
     /// Runs until the future is dropped.
@@ -58,16 +63,29 @@ impl Keeper {
         }
         self.move_foreign().await?;
         let mut aside = Vec::new();
-        self.log.store.list(ASIDE, |listed| aside.push(listed)).await?;
-        let requests: u64 = aside.iter().map(|listed| retried(listed).map_or(1, |(name, _)| name.entries.into())).sum();
-        self.log.learn(|known| known.set_aside = requests + self.immovable.len() as u64);
+        self.log
+            .store
+            .list(ASIDE, |listed| aside.push(listed))
+            .await?;
+        let requests: u64 = aside
+            .iter()
+            .map(|listed| retried(listed).map_or(1, |(name, _)| name.entries.into()))
+            .sum();
+        self.log
+            .learn(|known| known.set_aside = requests + self.immovable.len() as u64);
         self.retry(&aside).await
     }
 
     async fn move_foreign(&mut self) -> Result<(), Fault> {
-        let foreign: Vec<_> =
-            self.log.look(|known| known.foreign.iter().map(|listed| (listed.name.clone(), listed.size)).collect());
-        self.immovable.retain(|place| foreign.iter().any(|(foreign, _)| foreign == place));
+        let foreign: Vec<_> = self.log.look(|known| {
+            known
+                .foreign
+                .iter()
+                .map(|listed| (listed.name.clone(), listed.size))
+                .collect()
+        });
+        self.immovable
+            .retain(|place| foreign.iter().any(|(foreign, _)| foreign == place));
         for (place, size) in foreign {
             if self.immovable.contains(&place) {
                 continue;
@@ -87,10 +105,18 @@ impl Keeper {
     }
 
     async fn set_aside(&self, place: &str, size: u64) -> Result<(), Fault> {
-        let Some(bytes) = self.log.store.get(place, size).await? else { return Ok(()) };
+        let Some(bytes) = self.log.store.get(place, size).await? else {
+            return Ok(());
+        };
         let object = Reason::Foreign.place(within(WAITING, place).unwrap_or(place));
-        self.log.store.relocate(place.to_owned(), &object, bytes).await?;
-        tracing::error!(?object, "intake.set_aside: hookgate did not write this object");
+        self.log
+            .store
+            .relocate(place.to_owned(), &object, bytes)
+            .await?;
+        tracing::error!(
+            ?object,
+            "intake.set_aside: hookgate did not write this object"
+        );
         Ok(())
     }
 
@@ -99,12 +125,23 @@ impl Keeper {
         self.tried.retain(|place, _| places.contains(place));
         let generation = self.settler.transfer.writer.routing_table().generation;
         let is_untried = |listed: &&Listed| {
-            self.tried.get(&listed.name).is_none_or(|tried| tried.is_some_and(|tried| tried != generation))
+            self.tried
+                .get(&listed.name)
+                .is_none_or(|tried| tried.is_some_and(|tried| tried != generation))
         };
-        let mut untried: Vec<_> =
-            aside.iter().filter(is_untried).filter_map(|listed| Some((retried(listed)?, listed))).collect();
+        let mut untried: Vec<_> = aside
+            .iter()
+            .filter(is_untried)
+            .filter_map(|listed| Some((retried(listed)?, listed)))
+            .collect();
         untried.sort_by_key(|((name, _), _)| *name);
-        for ((name, reason), Listed { name: place, size, .. }) in untried {
+        for (
+            (name, reason),
+            Listed {
+                name: place, size, ..
+            },
+        ) in untried
+        {
             if self.log.is_database_away() || !self.settler.transfer.writer.startup.is_complete() {
                 return Err(Halt::Database);
             }
@@ -120,7 +157,10 @@ impl Keeper {
                 if outcomes.contains(&EntryOutcome::NotNow) {
                     return Err(Halt::Database);
                 }
-                if outcomes.iter().any(|outcome| *outcome != EntryOutcome::Recorded) {
+                if outcomes
+                    .iter()
+                    .any(|outcome| *outcome != EntryOutcome::Recorded)
+                {
                     self.tried.insert(place.clone(), Some(generation));
                     continue;
                 }
@@ -128,7 +168,10 @@ impl Keeper {
                 self.settler.settle(vec![(name, entries)]).await.end?;
             }
             self.log.store.delete(std::slice::from_ref(place)).await?;
-            tracing::info!(object = place, "intake.taken_back: an object that was set aside is dealt with now");
+            tracing::info!(
+                object = place,
+                "intake.taken_back: an object that was set aside is dealt with now"
+            );
             // Count again.
             self.log.wake_keeper.notify_one();
         }
@@ -139,5 +182,7 @@ impl Keeper {
 /// The name of an object that was set aside and the reason, if another try can help.
 fn retried(listed: &Listed) -> Option<(Name, Reason)> {
     let (reason, name) = Reason::of_place(&listed.name)?;
-    Name::parse(name).filter(|_| !matches!(reason, Reason::Damaged | Reason::Foreign)).map(|name| (name, reason))
+    Name::parse(name)
+        .filter(|_| !matches!(reason, Reason::Damaged | Reason::Foreign))
+        .map(|name| (name, reason))
 }

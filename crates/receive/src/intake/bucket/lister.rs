@@ -54,7 +54,11 @@ pub(super) async fn run(log: Arc<BucketLog>, clock: Arc<DatabaseClock>) {
                 _ if log.is_listing_wanted() => began + IN_USE,
                 _ => began + IDLE,
             };
-            if tokio::time::timeout_at(next, log.wake_lister.notified()).await.is_err() || next <= Instant::now() {
+            if tokio::time::timeout_at(next, log.wake_lister.notified())
+                .await
+                .is_err()
+                || next <= Instant::now()
+            {
                 break;
             }
         }
@@ -65,7 +69,9 @@ async fn list(log: &BucketLog, began: (Instant, DateTime<Utc>)) -> Result<(), Fa
     log.learn(|known| known.sight.listing_begins(began.0));
     let (mut objects, mut foreign) = (BTreeMap::new(), Vec::new());
     let listing = log.store.list(WAITING, |listed| {
-        let Some(name) = within(WAITING, &listed.name) else { return };
+        let Some(name) = within(WAITING, &listed.name) else {
+            return;
+        };
         match Name::parse(name).filter(|_| listed.size <= LARGEST.max(2 * log.limit)) {
             Some(name) => {
                 if objects.is_empty() {

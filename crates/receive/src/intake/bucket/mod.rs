@@ -107,26 +107,47 @@ impl BucketSpool {
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, LogError> {
         let writer = Arc::clone(&transfer.writer);
-        let store = Store { bucket, keys: Arc::clone(&writer.data_keys) };
+        let store = Store {
+            bucket,
+            keys: Arc::clone(&writer.data_keys),
+        };
         let fault = match store.examine(EXAMINATION).await {
             Err(fault) if !fault.is_outage() => return Err(LogError(fault.into())),
             examined => examined.err(),
         };
         let log = Arc::new(BucketLog::new(store, settings.size));
         log.note_fault(fault.as_ref());
-        let appender = Appender::start(Arc::clone(&log), Arc::clone(&writer.clock), settings.timeout, tasks);
+        let appender = Appender::start(
+            Arc::clone(&log),
+            Arc::clone(&writer.clock),
+            settings.timeout,
+            tasks,
+        );
         let settler = || Settler::new(Arc::clone(&log), transfer.clone(), settings.batch);
         let end = CancellationToken::new();
         let mut spawn = |task: BoxFuture<'static, ()>| {
             let task = end.clone().run_until_cancelled_owned(task);
             tasks.spawn(async move { task.await.unwrap_or_default() });
         };
-        spawn(Box::pin(lister::run(Arc::clone(&log), Arc::clone(&writer.clock))));
+        spawn(Box::pin(lister::run(
+            Arc::clone(&log),
+            Arc::clone(&writer.clock),
+        )));
         spawn(Box::pin(sweeper::run(Arc::clone(&log))));
         spawn(Box::pin(examiner::run(Arc::clone(&log), fault.is_none())));
-        spawn(Box::pin(writer.startup.then(Drain::new(Arc::clone(&log), settler(), locks).run())));
+        spawn(Box::pin(
+            writer
+                .startup
+                .then(Drain::new(Arc::clone(&log), settler(), locks).run()),
+        ));
         spawn(Box::pin(Keeper::new(Arc::clone(&log), settler()).run()));
-        Ok(Self { log, appender, writer, settings, _end: end.drop_guard() })
+        Ok(Self {
+            log,
+            appender,
+            writer,
+            settings,
+            _end: end.drop_guard(),
+        })
     }
 
     /// Records a request, or appends it to the log if the database does not confirm it soon or earlier requests wait.
@@ -158,7 +179,11 @@ impl BucketSpool {
         let latest = (began + LATEST_CONFIRMATION).max(now + SHORTEST_CONFIRMATION);
         // If the direct write is given up, the bucket answers. Should it still commit, it needs the place of that copy.
         if way != Way::Bucket && !answer && !is_large {
-            arrival.answered_within(self.settings.timeout.min(due.min(latest) - began + order::MARGIN));
+            arrival.answered_within(
+                self.settings
+                    .timeout
+                    .min(due.min(latest) - began + order::MARGIN),
+            );
         }
         let kept = (!answer).then(|| (arrival.clone(), Arc::clone(&memory)));
         let mut direct = pin!(async {
@@ -168,8 +193,16 @@ impl BucketSpool {
             }
             recorder.record(arrival, memory).await
         });
-        let Some((arrival, memory)) = kept else { return direct.await };
-        let request = Request { arrival, memory, began, is_ordered: order, is_large };
+        let Some((arrival, memory)) = kept else {
+            return direct.await;
+        };
+        let request = Request {
+            arrival,
+            memory,
+            began,
+            is_ordered: order,
+            is_large,
+        };
         if way == Way::Bucket {
             return Box::pin(self.keep(request, direct, Direct::NotBegun)).await;
         }
@@ -200,15 +233,25 @@ impl BucketSpool {
         direct: impl Future<Output = AppendResult> + Unpin,
         state: Direct,
     ) -> AppendResult {
-        let Request { mut arrival, memory, began, is_ordered, is_large } = request;
+        let Request {
+            mut arrival,
+            memory,
+            began,
+            is_ordered,
+            is_large,
+        } = request;
         arrival.answered_at(self.writer.clock.reserve(arrival.events()) + order::MARGIN);
         let mut append = pin!(self.appender.append(arrival.to_plain_entry(), memory));
         let alone = match state {
-            Direct::NotBegun if !is_large => match timeout_at(began + LATEST_APPEND, &mut append).await {
-                // A bucket that is merely slow is no reason to pass the requests in it.
-                Err(_) if is_ordered && !self.log.was_mute_throughout(began) => Some((&mut append).await),
-                in_time => in_time.ok(),
-            },
+            Direct::NotBegun if !is_large => {
+                match timeout_at(began + LATEST_APPEND, &mut append).await {
+                    // A bucket that is merely slow is no reason to pass the requests in it.
+                    Err(_) if is_ordered && !self.log.was_mute_throughout(began) => {
+                        Some((&mut append).await)
+                    }
+                    in_time => in_time.ok(),
+                }
+            }
             Direct::NotBegun | Direct::Failed => Some((&mut append).await),
             Direct::Unconfirmed => None,
         };

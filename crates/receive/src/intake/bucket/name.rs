@@ -28,14 +28,22 @@ pub struct Name {
 
 impl Name {
     pub fn new(time: DateTime<Utc>, gateway: u64, counter: u32, entries: u16) -> Self {
-        Self { time: time.trunc_subsecs(6), gateway, counter, entries, part: None }
+        Self {
+            time: time.trunc_subsecs(6),
+            gateway,
+            counter,
+            entries,
+            part: None,
+        }
     }
 
     /// Returns `None` unless hookgate could have written exactly this text.
     pub fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split('-');
         let name = Self {
-            time: NaiveDateTime::parse_from_str(fields.next()?, TIME).ok()?.and_utc(),
+            time: NaiveDateTime::parse_from_str(fields.next()?, TIME)
+                .ok()?
+                .and_utc(),
             gateway: u64::from_str_radix(fields.next()?, 16).ok()?,
             counter: fields.next()?.parse().ok()?,
             entries: fields.next()?.parse().ok()?,
@@ -46,7 +54,15 @@ impl Name {
 
     /// The name of an object that holds only this object's entry number `index`.
     pub(crate) fn of_entry(self, index: u16) -> Self {
-        if self.entries == 1 { self } else { Self { entries: 1, part: Some(index), ..self } }
+        if self.entries == 1 {
+            self
+        } else {
+            Self {
+                entries: 1,
+                part: Some(index),
+                ..self
+            }
+        }
     }
 
     /// Where the object is while it waits for the database.
@@ -57,8 +73,18 @@ impl Name {
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { time, gateway, counter, entries, part } = self;
-        write!(f, "{}-{gateway:016x}-{counter:010}-{entries:03}", time.format(TIME))?;
+        let Self {
+            time,
+            gateway,
+            counter,
+            entries,
+            part,
+        } = self;
+        write!(
+            f,
+            "{}-{gateway:016x}-{counter:010}-{entries:03}",
+            time.format(TIME)
+        )?;
         part.map_or(Ok(()), |part| write!(f, "-{part:03}"))
     }
 }
@@ -79,7 +105,13 @@ pub enum Reason {
 }
 
 impl Reason {
-    const ALL: [Self; 5] = [Self::Refused, Self::Damaged, Self::UnknownKey, Self::UnknownFormat, Self::Foreign];
+    const ALL: [Self; 5] = [
+        Self::Refused,
+        Self::Damaged,
+        Self::UnknownKey,
+        Self::UnknownFormat,
+        Self::Foreign,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -99,7 +131,12 @@ impl Reason {
     /// The inverse of [`Reason::place`].
     pub(crate) fn of_place(place: &str) -> Option<(Self, &str)> {
         let (reason, name) = within(ASIDE, place)?.split_once('/')?;
-        Some((Self::ALL.into_iter().find(|known| known.as_str() == reason)?, name))
+        Some((
+            Self::ALL
+                .into_iter()
+                .find(|known| known.as_str() == reason)?,
+            name,
+        ))
     }
 }
 
@@ -113,22 +150,46 @@ mod tests {
     use super::*;
 
     fn name(micros: i64, gateway: u64, counter: u32) -> Name {
-        Name::new(DateTime::from_timestamp_micros(1_800_000_000_000_000 + micros).unwrap(), gateway, counter, 12)
+        Name::new(
+            DateTime::from_timestamp_micros(1_800_000_000_000_000 + micros).unwrap(),
+            gateway,
+            counter,
+            12,
+        )
     }
 
     #[test]
     fn names_sort_as_their_texts_do_and_are_read_back() {
         let whole = name(0, 0xff, 10);
-        let names = [name(0, 0xf, 99), name(0, 0xff, 9), whole.of_entry(2), whole.of_entry(10), whole, name(1, 0, 0)];
+        let names = [
+            name(0, 0xf, 99),
+            name(0, 0xff, 9),
+            whole.of_entry(2),
+            whole.of_entry(10),
+            whole,
+            name(1, 0, 0),
+        ];
         assert!(names.is_sorted() && names.map(|name| name.to_string()).is_sorted());
-        assert_eq!(names.map(|name| Name::parse(&name.to_string())), names.map(Some));
-        assert_eq!(whole.waiting(), "waiting/20270115T080000.000000Z-00000000000000ff-0000000010-012");
+        assert_eq!(
+            names.map(|name| Name::parse(&name.to_string())),
+            names.map(Some)
+        );
+        assert_eq!(
+            whole.waiting(),
+            "waiting/20270115T080000.000000Z-00000000000000ff-0000000010-012"
+        );
     }
 
     #[test]
     fn no_other_spelling_is_a_name() {
         let text = name(0, 0xff, 10).to_string();
-        for other in ["", "notes.txt", &text.to_uppercase(), &text.replace("-012", "-12"), &format!("{text}-001-1")] {
+        for other in [
+            "",
+            "notes.txt",
+            &text.to_uppercase(),
+            &text.replace("-012", "-12"),
+            &format!("{text}-001-1"),
+        ] {
             assert_eq!(Name::parse(other), None, "{other}");
         }
     }

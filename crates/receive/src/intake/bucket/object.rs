@@ -31,7 +31,9 @@ pub(crate) enum Unreadable {
     Damaged,
     #[error("{}", Unopened::KeyUnknown(*.0))]
     UnknownKey(KeyId),
-    #[error("it has format version {0}, which this release does not know: start a gateway of a newer release")]
+    #[error(
+        "it has format version {0}, which this release does not know: start a gateway of a newer release"
+    )]
     UnknownFormat(u8),
 }
 
@@ -47,8 +49,18 @@ impl Unreadable {
 
 /// Builds an object. Returns `None` if no sealing key is configured.
 pub(crate) fn seal(name: Name, entries: &[LogEntry], keys: &DataKeys) -> Option<Bytes> {
-    let mut plain = Vec::with_capacity(entries.iter().map(|entry| 24 + entry.source.len() + entry.bytes.len()).sum());
-    for LogEntry { source, received_at, bytes } in entries {
+    let mut plain = Vec::with_capacity(
+        entries
+            .iter()
+            .map(|entry| 24 + entry.source.len() + entry.bytes.len())
+            .sum(),
+    );
+    for LogEntry {
+        source,
+        received_at,
+        bytes,
+    } in entries
+    {
         plain.put_i64(received_at.timestamp_micros());
         for part in [source.as_bytes(), &bytes[..]] {
             plain.put_u64(part.len() as u64);
@@ -61,21 +73,35 @@ pub(crate) fn seal(name: Name, entries: &[LogEntry], keys: &DataKeys) -> Option<
 }
 
 /// Returns an object's entries, in the order in which they were received.
-pub(crate) fn open(name: Name, object: &[u8], keys: &DataKeys) -> Result<Vec<StoredEntry>, Unreadable> {
-    let (&version, rest) = object.strip_prefix(MAGIC).and_then(<[u8]>::split_first).ok_or(Unreadable::Damaged)?;
+pub(crate) fn open(
+    name: Name,
+    object: &[u8],
+    keys: &DataKeys,
+) -> Result<Vec<StoredEntry>, Unreadable> {
+    let (&version, rest) = object
+        .strip_prefix(MAGIC)
+        .and_then(<[u8]>::split_first)
+        .ok_or(Unreadable::Damaged)?;
     if version != VERSION {
         return Err(Unreadable::UnknownFormat(version));
     }
-    let (key, sealed) = rest.split_first_chunk::<{ size_of::<KeyId>() }>().ok_or(Unreadable::Damaged)?;
-    let plain = keys.open_on_disk(key, sealed, &bound_to(name)).map_err(|why| match why {
-        Unopened::KeyUnknown(key) => Unreadable::UnknownKey(key),
-        Unopened::Forgotten(_) | Unopened::Altered => Unreadable::Damaged,
-    })?;
+    let (key, sealed) = rest
+        .split_first_chunk::<{ size_of::<KeyId>() }>()
+        .ok_or(Unreadable::Damaged)?;
+    let plain = keys
+        .open_on_disk(key, sealed, &bound_to(name))
+        .map_err(|why| match why {
+            Unopened::KeyUnknown(key) => Unreadable::UnknownKey(key),
+            Unopened::Forgotten(_) | Unopened::Altered => Unreadable::Damaged,
+        })?;
     let mut rest = Bytes::from(plain);
     let mut entries = Vec::new();
     while !rest.is_empty() {
         let entry = entry(&mut rest).ok_or(Unreadable::Damaged)?;
-        entries.push(StoredEntry { position: Position(entries.len() as u64), entry });
+        entries.push(StoredEntry {
+            position: Position(entries.len() as u64),
+            entry,
+        });
     }
     Ok(entries)
 }
@@ -88,7 +114,11 @@ fn bound_to(name: Name) -> String {
 fn entry(rest: &mut Bytes) -> Option<LogEntry> {
     let received_at = DateTime::from_timestamp_micros(rest.try_get_i64().ok()?)?;
     let source = std::str::from_utf8(&part(rest)?).ok()?.into();
-    Some(LogEntry { source, received_at, bytes: part(rest)? })
+    Some(LogEntry {
+        source,
+        received_at,
+        bytes: part(rest)?,
+    })
 }
 
 fn part(rest: &mut Bytes) -> Option<Bytes> {
@@ -107,7 +137,10 @@ mod tests {
 
     fn keys(newest: u8, older: &[u8]) -> DataKeys {
         let key = |byte: &u8| SealingKey::parse(&BASE64_STANDARD.encode([*byte; 32])).unwrap();
-        DataKeys::new(SealingKeys::new(Some(key(&newest)), older.iter().map(key).collect()), false)
+        DataKeys::new(
+            SealingKeys::new(Some(key(&newest)), older.iter().map(key).collect()),
+            false,
+        )
     }
 
     fn name(counter: u32) -> Name {
@@ -126,10 +159,27 @@ mod tests {
     #[test]
     fn an_object_opens_under_its_own_name_with_its_own_key() {
         let opened = open(name(0), &object(), &keys(2, &[1])).unwrap();
-        assert_eq!(opened.iter().map(|kept| &kept.entry.bytes).collect::<Vec<_>>(), ["private", ""]);
-        assert!(!String::from_utf8_lossy(&object()).contains("private"), "also if payloads are not sealed");
-        assert_eq!(open(name(1), &object(), &keys(1, &[])).unwrap_err(), Unreadable::Damaged);
-        assert_eq!(open(name(0), &object(), &keys(2, &[])).unwrap_err().reason(), Reason::UnknownKey);
+        assert_eq!(
+            opened
+                .iter()
+                .map(|kept| &kept.entry.bytes)
+                .collect::<Vec<_>>(),
+            ["private", ""]
+        );
+        assert!(
+            !String::from_utf8_lossy(&object()).contains("private"),
+            "also if payloads are not sealed"
+        );
+        assert_eq!(
+            open(name(1), &object(), &keys(1, &[])).unwrap_err(),
+            Unreadable::Damaged
+        );
+        assert_eq!(
+            open(name(0), &object(), &keys(2, &[]))
+                .unwrap_err()
+                .reason(),
+            Reason::UnknownKey
+        );
     }
 
     /// A gateway wrote this sample. Never replace it: a new format gets a sample of its own.
@@ -138,10 +188,23 @@ mod tests {
         let name = Name::parse("20261226T174140.363010Z-7209e70ffaa3958f-0000000001-001").unwrap();
         let entries = open(name, include_bytes!("samples/format-1.bin"), &keys(0, &[])).unwrap();
         let arrival = Arrival::from_log(&entries[0], None, &DataKeys::default()).unwrap();
-        assert_eq!((entries.len(), arrival.events(), arrival.received_at.date_naive()), (1, 1, name.time.date_naive()));
-        assert_eq!((&*arrival.source, &*arrival.method, &*arrival.target), ("stripe", "POST", "/in/stripe"));
+        assert_eq!(
+            (
+                entries.len(),
+                arrival.events(),
+                arrival.received_at.date_naive()
+            ),
+            (1, 1, name.time.date_naive())
+        );
+        assert_eq!(
+            (&*arrival.source, &*arrival.method, &*arrival.target),
+            ("stripe", "POST", "/in/stripe")
+        );
         assert!(String::from_utf8_lossy(&arrival.headers).contains("stripe-signature"));
-        assert_eq!(serde_json::from_slice::<serde_json::Value>(&arrival.body).unwrap()["id"], "evt_in_1_1");
+        assert_eq!(
+            serde_json::from_slice::<serde_json::Value>(&arrival.body).unwrap()["id"],
+            "evt_in_1_1"
+        );
     }
 
     #[test]
@@ -155,8 +218,16 @@ mod tests {
                 16..24 => Reason::UnknownKey,
                 _ => Reason::Damaged,
             };
-            assert_eq!(open(name(0), &altered, &keys).unwrap_err().reason(), expected, "byte {at}");
-            assert_eq!(open(name(0), &object[..at], &keys).unwrap_err(), Unreadable::Damaged, "{at} bytes");
+            assert_eq!(
+                open(name(0), &altered, &keys).unwrap_err().reason(),
+                expected,
+                "byte {at}"
+            );
+            assert_eq!(
+                open(name(0), &object[..at], &keys).unwrap_err(),
+                Unreadable::Damaged,
+                "{at} bytes"
+            );
         }
     }
 }

@@ -83,12 +83,18 @@ impl View {
             return Ok(Way::Unchecked);
         }
         let is_draining = self.progress.is_some_and(|at| at + LONGEST_CHECK > began);
-        let within_reach = self.cleared.filter(|_| is_draining).map(|listing| listing + MARGIN + LONGEST_CHECK);
+        let within_reach = self
+            .cleared
+            .filter(|_| is_draining)
+            .map(|listing| listing + MARGIN + LONGEST_CHECK);
         let limit = within_reach.unwrap_or(began).max(began + CHECK);
         if limit <= now {
             return Ok(Way::Bucket);
         }
-        Err(self.mute_from.filter(|from| *from > now).map_or(limit, |from| from.min(limit)))
+        Err(self
+            .mute_from
+            .filter(|from| *from > now)
+            .map_or(limit, |from| from.min(limit)))
     }
 }
 
@@ -126,7 +132,13 @@ impl Default for Sight {
 impl Sight {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            view: View { cleared: None, mute_from: None, calm_from: Some(now), refuses_objects: false, progress: None },
+            view: View {
+                cleared: None,
+                mute_from: None,
+                calm_from: Some(now),
+                refuses_objects: false,
+                progress: None,
+            },
             present: BTreeMap::new(),
             unlisted: Vec::new(),
             recorded: BTreeSet::new(),
@@ -162,17 +174,26 @@ impl Sight {
         objects: BTreeMap<Name, u64>,
     ) -> Vec<Name> {
         self.due_before = began_at;
-        let earlier = self.listing.replace((began, objects.keys().next_back().copied()));
+        let earlier = self
+            .listing
+            .replace((began, objects.keys().next_back().copied()));
         self.due_through = earlier.and_then(|(_, last)| last);
         self.recorded.retain(|name| objects.contains_key(name));
-        self.unlisted.retain(|(name, _, stored)| *stored >= began && !objects.contains_key(name));
+        self.unlisted
+            .retain(|(name, _, stored)| *stored >= began && !objects.contains_key(name));
         self.view.mute_from = None;
         let is_empty = objects.is_empty() && self.unlisted.is_empty();
         self.view.calm_from = is_empty.then(|| self.view.calm_from.unwrap_or(now + AFTERMATH));
-        let waiting = objects.into_iter().filter(|(name, _)| !self.recorded.contains(name)).map(|(name, size)| {
-            let new = Present { size, absent_from: earlier.map(|(began, _)| began) };
-            (name, self.present.get(&name).copied().unwrap_or(new))
-        });
+        let waiting = objects
+            .into_iter()
+            .filter(|(name, _)| !self.recorded.contains(name))
+            .map(|(name, size)| {
+                let new = Present {
+                    size,
+                    absent_from: earlier.map(|(began, _)| began),
+                };
+                (name, self.present.get(&name).copied().unwrap_or(new))
+            });
         self.present = waiting.collect();
         self.note_cleared();
         self.recorded.iter().copied().collect()
@@ -219,16 +240,20 @@ impl Sight {
     /// once any object at or after B's place was listed, A's object exists, and the next listing shows it. So does a
     /// listing that began after B's object was named, because A's existed *L* before that.
     pub(super) fn due(&self) -> impl Iterator<Item = (Name, u64)> {
-        self.listed_objects().take_while(|(name, _)| name.time < self.due_before || Some(*name) <= self.due_through)
+        self.listed_objects()
+            .take_while(|(name, _)| name.time < self.due_before || Some(*name) <= self.due_through)
     }
 
     fn listed_objects(&self) -> impl Iterator<Item = (Name, u64)> {
-        self.present.iter().map(|(name, object)| (*name, object.size))
+        self.present
+            .iter()
+            .map(|(name, object)| (*name, object.size))
     }
 
     /// All objects that are known to wait, with their sizes.
     pub(super) fn waiting(&self) -> impl Iterator<Item = (Name, u64)> {
-        self.listed_objects().chain(self.unlisted.iter().map(|(name, size, _)| (*name, *size)))
+        self.listed_objects()
+            .chain(self.unlisted.iter().map(|(name, size, _)| (*name, *size)))
     }
 
     /// The number of objects that are known to wait.
@@ -266,7 +291,10 @@ mod tests {
         assert_eq!(sight.view().way(at(300), at(1300)), Ok(Way::Bucket));
         sight.recorded(&[name(1)], at(600));
         assert_eq!(sight.view().way(at(499), at(600)), Ok(Way::Direct));
-        assert!(sight.view().way(at(500), at(600)).is_err(), "the cleared listing is too old for this one");
+        assert!(
+            sight.view().way(at(500), at(600)).is_err(),
+            "the cleared listing is too old for this one"
+        );
     }
 
     #[test]
@@ -276,10 +304,18 @@ mod tests {
         sight.listed((at(700), EPOCH), at(1400), objects(&[1, 2]));
         sight.recorded(&[name(1)], at(1400));
         assert_eq!(sight.view().way(at(600), at(1400)), Err(at(2500)));
-        assert_eq!(sight.view().way(at(2000), at(2000)), Err(at(3000)), "too far behind for this one");
+        assert_eq!(
+            sight.view().way(at(2000), at(2000)),
+            Err(at(3000)),
+            "too far behind for this one"
+        );
         sight.recorded(&[name(2)], at(2100));
         sight.listed((at(9000), EPOCH), at(9010), objects(&[]));
-        assert_eq!(sight.view().way(at(9600), at(9600)), Err(at(10_600)), "the database may be away");
+        assert_eq!(
+            sight.view().way(at(9600), at(9600)),
+            Err(at(10_600)),
+            "the database may be away"
+        );
     }
 
     #[test]
@@ -298,7 +334,11 @@ mod tests {
         let (mut sight, at) = sight();
         sight.listing_begins(at(0));
         sight.listing_shows_objects();
-        assert_eq!(sight.view().way(at(2000), at(3000)), Ok(Way::Bucket), "a long listing");
+        assert_eq!(
+            sight.view().way(at(2000), at(3000)),
+            Ok(Way::Bucket),
+            "a long listing"
+        );
         sight.listing_failed(at(3000));
         assert_eq!(sight.view().way(at(3000), at(4000)), Ok(Way::Bucket));
         sight.set_refuses_objects(true);
@@ -310,7 +350,13 @@ mod tests {
         let (mut sight, at) = sight();
         sight.listed((at(0), EPOCH), at(10), objects(&[1]));
         sight.recorded(&[name(1)], at(20));
-        assert_eq!(sight.listed((at(100), EPOCH), at(110), objects(&[1])), [name(1)]);
-        assert_eq!((sight.due().count(), sight.view().way(at(550), at(550))), (0, Ok(Way::Direct)));
+        assert_eq!(
+            sight.listed((at(100), EPOCH), at(110), objects(&[1])),
+            [name(1)]
+        );
+        assert_eq!(
+            (sight.due().count(), sight.view().way(at(550), at(550))),
+            (0, Ok(Way::Direct))
+        );
     }
 }

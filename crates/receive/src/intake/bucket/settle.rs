@@ -45,15 +45,27 @@ pub(super) struct Settler {
 
 impl Settler {
     pub(super) fn new(log: Arc<BucketLog>, transfer: Transfer, batch: (usize, usize)) -> Self {
-        Self { log, transfer, limit: TransferLimit::new(batch), halted_at: None }
+        Self {
+            log,
+            transfer,
+            limit: TransferLimit::new(batch),
+            halted_at: None,
+        }
     }
 
     /// Settles the objects' entries in order, until one can't be settled now.
     pub(super) async fn settle(&mut self, objects: Vec<(Name, Vec<StoredEntry>)>) -> Settled {
-        let mut settled = Settled { objects: Vec::new(), set_aside: Vec::new(), end: Ok(()) };
+        let mut settled = Settled {
+            objects: Vec::new(),
+            set_aside: Vec::new(),
+            end: Ok(()),
+        };
         let (mut homes, mut entries) = (Vec::new(), Vec::new());
         for (name, mut of_object) in objects {
-            let first = self.halted_at.filter(|(at, _)| *at == name).map_or(0, |(_, first)| first);
+            let first = self
+                .halted_at
+                .filter(|(at, _)| *at == name)
+                .map_or(0, |(_, first)| first);
             of_object.retain(|kept| kept.position.0 >= first);
             settled.objects.push(name);
             homes.resize(homes.len() + of_object.len(), name);
@@ -61,7 +73,10 @@ impl Settler {
         }
         let mut done = 0;
         while done < entries.len() && settled.end.is_ok() {
-            let count = fitting(entries[done..].iter().map(StoredEntry::entry), self.limit.now());
+            let count = fitting(
+                entries[done..].iter().map(StoredEntry::entry),
+                self.limit.now(),
+            );
             let before = done;
             for outcome in self.transfer.write(&entries[done..done + count]).await {
                 settled.end = match outcome {
@@ -71,7 +86,8 @@ impl Settler {
                     }
                     EntryOutcome::Never(why) => {
                         let name = self.set_aside(homes[done], &entries[done], &why).await;
-                        name.map(|name| settled.set_aside.push(name)).map_err(Halt::Bucket)
+                        name.map(|name| settled.set_aside.push(name))
+                            .map_err(Halt::Bucket)
                     }
                     EntryOutcome::NotNow => Err(Halt::Database),
                 };
@@ -93,8 +109,18 @@ impl Settler {
         let name = home.of_entry(kept.position.0 as u16);
         let store = &self.log.store;
         let object = Reason::Refused.place(name);
-        store.put(&object, store.seal(name, vec![kept.entry.clone()]).await?, CALL).await?;
-        let LogEntry { source, received_at, .. } = &kept.entry;
+        store
+            .put(
+                &object,
+                store.seal(name, vec![kept.entry.clone()]).await?,
+                CALL,
+            )
+            .await?;
+        let LogEntry {
+            source,
+            received_at,
+            ..
+        } = &kept.entry;
         tracing::error!(
             %source, %received_at, why, object,
             "intake.set_aside: an entry can't be recorded; it is retried at the next start"

@@ -51,7 +51,9 @@ struct Gateway {
 
 impl Gateway {
     fn is_cut_off(&self) -> bool {
-        self.cut_off.iter().any(|(from, to)| (*from..*to).contains(&Instant::now()))
+        self.cut_off
+            .iter()
+            .any(|(from, to)| (*from..*to).contains(&Instant::now()))
     }
 }
 
@@ -109,10 +111,15 @@ impl World {
     }
 
     fn with_slow_bucket(seed: u64, call: Duration) -> Self {
-        let mut world = Self { slow: Some(call), ..Self::new(seed, None) };
+        let mut world = Self {
+            slow: Some(call),
+            ..Self::new(seed, None)
+        };
         for gateway in &mut world.gateways {
-            (gateway.ahead, gateway.cut_off) =
-                (gateway.ahead / 50, vec![(world.zero + OUTAGE.0, world.zero + OUTAGE.1)]);
+            (gateway.ahead, gateway.cut_off) = (
+                gateway.ahead / 50,
+                vec![(world.zero + OUTAGE.0, world.zero + OUTAGE.1)],
+            );
         }
         world
     }
@@ -168,7 +175,9 @@ impl World {
                 _ if gateway.is_cut_off() => break Way::Bucket,
                 _ if self.skipped == Some(Rule::Check) => break Way::Direct,
                 Ok(way) => break way,
-                Err(again) => sleep_until(again.min(Instant::now() + Duration::from_millis(100))).await,
+                Err(again) => {
+                    sleep_until(again.min(Instant::now() + Duration::from_millis(100))).await
+                }
             }
         };
         if way == Way::Unchecked {
@@ -177,10 +186,20 @@ impl World {
         if way != Way::Bucket && self.record(gateway, &[event]).await {
             return Some(way);
         }
-        self.last_spooled.set(self.last_spooled.get().max(began - self.zero));
-        let name = Name::new(self.time(gateway), number, self.counter.replace(self.counter.get() + 1), 1);
+        self.last_spooled
+            .set(self.last_spooled.get().max(began - self.zero));
+        let name = Name::new(
+            self.time(gateway),
+            number,
+            self.counter.replace(self.counter.get() + 1),
+            1,
+        );
         if self.is_faulty(30) {
-            self.late.borrow_mut().push((Instant::now() + Duration::from_millis(self.below(4000)), name, event));
+            self.late.borrow_mut().push((
+                Instant::now() + Duration::from_millis(self.below(4000)),
+                name,
+                event,
+            ));
             return None;
         }
         self.travel().await;
@@ -216,18 +235,36 @@ impl World {
             let both = (began, self.time(gateway));
             gateway.sight.borrow_mut().listing_begins(began);
             self.half_a_call().await;
-            for (_, name, event) in self.late.borrow_mut().extract_if(.., |(at, ..)| *at <= began) {
+            for (_, name, event) in self
+                .late
+                .borrow_mut()
+                .extract_if(.., |(at, ..)| *at <= began)
+            {
                 self.bucket.borrow_mut().insert(name, event);
             }
             loop {
-                let after = objects.keys().next_back().copied().map_or(Bound::Unbounded, Bound::Excluded);
-                let most = if self.slow.is_some() { usize::MAX } else { PAGE };
-                let page: Vec<Name> =
-                    self.bucket.borrow().range((after, Bound::Unbounded)).map(|(name, _)| *name).take(most).collect();
+                let after = objects
+                    .keys()
+                    .next_back()
+                    .copied()
+                    .map_or(Bound::Unbounded, Bound::Excluded);
+                let most = if self.slow.is_some() {
+                    usize::MAX
+                } else {
+                    PAGE
+                };
+                let page: Vec<Name> = self
+                    .bucket
+                    .borrow()
+                    .range((after, Bound::Unbounded))
+                    .map(|(name, _)| *name)
+                    .take(most)
+                    .collect();
                 self.travel().await;
                 objects.extend(page.iter().map(|name| (*name, 1)));
                 // A page that is not the last may be short too.
-                if self.slow.is_some() || page.is_empty() || page.len() < PAGE && self.below(3) == 0 {
+                if self.slow.is_some() || page.is_empty() || page.len() < PAGE && self.below(3) == 0
+                {
                     break;
                 }
                 gateway.sight.borrow_mut().listing_shows_objects();
@@ -235,10 +272,18 @@ impl World {
             self.half_a_call().await;
             if self.skipped == Some(Rule::ListAgain) {
                 // One listing counts as two.
-                gateway.sight.borrow_mut().listed(both, Instant::now(), objects.clone());
+                gateway
+                    .sight
+                    .borrow_mut()
+                    .listed(both, Instant::now(), objects.clone());
             }
-            let leftovers = gateway.sight.borrow_mut().listed(both, Instant::now(), objects);
-            self.bucket.borrow_mut().retain(|name, _| !leftovers.contains(name));
+            let leftovers = gateway
+                .sight
+                .borrow_mut()
+                .listed(both, Instant::now(), objects);
+            self.bucket
+                .borrow_mut()
+                .retain(|name, _| !leftovers.contains(name));
             gateway.has_listed.notify_one();
             sleep_until(began + MARGIN / 2).await;
         }
@@ -253,12 +298,17 @@ impl World {
             }
             self.travel().await;
             self.half_a_call().await;
-            let events: Vec<Event> = due.iter().filter_map(|name| self.bucket.borrow().get(name).copied()).collect();
+            let events: Vec<Event> = due
+                .iter()
+                .filter_map(|name| self.bucket.borrow().get(name).copied())
+                .collect();
             self.half_a_call().await;
             if self.record(gateway, &events).await {
                 gateway.sight.borrow_mut().recorded(&due, Instant::now());
                 self.travel().await;
-                self.bucket.borrow_mut().retain(|name, _| !due.contains(name));
+                self.bucket
+                    .borrow_mut()
+                    .retain(|name, _| !due.contains(name));
             }
         }
     }
@@ -266,14 +316,27 @@ impl World {
     /// Runs the history. Checks that nothing is lost and that direct writes resume, and returns an event that was
     /// recorded ahead of an earlier one, if there is any.
     async fn overtaker(&self) -> Option<Event> {
-        let tasks =
-            join_all(self.gateways.iter().map(async |gateway| tokio::join!(self.list(gateway), self.drain(gateway))));
+        let tasks = join_all(
+            self.gateways
+                .iter()
+                .map(async |gateway| tokio::join!(self.list(gateway), self.drain(gateway))),
+        );
         let senders = std::pin::pin!(async {
             let keys = if self.slow.is_some() { BUSY_KEYS } else { KEYS };
-            for (key, (sent, last)) in join_all((0..keys).map(|key| self.send(key))).await.into_iter().enumerate() {
+            for (key, (sent, last)) in join_all((0..keys).map(|key| self.send(key)))
+                .await
+                .into_iter()
+                .enumerate()
+            {
                 let is_mute = last == Way::Unchecked && self.slow > Some(MARGIN);
-                assert!(last == Way::Direct || is_mute, "direct writes resume under traffic");
-                assert!((0..sent).all(|n| self.database.borrow().contains(&(key, n))), "nothing is lost");
+                assert!(
+                    last == Way::Direct || is_mute,
+                    "direct writes resume under traffic"
+                );
+                assert!(
+                    (0..sent).all(|n| self.database.borrow().contains(&(key, n))),
+                    "nothing is lost"
+                );
             }
         });
         select(tasks, senders).await;
@@ -295,7 +358,10 @@ async fn with_all_three_rules_nothing_is_lost_or_overtaken() {
         objects += world.counter.get() as usize;
         unchecked += world.unchecked.borrow().len();
     }
-    assert!(objects > 10 * HISTORIES as usize && objects > unchecked, "{objects} objects, {unchecked} unchecked");
+    assert!(
+        objects > 10 * HISTORIES as usize && objects > unchecked,
+        "{objects} objects, {unchecked} unchecked"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -317,7 +383,11 @@ async fn a_slow_bucket_gives_the_traffic_back_within_three_seconds_and_in_order(
     for call in [0, 50, 120, 250, 350, 450, 700].map(Duration::from_millis) {
         for seed in 0..3 {
             let world = World::with_slow_bucket(seed, call);
-            assert_eq!(world.overtaker().await, None, "{call:?} a call, seed {seed}");
+            assert_eq!(
+                world.overtaker().await,
+                None,
+                "{call:?} a call, seed {seed}"
+            );
             let late = world.last_spooled.get().saturating_sub(OUTAGE.1);
             assert!(
                 world.counter.get() > 100 && late < Duration::from_secs(3),

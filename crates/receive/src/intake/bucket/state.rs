@@ -107,11 +107,16 @@ impl BucketLog {
         match (known.since, known.sight.count()) {
             (None, 1..) => {
                 known.since = Some(Instant::now());
-                tracing::warn!("intake.began: the intake log in the bucket holds requests that wait for the database");
+                tracing::warn!(
+                    "intake.began: the intake log in the bucket holds requests that wait for the database"
+                );
             }
             (Some(since), 0) => {
                 known.since = None;
-                tracing::info!(seconds = since.elapsed().as_secs(), "intake.empty: the intake log is empty again");
+                tracing::info!(
+                    seconds = since.elapsed().as_secs(),
+                    "intake.empty: the intake log is empty again"
+                );
             }
             _ => {}
         }
@@ -194,7 +199,9 @@ impl BucketLog {
                 tracing::error!(%error, "intake.append_failed: requests that the database can't store get 503");
                 self.wake_examiner.notify_one();
             }
-            (Some(_), None) => tracing::info!("intake.appends_again: the bucket takes requests again"),
+            (Some(_), None) => {
+                tracing::info!("intake.appends_again: the bucket takes requests again")
+            }
             _ => {}
         }
     }
@@ -219,9 +226,14 @@ impl BucketLog {
     /// Why the bucket fails in any way, if that is known.
     pub(in crate::intake) fn fault(&self) -> Option<String> {
         self.look(|known| {
-            [&known.append_fault, &known.unfit, &known.read_fault, &known.delete_fault]
-                .into_iter()
-                .find_map(Clone::clone)
+            [
+                &known.append_fault,
+                &known.unfit,
+                &known.read_fault,
+                &known.delete_fault,
+            ]
+            .into_iter()
+            .find_map(Clone::clone)
         })
     }
 
@@ -235,10 +247,19 @@ impl BucketLog {
     pub(in crate::intake) fn status(&self) -> LogStatus {
         self.look(|known| LogStatus {
             database_away: self.is_database_away(),
-            deliveries: known.sight.waiting().map(|(name, _)| u64::from(name.entries)).sum(),
+            deliveries: known
+                .sight
+                .waiting()
+                .map(|(name, _)| u64::from(name.entries))
+                .sum(),
             bytes: known.bytes,
             limit: self.limit,
-            oldest: known.sight.waiting().map(|(name, _)| name.time).min().map(Stamp),
+            oldest: known
+                .sight
+                .waiting()
+                .map(|(name, _)| name.time)
+                .min()
+                .map(Stamp),
             set_aside: known.set_aside,
             sources: std::collections::BTreeMap::new(),
         })

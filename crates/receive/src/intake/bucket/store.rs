@@ -63,9 +63,14 @@ impl Store {
     }
 
     /// Passes each object of a folder to `seen`. The time limit applies to each page.
-    pub(super) async fn list(&self, folder: &str, mut seen: impl FnMut(Listed)) -> Result<(), Fault> {
+    pub(super) async fn list(
+        &self,
+        folder: &str,
+        mut seen: impl FnMut(Listed),
+    ) -> Result<(), Fault> {
         let mut listing = self.bucket.list(folder, None);
-        while let Some(listed) = within(CALL, 0, async { listing.next().await.transpose() }).await? {
+        while let Some(listed) = within(CALL, 0, async { listing.next().await.transpose() }).await?
+        {
             seen(listed);
         }
         Ok(())
@@ -73,11 +78,18 @@ impl Store {
 
     pub(super) async fn seal(&self, name: Name, entries: Vec<LogEntry>) -> Result<Bytes, Fault> {
         let keys = Arc::clone(&self.keys);
-        computed(move || object::seal(name, &entries, &keys)).await?.ok_or(Fault::Unsealed)
+        computed(move || object::seal(name, &entries, &keys))
+            .await?
+            .ok_or(Fault::Unsealed)
     }
 
     /// After an error the object may still appear.
-    pub(super) async fn put(&self, place: &str, bytes: Bytes, limit: Duration) -> Result<(), Fault> {
+    pub(super) async fn put(
+        &self,
+        place: &str,
+        bytes: Bytes,
+        limit: Duration,
+    ) -> Result<(), Fault> {
         within(limit, bytes.len() as u64, self.bucket.put(place, bytes)).await
     }
 
@@ -86,8 +98,15 @@ impl Store {
     }
 
     /// Reads and opens the object `name`, which is at `place`.
-    pub(super) async fn fetch(&self, place: String, name: Name, size: u64) -> Result<Fetched, Fault> {
-        let Some(bytes) = self.get(&place, size).await? else { return Ok(Fetched::Gone) };
+    pub(super) async fn fetch(
+        &self,
+        place: String,
+        name: Name,
+        size: u64,
+    ) -> Result<Fetched, Fault> {
+        let Some(bytes) = self.get(&place, size).await? else {
+            return Ok(Fetched::Gone);
+        };
         let keys = Arc::clone(&self.keys);
         computed(move || match object::open(name, &bytes, &keys) {
             Ok(entries) => Fetched::Entries(entries),
@@ -97,7 +116,11 @@ impl Store {
     }
 
     pub(super) async fn delete(&self, places: &[String]) -> Result<(), Fault> {
-        if places.is_empty() { Ok(()) } else { within(CALL, 0, self.bucket.delete(places)).await }
+        if places.is_empty() {
+            Ok(())
+        } else {
+            within(CALL, 0, self.bucket.delete(places)).await
+        }
     }
 
     /// Moves an object whose content is `bytes`. It is deleted only once its copy is stored.
@@ -107,12 +130,22 @@ impl Store {
     }
 }
 
-async fn within<T>(limit: Duration, size: u64, call: impl Future<Output = Result<T, BucketError>>) -> Result<T, Fault> {
+async fn within<T>(
+    limit: Duration,
+    size: u64,
+    call: impl Future<Output = Result<T, BucketError>>,
+) -> Result<T, Fault> {
     let limit = limit + Duration::from_secs(size / BYTES_A_SECOND);
-    Ok(tokio::time::timeout(limit, call).await.map_err(|_| Fault::Silent)??)
+    Ok(tokio::time::timeout(limit, call)
+        .await
+        .map_err(|_| Fault::Silent)??)
 }
 
 /// Runs the cipher on a thread of its own, so that a large body holds up no other request.
-async fn computed<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Fault> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| Fault::Stopping)
+async fn computed<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Fault> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|_| Fault::Stopping)
 }

@@ -43,8 +43,17 @@ impl Leftovers {
     }
 
     fn next(&self, do_others_wait: bool, now: Instant) -> Vec<Name> {
-        let most = if do_others_wait && self.0.len() < PAGE / 2 { SPARING } else { AT_ONCE };
-        self.0.iter().filter(|(_, from)| **from <= now).map(|(name, _)| *name).take(most).collect()
+        let most = if do_others_wait && self.0.len() < PAGE / 2 {
+            SPARING
+        } else {
+            AT_ONCE
+        };
+        self.0
+            .iter()
+            .filter(|(_, from)| **from <= now)
+            .map(|(name, _)| *name)
+            .take(most)
+            .collect()
     }
 }
 
@@ -53,7 +62,12 @@ pub(super) async fn run(log: Arc<BucketLog>) {
     let mut is_failing = false;
     loop {
         let (names, is_clean) = log.look(|known| {
-            (known.leftovers.next(known.sight.count() > 0, Instant::now()), known.leftovers.0.is_empty())
+            (
+                known
+                    .leftovers
+                    .next(known.sight.count() > 0, Instant::now()),
+                known.leftovers.0.is_empty(),
+            )
         });
         if is_clean && std::mem::take(&mut is_failing) {
             log.learn(|known| known.delete_fault = None);
@@ -66,17 +80,24 @@ pub(super) async fn run(log: Arc<BucketLog>) {
             continue;
         }
         let places: Vec<_> = names.iter().map(|name| name.waiting()).collect();
-        let deletes: Vec<_> = places.chunks(1).map(|place| log.store.delete(place)).collect();
+        let deletes: Vec<_> = places
+            .chunks(1)
+            .map(|place| log.store.delete(place))
+            .collect();
         let outcomes = join_all(deletes).await;
         let fault = outcomes.iter().find_map(|outcome| outcome.as_ref().err());
         log.learn(|known| {
             for (name, outcome) in names.iter().zip(&outcomes) {
                 match outcome {
                     Ok(()) => drop(known.leftovers.0.remove(name)),
-                    Err(_) => known.leftovers.delete_from(&[*name], Instant::now() + LATER),
+                    Err(_) => known
+                        .leftovers
+                        .delete_from(&[*name], Instant::now() + LATER),
                 }
             }
-            known.delete_fault = fault.filter(|fault| !fault.is_outage()).map(ToString::to_string);
+            known.delete_fault = fault
+                .filter(|fault| !fault.is_outage())
+                .map(ToString::to_string);
         });
         if let Some(error) = fault.filter(|_| !is_failing) {
             tracing::warn!(%error, "intake.forget_failed: recorded deliveries stay in the intake log for now");

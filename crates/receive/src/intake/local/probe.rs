@@ -14,10 +14,19 @@ impl Store {
     pub(super) fn probe(&mut self) -> Result<(), String> {
         let folder = self.folder.display().to_string();
         // An open file takes writes even after it was deleted, but the next start would not find them.
-        if self.database.is_some() && self.folder.join(FILE).try_exists().is_ok_and(|exists| !exists) {
-            return Err(format!("{folder}: its file {FILE} was deleted; restart the gateway"));
+        if self.database.is_some()
+            && self
+                .folder
+                .join(FILE)
+                .try_exists()
+                .is_ok_and(|exists| !exists)
+        {
+            return Err(format!(
+                "{folder}: its file {FILE} was deleted; restart the gateway"
+            ));
         }
-        self.try_folder().map_err(|why| format!("{folder}: {why}"))?;
+        self.try_folder()
+            .map_err(|why| format!("{folder}: {why}"))?;
         self.append(&[]).map_err(|why| {
             self.database = None;
             format!("{folder}: {why}")
@@ -27,8 +36,8 @@ impl Store {
     /// The log's file may have free pages, so a commit does not show that it can grow.
     fn try_folder(&self) -> io::Result<()> {
         let path = self.folder.join(PROBE);
-        let written =
-            File::create(&path).and_then(|mut file| file.write_all(&[1; 4096]).and_then(|()| file.sync_data()));
+        let written = File::create(&path)
+            .and_then(|mut file| file.write_all(&[1; 4096]).and_then(|()| file.sync_data()));
         written.and(fs::remove_file(path))?;
         // Some file systems report no size at all.
         match rustix::fs::statvfs(&self.folder) {

@@ -9,7 +9,11 @@ fn open(folder: &Path) -> Local {
 }
 
 fn entry() -> LogEntry {
-    LogEntry { source: "github".into(), received_at: DateTime::default(), bytes: Bytes::from_static(b"{}") }
+    LogEntry {
+        source: "github".into(),
+        received_at: DateTime::default(),
+        bytes: Bytes::from_static(b"{}"),
+    }
 }
 
 /// A delete may succeed although it reports a failure. The reader then continues after the position of the deleted
@@ -19,7 +23,13 @@ async fn what_comes_after_all_was_forgotten_stands_behind_it() {
     let folder = tempfile::tempdir().unwrap();
     let log = open(folder.path());
     log.append(vec![entry(), entry()]).await.unwrap();
-    let last = log.read(None, (10, 1000)).await.unwrap().pop().unwrap().position;
+    let last = log
+        .read(None, (10, 1000))
+        .await
+        .unwrap()
+        .pop()
+        .unwrap()
+        .position;
     log.forget(last, Vec::new()).await.unwrap();
     log.append(vec![entry()]).await.unwrap();
     assert_eq!(log.read(Some(last), (10, 1000)).await.unwrap().len(), 1);
@@ -30,9 +40,18 @@ async fn what_comes_after_all_was_forgotten_stands_behind_it() {
 #[tokio::test]
 async fn what_comes_between_two_tries_to_forget_is_not_forgotten() {
     let folder = tempfile::tempdir().unwrap();
-    open(folder.path()).append(vec![entry(), entry()]).await.unwrap();
+    open(folder.path())
+        .append(vec![entry(), entry()])
+        .await
+        .unwrap();
     let log = open(folder.path());
-    let last = log.read(None, (10, 1000)).await.unwrap().pop().unwrap().position;
+    let last = log
+        .read(None, (10, 1000))
+        .await
+        .unwrap()
+        .pop()
+        .unwrap()
+        .position;
     fs::remove_dir_all(folder.path()).unwrap();
     log.store.lock().unwrap().database = None;
     log.forget(last, Vec::new()).await.unwrap_err();
@@ -62,6 +81,9 @@ fn in_a_folder_that_is_open_to_all_the_file_is_not() {
     let folder = tempfile::tempdir().unwrap();
     fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
     let _log = open(folder.path());
-    let mode = fs::metadata(folder.path().join(FILE)).unwrap().permissions().mode();
+    let mode = fs::metadata(folder.path().join(FILE))
+        .unwrap()
+        .permissions()
+        .mode();
     assert_eq!(mode & 0o777, 0o600);
 }

@@ -28,23 +28,52 @@ impl Stripe {
         let of_v1 = all.len();
         let mut repeated = 0;
         for destination in self.destinations().await? {
-            match all.iter_mut().find(|endpoint| endpoint.id == destination.id) {
+            match all
+                .iter_mut()
+                .find(|endpoint| endpoint.id == destination.id)
+            {
                 Some(same) => {
-                    let details = Details { is_v2: false, ..Details::of(&destination) };
-                    repeated += usize::from(same.url == destination.url && Details::of(same) == details);
+                    let details = Details {
+                        is_v2: false,
+                        ..Details::of(&destination)
+                    };
+                    repeated +=
+                        usize::from(same.url == destination.url && Details::of(same) == details);
                     // The time of the last change holds only for the state that comes with it.
-                    let kept = if details.of_accounts { json!(details) } else { same.details.take() };
-                    let url = if destination.url.is_empty() { same.url.clone() } else { destination.url.clone() };
-                    *same = if details.is_thin { destination } else { Endpoint { url, details: kept, ..destination } };
+                    let kept = if details.of_accounts {
+                        json!(details)
+                    } else {
+                        same.details.take()
+                    };
+                    let url = if destination.url.is_empty() {
+                        same.url.clone()
+                    } else {
+                        destination.url.clone()
+                    };
+                    *same = if details.is_thin {
+                        destination
+                    } else {
+                        Endpoint {
+                            url,
+                            details: kept,
+                            ..destination
+                        }
+                    };
                 }
                 None => all.push(destination),
             }
         }
-        self.v2_lists_all.fetch_or(of_v1 > 0 && repeated == of_v1, Relaxed);
+        self.v2_lists_all
+            .fetch_or(of_v1 > 0 && repeated == of_v1, Relaxed);
         // `accounts` is meant for the Connect endpoint. If a URL has none, the option is taken at its word.
-        let connect = all.iter().filter(|endpoint| Details::of(endpoint).of_accounts);
+        let connect = all
+            .iter()
+            .filter(|endpoint| Details::of(endpoint).of_accounts);
         let connect: Vec<String> = connect.map(|endpoint| endpoint.url.clone()).collect();
-        for endpoint in all.iter_mut().filter(|it| !self.repair.accounts.is_empty() && !connect.contains(&it.url)) {
+        for endpoint in all
+            .iter_mut()
+            .filter(|it| !self.repair.accounts.is_empty() && !connect.contains(&it.url))
+        {
             endpoint.details["of_accounts"] = true.into();
         }
         locked(&self.versions).retain(|id, _| all.iter().any(|endpoint| endpoint.id == *id));
@@ -62,30 +91,56 @@ impl Stripe {
             objects => objects?,
         };
         self.has_v2.store(true, Relaxed);
-        objects.iter().filter(|it| it["webhook_endpoint"].is_object()).map(|it| endpoint(it, true)).collect()
+        objects
+            .iter()
+            .filter(|it| it["webhook_endpoint"].is_object())
+            .map(|it| endpoint(it, true))
+            .collect()
     }
 }
 
 /// Reads an endpoint of `/v1` or a destination of `/v2`: <https://docs.stripe.com/api/webhook_endpoints/object>,
 /// <https://docs.stripe.com/api/v2/core/event-destinations/object>.
 pub(super) fn endpoint(object: &Value, is_v2: bool) -> Result<Endpoint, ApiError> {
-    let text = |places: &[&str]| places.iter().find_map(|place| object.pointer(place)?.as_str()).map(str::to_owned);
-    let (Some(id), Ok(types)) = (text(&["/id"]), Vec::<String>::deserialize(&object["enabled_events"])) else {
-        return Err(ApiError::unreadable("Stripe's answer has an endpoint without `id` or `enabled_events`"));
+    let text = |places: &[&str]| {
+        places
+            .iter()
+            .find_map(|place| object.pointer(place)?.as_str())
+            .map(str::to_owned)
+    };
+    let (Some(id), Ok(types)) = (
+        text(&["/id"]),
+        Vec::<String>::deserialize(&object["enabled_events"]),
+    ) else {
+        return Err(ApiError::unreadable(
+            "Stripe's answer has an endpoint without `id` or `enabled_events`",
+        ));
     };
     // `/v1` shows a Connect endpoint by its application. The scopes of `/v2` were renamed in 2026.
-    let scopes = object["events_from"].as_array().map_or(&[][..], Vec::as_slice);
-    let has = |names: [&str; 2]| names.iter().any(|name| scopes.iter().any(|scope| scope == name));
-    let of_accounts =
-        has(["@accounts", "other_accounts"]) || object["application"].is_string() || object["connect"] == true;
+    let scopes = object["events_from"]
+        .as_array()
+        .map_or(&[][..], Vec::as_slice);
+    let has = |names: [&str; 2]| {
+        names
+            .iter()
+            .any(|name| scopes.iter().any(|scope| scope == name))
+    };
+    let of_accounts = has(["@accounts", "other_accounts"])
+        || object["application"].is_string()
+        || object["connect"] == true;
     Ok(Endpoint {
         id,
         url: text(&["/url", "/webhook_endpoint/url"]).unwrap_or_default(),
-        disabled: text(&["/status_details/disabled/reason", "/status"]).filter(|_| object["status"] == "disabled"),
+        disabled: text(&["/status_details/disabled/reason", "/status"])
+            .filter(|_| object["status"] == "disabled"),
         events: Some(types.clone()),
-        created_at: Created::deserialize(&object["created"]).ok().map(Created::time),
+        created_at: Created::deserialize(&object["created"])
+            .ok()
+            .map(Created::time),
         scope: u8::from(of_accounts) + 2 * u8::from(object["event_payload"] == "thin"),
-        changed_at: Created::deserialize(&object["updated"]).ok().map(Created::time),
+        changed_at: Created::deserialize(&object["updated"])
+            .ok()
+            .map(Created::time),
         details: json!(Details {
             is_thin: object["event_payload"] == "thin",
             is_v2,
@@ -100,5 +155,6 @@ pub(super) fn endpoint(object: &Value, is_v2: bool) -> Result<Endpoint, ApiError
 
 /// Whether the key or the server lacks what was asked for.
 fn is_lasting(error: &ApiError) -> bool {
-    !matches!(error.kind(), ErrorKind::Limited | ErrorKind::Unavailable) || error.status() == Some(501)
+    !matches!(error.kind(), ErrorKind::Limited | ErrorKind::Unavailable)
+        || error.status() == Some(501)
 }

@@ -45,38 +45,79 @@ impl Stripe {
 
     /// `delivery_success=false` lists what is pending or has failed at any endpoint: <https://docs.stripe.com/api/events/list>.
     /// `/v2` has no such filter, and Stripe does not say whose endpoints it means for a connected account.
-    pub(super) async fn find_failures(&self, listing: Listing<'_>, events: Vec<&mut Listed>) -> Result<(), ApiError> {
+    pub(super) async fn find_failures(
+        &self,
+        listing: Listing<'_>,
+        events: Vec<&mut Listed>,
+    ) -> Result<(), ApiError> {
         if Details::of(listing.endpoint).is_thin || !listing.list.is_empty() {
             return Ok(());
         }
         let times = || events.iter().map(|event| event.at.timestamp());
-        let [since, until] = [times().min(), times().max()].map(|time| time.unwrap_or_default().to_string());
-        let filter = [("created[gte]", since), ("created[lte]", until), ("delivery_success", "false".to_owned())];
-        let failed: Vec<Object> =
-            match self.all("/v1/events", "", &filter.map(|(name, value)| (name.to_owned(), value))).await {
-                Err(error) if error.status() == Some(400) => return Ok(()),
-                failed => failed?,
-            };
+        let [since, until] =
+            [times().min(), times().max()].map(|time| time.unwrap_or_default().to_string());
+        let filter = [
+            ("created[gte]", since),
+            ("created[lte]", until),
+            ("delivery_success", "false".to_owned()),
+        ];
+        let failed: Vec<Object> = match self
+            .all(
+                "/v1/events",
+                "",
+                &filter.map(|(name, value)| (name.to_owned(), value)),
+            )
+            .await
+        {
+            Err(error) if error.status() == Some(400) => return Ok(()),
+            failed => failed?,
+        };
         for event in events {
             let has_failed = failed.iter().any(|failed| failed.id == event.key);
-            event.trace.outcome = if has_failed { Outcome::FailedSomewhere } else { Outcome::NoFailure };
+            event.trace.outcome = if has_failed {
+                Outcome::FailedSomewhere
+            } else {
+                Outcome::NoFailure
+            };
         }
         Ok(())
     }
 
     pub(super) async fn events(&self, listing: Listing<'_>) -> Result<Page, ApiError> {
-        let Listing { endpoint, list: account, since, until, page } = listing;
+        let Listing {
+            endpoint,
+            list: account,
+            since,
+            until,
+            page,
+        } = listing;
         let details = Details::of(endpoint);
-        let time =
-            |at: DateTime<Utc>| if details.is_thin { Timestamp(at).to_string() } else { at.timestamp().to_string() };
-        let mut filter = vec![("created[gte]".to_owned(), time(since)), ("created[lte]".to_owned(), time(until))];
+        let time = |at: DateTime<Utc>| {
+            if details.is_thin {
+                Timestamp(at).to_string()
+            } else {
+                at.timestamp().to_string()
+            }
+        };
+        let mut filter = vec![
+            ("created[gte]".to_owned(), time(since)),
+            ("created[lte]".to_owned(), time(until)),
+        ];
         if endpoint.other_types_until < Some(since)
             && details.types.len() <= 20
             && !details.types.concat().contains('*')
         {
-            filter.extend(details.types.iter().enumerate().map(|(at, name)| (format!("types[{at}]"), name.clone())));
+            filter.extend(
+                details
+                    .types
+                    .iter()
+                    .enumerate()
+                    .map(|(at, name)| (format!("types[{at}]"), name.clone())),
+            );
         }
-        let listed = self.list(details.events_path(), account, &filter, page).await;
+        let listed = self
+            .list(details.events_path(), account, &filter, page)
+            .await;
         let (response, next) = listed.map_err(|error| about_account(error, account))?;
         let (heads, bodies): (List<Event>, List<&RawValue>) = (response.json()?, response.json()?);
         if account.is_empty() && page.is_none() && !heads.data.is_empty() {
@@ -87,14 +128,24 @@ impl Stripe {
         let mut events = Vec::new();
         let connected = locked(&self.connected).get(account).copied().flatten();
         for (event, body) in heads.data.into_iter().zip(bodies.data) {
-            let is_named = endpoint.events.iter().flatten().any(|name| *name == event.event_type);
+            let is_named = endpoint
+                .events
+                .iter()
+                .flatten()
+                .any(|name| *name == event.event_type);
             let is_unasked = OPT_IN.contains(&event.event_type.as_str()) && !is_named;
-            if is_unasked || connected.is_some_and(|connected| event.created.time() < connected.time()) {
+            if is_unasked
+                || connected.is_some_and(|connected| event.created.time() < connected.time())
+            {
                 continue;
             }
-            let versions = details.version.clone().zip(event.api_version).filter(|(pinned, listed)| pinned != listed);
-            if let Some(versions) =
-                versions.filter(|_| self.repair.method == RepairMethod::Auto && !endpoint.url.is_empty())
+            let versions = details
+                .version
+                .clone()
+                .zip(event.api_version)
+                .filter(|(pinned, listed)| pinned != listed);
+            if let Some(versions) = versions
+                .filter(|_| self.repair.method == RepairMethod::Auto && !endpoint.url.is_empty())
             {
                 locked(&self.versions).insert(endpoint.id.clone(), versions);
             }
@@ -104,7 +155,10 @@ impl Stripe {
                 at: event.created.time(),
                 handle: handle.clone(),
                 webhook: Some(webhook(body, details.is_thin, account)?),
-                trace: Trace { is_pending: event.pending_webhooks > Some(0), ..Trace::default() },
+                trace: Trace {
+                    is_pending: event.pending_webhooks > Some(0),
+                    ..Trace::default()
+                },
             });
         }
         Ok(Page { events, next })
@@ -124,22 +178,38 @@ pub(super) fn webhook(event: &RawValue, is_thin: bool, account: &str) -> Result<
         }
         serde_json::to_vec(&fields)
     };
-    let body = if is_thin || !account.is_empty() { reshaped() } else { Ok(event.get().into()) };
-    let body = body.map_err(|_| ApiError::unreadable("Stripe's answer has an event that is not an object"))?;
+    let body = if is_thin || !account.is_empty() {
+        reshaped()
+    } else {
+        Ok(event.get().into())
+    };
+    let body = body
+        .map_err(|_| ApiError::unreadable("Stripe's answer has an event that is not an object"))?;
     let headers = [
         ("content-type", "application/json; charset=utf-8"),
-        ("user-agent", "Stripe/1.0 (+https://stripe.com/docs/webhooks)"),
+        (
+            "user-agent",
+            "Stripe/1.0 (+https://stripe.com/docs/webhooks)",
+        ),
     ];
-    Ok(Webhook { headers: headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into(), body: body.into() })
+    Ok(Webhook {
+        headers: headers
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+        body: body.into(),
+    })
 }
 
 pub(super) fn handle(event: &Listed) -> Result<Handle, ApiError> {
-    serde_json::from_str(&event.handle).map_err(|_| ApiError::unreadable("the event was not listed by Stripe"))
+    serde_json::from_str(&event.handle)
+        .map_err(|_| ApiError::unreadable("the event was not listed by Stripe"))
 }
 
 /// Whether a connected account has withdrawn the platform's access: <https://docs.stripe.com/error-codes#account-invalid>.
 fn is_account_gone(error: &ApiError) -> bool {
-    let body = error.response().and_then(|response| response.json::<Value>().ok());
+    let body = error
+        .response()
+        .and_then(|response| response.json::<Value>().ok());
     body.is_some_and(|body| body["error"]["code"] == "account_invalid")
 }
 
@@ -156,5 +226,9 @@ fn about_account(error: ApiError, account: &str) -> ApiError {
 /// Tells a refusal of one event from a fault that concerns all.
 pub(super) fn outcome<T>(error: ApiError) -> Result<Asked<T>, ApiError> {
     let is_own = matches!(error.status(), Some(400 | 404)) || is_account_gone(&error);
-    if is_own { Ok(Asked::Later(error.advise("").to_string())) } else { Err(error) }
+    if is_own {
+        Ok(Asked::Later(error.advise("").to_string()))
+    } else {
+        Err(error)
+    }
 }

@@ -36,7 +36,10 @@ impl Unreplicated {
     }
 
     fn holding_commits(cause: String) -> Self {
-        Self { holds_commits: true, ..Self::new(cause) }
+        Self {
+            holds_commits: true,
+            ..Self::new(cause)
+        }
     }
 
     pub(super) fn not_waiting(synchronous_commit: &str) -> Self {
@@ -44,11 +47,16 @@ impl Unreplicated {
             "`synchronous_commit` is `{synchronous_commit}`: set it to `on`, also for the role, the database and in \
              `database.url`"
         );
-        Self { is_of_the_session: true, ..Self::new(cause) }
+        Self {
+            is_of_the_session: true,
+            ..Self::new(cause)
+        }
     }
 
     pub(super) fn unnamed() -> Self {
-        Self::new("`synchronous_standby_names` is empty: name the standbys there, or have the failover manager do so")
+        Self::new(
+            "`synchronous_standby_names` is empty: name the standbys there, or have the failover manager do so",
+        )
     }
 
     pub(super) fn too_few(connected: usize, needed: usize, names: &str) -> Self {

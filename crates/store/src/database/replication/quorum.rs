@@ -6,7 +6,13 @@ use crate::sql::replication::Standing;
 
 /// The position that as many standbys have reached as `synchronous_standby_names` asks for.
 pub(super) fn reached(standing: &Standing) -> Result<i64, Unreplicated> {
-    let Standing { synchronous_commit, synchronous_standby_names: setting, role, standbys, .. } = standing;
+    let Standing {
+        synchronous_commit,
+        synchronous_standby_names: setting,
+        role,
+        standbys,
+        ..
+    } = standing;
     if ["off", "local"].contains(&synchronous_commit.as_str()) {
         return Err(Unreplicated::not_waiting(synchronous_commit));
     }
@@ -14,14 +20,24 @@ pub(super) fn reached(standing: &Standing) -> Result<i64, Unreplicated> {
     if names.is_empty() {
         return Err(Unreplicated::unnamed());
     }
-    let is_named = |standby: &str| names.iter().any(|name| name == "*" || name.eq_ignore_ascii_case(standby));
-    let named: Vec<_> = standbys.iter().filter(|standby| is_named(&standby.name)).collect();
+    let is_named = |standby: &str| {
+        names
+            .iter()
+            .any(|name| name == "*" || name.eq_ignore_ascii_case(standby))
+    };
+    let named: Vec<_> = standbys
+        .iter()
+        .filter(|standby| is_named(&standby.name))
+        .collect();
     if named.len() < needed {
         return Err(Unreplicated::too_few(named.len(), needed, setting));
     }
     let mut positions: Vec<i64> = named.iter().filter_map(|standby| standby.flushed).collect();
     positions.sort_unstable();
-    positions.into_iter().nth_back(needed - 1).ok_or_else(|| Unreplicated::hidden(role))
+    positions
+        .into_iter()
+        .nth_back(needed - 1)
+        .ok_or_else(|| Unreplicated::hidden(role))
 }
 
 /// Reads `a, b`, `2 (a, b)`, `FIRST 2 (a, b)` or `ANY 2 (a, b)` as a number above zero and the names. Postgres has
@@ -40,7 +56,10 @@ fn parse(setting: &str) -> (usize, Vec<String>) {
         } else {
             words.extend(Some(std::mem::take(&mut word)).filter(|word| !word.is_empty()));
             if letter == '(' {
-                needed = std::mem::take(&mut words).pop().and_then(|number| number.parse().ok()).unwrap_or(1);
+                needed = std::mem::take(&mut words)
+                    .pop()
+                    .and_then(|number| number.parse().ok())
+                    .unwrap_or(1);
             }
         }
     }
@@ -55,14 +74,26 @@ mod tests {
     use crate::sql::replication::Standby;
 
     fn judged(synchronous_commit: &str, setting: &str) -> Result<i64, String> {
-        let standbys = [("a", Some(30)), ("B", Some(20)), ("c (\"1\"), d", Some(10)), ("unseen", None)];
+        let standbys = [
+            ("a", Some(30)),
+            ("B", Some(20)),
+            ("c (\"1\"), d", Some(10)),
+            ("unseen", None),
+        ];
         let standing = Standing {
             server: chrono::DateTime::UNIX_EPOCH,
             flushed: Some(40),
             synchronous_commit: synchronous_commit.into(),
             synchronous_standby_names: setting.into(),
             role: "app".into(),
-            standbys: Json(standbys.map(|(name, flushed)| Standby { name: name.into(), flushed }).into()),
+            standbys: Json(
+                standbys
+                    .map(|(name, flushed)| Standby {
+                        name: name.into(),
+                        flushed,
+                    })
+                    .into(),
+            ),
         };
         reached(&standing).map_err(|fault| fault.to_string())
     }
@@ -90,7 +121,11 @@ mod tests {
             ("local", "a", "`synchronous_commit` is `local`"),
             ("on", "", "`synchronous_standby_names` is empty"),
             ("on", "ANY 2 (a, gone)", "(1 of 2,"),
-            ("on", "ANY 2 (a, unseen)", "`grant pg_read_all_stats to app`"),
+            (
+                "on",
+                "ANY 2 (a, unseen)",
+                "`grant pg_read_all_stats to app`",
+            ),
         ];
         for (synchronous_commit, setting, expected) in table {
             let fault = judged(synchronous_commit, setting).unwrap_err();

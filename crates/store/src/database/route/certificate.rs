@@ -19,7 +19,9 @@ use sha2::{Digest, Sha256, Sha384, Sha512};
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::{AnyRef, Decode, Encode};
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName};
+use x509_cert::ext::pkix::{
+    BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName,
+};
 use x509_cert::{Certificate, Version};
 
 /// The most authorities between a certificate of version 1 and its root.
@@ -52,8 +54,13 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         use CertificateError::{NotValidForName, NotValidForNameContext};
-        let Some(trust) = &self.trust else { return Ok(ServerCertVerified::assertion()) };
-        match trust.standard.verify_server_cert(leaf, intermediates, name, ocsp, now) {
+        let Some(trust) = &self.trust else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        match trust
+            .standard
+            .verify_server_cert(leaf, intermediates, name, ocsp, now)
+        {
             Ok(verified) => return Ok(verified),
             // rustls compares the name last, so the chain is good.
             Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {}
@@ -64,7 +71,8 @@ impl ServerCertVerifier for Verifier {
         }
         // Nothing here applies an authority's limits on names, so under such a one only rustls' verdict counts.
         let is_free = |der| parse(der).is_ok_and(|authority| !has::<NameConstraints>(&authority));
-        let is_lenient = !trust.own.is_empty() && trust.own.iter().chain(intermediates).all(is_free);
+        let is_lenient =
+            !trust.own.is_empty() && trust.own.iter().chain(intermediates).all(is_free);
         let host = name.to_str();
         let names = names(&parse(leaf)?, name);
         if is_lenient && names.iter().any(|pattern| matches(pattern, name)) {
@@ -86,10 +94,17 @@ impl ServerCertVerifier for Verifier {
             return rustls::crypto::verify_tls12_signature(message, leaf, signed, &self.algorithms);
         }
         let leaf = parse(leaf)?;
-        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let of_scheme = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = of_scheme.flat_map(|(_, algorithms)| algorithms.iter());
-        let is_valid = algorithms.any(|algorithm| has_signed(&leaf, *algorithm, message, signed.signature()));
-        is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+        let is_valid =
+            algorithms.any(|algorithm| has_signed(&leaf, *algorithm, message, signed.signature()));
+        is_valid
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -101,9 +116,17 @@ impl ServerCertVerifier for Verifier {
         if ParsedCertificate::try_from(leaf).is_ok() {
             return rustls::crypto::verify_tls13_signature(message, leaf, signed, &self.algorithms);
         }
-        let key = parse(leaf)?.tbs_certificate().subject_public_key_info().to_der();
+        let key = parse(leaf)?
+            .tbs_certificate()
+            .subject_public_key_info()
+            .to_der();
         let key = key.map_err(|_| CertificateError::BadEncoding)?;
-        rustls::crypto::verify_tls13_signature_with_raw_key(message, &key.into(), signed, &self.algorithms)
+        rustls::crypto::verify_tls13_signature_with_raw_key(
+            message,
+            &key.into(),
+            signed,
+            &self.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -122,11 +145,17 @@ impl Verifier {
         now: UnixTime,
         refusal: Error,
     ) -> Result<(), Error> {
-        let Ok(leaf) = parse(der) else { return Err(refusal) };
+        let Ok(leaf) = parse(der) else {
+            return Err(refusal);
+        };
         let is_self_signed = leaf.tbs_certificate().issuer() == leaf.tbs_certificate().subject();
         let is_pinned = is_self_signed && trust.own.iter().any(|own| own.as_ref() == der.as_ref());
         if !is_pinned && leaf.tbs_certificate().version() != Version::V1 {
-            return Err(if is_self_signed { CertificateError::UnknownIssuer.into() } else { refusal });
+            return Err(if is_self_signed {
+                CertificateError::UnknownIssuer.into()
+            } else {
+                refusal
+            });
         }
         if trust.has_revocations {
             return Err(Error::General(
@@ -145,8 +174,11 @@ impl Verifier {
         for below in 0..=LONGEST_CHAIN {
             let issuer_among = |candidates: &[CertificateDer<'_>], is_root| {
                 let mut candidates = candidates.iter().filter_map(|der| parse(der).ok());
-                candidates
-                    .find(|it| is_current(it, now) && may_issue(it, is_root, below) && self.has_issued(it, &child))
+                candidates.find(|it| {
+                    is_current(it, now)
+                        && may_issue(it, is_root, below)
+                        && self.has_issued(it, &child)
+                })
             };
             if issuer_among(&trust.own, true).is_some() {
                 return Ok(());
@@ -158,9 +190,14 @@ impl Verifier {
 
     fn has_issued(&self, issuer: &Certificate, child: &Certificate) -> bool {
         let signed = child.tbs_certificate();
-        let (Ok(message), Some(signature)) = (signed.to_der(), child.signature().as_bytes()) else { return false };
-        let mut algorithms =
-            self.algorithms.all.iter().filter(|it| is_named(signed.signature(), &it.signature_alg_id()));
+        let (Ok(message), Some(signature)) = (signed.to_der(), child.signature().as_bytes()) else {
+            return false;
+        };
+        let mut algorithms = self
+            .algorithms
+            .all
+            .iter()
+            .filter(|it| is_named(signed.signature(), &it.signature_alg_id()));
         signed.issuer() == issuer.tbs_certificate().subject()
             && algorithms.any(|algorithm| has_signed(issuer, *algorithm, &message, signature))
     }
@@ -171,12 +208,18 @@ fn parse(der: &CertificateDer<'_>) -> Result<Certificate, Error> {
 }
 
 fn has<T: AssociatedOid>(certificate: &Certificate) -> bool {
-    certificate.tbs_certificate().extensions().into_iter().flatten().any(|extension| extension.extn_id == T::OID)
+    certificate
+        .tbs_certificate()
+        .extensions()
+        .into_iter()
+        .flatten()
+        .any(|extension| extension.extn_id == T::OID)
 }
 
 fn is_current(certificate: &Certificate, now: UnixTime) -> bool {
     let validity = certificate.tbs_certificate().validity();
-    (validity.not_before.to_unix_duration().as_secs()..=validity.not_after.to_unix_duration().as_secs())
+    (validity.not_before.to_unix_duration().as_secs()
+        ..=validity.not_after.to_unix_duration().as_secs())
         .contains(&now.as_secs())
 }
 
@@ -185,20 +228,31 @@ fn is_current(certificate: &Certificate, now: UnixTime) -> bool {
 fn may_issue(certificate: &Certificate, is_root: bool, below: u8) -> bool {
     let fields = certificate.tbs_certificate();
     let is_authority = match fields.get_extension::<BasicConstraints>() {
-        Ok(Some((_, basic))) => basic.ca && basic.path_len_constraint.is_none_or(|most| below <= most),
+        Ok(Some((_, basic))) => {
+            basic.ca && basic.path_len_constraint.is_none_or(|most| below <= most)
+        }
         _ => is_root && fields.version() == Version::V1,
     };
-    let mut critical = fields.extensions().into_iter().flatten().filter(|extension| extension.critical);
+    let mut critical = fields
+        .extensions()
+        .into_iter()
+        .flatten()
+        .filter(|extension| extension.critical);
     is_authority
-        && fields.get_extension::<KeyUsage>().is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.key_cert_sign()))
-        && critical.all(|extension| [BasicConstraints::OID, KeyUsage::OID].contains(&extension.extn_id))
+        && fields
+            .get_extension::<KeyUsage>()
+            .is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.key_cert_sign()))
+        && critical
+            .all(|extension| [BasicConstraints::OID, KeyUsage::OID].contains(&extension.extn_id))
         && !has::<NameConstraints>(certificate)
         && !has::<ExtendedKeyUsage>(certificate)
 }
 
 /// Compares an algorithm identifier with rustls' form of one, which lacks the outer sequence.
 fn is_named(identifier: &impl Encode, content: &[u8]) -> bool {
-    identifier.to_der().is_ok_and(|der| AnyRef::from_der(&der).is_ok_and(|any| any.value() == content))
+    identifier
+        .to_der()
+        .is_ok_and(|der| AnyRef::from_der(&der).is_ok_and(|any| any.value() == content))
 }
 
 fn has_signed(
@@ -217,7 +271,9 @@ fn has_signed(
 
 /// The names that libpq compares with the host. The Common Name is one unless an alternative name is of the host's kind.
 fn names(leaf: &Certificate, host: &ServerName<'_>) -> Vec<String> {
-    let Ok(alternatives) = leaf.tbs_certificate().get_extension::<SubjectAltName>() else { return Vec::new() };
+    let Ok(alternatives) = leaf.tbs_certificate().get_extension::<SubjectAltName>() else {
+        return Vec::new();
+    };
     let is_address = matches!(host, ServerName::IpAddress(_));
     let mut names = Vec::new();
     let mut has_its_kind = false;
@@ -230,14 +286,22 @@ fn names(leaf: &Certificate, host: &ServerName<'_>) -> Vec<String> {
             GeneralName::IpAddress(bytes) => {
                 has_its_kind |= is_address;
                 let v4 = <[u8; 4]>::try_from(bytes.as_bytes()).map(IpAddr::from);
-                let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes.as_bytes()).map(IpAddr::from));
+                let address =
+                    v4.or_else(|_| <[u8; 16]>::try_from(bytes.as_bytes()).map(IpAddr::from));
                 names.extend(address.ok().map(|address| address.to_string()));
             }
             _ => {}
         }
     }
     if !has_its_kind {
-        names.extend(leaf.tbs_certificate().subject().common_name().ok().flatten().map(String::from));
+        names.extend(
+            leaf.tbs_certificate()
+                .subject()
+                .common_name()
+                .ok()
+                .flatten()
+                .map(String::from),
+        );
     }
     names
 }
@@ -246,7 +310,9 @@ fn names(leaf: &Certificate, host: &ServerName<'_>) -> Vec<String> {
 fn matches(pattern: &str, host: &ServerName<'_>) -> bool {
     let text = host.to_str();
     match (pattern.strip_prefix("*."), text.split_once('.'), host) {
-        (Some(domain), Some((_, rest)), ServerName::DnsName(_)) => domain.eq_ignore_ascii_case(rest),
+        (Some(domain), Some((_, rest)), ServerName::DnsName(_)) => {
+            domain.eq_ignore_ascii_case(rest)
+        }
         _ => pattern.eq_ignore_ascii_case(&text),
     }
 }
@@ -256,7 +322,10 @@ fn matches(pattern: &str, host: &ServerName<'_>) -> bool {
 pub(super) fn end_point(der: &CertificateDer<'_>) -> Option<Vec<u8>> {
     let algorithm = parse(der).ok()?.signature_algorithm().oid.to_string();
     // RSA with MD5, SHA-1, SHA-256, SHA-384 and SHA-512, and ECDSA with the last four.
-    match (algorithm.strip_prefix("1.2.840.113549.1.1."), algorithm.strip_prefix("1.2.840.10045.4.")) {
+    match (
+        algorithm.strip_prefix("1.2.840.113549.1.1."),
+        algorithm.strip_prefix("1.2.840.10045.4."),
+    ) {
         (Some("4" | "5" | "11"), _) | (_, Some("1" | "3.2")) => Some(Sha256::digest(der).to_vec()),
         (Some("12"), _) | (_, Some("3.3")) => Some(Sha384::digest(der).to_vec()),
         (Some("13"), _) | (_, Some("3.4")) => Some(Sha512::digest(der).to_vec()),

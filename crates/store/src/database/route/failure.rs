@@ -25,16 +25,25 @@ pub(super) struct Failure {
 impl Failure {
     /// A failure that a restart or a failover brings about, and that ends with it.
     pub(super) fn passing(text: impl Display) -> Self {
-        Self { code: NOT_NOW.into(), text: text.to_string() }
+        Self {
+            code: NOT_NOW.into(),
+            text: text.to_string(),
+        }
     }
 
     /// A failure of the network, of a name or of a proxy.
     pub(super) fn no_way(text: impl Display) -> Self {
-        Self { code: NO_WAY.into(), text: text.to_string() }
+        Self {
+            code: NO_WAY.into(),
+            text: text.to_string(),
+        }
     }
 
     pub(super) fn lasting(text: impl Display) -> Self {
-        Self { code: UNABLE.into(), text: text.to_string() }
+        Self {
+            code: UNABLE.into(),
+            text: text.to_string(),
+        }
     }
 
     pub(super) fn is_passing(&self) -> bool {
@@ -42,15 +51,23 @@ impl Failure {
     }
 
     pub(super) fn at(self, place: impl Display) -> Self {
-        Self { text: format!("{place}: {}", self.text), ..self }
+        Self {
+            text: format!("{place}: {}", self.text),
+            ..self
+        }
     }
 
     /// Joins the failures of several tries. The code is a server's refusal if there is one, since it says the most.
     pub(super) fn of_all(all: &[Self]) -> Self {
-        let telling = all.iter().min_by_key(|failure| OWN.iter().position(|code| *code == failure.code));
+        let telling = all
+            .iter()
+            .min_by_key(|failure| OWN.iter().position(|code| *code == failure.code));
         let mut texts: Vec<_> = all.iter().map(|failure| failure.text.as_str()).collect();
         texts.dedup();
-        Self { code: telling.map_or(UNABLE, |failure| &failure.code).to_owned(), text: texts.join("; ") }
+        Self {
+            code: telling.map_or(UNABLE, |failure| &failure.code).to_owned(),
+            text: texts.join("; "),
+        }
     }
 }
 
@@ -67,6 +84,8 @@ impl From<io::Error> for Failure {
 
 /// The text of an error that only looks like one of Postgres, because the relay made it.
 pub fn of_relay(error: &sqlx::Error) -> Option<&str> {
-    let error = error.as_database_error()?.try_downcast_ref::<PgDatabaseError>()?;
+    let error = error
+        .as_database_error()?
+        .try_downcast_ref::<PgDatabaseError>()?;
     OWN.contains(&error.code()).then(|| error.message())
 }

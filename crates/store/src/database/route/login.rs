@@ -44,7 +44,9 @@ pub(super) async fn log_in(
     mut channel: Channel,
     startup: &[(String, String)],
 ) -> Result<Session, Failure> {
-    let parameters = startup.iter().fold(String::new(), |all, (name, value)| all + name + "\0" + value + "\0");
+    let parameters = startup.iter().fold(String::new(), |all, (name, value)| {
+        all + name + "\0" + value + "\0"
+    });
     let first = format!("{VERSION}user\0{}\0{parameters}\0", target.user);
     wire::send(&mut *channel.stream, &wire::counted(first.as_bytes())).await?;
     authenticate(target, host, &mut channel).await?;
@@ -53,8 +55,11 @@ pub(super) async fn log_in(
             "`sslcertmode=require` needs `sslcert`, and a server that asks for it (`ssl_ca_file`)",
         ));
     }
-    let mut session =
-        Session { stream: channel.stream, welcome: wire::message(b'R', &OK.to_be_bytes()), primary: None };
+    let mut session = Session {
+        stream: channel.stream,
+        welcome: wire::message(b'R', &OK.to_be_bytes()),
+        primary: None,
+    };
     loop {
         let (tag, body) = wire::receive(&mut *session.stream).await?;
         session.welcome.extend(wire::message(tag, &body));
@@ -65,7 +70,9 @@ pub(super) async fn log_in(
     session.primary = primary(&mut *session.stream).await?;
     if target.seeks_primary && session.primary.is_none() {
         wire::send(&mut *session.stream, &wire::message(b'X', &[])).await?;
-        return Err(Failure::passing("the server is read-only, and hookgate needs the primary"));
+        return Err(Failure::passing(
+            "the server is read-only, and hookgate needs the primary",
+        ));
     }
     Ok(session)
 }
@@ -86,7 +93,11 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
     };
     // These come before the password is sent in any form.
     let protection = &target.protection;
-    if protection.methods.as_ref().is_some_and(|allowed| !allowed.contains(&method)) {
+    if protection
+        .methods
+        .as_ref()
+        .is_some_and(|allowed| !allowed.contains(&method))
+    {
         return Err(Failure::lasting(format!(
             "the server's way to log in is `{method}`, which `require_auth` rules out"
         )));
@@ -97,17 +108,29 @@ async fn authenticate(target: &Target, host: &Host, channel: &mut Channel) -> Re
     if asked == OK {
         return Ok(());
     }
-    let password =
-        target.password(host).map_err(|why| Failure::lasting(format!("the server asks for a password: {why}")))?;
+    let password = target
+        .password(host)
+        .map_err(|why| Failure::lasting(format!("the server asks for a password: {why}")))?;
     if asked == SASL {
         prove(protection, channel, &mechanisms, password).await?;
     } else {
-        let md5 = |a: &str, b: &[u8]| hex::encode(Md5::new().chain_update(a).chain_update(b).finalize());
+        let md5 =
+            |a: &str, b: &[u8]| hex::encode(Md5::new().chain_update(a).chain_update(b).finalize());
         let answer = match asked {
-            MD5 => format!("md5{}\0", md5(&md5(password.expose_secret(), target.user.as_bytes()), &data)),
+            MD5 => format!(
+                "md5{}\0",
+                md5(
+                    &md5(password.expose_secret(), target.user.as_bytes()),
+                    &data
+                )
+            ),
             _ => format!("{}\0", password.expose_secret()),
         };
-        wire::send(&mut *channel.stream, &wire::message(b'p', answer.as_bytes())).await?;
+        wire::send(
+            &mut *channel.stream,
+            &wire::message(b'p', answer.as_bytes()),
+        )
+        .await?;
     }
     expect(&mut *channel.stream, OK).await.map(drop)
 }
@@ -119,28 +142,47 @@ async fn prove(
     offered: &[String],
     password: SecretString,
 ) -> Result<(), Failure> {
-    let tls = channel.tls.as_ref().filter(|_| protection.channel_binding != Wish::Disable);
+    let tls = channel
+        .tls
+        .as_ref()
+        .filter(|_| protection.channel_binding != Wish::Disable);
     let binding = match tls.and_then(|tls| end_point(&tls.certificate)) {
         Some(hash) if offered.iter().any(|name| name == SCRAM_BOUND) => Binding::EndPoint(hash),
         _ if protection.channel_binding == Wish::Require => return Err(Failure::lasting(UNBOUND)),
         Some(_) => Binding::NotOffered,
         None => Binding::Unable,
     };
-    let mechanism = if matches!(binding, Binding::EndPoint(_)) { SCRAM_BOUND } else { SCRAM };
+    let mechanism = if matches!(binding, Binding::EndPoint(_)) {
+        SCRAM_BOUND
+    } else {
+        SCRAM
+    };
     // Postgres takes the user from the startup message, and ignores this one.
     let stream = &mut *channel.stream;
     let scram = Scram::new(Hash::sha256(), binding, "", rand::random());
     let first = scram.first();
-    let body = [mechanism.as_bytes(), b"\0", &wire::length(first.len()), first.as_bytes()].concat();
+    let body = [
+        mechanism.as_bytes(),
+        b"\0",
+        &wire::length(first.len()),
+        first.as_bytes(),
+    ]
+    .concat();
     wire::send(stream, &wire::message(b'p', &body)).await?;
     let challenge = expect(stream, SASL_CONTINUE).await?;
     // Thousands of hashes would hold up other tasks.
     let hashing = tokio::task::spawn_blocking(move || {
         // Postgres takes a password that can't be normalised as it is.
         let password = password.expose_secret();
-        scram.answer(&stringprep::saslprep(password).unwrap_or(password.into()), &challenge)
+        scram.answer(
+            &stringprep::saslprep(password).unwrap_or(password.into()),
+            &challenge,
+        )
     });
-    let (answer, expected) = hashing.await.map_err(Failure::lasting)?.ok_or_else(out_of_turn)?;
+    let (answer, expected) = hashing
+        .await
+        .map_err(Failure::lasting)?
+        .ok_or_else(out_of_turn)?;
     wire::send(stream, &wire::message(b'p', answer.as_bytes())).await?;
     if !expected.is_met_by(&expect(stream, SASL_FINAL).await?) {
         return Err(Failure::lasting(
@@ -164,7 +206,11 @@ async fn request(server: &mut dyn Stream) -> Result<(u32, Vec<u8>), Failure> {
 
 async fn expect(server: &mut dyn Stream, expected: u32) -> Result<Vec<u8>, Failure> {
     let (kind, data) = request(server).await?;
-    if kind == expected { Ok(data) } else { Err(out_of_turn()) }
+    if kind == expected {
+        Ok(data)
+    } else {
+        Err(out_of_turn())
+    }
 }
 
 fn out_of_turn() -> Failure {

@@ -28,10 +28,15 @@ impl Primary {
     pub(super) fn found(&self, server: Option<Vec<u8>>) -> CancellationToken {
         let mut term = locked(&self.0);
         if let Some(server) = server
-            && term.server.replace(server.clone()).is_some_and(|former| former != server)
+            && term
+                .server
+                .replace(server.clone())
+                .is_some_and(|former| former != server)
         {
             std::mem::take(&mut term.over).cancel();
-            tracing::info!("database.primary_changed: after a failover or a restart, all connections are opened anew");
+            tracing::info!(
+                "database.primary_changed: after a failover or a restart, all connections are opened anew"
+            );
         }
         term.over.clone()
     }

@@ -37,7 +37,11 @@ pub(super) struct Relay {
 impl Relay {
     pub(super) fn start(search: Search) -> io::Result<Self> {
         let random = || hex::encode(rand::random::<[u8; 16]>());
-        let folder = format!("{}hookgate-{}", if IS_ABSTRACT { "\0" } else { "/tmp/" }, random());
+        let folder = format!(
+            "{}hookgate-{}",
+            if IS_ABSTRACT { "\0" } else { "/tmp/" },
+            random()
+        );
         if !IS_ABSTRACT {
             std::fs::DirBuilder::new().mode(0o700).create(&folder)?;
         }
@@ -46,7 +50,12 @@ impl Relay {
         let search = Arc::new(search);
         let sessions = TaskTracker::new();
         let accepting = tokio::spawn(accept(listener, Arc::clone(&key), search, sessions.clone()));
-        Ok(Self { folder, key, sessions, _accepting: AbortOnDropHandle::new(accepting) })
+        Ok(Self {
+            folder,
+            key,
+            sessions,
+            _accepting: AbortOnDropHandle::new(accepting),
+        })
     }
 
     pub(super) fn leading_here(&self, options: PgConnectOptions) -> PgConnectOptions {
@@ -74,17 +83,28 @@ async fn accept(listener: UnixListener, key: Arc<str>, search: Arc<Search>, sess
     loop {
         match listener.accept().await {
             // sqlx learns of an error when its connection closes.
-            Ok((client, _)) => {
-                drop(sessions.spawn(serve(client, Arc::clone(&key), Arc::clone(&search), Arc::clone(&primary))))
-            }
+            Ok((client, _)) => drop(sessions.spawn(serve(
+                client,
+                Arc::clone(&key),
+                Arc::clone(&search),
+                Arc::clone(&primary),
+            ))),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
 }
 
-async fn serve(mut client: UnixStream, key: Arc<str>, search: Arc<Search>, primary: Arc<Primary>) -> io::Result<()> {
+async fn serve(
+    mut client: UnixStream,
+    key: Arc<str>,
+    search: Arc<Search>,
+    primary: Arc<Primary>,
+) -> io::Result<()> {
     let mut startup = tokio::time::timeout(GREETING, wire::startup(&mut client)).await??;
-    let user = startup.iter().position(|(name, _)| name == "user").map(|index| startup.remove(index).1);
+    let user = startup
+        .iter()
+        .position(|(name, _)| name == "user")
+        .map(|index| startup.remove(index).1);
     if !bool::from(user.unwrap_or_default().as_bytes().ct_eq(key.as_bytes())) {
         return Ok(());
     }
@@ -138,10 +158,23 @@ mod tests {
     #[tokio::test]
     async fn only_a_client_with_the_key_gets_a_session() {
         let database = database().await;
-        let toml = format!("database.url = '{}&target_session_attrs=primary'", database.url());
-        let url = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev).unwrap().database.url.unwrap();
+        let toml = format!(
+            "database.url = '{}&target_session_attrs=primary'",
+            database.url()
+        );
+        let url = Config::from_toml(&toml, &BTreeMap::new(), Mode::Dev)
+            .unwrap()
+            .database
+            .url
+            .unwrap();
         let route = Route::to(&url).unwrap();
         route.options().connect().await.unwrap();
-        route.options().clone().username(database.options().get_username()).connect().await.unwrap_err();
+        route
+            .options()
+            .clone()
+            .username(database.options().get_username())
+            .connect()
+            .await
+            .unwrap_err();
     }
 }

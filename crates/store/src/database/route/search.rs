@@ -25,7 +25,8 @@ use super::transport::{self, Address, Encryption};
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Finds the addresses at which a host name or IP address may be reached, with this port. The error says why none may.
-pub type Addresses = Box<dyn Fn(String, u16) -> BoxFuture<'static, Result<Vec<SocketAddr>, String>> + Send + Sync>;
+pub type Addresses =
+    Box<dyn Fn(String, u16) -> BoxFuture<'static, Result<Vec<SocketAddr>, String>> + Send + Sync>;
 
 pub(super) struct Search {
     target: Arc<Target>,
@@ -37,7 +38,11 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn new(target: Arc<Target>, allowed: Option<Addresses>) -> Self {
-        Self { target, allowed, first: AtomicUsize::new(0) }
+        Self {
+            target,
+            allowed,
+            first: AtomicUsize::new(0),
+        }
     }
 
     /// Opens a session with these parameters of the startup message.
@@ -50,7 +55,12 @@ impl Search {
             // If the caller gives up, the next search goes on where this one was.
             self.first.store(index, Ordering::Relaxed);
             let host = &hosts[index];
-            Ok((index, self.at_host(host, startup).await.map_err(|failure| failure.at(host))?))
+            Ok((
+                index,
+                self.at_host(host, startup)
+                    .await
+                    .map_err(|failure| failure.at(host))?,
+            ))
         })
         .await?;
         self.first.store(index, Ordering::Relaxed);
@@ -62,7 +72,12 @@ impl Search {
         let mut startup = startup.to_vec();
         if self.allowed.is_some() {
             startup.retain(|(name, _)| name != "options");
-            startup.extend(self.target.options.clone().map(|options| ("options".to_owned(), options)));
+            startup.extend(
+                self.target
+                    .options
+                    .clone()
+                    .map(|options| ("options".to_owned(), options)),
+            );
         }
         startup
     }
@@ -81,10 +96,16 @@ impl Search {
             (None, Some(ip), None) => vec![Address::Tcp(SocketAddr::new(ip, host.port))],
             (None, None, None) => self.in_time(look_up(host)).await?,
         };
-        first_success(self.shuffled(addresses), |address| self.in_time(self.at_address(host, address, startup))).await
+        first_success(self.shuffled(addresses), |address| {
+            self.in_time(self.at_address(host, address, startup))
+        })
+        .await
     }
 
-    async fn in_time<T>(&self, step: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    async fn in_time<T>(
+        &self,
+        step: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         let limit = self.target.connect_timeout;
         let late = |_| Failure::passing(format!("no answer within {limit:?} (`connect_timeout`)"));
         tokio::time::timeout(limit, step).await.map_err(late)?
@@ -106,22 +127,27 @@ impl Search {
         let mut failures = Vec::new();
         for encryption in tries {
             let stream = transport::connect(&self.target, &address, self.allowed.is_some()).await?;
-            let (failure, was_plain) = match transport::secure(&self.target, host, stream, *encryption).await {
-                Ok(channel) => {
-                    let is_plain = channel.tls.is_none();
-                    match login::log_in(&self.target, host, channel, startup).await {
-                        Ok(session) => return Ok(session),
-                        // Only `pg_hba.conf` (28000) tells the two kinds apart. After any other refusal, a second try
-                        // would send the password without TLS for nothing.
-                        Err(failure) if failure.code != "28000" && *encryption == Encryption::IfOffered => {
-                            return Err(failure);
+            let (failure, was_plain) =
+                match transport::secure(&self.target, host, stream, *encryption).await {
+                    Ok(channel) => {
+                        let is_plain = channel.tls.is_none();
+                        match login::log_in(&self.target, host, channel, startup).await {
+                            Ok(session) => return Ok(session),
+                            // Only `pg_hba.conf` (28000) tells the two kinds apart. After any other refusal, a second try
+                            // would send the password without TLS for nothing.
+                            Err(failure)
+                                if failure.code != "28000"
+                                    && *encryption == Encryption::IfOffered =>
+                            {
+                                return Err(failure);
+                            }
+                            Err(failure) => (failure, is_plain),
                         }
-                        Err(failure) => (failure, is_plain),
                     }
-                }
-                Err(failure) => (failure, false),
-            };
-            let is_last = failure.is_passing() || (was_plain && *encryption == Encryption::IfOffered);
+                    Err(failure) => (failure, false),
+                };
+            let is_last =
+                failure.is_passing() || (was_plain && *encryption == Encryption::IfOffered);
             failures.push(failure);
             if is_last {
                 break;
@@ -132,12 +158,22 @@ impl Search {
 }
 
 async fn look_up(host: &Host) -> Result<Vec<Address>, Failure> {
-    Ok(tokio::net::lookup_host((host.name.as_str(), host.port)).await?.map(Address::Tcp).collect())
+    Ok(tokio::net::lookup_host((host.name.as_str(), host.port))
+        .await?
+        .map(Address::Tcp)
+        .collect())
 }
 
 async fn look_up_allowed(host: &Host, allowed: &Addresses) -> Result<Vec<Address>, Failure> {
-    let name = host.address.map_or_else(|| host.name.clone(), |ip| ip.to_string());
-    Ok(allowed(name, host.port).await.map_err(Failure::no_way)?.into_iter().map(Address::Tcp).collect())
+    let name = host
+        .address
+        .map_or_else(|| host.name.clone(), |ip| ip.to_string());
+    Ok(allowed(name, host.port)
+        .await
+        .map_err(Failure::no_way)?
+        .into_iter()
+        .map(Address::Tcp)
+        .collect())
 }
 
 /// Tries the candidates in their order. The next one begins when one has failed, or after [`HEAD_START`].

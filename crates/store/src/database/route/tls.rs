@@ -32,11 +32,15 @@ static SYSTEM: LazyLock<RootCertStore> = LazyLock::new(|| {
 pub enum FileError {
     #[error("the file of `{0}`, {path}, can't be read: {2}", path = .1.display())]
     Unreadable(&'static str, PathBuf, #[source] io::Error),
-    #[error("`{0}` holds no certificate, or a damaged one: it needs PEM, from -----BEGIN CERTIFICATE----- on")]
+    #[error(
+        "`{0}` holds no certificate, or a damaged one: it needs PEM, from -----BEGIN CERTIFICATE----- on"
+    )]
     NoCertificate(&'static str),
     #[error("{} holds no revocation list: save it as PEM", .0.display())]
     NoRevocations(PathBuf),
-    #[error("`sslrootcert` needs an authority's certificate, and `sslcrl` lists of version 2 with a number: {0}")]
+    #[error(
+        "`sslrootcert` needs an authority's certificate, and `sslcrl` lists of version 2 with a number: {0}"
+    )]
     NoTrust(#[from] VerifierBuilderError),
     #[error(
         "`sslkey` is encrypted, or is no RSA key of 2048 bits or more, P-256, P-384 or Ed25519 key: `openssl pkey -in KEY \
@@ -64,7 +68,9 @@ pub(super) async fn handshake(
     let name = match ServerName::try_from(host.name.clone()) {
         Ok(name) => name,
         // An address is not sent to the server, and nothing is compared with it.
-        Err(_) if target.protection.mode < SslMode::VerifyFull => std::net::IpAddr::from([0, 0, 0, 0]).into(),
+        Err(_) if target.protection.mode < SslMode::VerifyFull => {
+            std::net::IpAddr::from([0, 0, 0, 0]).into()
+        }
         Err(_) => {
             return Err(Failure::lasting(
                 "no certificate can have this name: put it into `hostaddr`, and name a `host`",
@@ -73,29 +79,63 @@ pub(super) async fn handshake(
     };
     let target = Arc::clone(target);
     let loading = tokio::task::spawn_blocking(move || configuration(&target.protection));
-    let (config, identity) = loading.await.map_err(Failure::lasting)?.map_err(Failure::lasting)?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(explain)?;
-    let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first().cloned());
-    let certificate = certificate.ok_or_else(|| Failure::lasting("the server sent no certificate"))?;
-    Ok((Box::new(stream), Secured { certificate, has_identified: identity.is_sent.load(Ordering::Relaxed) }))
+    let (config, identity) = loading
+        .await
+        .map_err(Failure::lasting)?
+        .map_err(Failure::lasting)?;
+    let stream = TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+        .map_err(explain)?;
+    let certificate = stream
+        .get_ref()
+        .1
+        .peer_certificates()
+        .and_then(|chain| chain.first().cloned());
+    let certificate =
+        certificate.ok_or_else(|| Failure::lasting("the server sent no certificate"))?;
+    Ok((
+        Box::new(stream),
+        Secured {
+            certificate,
+            has_identified: identity.is_sent.load(Ordering::Relaxed),
+        },
+    ))
 }
 
 pub(super) fn check_files(protection: &Protection) -> Result<(), FileError> {
-    if protection.mode == SslMode::Disable { Ok(()) } else { configuration(protection).map(drop) }
+    if protection.mode == SslMode::Disable {
+        Ok(())
+    } else {
+        configuration(protection).map(drop)
+    }
 }
 
 fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>), FileError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier {
-        trust: protection.roots.as_ref().map(|roots| trust(roots, &protection.revocations, &provider)).transpose()?,
+        trust: protection
+            .roots
+            .as_ref()
+            .map(|roots| trust(roots, &protection.revocations, &provider))
+            .transpose()?,
         checks_name: protection.mode == SslMode::VerifyFull,
         algorithms: provider.signature_verification_algorithms,
     };
-    let key = protection.identity.as_ref().map(|(chain, key)| certified_key(chain, key, &provider)).transpose()?;
-    let identity = Arc::new(Identity { key: key.map(Arc::new), is_sent: AtomicBool::new(false) });
+    let key = protection
+        .identity
+        .as_ref()
+        .map(|(chain, key)| certified_key(chain, key, &provider))
+        .transpose()?;
+    let identity = Arc::new(Identity {
+        key: key.map(Arc::new),
+        is_sent: AtomicBool::new(false),
+    });
     let versions = [(2, &rustls::version::TLS12), (3, &rustls::version::TLS13)].into_iter();
-    let versions: Vec<_> =
-        versions.filter(|(minor, _)| protection.minor_versions.contains(minor)).map(|(_, it)| it).collect();
+    let versions: Vec<_> = versions
+        .filter(|(minor, _)| protection.minor_versions.contains(minor))
+        .map(|(_, it)| it)
+        .collect();
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)?
         .dangerous()
@@ -108,7 +148,11 @@ fn configuration(protection: &Protection) -> Result<(ClientConfig, Arc<Identity>
     Ok((config, identity))
 }
 
-fn trust(roots: &Roots, revocations: &[PathBuf], provider: &Arc<CryptoProvider>) -> Result<Trust, FileError> {
+fn trust(
+    roots: &Roots,
+    revocations: &[PathBuf],
+    provider: &Arc<CryptoProvider>,
+) -> Result<Trust, FileError> {
     let mut store = RootCertStore::empty();
     let mut own = Vec::new();
     if let Roots::Own(pem) = roots {
@@ -125,19 +169,34 @@ fn trust(roots: &Roots, revocations: &[PathBuf], provider: &Arc<CryptoProvider>)
     for path in revocations {
         lists.extend(revocation_lists(path)?);
     }
-    let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(store), Arc::clone(provider));
-    let standard = standard.with_crls(lists).enforce_revocation_expiration().build()?;
-    Ok(Trust { standard, own, has_revocations: !revocations.is_empty() })
+    let standard =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(store), Arc::clone(provider));
+    let standard = standard
+        .with_crls(lists)
+        .enforce_revocation_expiration()
+        .build()?;
+    Ok(Trust {
+        standard,
+        own,
+        has_revocations: !revocations.is_empty(),
+    })
 }
 
 fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileError> {
     let files = match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| entry.path()).filter(|file| file.is_file()).collect(),
+        Ok(entries) => entries
+            .flatten()
+            .map(|entry| entry.path())
+            .filter(|file| file.is_file())
+            .collect(),
         Err(_) => vec![path.to_owned()],
     };
     let mut lists = Vec::new();
     for file in files {
-        lists.extend(CertificateRevocationListDer::pem_slice_iter(&read("sslcrl", &Pem::File(file))?).flatten());
+        lists.extend(
+            CertificateRevocationListDer::pem_slice_iter(&read("sslcrl", &Pem::File(file))?)
+                .flatten(),
+        );
     }
     if lists.is_empty() {
         return Err(FileError::NoRevocations(path.to_owned()));
@@ -148,26 +207,43 @@ fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'sta
 fn read(parameter: &'static str, pem: &Pem) -> Result<Vec<u8>, FileError> {
     let bytes = match pem {
         Pem::Text(text) => text.expose_secret().trim().into(),
-        Pem::File(path) => {
-            std::fs::read(path).map_err(|error| FileError::Unreadable(parameter, path.clone(), error))?
-        }
+        Pem::File(path) => std::fs::read(path)
+            .map_err(|error| FileError::Unreadable(parameter, path.clone(), error))?,
     };
-    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+    Ok(bytes
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(&bytes)
+        .to_vec())
 }
 
-fn certificates(parameter: &'static str, pem: &Pem) -> Result<Vec<CertificateDer<'static>>, FileError> {
+fn certificates(
+    parameter: &'static str,
+    pem: &Pem,
+) -> Result<Vec<CertificateDer<'static>>, FileError> {
     let all = CertificateDer::pem_slice_iter(&read(parameter, pem)?).collect::<Result<Vec<_>, _>>();
-    all.ok().filter(|all| !all.is_empty()).ok_or(FileError::NoCertificate(parameter))
+    all.ok()
+        .filter(|all| !all.is_empty())
+        .ok_or(FileError::NoCertificate(parameter))
 }
 
-fn certified_key(chain: &Pem, key: &Pem, provider: &CryptoProvider) -> Result<CertifiedKey, FileError> {
+fn certified_key(
+    chain: &Pem,
+    key: &Pem,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, FileError> {
     let bytes = read("sslkey", key)?;
-    let key = PrivateKeyDer::from_pem_slice(&bytes).ok().or_else(|| PrivateKeyDer::try_from(bytes).ok());
-    let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok()).ok_or(FileError::NoKey)?;
+    let key = PrivateKeyDer::from_pem_slice(&bytes)
+        .ok()
+        .or_else(|| PrivateKeyDer::try_from(bytes).ok());
+    let key = key
+        .and_then(|key| provider.key_provider.load_private_key(key).ok())
+        .ok_or(FileError::NoKey)?;
     let certified = CertifiedKey::new(certificates("sslcert", chain)?, key);
     // Other errors only mean that rustls can't read the certificate, as with version 1. The server judges it.
     match certified.keys_match() {
-        Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => Err(FileError::OtherKey),
+        Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => {
+            Err(FileError::OtherKey)
+        }
         _ => Ok(certified),
     }
 }
@@ -193,7 +269,9 @@ impl ResolvesClientCert for Identity {
 fn explain(error: io::Error) -> Failure {
     use CertificateError::{BadSignature, UnknownIssuer};
     // A connection that merely broke has no error of rustls inside.
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let inner = error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let text = match inner {
         Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => {
             "the server's certificate is not from a trusted authority: put that authority's certificate into `sslrootcert`"
@@ -208,5 +286,9 @@ fn explain(error: io::Error) -> Failure {
              Ed25519, and for `sslnegotiation=direct` Postgres 17"
         ),
     };
-    if inner.is_some() { Failure::lasting(text) } else { Failure::no_way(text) }
+    if inner.is_some() {
+        Failure::lasting(text)
+    } else {
+        Failure::no_way(text)
+    }
 }

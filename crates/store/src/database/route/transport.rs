@@ -37,7 +37,11 @@ pub(super) struct Channel {
 }
 
 /// With `resets`, closing discards what the server has not received, so that a commit which was given up never arrives.
-pub(super) async fn connect(target: &Target, address: &Address, resets: bool) -> Result<Box<dyn Stream>, Failure> {
+pub(super) async fn connect(
+    target: &Target,
+    address: &Address,
+    resets: bool,
+) -> Result<Box<dyn Stream>, Failure> {
     match address {
         Address::Tcp(address) => {
             let stream = TcpStream::connect(address).await?;
@@ -45,7 +49,9 @@ pub(super) async fn connect(target: &Target, address: &Address, resets: bool) ->
                 stream.set_zero_linger()?;
             }
             tune(&stream, &target.tcp).map_err(|error| {
-                Failure::lasting(format!("the system refuses `keepalives_*` or `tcp_user_timeout`: {error}"))
+                Failure::lasting(format!(
+                    "the system refuses `keepalives_*` or `tcp_user_timeout`: {error}"
+                ))
             })?;
             Ok(Box::new(stream))
         }
@@ -53,8 +59,10 @@ pub(super) async fn connect(target: &Target, address: &Address, resets: bool) ->
             let stream = UnixStream::connect(path).await?;
             if let Some(wanted) = &target.protection.peer {
                 let uid = stream.peer_cred()?.uid();
-                let name =
-                    account(uid).map_or_else(|| format!("the user {uid}, who is not in /etc/passwd"), |(name, _)| name);
+                let name = account(uid).map_or_else(
+                    || format!("the user {uid}, who is not in /etc/passwd"),
+                    |(name, _)| name,
+                );
                 if name != *wanted {
                     return Err(Failure::lasting(format!(
                         "the server runs as {name}, and `requirepeer` names another"
@@ -70,9 +78,19 @@ fn tune(stream: &TcpStream, tcp: &Tcp) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     if tcp.keepalives {
-        let keepalive = tcp.idle.into_iter().fold(TcpKeepalive::new(), TcpKeepalive::with_time);
-        let keepalive = tcp.interval.into_iter().fold(keepalive, TcpKeepalive::with_interval);
-        socket.set_tcp_keepalive(&tcp.count.into_iter().fold(keepalive, TcpKeepalive::with_retries))?;
+        let keepalive = tcp
+            .idle
+            .into_iter()
+            .fold(TcpKeepalive::new(), TcpKeepalive::with_time);
+        let keepalive = tcp
+            .interval
+            .into_iter()
+            .fold(keepalive, TcpKeepalive::with_interval);
+        socket.set_tcp_keepalive(
+            &tcp.count
+                .into_iter()
+                .fold(keepalive, TcpKeepalive::with_retries),
+        )?;
     }
     match tcp.user_timeout {
         #[cfg(target_os = "linux")]
@@ -95,12 +113,25 @@ pub(super) async fn secure(
         // One byte, unbuffered: nothing that was sent before the handshake may pass as protected by it.
         match stream.read_u8().await? {
             b'S' => {}
-            b'N' if encryption == Encryption::IfOffered => return Ok(Channel { stream, tls: None }),
-            b'N' => return Err(Failure::lasting("the server has no TLS: turn `ssl` on there, or lower `sslmode`")),
-            b'E' => return Err(Failure::passing("the server can't start a session now: see its log")),
+            b'N' if encryption == Encryption::IfOffered => {
+                return Ok(Channel { stream, tls: None });
+            }
+            b'N' => {
+                return Err(Failure::lasting(
+                    "the server has no TLS: turn `ssl` on there, or lower `sslmode`",
+                ));
+            }
+            b'E' => {
+                return Err(Failure::passing(
+                    "the server can't start a session now: see its log",
+                ));
+            }
             _ => return Err(Failure::lasting(wire::NO_POSTGRES)),
         }
     }
     let (stream, secured) = tls::handshake(target, host, stream).await?;
-    Ok(Channel { stream, tls: Some(secured) })
+    Ok(Channel {
+        stream,
+        tls: Some(secured),
+    })
 }

@@ -18,22 +18,34 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Reads a length, and the bytes that it announces.
 async fn body(stream: &mut dyn Stream) -> io::Result<Vec<u8>> {
-    let length = (stream.read_u32().await? as usize).checked_sub(4).filter(|length| *length <= LONGEST);
-    let mut body = vec![0; length.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, NO_POSTGRES))?];
+    let length = (stream.read_u32().await? as usize)
+        .checked_sub(4)
+        .filter(|length| *length <= LONGEST);
+    let mut body =
+        vec![0; length.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, NO_POSTGRES))?];
     stream.read_exact(&mut body).await?;
     Ok(body)
 }
 
 /// The strings of a list in which each ends with NUL.
 pub(super) fn strings(bytes: &[u8]) -> Vec<String> {
-    bytes.split(|byte| *byte == 0).map(|text| String::from_utf8_lossy(text).into_owned()).collect()
+    bytes
+        .split(|byte| *byte == 0)
+        .map(|text| String::from_utf8_lossy(text).into_owned())
+        .collect()
 }
 
 /// Reads the names and values of a client's first message.
 pub(super) async fn startup(client: &mut dyn Stream) -> io::Result<Vec<(String, String)>> {
     let strings = strings(body(client).await?.get(4..).unwrap_or_default());
-    let pairs = strings.as_chunks::<2>().0.iter().take_while(|[name, _]| !name.is_empty());
-    Ok(pairs.map(|[name, value]| (name.clone(), value.clone())).collect())
+    let pairs = strings
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .take_while(|[name, _]| !name.is_empty());
+    Ok(pairs
+        .map(|[name, value]| (name.clone(), value.clone()))
+        .collect())
 }
 
 /// Reads a server's message as its tag and body. An error message is a failure.
@@ -44,8 +56,17 @@ pub(super) async fn receive(server: &mut dyn Stream) -> Result<(u8, Vec<u8>), Fa
         return Ok((tag, body));
     }
     let fields = strings(&body);
-    let field = |kind| fields.iter().find_map(|field| field.strip_prefix(kind)).unwrap_or_default().to_owned();
-    Err(Failure { code: field('C'), text: field('M') })
+    let field = |kind| {
+        fields
+            .iter()
+            .find_map(|field| field.strip_prefix(kind))
+            .unwrap_or_default()
+            .to_owned()
+    };
+    Err(Failure {
+        code: field('C'),
+        text: field('M'),
+    })
 }
 
 pub(super) async fn send(to: &mut dyn Stream, message: &[u8]) -> io::Result<()> {
@@ -68,5 +89,8 @@ pub(super) fn message(tag: u8, body: &[u8]) -> Vec<u8> {
 
 /// The failure as a server's error message.
 pub(super) fn error(Failure { code, text }: &Failure) -> Vec<u8> {
-    message(b'E', format!("SFATAL\0VFATAL\0C{code}\0M{}\0\0", text.replace('\0', "")).as_bytes())
+    message(
+        b'E',
+        format!("SFATAL\0VFATAL\0C{code}\0M{}\0\0", text.replace('\0', "")).as_bytes(),
+    )
 }

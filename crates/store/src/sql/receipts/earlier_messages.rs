@@ -26,27 +26,47 @@ pub async fn find(
     keys: &DataKeys,
     ids: &[Uuid],
 ) -> sqlx::Result<HashMap<Uuid, EarlierMessage>> {
-    let query = "select id, aggregateid, payload::text, data_key from hookgate.outbox where id = any($1)";
-    let waiting: Vec<(Uuid, Option<String>, String, Option<i32>)> = sql!(query, ids).all(conn).await?;
+    let query =
+        "select id, aggregateid, payload::text, data_key from hookgate.outbox where id = any($1)";
+    let waiting: Vec<(Uuid, Option<String>, String, Option<i32>)> =
+        sql!(query, ids).all(conn).await?;
     let mut found = HashMap::new();
     for (id, ordering_key, mut payload, data_key) in waiting {
         if let Some(number) = data_key {
-            payload = data_keys::cipher(conn, keys, number).await?.open_message(id, &payload)?;
+            payload = data_keys::cipher(conn, keys, number)
+                .await?
+                .open_message(id, &payload)?;
         }
-        found.insert(id, EarlierMessage::Whole { ordering_key, payload: payload.into_bytes() });
+        found.insert(
+            id,
+            EarlierMessage::Whole {
+                ordering_key,
+                payload: payload.into_bytes(),
+            },
+        );
     }
     let query = "\
          select m.id, r.delivery, r.fingerprint
            from unnest($2::uuid[], $3::bytea[]) as m(id, key)
            join hookgate.receipts r on r.source = (select id from hookgate.sources where name = $1) and r.key = m.key";
     let receipts: Vec<_> = ids.iter().map(|id| receipt_key(&id.to_string())).collect();
-    let recorded: Vec<(Uuid, Uuid, [u8; 16])> = sql!(query, OUTBOX, ids, receipts).all(conn).await?;
+    let recorded: Vec<(Uuid, Uuid, [u8; 16])> =
+        sql!(query, OUTBOX, ids, receipts).all(conn).await?;
     let wanted: Vec<Uuid> = recorded.iter().map(|(_, delivery, _)| *delivery).collect();
     let stored = deliveries::load_many(conn, keys, &wanted).await?;
-    let mut stored: HashMap<Uuid, _> = stored.into_iter().map(|stored| (stored.id, stored)).collect();
+    let mut stored: HashMap<Uuid, _> = stored
+        .into_iter()
+        .map(|stored| (stored.id, stored))
+        .collect();
     for (id, delivery, fingerprint) in recorded {
-        let earlier = match stored.remove(&delivery).filter(|stored| !stored.body.is_empty()) {
-            Some(stored) => EarlierMessage::Whole { ordering_key: stored.ordering_key, payload: stored.body },
+        let earlier = match stored
+            .remove(&delivery)
+            .filter(|stored| !stored.body.is_empty())
+        {
+            Some(stored) => EarlierMessage::Whole {
+                ordering_key: stored.ordering_key,
+                payload: stored.body,
+            },
             None => EarlierMessage::Fingerprint(fingerprint),
         };
         found.insert(id, earlier);

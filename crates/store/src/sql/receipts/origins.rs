@@ -51,9 +51,15 @@ pub fn of_job(stored: &Stored, job: &Job) -> Option<Uuid> {
 pub fn of_work(stored: &Stored, event: i32, is_whole: bool) -> Option<Uuid> {
     let all = stored.origins.as_deref()?;
     let own = all.chunks_exact(16).nth(usize::try_from(event).ok()?)?;
-    let before = stored.reused.as_ref().and_then(|reused| reused.get(event.to_string())?.as_str());
+    let before = stored
+        .reused
+        .as_ref()
+        .and_then(|reused| reused.get(event.to_string())?.as_str());
     let batch = if is_whole { all } else { own };
-    Some(derived("hookgate work 1", &[own, batch, before.unwrap_or_default().as_bytes()]))
+    Some(derived(
+        "hookgate work 1",
+        &[own, batch, before.unwrap_or_default().as_bytes()],
+    ))
 }
 
 /// Whether a former worker made the first attempt of this handler on this event, in any run. Rows without a worker are
@@ -66,7 +72,12 @@ pub async fn began_formerly(conn: &mut PgConnection, job: &Job) -> sqlx::Result<
           order by run, attempt limit 1",
         table.as_deref().unwrap_or("attempts")
     );
-    let first = sql!(AssertSqlSafe(query), job.delivery, job.event, job.subscription);
+    let first = sql!(
+        AssertSqlSafe(query),
+        job.delivery,
+        job.event,
+        job.subscription
+    );
     match first.optional_value(conn).await {
         Err(error) if table.is_some_and(|table| is_missing_table(&table, &error)) => Ok(false),
         first => Ok(first?.unwrap_or(false)),

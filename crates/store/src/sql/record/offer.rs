@@ -27,15 +27,26 @@ pub(super) const PARAMETERS: usize = 5;
 
 impl Offer {
     pub(super) fn bind_to(&self, statement: Statement) -> Statement {
-        let (ids, breakers): (Vec<i32>, Vec<Option<&str>>) =
-            self.subscriptions.iter().map(|(id, breaker)| (*id, breaker.as_deref())).unzip();
-        statement.bind(self.token.worker).bind(self.token.n).bind(&self.jobs).bind(ids).bind(breakers)
+        let (ids, breakers): (Vec<i32>, Vec<Option<&str>>) = self
+            .subscriptions
+            .iter()
+            .map(|(id, breaker)| (*id, breaker.as_deref()))
+            .unzip();
+        statement
+            .bind(self.token.worker)
+            .bind(self.token.n)
+            .bind(&self.jobs)
+            .bind(ids)
+            .bind(breakers)
     }
 }
 
 pub(super) fn taken(row: &PgRow) -> sqlx::Result<Taken> {
     let taken: Vec<(Uuid, i32, Option<i64>)> = row.try_get("taken")?;
-    Ok(taken.into_iter().map(|(delivery, subscription, seq)| ((delivery, subscription), seq)).collect())
+    Ok(taken
+        .into_iter()
+        .map(|(delivery, subscription, seq)| ((delivery, subscription), seq))
+        .collect())
 }
 
 /// SQL fragments. Without an offer they are constants, which the planner removes.
@@ -61,7 +72,8 @@ impl Claiming {
 
     /// For an offer in the parameters from `first` on.
     pub(super) fn at(first: usize) -> Self {
-        let [worker, claim, jobs, subscriptions, breakers]: [usize; PARAMETERS] = std::array::from_fn(|n| first + n);
+        let [worker, claim, jobs, subscriptions, breakers]: [usize; PARAMETERS] =
+            std::array::from_fn(|n| first + n);
         let may_start = format!(
             "(${jobs}::bool[])[j.ord]
              -- A request that is recorded after its sender was answered may belong before others.

@@ -51,7 +51,15 @@ pub(super) struct Needs {
 /// The statement with these parts. It accepts the parameters of those that it lacks, because sqlx declares their types.
 pub(super) fn text(needs: Needs) -> &'static str {
     static TEXTS: [OnceLock<String>; 128] = [const { OnceLock::new() }; 128];
-    let Needs { repeats, endpoints, whole, lanes, delays, tenants, offer } = needs;
+    let Needs {
+        repeats,
+        endpoints,
+        whole,
+        lanes,
+        delays,
+        tenants,
+        offer,
+    } = needs;
     let index = [repeats, endpoints, whole, lanes, delays, tenants, offer]
         .into_iter()
         .fold(0, |index, part| 2 * index + usize::from(part));
@@ -61,7 +69,8 @@ pub(super) fn text(needs: Needs) -> &'static str {
 /// The generation, unless an endpoint's ids are not those in the five parameters from `first`. Creating an endpoint does
 /// not raise the generation, so that does not tell if a restored backup has given its ids to another tenant.
 fn unless_other_ids(first: usize) -> String {
-    let [sources, names, subscriptions, of_sources, parents]: [usize; 5] = std::array::from_fn(|n| first + n);
+    let [sources, names, subscriptions, of_sources, parents]: [usize; 5] =
+        std::array::from_fn(|n| first + n);
     format!(
         "case when exists (select from unnest((select ${sources}::int[]), ${names}::text[]) as e(id, name)
                             where (select s.name from hookgate.sources s where s.id = e.id) is distinct from e.name)
@@ -74,21 +83,61 @@ fn unless_other_ids(first: usize) -> String {
 }
 
 fn statement(needs: Needs) -> String {
-    let (clauses, next_parameter) = if needs.repeats { (repeats::CLAUSES, 47) } else { (Clauses::default(), 44) };
-    let Clauses { again, columns, values, not_held, found } = clauses;
-    let tenant_key =
-        if needs.tenants { format!("(${next_parameter}::bigint[])[j.ord]") } else { "null::bigint".to_owned() };
+    let (clauses, next_parameter) = if needs.repeats {
+        (repeats::CLAUSES, 47)
+    } else {
+        (Clauses::default(), 44)
+    };
+    let Clauses {
+        again,
+        columns,
+        values,
+        not_held,
+        found,
+    } = clauses;
+    let tenant_key = if needs.tenants {
+        format!("(${next_parameter}::bigint[])[j.ord]")
+    } else {
+        "null::bigint".to_owned()
+    };
     let next_parameter = next_parameter + usize::from(needs.tenants);
-    let claiming = if needs.offer { Claiming::at(next_parameter) } else { Claiming::none() };
-    let Claiming { worker, claim, may_start, .. } = &claiming;
+    let claiming = if needs.offer {
+        Claiming::at(next_parameter)
+    } else {
+        Claiming::none()
+    };
+    let Claiming {
+        worker,
+        claim,
+        may_start,
+        ..
+    } = &claiming;
     let next_parameter = next_parameter + if needs.offer { offer::PARAMETERS } else { 0 };
-    let generation = if needs.endpoints { unless_other_ids(next_parameter) } else { GENERATION.to_owned() };
+    let generation = if needs.endpoints {
+        unless_other_ids(next_parameter)
+    } else {
+        GENERATION.to_owned()
+    };
     let whole = if needs.whole { WHOLE } else { "" };
-    let times = if needs.delays { DELAYED } else { "now(), null, null" };
-    let lanes = if needs.lanes { in_lanes(times, &claiming) } else { String::new() };
-    let jobs = if needs.lanes { "(table unordered union all table ordered) j" } else { "unordered" };
+    let times = if needs.delays {
+        DELAYED
+    } else {
+        "now(), null, null"
+    };
+    let lanes = if needs.lanes {
+        in_lanes(times, &claiming)
+    } else {
+        String::new()
+    };
+    let jobs = if needs.lanes {
+        "(table unordered union all table ordered) j"
+    } else {
+        "unordered"
+    };
     let taken = match needs.offer {
-        true => format!("array(select (delivery, subscription, seq) from {jobs} where attempt = 1) as taken,"),
+        true => format!(
+            "array(select (delivery, subscription, seq) from {jobs} where attempt = 1) as taken,"
+        ),
         false => String::new(),
     };
     let start = start_if("may_start");
@@ -214,10 +263,17 @@ const WHOLE: &str = "
      where place = 1";
 
 /// The CTEs `lane` and `ordered`.
-fn in_lanes(times: &str, Claiming { worker, claim, takes_lane, .. }: &Claiming) -> String {
+fn in_lanes(
+    times: &str,
+    Claiming {
+        worker,
+        claim,
+        takes_lane,
+        ..
+    }: &Claiming,
+) -> String {
     let start = start_if("l.is_taken");
-    let end =
-        "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
+    let end = "l.next_seq - count(*) over (partition by j.lane) + row_number() over (partition by j.lane order by j.ord) - 1";
     let (seq, out_of_order) = place::of_job(end);
     format!(
         "
@@ -274,17 +330,39 @@ mod tests {
         let database = database().await;
         let pool = database.pool().await;
         for [whole, lanes, offer] in (0..8).map(|bits| [1, 2, 4].map(|bit| bits & bit > 0)) {
-            let offered = if offer { ", gen_random_uuid(), 1, '{}', '{}', '{}'" } else { "" };
+            let offered = if offer {
+                ", gen_random_uuid(), 1, '{}', '{}', '{}'"
+            } else {
+                ""
+            };
             let execute = format!("execute recording(-1{}{offered});", ", '{null}'".repeat(45));
             let script = format!(
                 "set enable_seqscan = off; set jit = off; prepare recording as {}; {} explain {execute} deallocate recording",
-                text(Needs { repeats: true, endpoints: false, whole, lanes, delays: whole, tenants: false, offer }),
+                text(Needs {
+                    repeats: true,
+                    endpoints: false,
+                    whole,
+                    lanes,
+                    delays: whole,
+                    tenants: false,
+                    offer
+                }),
                 execute.repeat(5),
             );
-            let rows = sqlx::raw_sql(AssertSqlSafe(script)).fetch_all(&pool).await.unwrap();
-            let plan = rows[5..].iter().map(|row| row.get::<&str, _>(0)).collect::<Vec<_>>().join("\n");
+            let rows = sqlx::raw_sql(AssertSqlSafe(script))
+                .fetch_all(&pool)
+                .await
+                .unwrap();
+            let plan = rows[5..]
+                .iter()
+                .map(|row| row.get::<&str, _>(0))
+                .collect::<Vec<_>>()
+                .join("\n");
             // A custom plan has the generation's value in it.
-            assert!(!plan.contains("'-1'") && !plan.contains("Join Filter"), "{plan}");
+            assert!(
+                !plan.contains("'-1'") && !plan.contains("Join Filter"),
+                "{plan}"
+            );
         }
     }
 }

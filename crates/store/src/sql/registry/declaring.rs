@@ -157,7 +157,8 @@ pub(crate) async fn candidates(conn: &mut PgConnection) -> sqlx::Result<Candidat
                 case when aliases = '{}' then id
                      else (select min(a.id) from hookgate.sources a where a.id = any(s.aliases || s.id)) end as first
            from hookgate.sources s where template is null";
-    let handlers = "select id, name, sources, release from hookgate.handlers where retired_at is null";
+    let handlers =
+        "select id, name, sources, release from hookgate.handlers where retired_at is null";
     let links = "\
          select u.id, u.source, u.handler,
                 coalesce(u.paused_at, (select paused_at from hookgate.sources where id = u.source)) is not null as is_paused
@@ -183,7 +184,9 @@ pub(crate) async fn subscribe(
 ) -> sqlx::Result<bool> {
     keep_queued_order(&mut *conn).await?;
     // An operator's session forces custom plans, so it would plan the checks of foreign keys anew for each new row.
-    sql!("set local plan_cache_mode = auto").run(&mut *conn).await?;
+    sql!("set local plan_cache_mode = auto")
+        .run(&mut *conn)
+        .await?;
     let query = "\
          insert into hookgate.subscriptions as u (source, handler, patterns, ordering, routing)
          select w.source, w.handler, h.patterns, h.ordering, h.routing
@@ -213,7 +216,11 @@ pub(crate) async fn subscribe(
 
 /// Gives a handler a subscription to each of these sources that can hold jobs, but receives no events. The caller must
 /// lock the registry first, and increment the generation afterwards.
-pub async fn subscribe_inactive(conn: &mut PgConnection, sources: &[i32], handler: &str) -> sqlx::Result<()> {
+pub async fn subscribe_inactive(
+    conn: &mut PgConnection,
+    sources: &[i32],
+    handler: &str,
+) -> sqlx::Result<()> {
     let query = "\
          insert into hookgate.subscriptions (source, handler, patterns, ordering, routing, active)
          select source, h.id, h.patterns, h.ordering, h.routing, false

@@ -30,7 +30,9 @@ pub async fn insert(conn: &mut PgConnection, batch: &JsonRows) -> sqlx::Result<i
         ordering_key, version, events, batch, no_dedup, conflict_with, own, filtered, recorded_at, data_key, repeats,
         erased_at, handler_keys, origins, reused, sender";
     let of_new = |table: &str, n: u8| {
-        format!("jsonb_populate_recordset(null::hookgate.{table}, ${n}) r where r.delivery in (select id from new)")
+        format!(
+            "jsonb_populate_recordset(null::hookgate.{table}, ${n}) r where r.delivery in (select id from new)"
+        )
     };
     let query = format!(
         "with new as (
@@ -58,7 +60,15 @@ pub async fn insert(conn: &mut PgConnection, batch: &JsonRows) -> sqlx::Result<i
         of_new("restored_dead", 6),
         of_new("restored_events", 7)
     );
-    let JsonRows { deliveries, headers, bodies, attempts, copies, dead, events } = batch;
+    let JsonRows {
+        deliveries,
+        headers,
+        bodies,
+        attempts,
+        copies,
+        dead,
+        events,
+    } = batch;
     sql!(
         AssertSqlSafe(query),
         Json(deliveries),
@@ -84,17 +94,28 @@ pub async fn reserve_runs(conn: &mut PgConnection, run: i32) -> sqlx::Result<()>
 
 /// Returns the id of the source with this name. An unknown one gets a row that any configuration overwrites, and so does
 /// an endpoint's unknown template. An endpoint that is made here receives nothing.
-pub async fn source(conn: &mut PgConnection, name: &str, provider: &str, tenant: Option<&str>) -> sqlx::Result<i32> {
+pub async fn source(
+    conn: &mut PgConnection,
+    name: &str,
+    provider: &str,
+    tenant: Option<&str>,
+) -> sqlx::Result<i32> {
     let query = "\
          insert into hookgate.sources (name, provider, tenant, is_template, template, release)
          select $1, $2, $3, $4, (select id from hookgate.sources where name = $5), 0
           where not exists (select from hookgate.sources where name = $1) on conflict do nothing";
     let template = template_of(name);
     if let Some(template) = template {
-        sql!(query, template, provider, None::<&str>, true, None::<&str>).run(conn).await?;
+        sql!(query, template, provider, None::<&str>, true, None::<&str>)
+            .run(conn)
+            .await?;
     }
-    sql!(query, name, provider, tenant, false, template).run(conn).await?;
-    sql!("select id from hookgate.sources where name = $1", name).value(conn).await
+    sql!(query, name, provider, tenant, false, template)
+        .run(conn)
+        .await?;
+    sql!("select id from hookgate.sources where name = $1", name)
+        .value(conn)
+        .await
 }
 
 /// Returns the id of each handler's subscription to the source. An unknown handler is inserted as retired, and an
@@ -104,8 +125,12 @@ pub async fn subscriptions(
     source: i32,
     handlers: &[&str],
 ) -> sqlx::Result<Vec<(String, i32)>> {
-    let declared: i32 =
-        sql!("select coalesce(template, id) from hookgate.sources where id = $1", source).value(conn).await?;
+    let declared: i32 = sql!(
+        "select coalesce(template, id) from hookgate.sources where id = $1",
+        source
+    )
+    .value(conn)
+    .await?;
     let mut found = declared_subscriptions(conn, declared, handlers).await?;
     if declared != source {
         let parents: Vec<i32> = found.iter().map(|(_, parent)| *parent).collect();

@@ -17,7 +17,8 @@ use crate::sql::sql;
 pub(super) const SMALL: i64 = 256 << 10;
 
 /// The SQL expression that the index of terms holds.
-pub(super) const TERMS: &str = "hookgate.search_terms(provider_id, ordering_key, batch, handler_keys)";
+pub(super) const TERMS: &str =
+    "hookgate.search_terms(provider_id, ordering_key, batch, handler_keys)";
 
 /// An index of a closed day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +78,10 @@ pub struct Partition {
 impl Partition {
     /// The ids of its day.
     pub(super) fn range(&self) -> Range {
-        Range::below(first_id(self.day), self.day.succ_opt().map_or(Uuid::max(), first_id))
+        Range::below(
+            first_id(self.day),
+            self.day.succ_opt().map_or(Uuid::max(), first_id),
+        )
     }
 
     fn table(&self) -> String {
@@ -106,9 +110,14 @@ impl Partition {
         // No risk of SQL injection: the class is one of `CLASSES`, and the rest is constants and dates.
         for statement in [
             format!("drop index concurrently if exists hookgate.{name}"),
-            format!("create index concurrently {name} on hookgate.{table} {}", index.definition()),
+            format!(
+                "create index concurrently {name} on hookgate.{table} {}",
+                index.definition()
+            ),
         ] {
-            sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut *conn).await?;
+            sqlx::raw_sql(AssertSqlSafe(statement))
+                .execute(&mut *conn)
+                .await?;
         }
         Ok(())
     }
@@ -144,7 +153,9 @@ pub async fn reserve(conn: &mut PgConnection, within: Duration) -> sqlx::Result<
 
 /// Lets the next build begin.
 pub async fn release(conn: &mut PgConnection) -> sqlx::Result<()> {
-    sql!("update hookgate.index_builds set reserved_until = '-infinity'").run(conn).await
+    sql!("update hookgate.index_builds set reserved_until = '-infinity'")
+        .run(conn)
+        .await
 }
 
 /// Gives a session of its own the time for a build, which also waits for every older transaction. Behind a pooler, these
@@ -153,5 +164,7 @@ pub async fn allow_time(conn: &mut PgConnection, longest: Duration) -> sqlx::Res
     let query = "\
          select set_config('statement_timeout', $1, false), set_config('lock_timeout', '5min', false),
                 set_config('max_parallel_maintenance_workers', '0', false)";
-    sql!(query, format!("{}s", longest.as_secs())).run(conn).await
+    sql!(query, format!("{}s", longest.as_secs()))
+        .run(conn)
+        .await
 }

@@ -51,13 +51,19 @@ impl Hour {
 }
 
 /// Returns the hours whose basis is unchanged, and that meet the SQL `condition` on `h`, oldest first.
-async fn trusted(conn: &mut PgConnection, range: Range, condition: &str) -> sqlx::Result<Vec<Hour>> {
+async fn trusted(
+    conn: &mut PgConnection,
+    range: Range,
+    condition: &str,
+) -> sqlx::Result<Vec<Hour>> {
     let query = format!(
         "with y as materialized ({DAYS})
          select h.first, h.below from hookgate.summed_hours h join y using (day)
           where h.below > $1 and h.first <= $2 and {condition} and h.basis = {BASIS} order by h.first"
     );
-    sql!(AssertSqlSafe(query), range.after, range.last).all(conn).await
+    sql!(AssertSqlSafe(query), range.after, range.last)
+        .all(conn)
+        .await
 }
 
 /// Returns the hours that lie wholly in the range and whose sums are valid, oldest first.
@@ -69,11 +75,19 @@ pub async fn summed(conn: &mut PgConnection, range: Range) -> sqlx::Result<Vec<H
 
 /// Returns the parts of the range in which a delivery may have unread keys, oldest first.
 pub async fn with_unread_keys(conn: &mut PgConnection, range: Range) -> sqlx::Result<Vec<Range>> {
-    let read = trusted(conn, range, &format!("not h.has_unread_keys and h.key_places = {PLACES_HASH}")).await?;
+    let read = trusted(
+        conn,
+        range,
+        &format!("not h.has_unread_keys and h.key_places = {PLACES_HASH}"),
+    )
+    .await?;
     let mut parts = Vec::new();
     let mut rest = range;
     for hour in read {
-        parts.push(Range { last: hour.range().after, ..rest });
+        parts.push(Range {
+            last: hour.range().after,
+            ..rest
+        });
         rest.after = hour.range().last;
     }
     parts.push(rest);
@@ -84,7 +98,9 @@ pub async fn with_unread_keys(conn: &mut PgConnection, range: Range) -> sqlx::Re
 /// Adds the hours of days that are not small, once they have been over for `settled`. Deletes the hours of other days.
 pub async fn follow_days(conn: &mut PgConnection, settled: Duration) -> sqlx::Result<()> {
     let id = |time: &str| {
-        format!("(lpad(to_hex((extract(epoch from {time}) * 1000)::bigint), 12, '0') || repeat('0', 20))::uuid")
+        format!(
+            "(lpad(to_hex((extract(epoch from {time}) * 1000)::bigint), 12, '0') || repeat('0', 20))::uuid"
+        )
     };
     let query = format!(
         "with large as (
@@ -149,17 +165,35 @@ impl Due {
         let query = "\
              select true from hookgate.summed_hours
               where first = $1 and checked_at not between $2 and clock_timestamp() for no key update skip locked";
-        Ok(sql!(query, self.hour.first, self.listed_at).optional_value::<bool>(tx).await?.is_some())
+        Ok(sql!(query, self.hour.first, self.listed_at)
+            .optional_value::<bool>(tx)
+            .await?
+            .is_some())
     }
 
     /// Stores the result of the check.
-    pub async fn checked(&self, tx: &mut PgConnection, counts: &[i64], has_unread: bool) -> sqlx::Result<()> {
+    pub async fn checked(
+        &self,
+        tx: &mut PgConnection,
+        counts: &[i64],
+        has_unread: bool,
+    ) -> sqlx::Result<()> {
         let query = "\
              update hookgate.summed_hours
                 set basis = $2, writes = $3, key_places = $4, counts = $5, has_unread_keys = $6,
                     checked_at = clock_timestamp()
               where first = $1";
-        sql!(query, self.hour.first, &self.basis, self.writes, &self.key_places, counts, has_unread).run(tx).await
+        sql!(
+            query,
+            self.hour.first,
+            &self.basis,
+            self.writes,
+            &self.key_places,
+            counts,
+            has_unread
+        )
+        .run(tx)
+        .await
     }
 }
 

@@ -42,15 +42,19 @@ impl Lead {
         tenant: Option<&str>,
     ) -> sqlx::Result<Self> {
         let own = sources(conn, source, tenant).await?;
-        let Some(tenant) = tenant else { return Ok(Self { clue, sources: own }) };
+        let Some(tenant) = tenant else {
+            return Ok(Self { clue, sources: own });
+        };
         let query = "select id from hookgate.sources where tenant_place is not null and id = coalesce($1, id)";
         let shared: Vec<i32> = sql!(query, source).values(conn).await?;
         let own = own.unwrap_or_default();
         let sources = Some([&own[..], &shared].concat());
         let clue = match clue {
-            Clue::None if !shared.is_empty() => {
-                Clue::Term { text: tenant.to_owned(), or_ids: Vec::new(), or_sources: own }
-            }
+            Clue::None if !shared.is_empty() => Clue::Term {
+                text: tenant.to_owned(),
+                or_ids: Vec::new(),
+                or_sources: own,
+            },
             clue => clue,
         };
         Ok(Self { clue, sources })
@@ -78,7 +82,11 @@ pub enum Clue {
     /// They have an attempt or a dead job with an error.
     Failed,
     /// They have `text` as an event id, an ordering key or a tenant, or are among `or_ids`, or are of `or_sources`.
-    Term { text: String, or_ids: Vec<Uuid>, or_sources: Vec<i32> },
+    Term {
+        text: String,
+        or_ids: Vec<Uuid>,
+        or_sources: Vec<i32>,
+    },
 }
 
 impl Clue {
@@ -86,7 +94,11 @@ impl Clue {
     pub fn of(ids: Option<&[Uuid]>, key: Option<&str>, state: Option<&str>) -> Self {
         match (ids, key, state) {
             (Some(ids), ..) => Self::Ids(ids.to_vec()),
-            (_, Some(key), _) => Self::Term { text: key.to_owned(), or_ids: Vec::new(), or_sources: Vec::new() },
+            (_, Some(key), _) => Self::Term {
+                text: key.to_owned(),
+                or_ids: Vec::new(),
+                or_sources: Vec::new(),
+            },
             (.., Some("dead")) => Self::Dead,
             (.., Some("dismissed")) => Self::Dismissed,
             (.., Some("pending")) => Self::Unfinished,
@@ -97,7 +109,10 @@ impl Clue {
     /// If the clue is in `attempts`, its SQL condition and the index for it.
     fn of_attempts(&self) -> Option<(String, Index)> {
         match self {
-            Self::Answered(of) => Some((format!("status between {} and {}", of.start(), of.end()), Index::Statuses)),
+            Self::Answered(of) => Some((
+                format!("status between {} and {}", of.start(), of.end()),
+                Index::Statuses,
+            )),
             Self::Failed => Some(("error is not null".to_owned(), Index::Errors)),
             _ => None,
         }
@@ -115,17 +130,24 @@ pub async fn sources(
         let query = "select id from hookgate.sources where tenant = $2 and ($1::int is null or $1 in (id, template))";
         return sql!(query, source, tenant).values(conn).await.map(Some);
     }
-    let Some(source) = source else { return Ok(None) };
+    let Some(source) = source else {
+        return Ok(None);
+    };
     let query = format!(
         "select $1::int union all (select id from hookgate.sources where {} limit $2)",
         under("template", "$1")
     );
-    let found: Vec<i32> = sql!(AssertSqlSafe(query), source, SOURCES as i64).values(conn).await?;
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), source, SOURCES as i64)
+        .values(conn)
+        .await?;
     Ok((found.len() <= SOURCES).then_some(found))
 }
 
 /// The sources to which this handler is or was subscribed, or `None` if they are many.
-pub async fn sources_of_handler(conn: &mut PgConnection, handler: &str) -> sqlx::Result<Option<Vec<i32>>> {
+pub async fn sources_of_handler(
+    conn: &mut PgConnection,
+    handler: &str,
+) -> sqlx::Result<Option<Vec<i32>>> {
     let query = format!(
         "with declared as (
              select id, source from hookgate.subscriptions
@@ -137,7 +159,9 @@ pub async fn sources_of_handler(conn: &mut PgConnection, handler: &str) -> sqlx:
           limit $2",
         under("parent", "p.id")
     );
-    let found: Vec<i32> = sql!(AssertSqlSafe(query), handler, SOURCES as i64 + 1).values(conn).await?;
+    let found: Vec<i32> = sql!(AssertSqlSafe(query), handler, SOURCES as i64 + 1)
+        .values(conn)
+        .await?;
     Ok((found.len() <= SOURCES).then_some(found))
 }
 
@@ -148,23 +172,54 @@ pub async fn window(
     (range, order): (Range, Order),
     most: i64,
 ) -> sqlx::Result<Window> {
-    let mut search = Search { lead, order, most, ids: Vec::new(), end: None };
+    let mut search = Search {
+        lead,
+        order,
+        most,
+        ids: Vec::new(),
+        end: None,
+    };
     match &lead.clue {
         _ if lead.sources.as_ref().is_some_and(Vec::is_empty) => {}
         Clue::None if lead.sources.is_none() => {
             let end = scan::nth(conn, range, order, most).await?;
-            return Ok(Window { range: range.up_to(end, order), order, ids: None, end });
+            return Ok(Window {
+                range: range.up_to(end, order),
+                order,
+                ids: None,
+                end,
+            });
         }
         Clue::None | Clue::Answered(_) => search.deliveries(conn, range).await?,
         Clue::Ids(ids) => search.ids.clone_from(ids),
-        Clue::Dead => search.jobs(conn, range, &all_dead(), "redriven_to is null and dismissed_at is null").await?,
-        Clue::Dismissed => search.jobs(conn, range, &all_dead(), "dismissed_at is not null").await?,
+        Clue::Dead => {
+            search
+                .jobs(
+                    conn,
+                    range,
+                    &all_dead(),
+                    "redriven_to is null and dismissed_at is null",
+                )
+                .await?
+        }
+        Clue::Dismissed => {
+            search
+                .jobs(conn, range, &all_dead(), "dismissed_at is not null")
+                .await?
+        }
         Clue::Unfinished => search.jobs(conn, range, "hookgate.jobs", "true").await?,
         Clue::Retrying => search.some_jobs(conn, range, "failures > 0").await?,
         Clue::Held => search.some_jobs(conn, range, "state = 'held'").await?,
         Clue::Failed => {
             search.deliveries(conn, range).await?;
-            search.jobs(conn, range.up_to(search.end, order), &all_dead(), "error is not null").await?;
+            search
+                .jobs(
+                    conn,
+                    range.up_to(search.end, order),
+                    &all_dead(),
+                    "error is not null",
+                )
+                .await?;
         }
         Clue::Term { or_ids, .. } => {
             search.deliveries(conn, range).await?;
@@ -173,7 +228,12 @@ pub async fn window(
     }
     search.tidy(range);
     let Search { ids, end, .. } = search;
-    Ok(Window { range: range.up_to(end, order), order, ids: Some(ids), end })
+    Ok(Window {
+        range: range.up_to(end, order),
+        order,
+        ids: Some(ids),
+        end,
+    })
 }
 
 /// SQL: a table of the errors of attempts and dead jobs. An error may be null.
@@ -219,15 +279,32 @@ impl Search<'_> {
     /// ids as $3, the lead's sources as $4, and a term's text and `or_sources` as $5 and $6.
     fn first(&self, found: &str, range: Range) -> Statement {
         let (text, or_sources) = match &self.lead.clue {
-            Clue::Term { text, or_sources, .. } => (Some(text.as_str()), or_sources.as_slice()),
+            Clue::Term {
+                text, or_sources, ..
+            } => (Some(text.as_str()), or_sources.as_slice()),
             _ => (None, &[][..]),
         };
-        let query = format!("select distinct id from ({found}) f order by id {} limit $3", self.order.sql());
-        sql!(AssertSqlSafe(query), range.after, range.last, self.most, &self.lead.sources, text, or_sources)
+        let query = format!(
+            "select distinct id from ({found}) f order by id {} limit $3",
+            self.order.sql()
+        );
+        sql!(
+            AssertSqlSafe(query),
+            range.after,
+            range.last,
+            self.most,
+            &self.lead.sources,
+            text,
+            or_sources
+        )
     }
 
     fn end_at(&mut self, id: Option<Uuid>) {
-        self.end = self.end.into_iter().chain(id).min_by(|a, b| self.order.compare(*a, *b));
+        self.end = self
+            .end
+            .into_iter()
+            .chain(id)
+            .min_by(|a, b| self.order.compare(*a, *b));
     }
 
     /// Sorts the ids, and ends the window with the last one that it has room for.
@@ -243,28 +320,53 @@ impl Search<'_> {
         }
     }
 
-    async fn jobs(&mut self, conn: &mut PgConnection, range: Range, table: &str, condition: &str) -> sqlx::Result<()> {
-        self.ids.extend(self.first(&of_jobs(table, condition), range).values::<Uuid>(conn).await?);
+    async fn jobs(
+        &mut self,
+        conn: &mut PgConnection,
+        range: Range,
+        table: &str,
+        condition: &str,
+    ) -> sqlx::Result<()> {
+        self.ids.extend(
+            self.first(&of_jobs(table, condition), range)
+                .values::<Uuid>(conn)
+                .await?,
+        );
         Ok(())
     }
 
     /// Like [`Search::jobs`], for a condition that few jobs of a large backlog may meet.
-    async fn some_jobs(&mut self, conn: &mut PgConnection, range: Range, condition: &str) -> sqlx::Result<()> {
+    async fn some_jobs(
+        &mut self,
+        conn: &mut PgConnection,
+        range: Range,
+        condition: &str,
+    ) -> sqlx::Result<()> {
         let query = format!(
             "select delivery from hookgate.jobs where delivery > $1 and delivery <= $2
               order by delivery {} offset $3 limit 1",
             self.order.sql()
         );
-        let last: Option<Uuid> =
-            sql!(AssertSqlSafe(query), range.after, range.last, SCANNED).optional_value(conn).await?;
+        let last: Option<Uuid> = sql!(AssertSqlSafe(query), range.after, range.last, SCANNED)
+            .optional_value(conn)
+            .await?;
         self.end = last.and_then(|id| range.border(id, self.order));
-        self.jobs(conn, range.up_to(self.end, self.order), "hookgate.jobs", condition).await
+        self.jobs(
+            conn,
+            range.up_to(self.end, self.order),
+            "hookgate.jobs",
+            condition,
+        )
+        .await
     }
 
     /// Searches the nearest deliveries, and then day by day.
     async fn deliveries(&mut self, conn: &mut PgConnection, range: Range) -> sqlx::Result<()> {
         let near = scan::border(conn, range, self.order, NEAR).await?;
-        self.ids = self.first(&self.scanning("true"), range.up_to(near, self.order)).values(conn).await?;
+        self.ids = self
+            .first(&self.scanning("true"), range.up_to(near, self.order))
+            .values(conn)
+            .await?;
         let Some(near) = near else { return Ok(()) };
         if self.ids.len() as i64 * 10 >= self.most {
             self.end = Some(near);
@@ -272,14 +374,22 @@ impl Search<'_> {
         }
         let rest = range.past(near, self.order);
         let mut partitions = days::partitions(conn).await?;
-        let parent = if self.lead.clue.of_attempts().is_some() { "attempts" } else { "deliveries" };
-        partitions.retain(|partition| partition.parent == parent && !rest.within(partition.range()).is_empty());
+        let parent = if self.lead.clue.of_attempts().is_some() {
+            "attempts"
+        } else {
+            "deliveries"
+        };
+        partitions.retain(|partition| {
+            partition.parent == parent && !rest.within(partition.range()).is_empty()
+        });
         if self.order == Order::NewestFirst {
             partitions.reverse();
         }
         let mut scanned = 0;
         for day in partitions.chunk_by(|a, b| a.day == b.day) {
-            let Some(part) = day.first().map(|partition| rest.within(partition.range())) else { continue };
+            let Some(part) = day.first().map(|partition| rest.within(partition.range())) else {
+                continue;
+            };
             for partition in day {
                 scanned += self.partition(conn, partition, part).await?;
             }
@@ -296,18 +406,28 @@ impl Search<'_> {
 
     /// Searches a part of one partition. Returns its size if that took a scan. The statements name the parent table,
     /// because the partition may be dropped at any time.
-    async fn partition(&mut self, conn: &mut PgConnection, partition: &Partition, part: Range) -> sqlx::Result<i64> {
+    async fn partition(
+        &mut self,
+        conn: &mut PgConnection,
+        partition: &Partition,
+        part: Range,
+    ) -> sqlx::Result<i64> {
         // The class is one of `CLASSES`.
         let class = format!("retention = '{}'", partition.class);
         if let Some(found) = self.indexed(partition, &class) {
-            self.ids.extend(self.first(&found, part).values::<Uuid>(conn).await?);
+            self.ids
+                .extend(self.first(&found, part).values::<Uuid>(conn).await?);
             return Ok(0);
         }
         if partition.bytes >= FEW_ROWS {
             self.end_at(scan::border(conn, part, self.order, SCANNED).await?);
         }
         let part = part.up_to(self.end, self.order);
-        self.ids.extend(self.first(&self.scanning(&class), part).values::<Uuid>(conn).await?);
+        self.ids.extend(
+            self.first(&self.scanning(&class), part)
+                .values::<Uuid>(conn)
+                .await?,
+        );
         Ok(partition.bytes)
     }
 
@@ -316,7 +436,11 @@ impl Search<'_> {
         if let Some((condition, _)) = self.lead.clue.of_attempts() {
             return of_jobs("hookgate.attempts", &format!("{class} and {condition}")) + " offset 0";
         }
-        let term = if matches!(self.lead.clue, Clue::Term { .. }) { HAS_TERM } else { "true" };
+        let term = if matches!(self.lead.clue, Clue::Term { .. }) {
+            HAS_TERM
+        } else {
+            "true"
+        };
         format!(
             "select id from hookgate.deliveries where {class} and id > $1 and id <= $2 and {OF_SOURCES} and {term} offset 0"
         )
@@ -328,7 +452,9 @@ impl Search<'_> {
             return partition.has(index).then(|| self.scanning(class));
         }
         // `OF_SOURCES` stays outside the scans, or the planner would read a large source's whole index for it.
-        let rows = format!("select id, source from hookgate.deliveries where {class} and id > $1 and id <= $2");
+        let rows = format!(
+            "select id, source from hookgate.deliveries where {class} and id > $1 and id <= $2"
+        );
         let order = self.order.sql();
         let of = |parameter: &str, sources: &[i32]| {
             // Only the index of sources gives this order, so it is used whatever the statistics say.
@@ -340,7 +466,9 @@ impl Search<'_> {
                 )
             })
         };
-        let Clue::Term { or_sources, .. } = &self.lead.clue else { return of("$4", self.lead.sources.as_deref()?) };
+        let Clue::Term { or_sources, .. } = &self.lead.clue else {
+            return of("$4", self.lead.sources.as_deref()?);
+        };
         let by_term = format!(
             "select id from ({rows} and {TERMS} && array[hashtext($5), hashtext(chr(1) || $5)] offset 0) t
               where {OF_SOURCES}"

@@ -27,12 +27,20 @@ pub enum Order {
 
 impl Order {
     pub fn sql(self) -> &'static str {
-        if self == Self::OldestFirst { "asc" } else { "desc" }
+        if self == Self::OldestFirst {
+            "asc"
+        } else {
+            "desc"
+        }
     }
 
     /// `Less` if `a` comes first.
     pub(super) fn compare(self, a: Uuid, b: Uuid) -> Ordering {
-        if self == Self::OldestFirst { a.cmp(&b) } else { b.cmp(&a) }
+        if self == Self::OldestFirst {
+            a.cmp(&b)
+        } else {
+            b.cmp(&a)
+        }
     }
 }
 
@@ -43,7 +51,10 @@ pub fn just_before(id: Uuid) -> Uuid {
 impl Range {
     /// The ids from `first` up to, but not including, `below`.
     pub fn below(first: Uuid, below: Uuid) -> Self {
-        Self { after: just_before(first), last: just_before(below) }
+        Self {
+            after: just_before(first),
+            last: just_before(below),
+        }
     }
 
     pub fn is_empty(self) -> bool {
@@ -56,23 +67,38 @@ impl Range {
 
     /// The ids that are in both ranges.
     pub fn within(self, other: Self) -> Self {
-        Self { after: self.after.max(other.after), last: self.last.min(other.last) }
+        Self {
+            after: self.after.max(other.after),
+            last: self.last.min(other.last),
+        }
     }
 
     /// The start of the range, up to and including `end`.
     pub fn up_to(self, end: Option<Uuid>, order: Order) -> Self {
         match (end, order) {
             (None, _) => self,
-            (Some(end), Order::OldestFirst) => Self { last: end.min(self.last), ..self },
-            (Some(end), Order::NewestFirst) => Self { after: just_before(end).max(self.after), ..self },
+            (Some(end), Order::OldestFirst) => Self {
+                last: end.min(self.last),
+                ..self
+            },
+            (Some(end), Order::NewestFirst) => Self {
+                after: just_before(end).max(self.after),
+                ..self
+            },
         }
     }
 
     /// What [`Range::up_to`] leaves.
     pub(crate) fn past(self, end: Uuid, order: Order) -> Self {
         match order {
-            Order::OldestFirst => Self { after: end.max(self.after), ..self },
-            Order::NewestFirst => Self { last: just_before(end).min(self.last), ..self },
+            Order::OldestFirst => Self {
+                after: end.max(self.after),
+                ..self
+            },
+            Order::NewestFirst => Self {
+                last: just_before(end).min(self.last),
+                ..self
+            },
         }
     }
 
@@ -91,7 +117,10 @@ impl Range {
             Order::OldestFirst => id.as_u128() | WITHIN_A_MILLISECOND,
             Order::NewestFirst => id.as_u128() & !WITHIN_A_MILLISECOND,
         });
-        order.compare(border, self.far_end(order)).is_lt().then_some(border)
+        order
+            .compare(border, self.far_end(order))
+            .is_lt()
+            .then_some(border)
     }
 }
 
@@ -109,7 +138,11 @@ pub struct Window {
 
 impl Window {
     /// Drops the listed deliveries that are not this tenant's.
-    pub async fn keep_tenants(&mut self, conn: &mut PgConnection, tenant: &str) -> sqlx::Result<()> {
+    pub async fn keep_tenants(
+        &mut self,
+        conn: &mut PgConnection,
+        tenant: &str,
+    ) -> sqlx::Result<()> {
         if let Some(ids) = &mut self.ids {
             *ids = crate::sql::tenants::own(conn, ids, tenant).await?;
         }
@@ -131,7 +164,12 @@ impl Window {
 
     /// All deliveries of a range, which the caller keeps small.
     pub fn whole(range: Range, order: Order) -> Self {
-        Self { range, order, ids: None, end: None }
+        Self {
+            range,
+            order,
+            ids: None,
+            end: None,
+        }
     }
 
     /// Whether it is known to have no delivery.
@@ -159,7 +197,10 @@ impl Window {
 
 impl Argument<'_> for &Window {
     fn bind_to(self, statement: Statement) -> Statement {
-        statement.bind(self.range.after).bind(self.range.last).bind(&self.ids)
+        statement
+            .bind(self.range.after)
+            .bind(self.range.last)
+            .bind(&self.ids)
     }
 }
 
@@ -176,16 +217,33 @@ pub fn takes(pattern: &str) -> String {
 /// Returns the id at which a scan of `examined` deliveries stops, or `None` if the range has fewer deliveries.
 ///
 /// With one subquery per retention class, Postgres merges index scans and stops early, however many partitions there are.
-pub async fn nth(conn: &mut PgConnection, range: Range, order: Order, examined: i64) -> sqlx::Result<Option<Uuid>> {
+pub async fn nth(
+    conn: &mut PgConnection,
+    range: Range,
+    order: Order,
+    examined: i64,
+) -> sqlx::Result<Option<Uuid>> {
     let first = format!("order by id {} limit $3", order.sql());
     let arms = CLASSES.map(|class| {
         format!("(select id from hookgate.deliveries where retention = '{class}' and id > $1 and id <= $2 {first})")
     });
-    let query = format!("select id from ({} {first}) w offset $3 - 1", arms.join(" union all "));
-    sql!(AssertSqlSafe(query), range.after, range.last, examined).optional_value(conn).await
+    let query = format!(
+        "select id from ({} {first}) w offset $3 - 1",
+        arms.join(" union all ")
+    );
+    sql!(AssertSqlSafe(query), range.after, range.last, examined)
+        .optional_value(conn)
+        .await
 }
 
 /// Like [`nth`], but goes on to the [`Range::border`].
-pub async fn border(conn: &mut PgConnection, range: Range, order: Order, examined: i64) -> sqlx::Result<Option<Uuid>> {
-    Ok(nth(conn, range, order, examined).await?.and_then(|id| range.border(id, order)))
+pub async fn border(
+    conn: &mut PgConnection,
+    range: Range,
+    order: Order,
+    examined: i64,
+) -> sqlx::Result<Option<Uuid>> {
+    Ok(nth(conn, range, order, examined)
+        .await?
+        .and_then(|id| range.border(id, order)))
 }

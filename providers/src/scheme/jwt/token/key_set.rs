@@ -1,7 +1,9 @@
 //! Verifies a token whose issuer chooses the algorithm, as an OpenID provider does. That takes `ring`, because the
 //! libraries that verify webhooks without a C compiler lack P-384 here.
 
-use ring::signature::{self as algorithms, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
+use ring::signature::{
+    self as algorithms, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
+};
 use serde_json::Value;
 
 use super::{Token, padded};
@@ -32,7 +34,11 @@ impl Token<'_> {
                 && (key["use"].is_null() || key["use"] == "sig")
                 && (key["alg"].is_null() || key["alg"] == name)
         };
-        let mut meant = keys["keys"].as_array().into_iter().flatten().filter(is_meant);
+        let mut meant = keys["keys"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(is_meant);
         meant
             .find_map(|key| algorithm.verify(key, self.signed.as_bytes(), &self.signature))
             .ok_or(Unverified::Signature)
@@ -44,7 +50,10 @@ impl Token<'_> {
 enum Algorithm {
     Rsa(&'static RsaParameters),
     /// With the name of its curve.
-    Ecdsa(&'static algorithms::EcdsaVerificationAlgorithm, &'static str),
+    Ecdsa(
+        &'static algorithms::EcdsaVerificationAlgorithm,
+        &'static str,
+    ),
     Ed25519,
 }
 
@@ -70,15 +79,31 @@ impl Algorithm {
         match *self {
             Self::Rsa(parameters) if key["kty"] == "RSA" => {
                 // Some libraries write a leading zero (RFC 7518 section 6.3.1.1), which `ring` refuses.
-                let number = |name| Some(part(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
-                RsaPublicKeyComponents { n: number("n")?, e: number("e")? }.verify(parameters, message, signature).ok()
+                let number = |name| {
+                    Some(
+                        part(name)?
+                            .into_iter()
+                            .skip_while(|byte| *byte == 0)
+                            .collect::<Vec<u8>>(),
+                    )
+                };
+                RsaPublicKeyComponents {
+                    n: number("n")?,
+                    e: number("e")?,
+                }
+                .verify(parameters, message, signature)
+                .ok()
             }
             Self::Ecdsa(algorithm, curve) if key["kty"] == "EC" && key["crv"] == curve => {
                 let uncompressed = [vec![4], part("x")?, part("y")?].concat();
-                UnparsedPublicKey::new(algorithm, uncompressed).verify(message, signature).ok()
+                UnparsedPublicKey::new(algorithm, uncompressed)
+                    .verify(message, signature)
+                    .ok()
             }
             Self::Ed25519 if key["kty"] == "OKP" && key["crv"] == "Ed25519" => {
-                UnparsedPublicKey::new(&algorithms::ED25519, part("x")?).verify(message, signature).ok()
+                UnparsedPublicKey::new(&algorithms::ED25519, part("x")?)
+                    .verify(message, signature)
+                    .ok()
             }
             _ => None,
         }

@@ -39,15 +39,32 @@ impl Server for Topic {
 
     async fn with(fault: Fault) -> Option<Self> {
         let front = Front::before_apache().await?;
-        let of_lines = if fault == Fault::Unreachable { fault } else { Fault::None };
-        let lines: Vec<_> = front.ports.iter().map(|port| Line::to(([127, 0, 0, 1], *port).into(), of_lines)).collect();
+        let of_lines = if fault == Fault::Unreachable {
+            fault
+        } else {
+            Fault::None
+        };
+        let lines: Vec<_> = front
+            .ports
+            .iter()
+            .map(|port| Line::to(([127, 0, 0, 1], *port).into(), of_lines))
+            .collect();
         let ports: Vec<_> = lines.iter().map(|line| line.addr.port()).collect();
-        let refusal = if fault == Fault::Refusing { NOT_ENOUGH_REPLICAS } else { 0 };
+        let refusal = if fault == Fault::Refusing {
+            NOT_ENOUGH_REPLICAS
+        } else {
+            0
+        };
         front
             .change(json!({ "ports": ports, "refusal": refusal, "hangs_up": u8::from(fault == Fault::LosesAnswer) }))
             .await;
         let name = created(3, json!({ "max.message.bytes": "300000" })).await;
-        Some(Self { front, lines, address: apache(json!(["address"])).await, name })
+        Some(Self {
+            front,
+            lines,
+            address: apache(json!(["address"])).await,
+            name,
+        })
     }
 
     async fn recover(&mut self) {
@@ -57,7 +74,10 @@ impl Server for Topic {
 
     fn settings(&self) -> String {
         let to = self.at(self.lines[0].addr.port(), &self.name);
-        format!("{to}\nconnect_timeout = '20s'\n{}", login("scram-sha-512", SECRET))
+        format!(
+            "{to}\nconnect_timeout = '20s'\n{}",
+            login("scram-sha-512", SECRET)
+        )
     }
 
     fn lines(&self) -> &[Line] {
@@ -65,13 +85,20 @@ impl Server for Topic {
     }
 
     async fn received(&self) -> Vec<Received> {
-        records(&self.name).await.into_iter().map(Received::from).collect()
+        records(&self.name)
+            .await
+            .into_iter()
+            .map(Received::from)
+            .collect()
     }
 }
 
 impl Topic {
     fn at(&self, port: impl std::fmt::Display, topic: &str) -> String {
-        format!("to = 'kafka+tls://127.0.0.1:{port}'\ntopic = '{topic}'\ntls.ca.file = {}", self.address["ca"])
+        format!(
+            "to = 'kafka+tls://127.0.0.1:{port}'\ntopic = '{topic}'\ntls.ca.file = {}",
+            self.address["ca"]
+        )
     }
 
     /// The settings for the brokers themselves, without a login.
@@ -95,20 +122,32 @@ async fn records(topic: &str) -> Vec<Record> {
 }
 
 async fn ids(topic: &Topic) -> Vec<String> {
-    let id = |it: &Received| serde_json::from_slice::<Value>(&it.body).unwrap()["id"].as_str().unwrap().to_owned();
+    let id = |it: &Received| {
+        serde_json::from_slice::<Value>(&it.body).unwrap()["id"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
     topic.received().await.iter().map(id).collect()
 }
 
 /// A token without a signature, as Kafka's default validator takes it.
 fn token(expires: u64) -> String {
-    let parts = [json!({ "alg": "none" }), json!({ "sub": "hookgate", "exp": expires })];
-    parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()) + ".").concat()
+    let parts = [
+        json!({ "alg": "none" }),
+        json!({ "sub": "hookgate", "exp": expires }),
+    ];
+    parts
+        .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()) + ".")
+        .concat()
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
-    let Some(topic) = Topic::with(Fault::None).await else { return };
+    let Some(topic) = Topic::with(Fault::None).await else {
+        return;
+    };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let oauth2 = format!(
         "oauth2 = {{ token_url = 'http://{}', client_id = 'a', client_secret = 'b' }}",
@@ -117,7 +156,9 @@ async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
     let expires = std::sync::Arc::new(std::sync::Mutex::new(1));
     let told = expires.clone();
     let grant = async move || {
-        axum::Json(json!({ "access_token": token(*told.lock().unwrap()), "token_type": "Bearer", "expires_in": 3600 }))
+        axum::Json(
+            json!({ "access_token": token(*told.lock().unwrap()), "token_type": "Bearer", "expires_in": 3600 }),
+        )
     };
     tokio::spawn(async move { axum::serve(listener, axum::Router::new().fallback(grant)).await });
     let bearer = format!(
@@ -125,27 +166,45 @@ async fn each_mechanism_logs_in_and_a_refused_token_is_replaced() {
         token(9_000_000_000)
     );
     let cases = [
-        (login("plain", SECRET) + "\ntls.server_name = 'kafka.test'", DELIVERS),
+        (
+            login("plain", SECRET) + "\ntls.server_name = 'kafka.test'",
+            DELIVERS,
+        ),
         (login("scram-sha-256", SECRET), DELIVERS),
         (bearer, DELIVERS),
-        (login("plain", SECRET) + "\ntls.server_name = 'other.test'", (None, "`tls.server_name`")),
-        (login("scram-sha-256", "s3cret-but-wrong"), (None, "the password is wrong")),
-        (format!("sasl = 'oauthbearer'\n{oauth2}"), (None, "it refused the token")),
+        (
+            login("plain", SECRET) + "\ntls.server_name = 'other.test'",
+            (None, "`tls.server_name`"),
+        ),
+        (
+            login("scram-sha-256", "s3cret-but-wrong"),
+            (None, "the password is wrong"),
+        ),
+        (
+            format!("sasl = 'oauthbearer'\n{oauth2}"),
+            (None, "it refused the token"),
+        ),
         (String::new(), (None, "set `sasl` and `auth`")),
     ];
-    let cases = cases.map(|(lines, result)| (format!("{}\n{lines}", topic.direct(&topic.name)), result));
+    let cases =
+        cases.map(|(lines, result)| (format!("{}\n{lines}", topic.direct(&topic.name)), result));
     let stage = try_each(topic, &cases).await;
     assert_eq!(ids(&stage.server).await.len(), 3);
     *expires.lock().unwrap() = 9_000_000_000;
     stage.send("evt_2").await;
-    eventually("the new token works", 7, async || ids(&stage.server).await.len()).await;
+    eventually("the new token works", 7, async || {
+        ids(&stage.server).await.len()
+    })
+    .await;
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() {
-    let Some(topic) = Topic::with(Fault::None).await else { return };
+    let Some(topic) = Topic::with(Fault::None).await else {
+        return;
+    };
     let cases = [
         ("compression = 'zstd'", Some(2_000), 4),
         ("compression = 'gzip'", Some(2_000), 1),
@@ -156,9 +215,14 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
     ];
     let forward = |name: &str, option: &str, size: Option<usize>| {
         let body = size.map_or("null".to_owned(), |size| format!("`x`.repeat({size})"));
-        let script =
-            format!("transform = 'e => ({{ body: {body} }})'\ntransform_limits = {{ time = '5s', output = '2MB' }}");
-        format!("{}\n{}\n{option}\n{script}", topic.direct(name), login("plain", SECRET))
+        let script = format!(
+            "transform = 'e => ({{ body: {body} }})'\ntransform_limits = {{ time = '5s', output = '2MB' }}"
+        );
+        format!(
+            "{}\n{}\n{option}\n{script}",
+            topic.direct(name),
+            login("plain", SECRET)
+        )
     };
     let (mut names, mut forwards) = (Vec::new(), Vec::new());
     for (option, size, _) in cases {
@@ -166,16 +230,32 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
         forwards.push((forward(&name, option, size), DELIVERS));
         names.push(name);
     }
-    forwards.push((forward(&names[0], "compression = 'none'", Some(1_100_000)), (Some(413), "is 1048588 bytes")));
     forwards.push((
-        forward(&names[0], "compression = 'none'\nmax_request = '4kB'", Some(4_000)),
+        forward(&names[0], "compression = 'none'", Some(1_100_000)),
+        (Some(413), "is 1048588 bytes"),
+    ));
+    forwards.push((
+        forward(
+            &names[0],
+            "compression = 'none'\nmax_request = '4kB'",
+            Some(4_000),
+        ),
         (Some(413), "`max_request`"),
     ));
     let stage = try_each(topic, &forwards).await;
     for (name, (option, size, codec)) in names.iter().zip(cases) {
-        let [Record { body, key, .. }] = &records(name).await[..] else { panic!("not one record") };
-        assert!(*body == size.map(|size| "78".repeat(size)) && key.as_deref() == Some("in_1"), "{option} {size:?}");
-        assert_eq!(apache(json!(["codec", name])).await, codec, "{option} {size:?}");
+        let [Record { body, key, .. }] = &records(name).await[..] else {
+            panic!("not one record")
+        };
+        assert!(
+            *body == size.map(|size| "78".repeat(size)) && key.as_deref() == Some("in_1"),
+            "{option} {size:?}"
+        );
+        assert_eq!(
+            apache(json!(["codec", name])).await,
+            codec,
+            "{option} {size:?}"
+        );
     }
     stage.gateway.shutdown().await;
 }
@@ -183,9 +263,21 @@ async fn records_are_compressed_as_asked_or_as_needed_and_null_is_a_tombstone() 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced() {
-    let Some(topic) = Topic::with(Fault::None).await else { return };
-    let forward = forward(&topic, "app", "*", "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '4s'");
-    let stage = Stage::of(topic, database().await, &forward.replace("scram-sha-512", "plain")).await;
+    let Some(topic) = Topic::with(Fault::None).await else {
+        return;
+    };
+    let forward = forward(
+        &topic,
+        "app",
+        "*",
+        "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '4s'",
+    );
+    let stage = Stage::of(
+        topic,
+        database().await,
+        &forward.replace("scram-sha-512", "plain"),
+    )
+    .await;
     let front = &stage.server.front;
     let send_with = async |id: &str, fault: Value| {
         front.change(fault).await;
@@ -197,18 +289,30 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
     };
     stage.send("evt_1").await;
     stage.settle().await;
-    assert!(send_with("evt_2", json!({ "hangs_up": 1000 })).await.contains("did not confirm"));
+    assert!(
+        send_with("evt_2", json!({ "hangs_up": 1000 }))
+            .await
+            .contains("did not confirm")
+    );
     stage.settle().await;
     assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2"]);
 
-    assert!(send_with("evt_3", json!({ "keeps": true })).await.contains("did not confirm"));
+    assert!(
+        send_with("evt_3", json!({ "keeps": true }))
+            .await
+            .contains("did not confirm")
+    );
     assert_eq!(send_with("evt_4", json!({})).await, "");
     front.release().await;
     assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2", "evt_4"]);
     stage.settle().await;
 
     // Under the number of an unconfirmed record, another would be taken for a repeat.
-    assert!(send_with("evt_5", json!({ "hangs_up": 1000 })).await.contains("did not confirm"));
+    assert!(
+        send_with("evt_5", json!({ "hangs_up": 1000 }))
+            .await
+            .contains("did not confirm")
+    );
     assert_eq!(send_with("evt_6", json!({})).await, "");
     assert_eq!(ids(&stage.server).await[3..], ["evt_3", "evt_5", "evt_6"]);
     stage.gateway.shutdown().await;
@@ -217,14 +321,23 @@ async fn a_later_attempt_is_recognised_and_a_batch_that_was_given_up_is_fenced()
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_leader_that_fails_after_storing_causes_no_second_record() {
-    let Some(stage) = Stage::<Topic>::with(Fault::None, PATIENT).await else { return };
+    let Some(stage) = Stage::<Topic>::with(Fault::None, PATIENT).await else {
+        return;
+    };
     // No longer the leader, timed out, and too few replicas after the append.
     for (count, error) in (1..).zip([6, 7, 20]) {
-        stage.server.front.change(json!({ "late_error": error })).await;
+        stage
+            .server
+            .front
+            .change(json!({ "late_error": error }))
+            .await;
         stage.send(&format!("evt_{count}")).await;
         assert_eq!(errors(&stage, count).await["app"], "");
     }
-    assert_eq!(attempts(&stage.pool).await, [(); 3].map(|()| tried(&["ok"])).concat());
+    assert_eq!(
+        attempts(&stage.pool).await,
+        [(); 3].map(|()| tried(&["ok"])).concat()
+    );
     assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2", "evt_3"]);
     stage.gateway.shutdown().await;
 }
@@ -232,14 +345,34 @@ async fn a_leader_that_fails_after_storing_causes_no_second_record() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_new_connection_gets_a_new_producer_id_and_a_slow_broker_its_time() {
-    let Some(mut topic) = Topic::with(Fault::None).await else { return };
+    let Some(mut topic) = Topic::with(Fault::None).await else {
+        return;
+    };
     topic.name = created(1, json!({})).await;
-    let forward = forward(&topic, "app", "*", "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '6s'");
-    let stage = Stage::of(topic, database().await, &forward.replace("scram-sha-512", "plain")).await;
+    let forward = forward(
+        &topic,
+        "app",
+        "*",
+        "attempts = 50\nretry = ['1h']\nbreaker = false\ntimeout = '6s'",
+    );
+    let stage = Stage::of(
+        topic,
+        database().await,
+        &forward.replace("scram-sha-512", "plain"),
+    )
+    .await;
     stage.send("evt_1").await;
     stage.settle().await;
-    stage.server.front.change(json!({ "down": [1, 2, 3] })).await;
-    stage.server.front.change(json!({ "down": [], "takes": 3.2 })).await;
+    stage
+        .server
+        .front
+        .change(json!({ "down": [1, 2, 3] }))
+        .await;
+    stage
+        .server
+        .front
+        .change(json!({ "down": [], "takes": 3.2 }))
+        .await;
     stage.send("evt_2").await;
     stage.settle().await;
     assert_eq!(ids(&stage.server).await, ["evt_1", "evt_2"]);
@@ -254,9 +387,12 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
     let topic = Topic::with(Fault::None).await.unwrap();
     let (to, login) = (topic.direct(&topic.name), login("scram-sha-512", SECRET));
     let more = "order = 'lane'\nattempts = 1000\nretry = ['200ms']\nbreaker = false";
-    let stage =
-        Stage::of(topic, database().await, &format!("[[forward]]\nname = 'app'\nfrom = '*'\n{to}\n{login}\n{more}\n"))
-            .await;
+    let stage = Stage::of(
+        topic,
+        database().await,
+        &format!("[[forward]]\nname = 'app'\nfrom = '*'\n{to}\n{login}\n{more}\n"),
+    )
+    .await;
     let is_over = std::cell::Cell::new(false);
     let killing = async {
         for _ in 0..3 {
@@ -269,21 +405,34 @@ async fn killed_leaders_lose_and_double_nothing_and_each_key_stays_in_order() {
         let mut sent = Vec::new();
         while !is_over.get() {
             let id = format!("evt_{key}_{}", sent.len());
-            stage.post(&Signed::stripe_event(&id, "a.b", &format!("in_{key}"))).await;
+            stage
+                .post(&Signed::stripe_event(&id, "a.b", &format!("in_{key}")))
+                .await;
             sent.push(id);
             tokio::time::sleep(Duration::from_millis(150)).await;
         }
         sent
     };
-    let (sent, ()) = tokio::join!(futures_util::future::join_all((0..10).map(sending)), killing);
+    let (sent, ()) = tokio::join!(
+        futures_util::future::join_all((0..10).map(sending)),
+        killing
+    );
     stage.settle().await;
     let stored = ids(&stage.server).await;
     for (key, sent) in sent.iter().enumerate() {
         assert_eq!(
-            Vec::from_iter(stored.iter().filter(|id| id.starts_with(&format!("evt_{key}_")))),
+            Vec::from_iter(
+                stored
+                    .iter()
+                    .filter(|id| id.starts_with(&format!("evt_{key}_")))
+            ),
             Vec::from_iter(sent)
         );
     }
-    eprintln!("{} events in {} attempts", stored.len(), attempts(&stage.pool).await.len());
+    eprintln!(
+        "{} events in {} attempts",
+        stored.len(),
+        attempts(&stage.pool).await.len()
+    );
     stage.gateway.shutdown().await;
 }

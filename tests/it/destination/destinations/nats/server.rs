@@ -28,7 +28,9 @@ impl Nats {
 
     /// A server that knows these users besides `hookgate`.
     pub(super) async fn with_users(users: &str) -> Option<Self> {
-        let settings = format!("authorization {{ users = [{{ user: hookgate, password: \"{SECRET}\" }}, {users}] }}");
+        let settings = format!(
+            "authorization {{ users = [{{ user: hookgate, password: \"{SECRET}\" }}, {users}] }}"
+        );
         Self::configured(&settings.replace(", ]", "]"), || {
             ConnectOptions::with_user_and_password("hookgate".into(), SECRET.into())
         })
@@ -36,7 +38,11 @@ impl Nats {
     }
 
     pub(super) async fn configured(settings: &str, login: fn() -> ConnectOptions) -> Option<Self> {
-        if Command::new("nats-server").arg("--version").output().is_err() {
+        if Command::new("nats-server")
+            .arg("--version")
+            .output()
+            .is_err()
+        {
             skipped("nats-server is not installed");
             return None;
         }
@@ -45,7 +51,12 @@ impl Nats {
         std::fs::write(folder.join("nats.conf"), settings).unwrap();
         drop(free);
         let child = Self::run(port, &folder);
-        let server = Self { child, folder, port, login };
+        let server = Self {
+            child,
+            folder,
+            port,
+            login,
+        };
         server.client().await;
         Some(server)
     }
@@ -70,7 +81,10 @@ impl Nats {
 
     pub(super) async fn client(&self) -> Client {
         for _ in 0..500 {
-            match (self.login)().connect(format!("nats://127.0.0.1:{}", self.port)).await {
+            match (self.login)()
+                .connect(format!("nats://127.0.0.1:{}", self.port))
+                .await
+            {
                 Ok(client) => return client,
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
@@ -80,7 +94,11 @@ impl Nats {
 
     /// A request to JetStream's API.
     pub(super) async fn api(&self, what: &str, body: Value) -> Value {
-        let answer = self.client().await.request(format!("$JS.API.{what}"), body.to_string().into()).await;
+        let answer = self
+            .client()
+            .await
+            .request(format!("$JS.API.{what}"), body.to_string().into())
+            .await;
         serde_json::from_slice(&answer.expect("an answer").payload).expect("JSON")
     }
 
@@ -93,25 +111,45 @@ impl Nats {
     }
 
     pub(super) async fn count(&self) -> u64 {
-        self.api("STREAM.INFO.EVENTS", json!({})).await["state"]["messages"].as_u64().expect("a number")
+        self.api("STREAM.INFO.EVENTS", json!({})).await["state"]["messages"]
+            .as_u64()
+            .expect("a number")
     }
 
     /// A stored message and its subject.
     pub(super) async fn message(&self, seq: u64) -> (String, Received) {
         use base64::Engine as _;
-        let message = self.api("STREAM.MSG.GET.EVENTS", json!({ "seq": seq })).await["message"].clone();
+        let message = self
+            .api("STREAM.MSG.GET.EVENTS", json!({ "seq": seq }))
+            .await["message"]
+            .clone();
         let read = |part: &str| {
-            let text = message[part].as_str().unwrap_or_else(|| panic!("{message}"));
+            let text = message[part]
+                .as_str()
+                .unwrap_or_else(|| panic!("{message}"));
             base64::prelude::BASE64_STANDARD.decode(text).unwrap()
         };
         let head = String::from_utf8(read("hdrs")).unwrap();
         let headers = head.lines().filter_map(|line| line.split_once(": "));
         let headers = headers
             .map(|(name, value)| {
-                (if name.starts_with("Nats-") { name.to_lowercase() } else { name.to_owned() }, value.to_owned())
+                (
+                    if name.starts_with("Nats-") {
+                        name.to_lowercase()
+                    } else {
+                        name.to_owned()
+                    },
+                    value.to_owned(),
+                )
             })
             .collect();
-        (message["subject"].as_str().unwrap().to_owned(), Received { headers, body: read("data") })
+        (
+            message["subject"].as_str().unwrap().to_owned(),
+            Received {
+                headers,
+                body: read("data"),
+            },
+        )
     }
 }
 

@@ -46,7 +46,8 @@ impl Server for Queue {
     const UNREACHABLE: &str = "no connection to amqp://127.0.0.1:";
     const DEDUPLICATES: bool = false;
     const KEY_TTL: Duration = Duration::from_secs(24 * 60 * 60);
-    const TOO_LARGE: Option<(usize, &str)> = Some((MAX_MESSAGE_SIZE, "`max_message_size` is 300000 bytes"));
+    const TOO_LARGE: Option<(usize, &str)> =
+        Some((MAX_MESSAGE_SIZE, "`max_message_size` is 300000 bytes"));
 
     async fn with(fault: Fault) -> Option<Self> {
         let queue = Self::new(fault, &[]).await?;
@@ -62,7 +63,11 @@ impl Server for Queue {
     }
 
     fn settings(&self) -> String {
-        format!("{}\nexchange = '{}'", to(&format!("amqp://{}", self.line.addr)), self.name)
+        format!(
+            "{}\nexchange = '{}'",
+            to(&format!("amqp://{}", self.line.addr)),
+            self.name
+        )
     }
 
     fn lines(&self) -> &[Line] {
@@ -72,8 +77,13 @@ impl Server for Queue {
     async fn received(&self) -> Vec<Received> {
         let read = |(_, properties, body): Taken| {
             let headers = properties.headers().unwrap().as_ref().iter();
-            let headers = headers.filter_map(|(name, value)| Some((name.to_string(), value.clone().try_into().ok()?)));
-            Received { headers: headers.collect(), body }
+            let headers = headers.filter_map(|(name, value)| {
+                Some((name.to_string(), value.clone().try_into().ok()?))
+            });
+            Received {
+                headers: headers.collect(),
+                body,
+            }
         };
         self.messages().await.into_iter().map(read).collect()
     }
@@ -96,22 +106,42 @@ impl Queue {
             table.insert((*name).try_into().unwrap(), value.clone());
         }
         channel
-            .queue_declare(QueueDeclareArguments::durable_client_named(&name).arguments(table).finish())
+            .queue_declare(
+                QueueDeclareArguments::durable_client_named(&name)
+                    .arguments(table)
+                    .finish(),
+            )
             .await
             .unwrap();
         let line = Line::to(([127, 0, 0, 1], broker.port).into(), fault);
-        Some(Self { broker, name, line, channel, _connection: connection, taken: Mutex::default() })
+        Some(Self {
+            broker,
+            name,
+            line,
+            channel,
+            _connection: connection,
+            taken: Mutex::default(),
+        })
     }
 
     async fn bind(&self, pattern: &str) {
-        self.channel.exchange_declare(ExchangeDeclareArguments::new(&self.name, "topic")).await.unwrap();
-        self.channel.queue_bind(QueueBindArguments::new(&self.name, &self.name, pattern)).await.unwrap();
+        self.channel
+            .exchange_declare(ExchangeDeclareArguments::new(&self.name, "topic"))
+            .await
+            .unwrap();
+        self.channel
+            .queue_bind(QueueBindArguments::new(&self.name, &self.name, pattern))
+            .await
+            .unwrap();
     }
 
     /// All that the queue has ever had.
     async fn messages(&self) -> Vec<Taken> {
         let mut taken = self.taken.lock().await;
-        let get = || self.channel.basic_get(BasicGetArguments::new(&self.name).no_ack(true).finish());
+        let get = || {
+            self.channel
+                .basic_get(BasicGetArguments::new(&self.name).no_ack(true).finish())
+        };
         while let Some((got, properties, body)) = get().await.unwrap() {
             taken.push((got.routing_key().clone(), properties, body));
         }
@@ -127,27 +157,65 @@ impl Queue {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
-    let Some(queue) = Queue::with(Fault::None).await else { return };
-    let Broker { port, tls_port, trust, .. } = queue.broker;
-    let (name, plain, secure) =
-        (&queue.name, format!("amqp://127.0.0.1:{port}"), format!("amqps://127.0.0.1:{tls_port}"));
+    let Some(queue) = Queue::with(Fault::None).await else {
+        return;
+    };
+    let Broker {
+        port,
+        tls_port,
+        trust,
+        ..
+    } = queue.broker;
+    let (name, plain, secure) = (
+        &queue.name,
+        format!("amqp://127.0.0.1:{port}"),
+        format!("amqps://127.0.0.1:{tls_port}"),
+    );
     let down = Line::to(queue.line.addr, Fault::Unreachable);
     let at = |url: &str| format!("{}\nrouting_key = '{name}'", to(url));
-    let in_url = |login: &str| format!("to = 'amqp://{login}@127.0.0.1:{port}'\nrouting_key = '{name}'");
+    let in_url =
+        |login: &str| format!("to = 'amqp://{login}@127.0.0.1:{port}'\nrouting_key = '{name}'");
     let cases = [
         (at(&plain), DELIVERS),
         (at(&format!("{plain}/")), DELIVERS),
-        (at(&format!("{plain}/%2f?heartbeat=30")) + "\nexchange = 'amq.default'", DELIVERS),
-        (at(&format!("amqp://{},127.0.0.1:{port}", down.addr)), DELIVERS),
+        (
+            at(&format!("{plain}/%2f?heartbeat=30")) + "\nexchange = 'amq.default'",
+            DELIVERS,
+        ),
+        (
+            at(&format!("amqp://{},127.0.0.1:{port}", down.addr)),
+            DELIVERS,
+        ),
         (format!("{}\n{trust}", at(&secure)), DELIVERS),
         (in_url(&format!("hookgate:{SECRET}")), DELIVERS),
-        (in_url("hookgate:s3cret-but-wrong"), (None, "refused the login: correct the user and password")),
-        (format!("to = '{plain}'\nexchange = 'a'"), (None, "refused the login as `guest`")),
-        (in_url(&format!("stranger:{SECRET}")), (None, "let the user in with `rabbitmqctl set_permissions`")),
-        (at(&format!("{plain}/none")), (None, "create it with `rabbitmqctl add_vhost`")),
-        (at(&format!("{plain}/shop%2Feu")), (Some(403), "in vhost 'shop/eu'")),
-        (at(&plain) + "\nexchange = 'test-none'", (Some(503), "the exchange `test-none` does not exist")),
-        (to(&plain) + "\nrouting_key = 'no.{event}'", (Some(404), "the default exchange has no queue `no.a.b`")),
+        (
+            in_url("hookgate:s3cret-but-wrong"),
+            (None, "refused the login: correct the user and password"),
+        ),
+        (
+            format!("to = '{plain}'\nexchange = 'a'"),
+            (None, "refused the login as `guest`"),
+        ),
+        (
+            in_url(&format!("stranger:{SECRET}")),
+            (None, "let the user in with `rabbitmqctl set_permissions`"),
+        ),
+        (
+            at(&format!("{plain}/none")),
+            (None, "create it with `rabbitmqctl add_vhost`"),
+        ),
+        (
+            at(&format!("{plain}/shop%2Feu")),
+            (Some(403), "in vhost 'shop/eu'"),
+        ),
+        (
+            at(&plain) + "\nexchange = 'test-none'",
+            (Some(503), "the exchange `test-none` does not exist"),
+        ),
+        (
+            to(&plain) + "\nrouting_key = 'no.{event}'",
+            (Some(404), "the default exchange has no queue `no.a.b`"),
+        ),
     ];
     let stage = try_each(queue, &cases).await;
     assert_eq!(stage.server.received().await.len(), 6);
@@ -157,30 +225,82 @@ async fn each_form_of_address_delivers_and_each_refusal_names_its_remedy() {
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker() {
-    let Some(queue) = Queue::with(Fault::None).await else { return };
-    let stage = queue.stage("routing_key = '{source}'\nheaders = { x-delay = '5' }").await;
+    let Some(queue) = Queue::with(Fault::None).await else {
+        return;
+    };
+    let stage = queue
+        .stage("routing_key = '{source}'\nheaders = { x-delay = '5' }")
+        .await;
     let (long_name, long_type) = ("n".repeat(256), "t".repeat(256));
-    let event = Signed::github("evt_1", "push", "{}").with(&long_name, "v").with("x-long", &long_type);
+    let event = Signed::github("evt_1", "push", "{}")
+        .with(&long_name, "v")
+        .with("x-long", &long_type);
     let steering = ["CC", "BCC", "x-delay", "x-death", "x-stream-filter-value"];
-    stage.post(&steering.iter().fold(event, |event, name| event.with(name, "theirs"))).await;
+    stage
+        .post(
+            &steering
+                .iter()
+                .fold(event, |event, name| event.with(name, "theirs")),
+        )
+        .await;
     stage.settle().await;
-    stage.post(&Signed::github("evt_2", &long_type, "{ }")).await;
+    stage
+        .post(&Signed::github("evt_2", &long_type, "{ }"))
+        .await;
     stage.settle().await;
 
-    let [(key, properties, _), (_, without_type, _)] = &stage.server.messages().await[..] else { panic!("not two") };
-    let [Received { headers, .. }, second] = &stage.server.received().await[..] else { panic!("not two") };
-    assert_eq!((key.as_str(), properties.delivery_mode()), ("github", Some(2)));
+    let [(key, properties, _), (_, without_type, _)] = &stage.server.messages().await[..] else {
+        panic!("not two")
+    };
+    let [Received { headers, .. }, second] = &stage.server.received().await[..] else {
+        panic!("not two")
+    };
+    assert_eq!(
+        (key.as_str(), properties.delivery_mode()),
+        ("github", Some(2))
+    );
     assert_eq!(properties.message_id(), Some(&headers["webhook-id"]));
-    let texts = [properties.content_type(), properties.message_type(), properties.app_id()];
-    assert_eq!(texts.map(|text| text.unwrap().as_str()), ["application/json", "push", "hookgate"]);
-    assert!(properties.timestamp().unwrap().abs_diff(chrono::Utc::now().timestamp() as u64) < 3600);
-    assert_eq!((headers["x-delay"].as_str(), &headers["x-long"]), ("5", &long_type));
-    assert!(!headers.values().any(|value| value == "theirs") && !headers.contains_key(&long_name), "{headers:?}");
-    assert_eq!((without_type.message_type(), &second.headers["hookgate-event"]), (None, &long_type));
+    let texts = [
+        properties.content_type(),
+        properties.message_type(),
+        properties.app_id(),
+    ];
+    assert_eq!(
+        texts.map(|text| text.unwrap().as_str()),
+        ["application/json", "push", "hookgate"]
+    );
+    assert!(
+        properties
+            .timestamp()
+            .unwrap()
+            .abs_diff(chrono::Utc::now().timestamp() as u64)
+            < 3600
+    );
+    assert_eq!(
+        (headers["x-delay"].as_str(), &headers["x-long"]),
+        ("5", &long_type)
+    );
+    assert!(
+        !headers.values().any(|value| value == "theirs") && !headers.contains_key(&long_name),
+        "{headers:?}"
+    );
+    assert_eq!(
+        (
+            without_type.message_type(),
+            &second.headers["hookgate-event"]
+        ),
+        (None, &long_type)
+    );
 
-    stage.post(&Signed::github("evt_3", "push", "{  }").with("x-huge", &"h".repeat(FRAME_MAX))).await;
+    stage
+        .post(&Signed::github("evt_3", "push", "{  }").with("x-huge", &"h".repeat(FRAME_MAX)))
+        .await;
     stage.settle().await;
-    assert!(last_error(&stage.pool).await.contains("`frame_max` is 8192 bytes"));
+    assert!(
+        last_error(&stage.pool)
+            .await
+            .contains("`frame_max` is 8192 bytes")
+    );
     assert_eq!(deaths(&stage.pool).await.len(), 1);
     stage.gateway.shutdown().await;
 }
@@ -188,25 +308,45 @@ async fn a_message_has_its_properties_and_its_sender_does_not_steer_the_broker()
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_script_chooses_the_routing_key_and_may_steer_the_broker() {
-    let Some(queue) = Queue::with(Fault::None).await else { return };
+    let Some(queue) = Queue::with(Fault::None).await else {
+        return;
+    };
     let script = "transform = 'e => ({ [e.type]: `by.${e.type}`, headers: { ...e.headers, \"x-delay\": \"7\" } })'";
     let stage = queue.stage(script).await;
     for field in ["subject", "key"] {
         let event = Signed::github(&format!("evt_{field}"), field, format!("[\"{field}\"]"));
-        stage.post(&event.with("x-delay", "theirs").with("x-death", "theirs")).await;
+        stage
+            .post(&event.with("x-delay", "theirs").with("x-death", "theirs"))
+            .await;
         stage.settle().await;
     }
-    let keys: Vec<String> = stage.server.messages().await.into_iter().map(|(key, ..)| key).collect();
-    assert_eq!(keys, ["by.subject", "by.key"], "{}", last_error(&stage.pool).await);
+    let keys: Vec<String> = stage
+        .server
+        .messages()
+        .await
+        .into_iter()
+        .map(|(key, ..)| key)
+        .collect();
+    assert_eq!(
+        keys,
+        ["by.subject", "by.key"],
+        "{}",
+        last_error(&stage.pool).await
+    );
     let headers = stage.server.received().await.remove(0).headers;
-    assert_eq!((headers["x-delay"].as_str(), headers.get("x-death")), ("7", None));
+    assert_eq!(
+        (headers["x-delay"].as_str(), headers.get("x-death")),
+        ("7", None)
+    );
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn of_many_messages_in_flight_each_gets_its_own_answer() {
-    let Some(queue) = Queue::new(Fault::None, &[("x-queue-type", "quorum".into())]).await else { return };
+    let Some(queue) = Queue::new(Fault::None, &[("x-queue-type", "quorum".into())]).await else {
+        return;
+    };
     queue.bind("good").await;
     let name = queue.name.clone();
     let stage = queue.stage("concurrency = 20").await;
@@ -217,37 +357,75 @@ async fn of_many_messages_in_flight_each_gets_its_own_answer() {
             7 => ("k".repeat(256), 0),
             _ => ("good".to_owned(), n * 1000),
         };
-        Signed::github(&format!("evt_{n}"), &kind, format!("[{n:2},\"{}\"]", "x".repeat(size)))
+        Signed::github(
+            &format!("evt_{n}"),
+            &kind,
+            format!("[{n:2},\"{}\"]", "x".repeat(size)),
+        )
     };
     let events: Vec<Signed> = (0..30).map(event).collect();
     join_all(events.iter().map(|event| stage.post(event))).await;
-    eventually("an attempt of each", 30, async || results(&stage).await.len()).await;
+    eventually("an attempt of each", 30, async || {
+        results(&stage).await.len()
+    })
+    .await;
 
     let results = results(&stage).await;
-    let count = |words: &str| results.iter().filter(|(_, error)| error.contains(words)).count();
+    let count = |words: &str| {
+        results
+            .iter()
+            .filter(|(_, error)| error.contains(words))
+            .count()
+    };
     let unroutable = format!("the exchange `{name}` has no queue for the routing key `unbound`");
-    assert_eq!(["max_message_size", &unroutable, "routing key has 256 bytes"].map(count), [3, 6, 3], "{results:?}");
+    assert_eq!(
+        ["max_message_size", &unroutable, "routing key has 256 bytes"].map(count),
+        [3, 6, 3],
+        "{results:?}"
+    );
     assert_eq!(deaths(&stage.pool).await.len(), 6);
-    let mut bodies: Vec<Vec<u8>> = stage.server.received().await.into_iter().map(|message| message.body).collect();
+    let mut bodies: Vec<Vec<u8>> = stage
+        .server
+        .received()
+        .await
+        .into_iter()
+        .map(|message| message.body)
+        .collect();
     bodies.sort();
-    let innocent = (0..30).filter(|n| ![3, 5, 6, 7].contains(&(n % 10))).map(|n| &events[n].body);
-    assert!(bodies.iter().eq(innocent), "each other message arrives once");
+    let innocent = (0..30)
+        .filter(|n| ![3, 5, 6, 7].contains(&(n % 10)))
+        .map(|n| &events[n].body);
+    assert!(
+        bodies.iter().eq(innocent),
+        "each other message arrives once"
+    );
     stage.gateway.shutdown().await;
 }
 
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn a_full_queue_is_an_outage_until_it_has_room() {
-    let limit = [("x-max-length", FieldValue::I(1)), ("x-overflow", "reject-publish".into())];
-    let Some(queue) = Queue::new(Fault::None, &limit).await else { return };
+    let limit = [
+        ("x-max-length", FieldValue::I(1)),
+        ("x-overflow", "reject-publish".into()),
+    ];
+    let Some(queue) = Queue::new(Fault::None, &limit).await else {
+        return;
+    };
     queue.bind("#").await;
     let stage = queue.stage("").await;
     stage.send("evt_1").await;
     stage.settle().await;
     stage.send("evt_2").await;
-    eventually("an attempt of each", 2, async || results(&stage).await.len()).await;
+    eventually("an attempt of each", 2, async || {
+        results(&stage).await.len()
+    })
+    .await;
     let (status, error) = results(&stage).await.remove(1);
-    assert!(status == Some(503) && error.contains("it is full"), "{error}");
+    assert!(
+        status == Some(503) && error.contains("it is full"),
+        "{error}"
+    );
     assert_eq!(stage.server.received().await.len(), 1);
     stage.settle().await;
     assert_eq!(stage.server.received().await.len(), 2);
@@ -256,10 +434,18 @@ async fn a_full_queue_is_an_outage_until_it_has_room() {
 
 /// Does to one connection what RabbitMQ does during an alarm, which would stop the other tests: at the first event, it
 /// says that the connection is blocked, and reads no further until the alarm ends.
-async fn raise_alarm(listener: TcpListener, to: SocketAddr, began: oneshot::Sender<()>, ends: oneshot::Receiver<()>) {
+async fn raise_alarm(
+    listener: TcpListener,
+    to: SocketAddr,
+    began: oneshot::Sender<()>,
+    ends: oneshot::Receiver<()>,
+) {
     const BLOCKED: &[u8] = b"\x01\0\0\0\0\0\x12\0\x0a\0\x3c\x0dlow on memory\xce";
     const UNBLOCKED: &[u8] = b"\x01\0\0\0\0\0\x04\0\x0a\0\x3d\xce";
-    let (mut client, mut broker) = (listener.accept().await.unwrap().0, TcpStream::connect(to).await.unwrap());
+    let (mut client, mut broker) = (
+        listener.accept().await.unwrap().0,
+        TcpStream::connect(to).await.unwrap(),
+    );
     let held = loop {
         let (mut up, mut down) = (Vec::with_capacity(FRAME_MAX), Vec::with_capacity(FRAME_MAX));
         let read = tokio::select! {
@@ -284,7 +470,9 @@ async fn raise_alarm(listener: TcpListener, to: SocketAddr, began: oneshot::Send
 #[tokio::test]
 #[ignore = "system: needs a broker"]
 async fn an_alarm_is_an_outage_that_leaves_no_copies_and_the_connection_ends_with_the_forward() {
-    let Some(mut queue) = Queue::with(Fault::None).await else { return };
+    let Some(mut queue) = Queue::with(Fault::None).await else {
+        return;
+    };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let broker = std::mem::replace(&mut queue.line.addr, listener.local_addr().unwrap());
     let ((begin, began), (end, ends)) = (oneshot::channel(), oneshot::channel());
@@ -293,12 +481,25 @@ async fn an_alarm_is_an_outage_that_leaves_no_copies_and_the_connection_ends_wit
     stage.send("evt_1").await;
     began.await.unwrap();
     stage.send("evt_2").await;
-    assert_eq!(stage.first_attempt().await, ("failed".to_owned(), Some(503)));
-    assert!(last_error(&stage.pool).await.contains("blocks all publishers (low on memory)"));
+    assert_eq!(
+        stage.first_attempt().await,
+        ("failed".to_owned(), Some(503))
+    );
+    assert!(
+        last_error(&stage.pool)
+            .await
+            .contains("blocks all publishers (low on memory)")
+    );
     end.send(()).unwrap();
-    eventually("the first is confirmed", 2, async || results(&stage).await.len()).await;
+    eventually("the first is confirmed", 2, async || {
+        results(&stage).await.len()
+    })
+    .await;
     stage.settle().await;
     assert_eq!(stage.server.received().await.len(), 2);
     stage.gateway.shutdown().await;
-    eventually("the connection has ended", true, async || relay.is_finished()).await;
+    eventually("the connection has ended", true, async || {
+        relay.is_finished()
+    })
+    .await;
 }

@@ -15,8 +15,14 @@ use crate::support::work::let_time_pass;
 const SCRIPT: &str = "e => ({ body: { id: e.body.id } })";
 
 async fn start(script: &str, lines: &str, statuses: &[u16]) -> Scripted {
-    let source = format!("[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{GITHUB_SECRET:?}]");
-    Scripted::start(script, &format!("{PLAIN}\nbreaker = false\n{lines}\n{source}"), statuses).await
+    let source =
+        format!("[source.gocardless]\nprovider = 'gocardless'\nsecrets = [{GITHUB_SECRET:?}]");
+    Scripted::start(
+        script,
+        &format!("{PLAIN}\nbreaker = false\n{lines}\n{source}"),
+        statuses,
+    )
+    .await
 }
 
 /// Each event is named by its payment and a number, such as `a1`.
@@ -31,7 +37,9 @@ async fn next(app: &mut Scripted, n: usize) -> Vec<(String, String)> {
     for _ in 0..n {
         let arrived = app.to.next().await;
         let (body, key) = (body(&arrived), arrived.header("idempotency-key").unwrap());
-        let index = arrived.header("hookgate-event-indexes").map(|index| index.parse::<usize>().unwrap());
+        let index = arrived
+            .header("hookgate-event-indexes")
+            .map(|index| index.parse::<usize>().unwrap());
         let event = index.map_or(&body, |index| &body["events"][index]);
         found.push((event["id"].as_str().unwrap().to_owned(), key));
     }
@@ -43,7 +51,12 @@ async fn keys(app: &mut Scripted, n: usize) -> BTreeMap<String, String> {
 }
 
 async fn pause(app: &Scripted, what: &str) {
-    assert!(post(&app.running, what, json!({"handler": "app"})).await.0.is_success());
+    assert!(
+        post(&app.running, what, json!({"handler": "app"}))
+            .await
+            .0
+            .is_success()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,7 +72,10 @@ async fn each_event_keeps_its_own_key_even_when_the_script_is_removed() {
     app.reload("").await;
     app.replay(&id, json!({"force": true})).await;
     let mut again = keys(&mut app, 3).await;
-    assert_eq!(again.remove("c1").map(Value::from).as_ref(), Some(&listed["items"][2]["key"]));
+    assert_eq!(
+        again.remove("c1").map(Value::from).as_ref(),
+        Some(&listed["items"][2]["key"])
+    );
     assert_eq!(again, first);
     app.is_done().await;
 }
@@ -76,11 +92,18 @@ async fn batches_that_wait_when_the_script_comes_are_split_and_keep_their_order(
     assert_eq!(count(&app.pool, "jobs").await, 4);
     pause(&app, "resume").await;
     let sent = next(&mut app, 7).await;
-    let of_a: Vec<_> = sent.iter().map(|(id, _)| id.as_str()).filter(|id| *id != "b1").collect();
+    let of_a: Vec<_> = sent
+        .iter()
+        .map(|(id, _)| id.as_str())
+        .filter(|id| *id != "b1")
+        .collect();
     assert_eq!(of_a, ["a1", "a2", "a3", "a4", "a5", "a6"]);
     app.is_done().await;
     assert_eq!(count(&app.pool, "lanes where pending <> 0").await, 0);
-    assert_eq!(count(&app.pool, "attempts where out_of_order or outcome <> 'ok'").await, 0);
+    assert_eq!(
+        count(&app.pool, "attempts where out_of_order or outcome <> 'ok'").await,
+        0
+    );
 
     app.replay(&id, json!({"force": true})).await;
     assert!(next(&mut app, 3).await.iter().all(|one| sent.contains(one)));
@@ -97,18 +120,33 @@ async fn a_batch_that_may_have_arrived_whole_is_split_only_after_an_approval() {
     }
     app.reload(SCRIPT).await;
     let_time_pass(&app.pool).await;
-    assert_eq!(keys(&mut app, 2).await.into_keys().collect::<Vec<_>>(), ["a1", "b1"]);
-    eventually("the other batch is held", 1, async || count(&app.pool, "jobs where state = 'held'").await).await;
+    assert_eq!(
+        keys(&mut app, 2).await.into_keys().collect::<Vec<_>>(),
+        ["a1", "b1"]
+    );
+    eventually("the other batch is held", 1, async || {
+        count(&app.pool, "jobs where state = 'held'").await
+    })
+    .await;
     let held = get(&app.running, "held").await["items"][0].clone();
-    assert!(held["why"].as_str().unwrap().contains("as a whole"), "{held}");
-    post(&app.running, &format!("held/{}/approve", held["id"]), json!({"reason": "it is not there"})).await;
+    assert!(
+        held["why"].as_str().unwrap().contains("as a whole"),
+        "{held}"
+    );
+    post(
+        &app.running,
+        &format!("held/{}/approve", held["id"]),
+        json!({"reason": "it is not there"}),
+    )
+    .await;
     let first = keys(&mut app, 2).await;
     assert_eq!(first.keys().collect::<Vec<_>>(), ["c1", "d1"]);
     app.is_done().await;
 
     // The attempts at the whole batch don't make its events one job again.
     app.reload("").await;
-    app.replay(held["delivery"].as_str().unwrap(), json!({"force": true})).await;
+    app.replay(held["delivery"].as_str().unwrap(), json!({"force": true}))
+        .await;
     assert_eq!(keys(&mut app, 2).await, first);
     app.is_done().await;
 }

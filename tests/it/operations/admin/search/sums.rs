@@ -16,14 +16,23 @@ use crate::support::work::{execute, number};
 async fn counts(history: &History, query: &str) -> BTreeMap<(String, String, &'static str), i64> {
     let mut counts = BTreeMap::new();
     for page in history.pages(&format!("traffic?{query}")).await {
-        for row in ["sources", "handlers"].iter().flat_map(|list| page[list].as_array().unwrap()) {
+        for row in ["sources", "handlers"]
+            .iter()
+            .flat_map(|list| page[list].as_array().unwrap())
+        {
             let name = row["source"].as_str().or(row["handler"].as_str()).unwrap();
             let number = |member: &str| row[member].as_f64().unwrap_or_default();
-            let members = ["deliveries", "copies", "done", "failed", "delayed"].map(|member| (member, number(member)));
-            for (member, count) in
-                members.into_iter().chain([("delay", number("delay_seconds") * number("delayed") * 1e3)])
+            let members = ["deliveries", "copies", "done", "failed", "delayed"]
+                .map(|member| (member, number(member)));
+            for (member, count) in members
+                .into_iter()
+                .chain([("delay", number("delay_seconds") * number("delayed") * 1e3)])
             {
-                let key = (row["at"].as_str().unwrap().to_owned(), name.to_owned(), member);
+                let key = (
+                    row["at"].as_str().unwrap().to_owned(),
+                    name.to_owned(),
+                    member,
+                );
                 *counts.entry(key).or_default() += count.round() as i64;
             }
         }
@@ -33,7 +42,12 @@ async fn counts(history: &History, query: &str) -> BTreeMap<(String, String, &'s
 }
 
 async fn total(history: &History, query: &str, member: &str) -> i64 {
-    counts(history, query).await.into_iter().filter(|((.., name), _)| *name == member).map(|(_, count)| count).sum()
+    counts(history, query)
+        .await
+        .into_iter()
+        .filter(|((.., name), _)| *name == member)
+        .map(|(_, count)| count)
+        .sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,26 +74,62 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
         assert_eq!(counts(&history, query).await, from_rows, "{query}");
     }
     let all = async |member| total(&history, "step=1d", member).await;
-    assert_eq!([all("deliveries").await, all("copies").await, all("done").await], [4_000, 40, 3_996]);
+    assert_eq!(
+        [
+            all("deliveries").await,
+            all("copies").await,
+            all("done").await
+        ],
+        [4_000, 40, 3_996]
+    );
     assert_eq!(all("delay").await, 3_996 * 250);
     assert_eq!(total(&history, "tenant=acme", "deliveries").await, 4);
-    assert_eq!(total(&history, "handler=book", "deliveries").await + total(&history, "handler=other", "done").await, 0);
+    assert_eq!(
+        total(&history, "handler=book", "deliveries").await
+            + total(&history, "handler=other", "done").await,
+        0
+    );
 
     // An empty partition comes and goes without effect. A wrong sum shows that the sums are still read.
-    execute(pool, "update hookgate.received_sums set copies = copies * 2").await;
-    let empty = format!("hookgate.deliveries_short_{}", history.midnight(0).format("%Y%m%d"));
+    execute(
+        pool,
+        "update hookgate.received_sums set copies = copies * 2",
+    )
+    .await;
+    let empty = format!(
+        "hookgate.deliveries_short_{}",
+        history.midnight(0).format("%Y%m%d")
+    );
     let bounds = format!("for values from ('{}') to ('{}')", at(0, 0), at(1, 0));
-    execute(pool, &format!("create table {empty} partition of hookgate.deliveries_short {bounds}")).await;
+    execute(
+        pool,
+        &format!("create table {empty} partition of hookgate.deliveries_short {bounds}"),
+    )
+    .await;
     assert_eq!(all("copies").await, 80);
     execute(pool, &format!("drop table {empty}")).await;
-    execute(pool, "update hookgate.received_sums set copies = copies / 2").await;
+    execute(
+        pool,
+        "update hookgate.received_sums set copies = copies / 2",
+    )
+    .await;
 
     // A late delivery counts at once, in one row with the rest of its interval.
     history.late(100, &[]).await;
     let page = history.api.read("/api/v1/traffic?step=1d").await;
-    let stripe: Vec<&Value> =
-        page["sources"].as_array().unwrap().iter().filter(|row| row["source"] == "stripe").collect();
-    assert_eq!(stripe.iter().map(|row| row["deliveries"].as_i64().unwrap()).collect::<Vec<_>>(), [1_999, 1_998]);
+    let stripe: Vec<&Value> = page["sources"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|row| row["source"] == "stripe")
+        .collect();
+    assert_eq!(
+        stripe
+            .iter()
+            .map(|row| row["deliveries"].as_i64().unwrap())
+            .collect::<Vec<_>>(),
+        [1_999, 1_998]
+    );
 
     // Later attempts and duplicates count after the next round. Postgres reports a session's writes when it ends.
     let book = number(pool, "select min(id)::bigint from hookgate.subscriptions").await as i32;
@@ -87,14 +137,22 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
     rows::attempt(&writer, history.id(2_100), book, 2, "permanent").await;
     rows::copy(&writer, history.id(2_101)).await;
     writer.close().await;
-    let inserted = format!("select pg_stat_get_tuples_inserted('hookgate.{}'::regclass)", history.table("copies", 1));
+    let inserted = format!(
+        "select pg_stat_get_tuples_inserted('hookgate.{}'::regclass)",
+        history.table("copies", 1)
+    );
     eventually("the statistics", 21, async || number(pool, &inserted).await).await;
     // A round has a time limit, and begins with the hours that were checked longest ago.
-    let is_next =
-        format!("update hookgate.summed_hours set checked_at = now() - interval '1 hour' where first = '{}'", at(1, 0));
+    let is_next = format!(
+        "update hookgate.summed_hours set checked_at = now() - interval '1 hour' where first = '{}'",
+        at(1, 0)
+    );
     execute(pool, &is_next).await;
     let gateway = start_receiving(&history.database, "").await;
-    eventually("failed attempts and duplicates", [1, 41], async || [all("failed").await, all("copies").await]).await;
+    eventually("failed attempts and duplicates", [1, 41], async || {
+        [all("failed").await, all("copies").await]
+    })
+    .await;
     gateway.shutdown().await;
 
     // So does a restored delivery, and an expired day is gone at once.
@@ -109,7 +167,11 @@ async fn sums_give_what_the_rows_give_for_any_range_and_after_every_change() {
     );
     execute(pool, &restored).await;
     assert_eq!(all("deliveries").await, 4_002);
-    execute(pool, &format!("drop table hookgate.{}", history.table("deliveries", 0))).await;
+    execute(
+        pool,
+        &format!("drop table hookgate.{}", history.table("deliveries", 0)),
+    )
+    .await;
     assert_eq!(all("deliveries").await, 2_001);
     let gateway = start_receiving(&history.database, "").await;
     let hours = "select count(*) from hookgate.summed_hours";

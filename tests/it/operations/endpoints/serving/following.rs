@@ -13,15 +13,24 @@ use crate::support::witness::witness;
 use crate::support::work::execute;
 
 fn sealing_key(letter: char) -> String {
-    format!("[secrets]\nsealing_key = {{ literal = '{}A=' }}\n", letter.to_string().repeat(42))
+    format!(
+        "[secrets]\nsealing_key = {{ literal = '{}A=' }}\n",
+        letter.to_string().repeat(42)
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_gone() {
     let database = database().await;
-    let (here, there) = (start(&database, SHOP, vec![]).await, start(&database, SHOP, vec![]).await);
+    let (here, there) = (
+        start(&database, SHOP, vec![]).await,
+        start(&database, SHOP, vec![]).await,
+    );
     for n in 0..10 {
-        assert_eq!(status(&Customer::of(&here, &format!("shop.{n}")).await, &there).await, 202);
+        assert_eq!(
+            status(&Customer::of(&here, &format!("shop.{n}")).await, &there).await,
+            202
+        );
     }
     let (endpoints, acme) = (here.endpoints(), Customer::of(&here, "shop.acme").await);
     assert_eq!(status(&acme, &there).await, 202);
@@ -32,7 +41,10 @@ async fn another_gateway_accepts_at_once_what_is_new_and_soon_refuses_what_is_go
 
     endpoints.delete("shop.acme").await.unwrap();
     let again = Customer::of(&here, "shop.acme").await;
-    assert_eq!([status(&again, &there).await, status(&acme, &there).await], [202, 404]);
+    assert_eq!(
+        [status(&again, &there).await, status(&acme, &there).await],
+        [202, 404]
+    );
     tokio::join!(here.shutdown(), there.shutdown());
 }
 
@@ -54,7 +66,10 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
         update hookgate.endpoint_changes set version = 2001";
     execute(&database.pool().await, many).await;
     let known = Customer::of(&direct, "shop.known").await;
-    let file = format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path());
+    let file = format!(
+        "[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}",
+        folder.path()
+    );
     let gateway = start(&through, &file, vec![handler]).await;
 
     proxy.cut();
@@ -62,12 +77,22 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
     assert_eq!(spooled.outcome(), "spooled");
     let fresh = Customer::of(&direct, "shop.fresh").await;
     assert_eq!(status(&fresh, &gateway).await, 503);
-    assert_eq!(crate::support::operator::get(&gateway, "intake").await["sources"]["shop"]["deliveries"], 1);
+    assert_eq!(
+        crate::support::operator::get(&gateway, "intake").await["sources"]["shop"]["deliveries"],
+        1
+    );
     direct.endpoints().delete("shop.known").await.unwrap();
 
     proxy.open();
-    assert_eq!(runs.next().await, spooled.id(), "what was acknowledged outlives its endpoint");
-    eventually("the fresh one is served", 202, async || status(&fresh, &gateway).await).await;
+    assert_eq!(
+        runs.next().await,
+        spooled.id(),
+        "what was acknowledged outlives its endpoint"
+    );
+    eventually("the fresh one is served", 202, async || {
+        status(&fresh, &gateway).await
+    })
+    .await;
     assert_eq!(status(&known, &gateway).await, 404);
     tokio::join!(direct.shutdown(), gateway.shutdown());
 }
@@ -77,7 +102,11 @@ async fn an_outage_stops_no_known_endpoint_and_calls_none_unknown() {
 async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endpoint() {
     let (database, s3) = (database().await, S3::start().await);
     let (proxy, through) = Proxy::before(&database).await;
-    let file = format!("{}[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n{}{SHOP}", s3.section(), sealing_key('A'));
+    let file = format!(
+        "{}[intake]\nlog = 's3'\nurl = 's3://hooks/intake'\n{}{SHOP}",
+        s3.section(),
+        sealing_key('A')
+    );
     let cut_off = start(&through, &file, vec![]).await;
     let acme = Customer::of(&cut_off, "shop.acme").await;
     assert_eq!(status(&acme, &cut_off).await, 202);
@@ -87,7 +116,8 @@ async fn any_gateway_records_what_another_left_in_the_bucket_for_a_disabled_endp
     let without_log = start(&database, &format!("{}{SHOP}", sealing_key('A')), vec![]).await;
     without_log.endpoints().disable("shop.acme").await.unwrap();
     let (pool, other) = (database.pool().await, start(&database, &file, vec![]).await);
-    let of_acme = "deliveries d join hookgate.sources s on s.id = d.source where s.name = 'shop.acme'";
+    let of_acme =
+        "deliveries d join hookgate.sources s on s.id = d.source where s.name = 'shop.acme'";
     eventually("it is recorded", 2, async || count(&pool, of_acme).await).await;
     proxy.open();
     tokio::join!(cut_off.shutdown(), without_log.shutdown(), other.shutdown());
@@ -100,10 +130,20 @@ async fn a_gateway_that_has_never_read_the_endpoints_asks_senders_to_retry() {
     let direct = start(&database, SHOP, vec![]).await;
     let acme = Customer::of(&direct, "shop.acme").await;
     proxy.cut();
-    let gateway =
-        start(&through, &format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path()), vec![]).await;
+    let gateway = start(
+        &through,
+        &format!(
+            "[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}",
+            folder.path()
+        ),
+        vec![],
+    )
+    .await;
     let answer = acme.send(&gateway, "1").await;
-    assert!(answer.status == 503 && answer.headers.contains_key("retry-after"), "{answer:?}");
+    assert!(
+        answer.status == 503 && answer.headers.contains_key("retry-after"),
+        "{answer:?}"
+    );
     proxy.open();
     gateway.started().await.unwrap();
     assert_eq!(status(&acme, &gateway).await, 202);
@@ -130,7 +170,11 @@ async fn an_endpoint_that_is_gone_without_a_trace_is_forgotten() {
         let lost = Customer::of(&gateway, &format!("shop.lost{n}")).await;
         assert_eq!(status(&lost, &gateway).await, 202);
         let its_id = format!("(select id from hookgate.sources where name = 'shop.lost{n}')");
-        execute(&pool, &format!("delete from hookgate.endpoints where source = {its_id}; {sql}")).await;
+        execute(
+            &pool,
+            &format!("delete from hookgate.endpoints where source = {its_id}; {sql}"),
+        )
+        .await;
         eventually(way, 404, async || status(&lost, &gateway).await).await;
         assert_eq!(status(&stays, &gateway).await, 202, "{way}");
     }
@@ -146,13 +190,30 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
     let sealed = Customer::of(&keyed, "shop.sealed").await;
     let later = Customer::of(&developing, "shop.later").await;
 
-    assert_eq!([status(&sealed, &developing).await, status(&later, &developing).await], [503, 202]);
-    assert!(crate::support::operator::get(&developing, "refusals").await.to_string().contains("endpoint_unreadable"));
+    assert_eq!(
+        [
+            status(&sealed, &developing).await,
+            status(&later, &developing).await
+        ],
+        [503, 202]
+    );
+    assert!(
+        crate::support::operator::get(&developing, "refusals")
+            .await
+            .to_string()
+            .contains("endpoint_unreadable")
+    );
     let advises = async || {
-        crate::support::operator::get(&developing, "attention").await.to_string().contains("See `hookgate refusals`")
+        crate::support::operator::get(&developing, "attention")
+            .await
+            .to_string()
+            .contains("See `hookgate refusals`")
     };
     eventually("it does not point to the empty quarantine", true, advises).await;
-    assert_eq!([status(&sealed, &keyed).await, status(&of_dev, &keyed).await], [202, 202]);
+    assert_eq!(
+        [status(&sealed, &keyed).await, status(&of_dev, &keyed).await],
+        [202, 202]
+    );
     tokio::join!(developing.shutdown(), keyed.shutdown());
 }
 
@@ -161,24 +222,52 @@ async fn an_endpoint_that_cannot_be_unsealed_gets_503_and_blocks_no_other() {
 async fn a_spooled_event_is_kept_from_another_tenant_that_got_its_endpoints_name() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let (pool, (proxy, through)) = (database.pool().await, Proxy::before(&database).await);
-    let file = format!("[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}", folder.path());
+    let file = format!(
+        "[intake]\nlog = 'local'\nfolder = {:?}\n{SHOP}",
+        folder.path()
+    );
     let gateway = start(&through, &file, vec![]).await;
-    let (taken, same) = (Customer::of(&gateway, "shop.taken").await, Customer::of(&gateway, "shop.same").await);
-    assert_eq!([status(&taken, &gateway).await, status(&same, &gateway).await], [202, 202]);
+    let (taken, same) = (
+        Customer::of(&gateway, "shop.taken").await,
+        Customer::of(&gateway, "shop.same").await,
+    );
+    assert_eq!(
+        [
+            status(&taken, &gateway).await,
+            status(&same, &gateway).await
+        ],
+        [202, 202]
+    );
     proxy.cut();
     for customer in [&taken, &same] {
         assert_eq!(customer.send(&gateway, "late").await.outcome(), "spooled");
     }
     // As after restoring a backup without the endpoint, and creating it for somebody else.
-    execute(&pool, "update hookgate.sources set tenant = 'other' where name = 'shop.taken'").await;
+    execute(
+        &pool,
+        "update hookgate.sources set tenant = 'other' where name = 'shop.taken'",
+    )
+    .await;
     proxy.open();
-    let of = |name: &str| format!("deliveries d join hookgate.sources s on s.id = d.source where s.name = '{name}'");
-    eventually("the later one is recorded", 2, async || count(&pool, &of("shop.same")).await).await;
+    let of = |name: &str| {
+        format!("deliveries d join hookgate.sources s on s.id = d.source where s.name = '{name}'")
+    };
+    eventually("the later one is recorded", 2, async || {
+        count(&pool, &of("shop.same")).await
+    })
+    .await;
     gateway.shutdown().await;
     assert_eq!(count(&pool, &of("shop.taken")).await, 1);
 
-    execute(&pool, "update hookgate.sources set tenant = 'taken' where name = 'shop.taken'").await;
+    execute(
+        &pool,
+        "update hookgate.sources set tenant = 'taken' where name = 'shop.taken'",
+    )
+    .await;
     let gateway = start(&through, &file, vec![]).await;
-    eventually("it was kept for its tenant", 2, async || count(&pool, &of("shop.taken")).await).await;
+    eventually("it was kept for its tenant", 2, async || {
+        count(&pool, &of("shop.taken")).await
+    })
+    .await;
     gateway.shutdown().await;
 }

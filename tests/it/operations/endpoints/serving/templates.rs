@@ -14,19 +14,36 @@ use crate::support::rows::count;
 
 #[test]
 fn a_template_has_nothing_of_an_endpoint_and_needs_a_key_except_in_dev() {
-    let load = |more: &str, mode| Settings::from_toml(&format!("{SHOP}{more}"), &BTreeMap::new(), mode);
-    for line in ["secrets = ['a']", "url_key = '0123456789abcdef'", "tenant = 'acme'"] {
+    let load =
+        |more: &str, mode| Settings::from_toml(&format!("{SHOP}{more}"), &BTreeMap::new(), mode);
+    for line in [
+        "secrets = ['a']",
+        "url_key = '0123456789abcdef'",
+        "tenant = 'acme'",
+    ] {
         let error = load(line, Mode::Dev).unwrap_err().to_string();
         let option = format!("`source.shop.{}`", line.split(' ').next().unwrap());
-        assert!(error.contains(&option) && error.contains("`source.shop.template`"), "{error}");
+        assert!(
+            error.contains(&option) && error.contains("`source.shop.template`"),
+            "{error}"
+        );
     }
     for (mode, severity) in [(Mode::Serve, Severity::Error), (Mode::Dev, Severity::Note)] {
         let mut problems = load("", mode).unwrap().contradictions();
         problems.retain(|problem| problem.sentence.contains("secrets.sealing_key"));
-        assert_eq!(problems.iter().map(|problem| problem.severity).collect::<Vec<_>>(), [severity]);
+        assert_eq!(
+            problems
+                .iter()
+                .map(|problem| problem.severity)
+                .collect::<Vec<_>>(),
+            [severity]
+        );
     }
     let for_one = "[[pull]]\nname = 'agent'\nfrom = 'shop.acme'";
-    let error = load(for_one, Mode::Dev).and_then(|it| it.refuse_contradictions()).unwrap_err().to_string();
+    let error = load(for_one, Mode::Dev)
+        .and_then(|it| it.refuse_contradictions())
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("from = \"shop\""), "{error}");
 }
 
@@ -38,7 +55,12 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
         let text = Arc::clone(&text);
         move || Settings::from_toml(&text.lock().unwrap(), &BTreeMap::new(), Mode::Dev)
     };
-    let gateway = gateway_builder().settings(read().unwrap()).reload_settings_with(read).start().await.unwrap();
+    let gateway = gateway_builder()
+        .settings(read().unwrap())
+        .reload_settings_with(read)
+        .start()
+        .await
+        .unwrap();
     let write = |more: &str| *text.lock().unwrap() = toml(&database, more);
 
     write(SHOP);
@@ -48,8 +70,9 @@ async fn a_reload_adds_changes_and_removes_a_template_and_its_endpoints_survive(
     write(&format!("{SHOP}max_body = '8B'"));
     gateway.reload_if_harmless().await.unwrap();
     assert_eq!(status(&acme, &gateway).await, 413);
-    let unserved =
-        async || crate::support::operator::get(&gateway, "endpoints/shop.acme").await["unserved"].to_string();
+    let unserved = async || {
+        crate::support::operator::get(&gateway, "endpoints/shop.acme").await["unserved"].to_string()
+    };
     assert_eq!(unserved().await, "null");
     write(&format!("{SHOP}enabled = false"));
     gateway.reload().await.unwrap();
@@ -77,22 +100,43 @@ async fn send_signs_for_an_endpoint_and_says_what_it_lacks() {
     let (database, folder) = (database().await, tempfile::tempdir().unwrap());
     let gateway = start(&database, SHOP, vec![]).await;
     let acme = Customer::of(&gateway, "shop.acme").await;
-    let (ingest, operator) = (gateway.ingest_addr().unwrap(), gateway.operator_addr().unwrap());
+    let (ingest, operator) = (
+        gateway.ingest_addr().unwrap(),
+        gateway.operator_addr().unwrap(),
+    );
     let file = format!("[server]\ningest = '{ingest}'\noperator = '{operator}'\n{SHOP}");
     std::fs::write(folder.path().join("hookgate.toml"), file).unwrap();
-    let to_url = format!("send shop.acme push --secret-env ITS_SECRET --to http://{ingest}{}", acme.path);
+    let to_url = format!(
+        "send shop.acme push --secret-env ITS_SECRET --to http://{ingest}{}",
+        acme.path
+    );
     for (line, code, says) in [
         ("send github push", 2, "--source shop.ID"),
         ("send github push --source shop.acme", 2, "--secret-env"),
-        ("send github push --source shop.acme --secret-env ITS_SECRET", 0, ""),
+        (
+            "send github push --source shop.acme --secret-env ITS_SECRET",
+            0,
+            "",
+        ),
         (to_url.as_str(), 0, ""),
-        ("transform e=>({body:e.tenant}) push --source shop.acme", 0, ""),
+        (
+            "transform e=>({body:e.tenant}) push --source shop.acme",
+            0,
+            "",
+        ),
     ] {
         let mut command = Command::new(crate::support::built::hookgate());
-        command.current_dir(folder.path()).env_clear().env("ITS_SECRET", &acme.secret).args(line.split(' '));
+        command
+            .current_dir(folder.path())
+            .env_clear()
+            .env("ITS_SECRET", &acme.secret)
+            .args(line.split(' '));
         let output = tokio::task::block_in_place(|| command.output()).unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(code) && said.contains(says), "{line}: {said}");
+        assert!(
+            output.status.code() == Some(code) && said.contains(says),
+            "{line}: {said}"
+        );
     }
     assert_eq!(count(&database.pool().await, "deliveries").await, 2);
     gateway.shutdown().await;

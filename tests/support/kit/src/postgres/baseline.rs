@@ -60,7 +60,8 @@ pub(super) struct Baseline {
 
 impl Baseline {
     pub(super) async fn read(template: &mut PgConnection) -> sqlx::Result<Self> {
-        let tables = "select oid::regclass::text from pg_class where oid >= 16384 and relkind = 'r'";
+        let tables =
+            "select oid::regclass::text from pg_class where oid >= 16384 and relkind = 'r'";
         let tables: Vec<String> = sqlx::query_scalar(tables).fetch_all(&mut *template).await?;
 
         let mut deletes = Vec::new();
@@ -68,8 +69,13 @@ impl Baseline {
         for (number, table) in tables.iter().enumerate() {
             deletes.push(format!("t{number} as (delete from {table})"));
 
-            let rows = AssertSqlSafe(format!("select quote_literal(array_agg(whole_row)) from {table} whole_row"));
-            if let Some(rows) = sqlx::query_scalar::<_, Option<String>>(rows).fetch_one(&mut *template).await? {
+            let rows = AssertSqlSafe(format!(
+                "select quote_literal(array_agg(whole_row)) from {table} whole_row"
+            ));
+            if let Some(rows) = sqlx::query_scalar::<_, Option<String>>(rows)
+                .fetch_one(&mut *template)
+                .await?
+            {
                 inserts.push(format!(
                     "t{number} as (insert into {table} overriding system value select * from unnest({rows}::{table}[]))"
                 ));
@@ -80,15 +86,22 @@ impl Baseline {
             select string_agg(format('setval(%L, %s, %L)', schemaname || '.' || sequencename,
                                      coalesce(last_value, start_value), last_value is not null), ', ')
               from pg_sequences";
-        let sequences: String = sqlx::query_scalar(sequences).fetch_one(&mut *template).await?;
+        let sequences: String = sqlx::query_scalar(sequences)
+            .fetch_one(&mut *template)
+            .await?;
         let last_object_id = "select greatest((select max(oid) from pg_class), (select max(oid) from pg_proc))::bigint";
-        let defaults =
-            "select json_object_agg(adrelid || '.' || adnum, pg_get_expr(adbin, adrelid))::text from pg_attrdef";
+        let defaults = "select json_object_agg(adrelid || '.' || adnum, pg_get_expr(adbin, adrelid))::text from pg_attrdef";
 
         Ok(Self {
-            defaults: sqlx::query_scalar(defaults).fetch_one(&mut *template).await?,
-            last_object_id: sqlx::query_scalar(last_object_id).fetch_one(&mut *template).await?,
-            checksum: sqlx::query_scalar(CHECKSUM).fetch_one(&mut *template).await?,
+            defaults: sqlx::query_scalar(defaults)
+                .fetch_one(&mut *template)
+                .await?,
+            last_object_id: sqlx::query_scalar(last_object_id)
+                .fetch_one(&mut *template)
+                .await?,
+            checksum: sqlx::query_scalar(CHECKSUM)
+                .fetch_one(&mut *template)
+                .await?,
             restore: vec![
                 format!("with {} select", deletes.join(", ")),
                 format!("with {} select {sequences}", inserts.join(", ")),
@@ -97,7 +110,10 @@ impl Baseline {
     }
 
     /// Restores column defaults, and drops the schemas, tables and functions that a test has added. Returns their names.
-    pub(super) async fn undo_schema_changes(&self, connection: &mut PgConnection) -> sqlx::Result<Vec<String>> {
+    pub(super) async fn undo_schema_changes(
+        &self,
+        connection: &mut PgConnection,
+    ) -> sqlx::Result<Vec<String>> {
         let changes: Vec<(Option<String>, String)> = sqlx::query_as(SCHEMA_CHANGES)
             .bind(self.last_object_id)
             .bind(&self.defaults)
@@ -115,15 +131,22 @@ impl Baseline {
     /// Restores the rows and sequences. Returns `false` if the database differs in more than those, or is too large.
     /// The connection must have triggers and foreign keys disabled.
     pub(super) async fn restore_rows(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
-        let checksum: i64 = sqlx::query_scalar(CHECKSUM).fetch_one(&mut *connection).await?;
-        let largest = "select max(pg_relation_size(oid)) from pg_class where oid >= 16384 and relkind = 'r'";
-        let largest: i64 = sqlx::query_scalar(largest).fetch_one(&mut *connection).await?;
+        let checksum: i64 = sqlx::query_scalar(CHECKSUM)
+            .fetch_one(&mut *connection)
+            .await?;
+        let largest =
+            "select max(pg_relation_size(oid)) from pg_class where oid >= 16384 and relkind = 'r'";
+        let largest: i64 = sqlx::query_scalar(largest)
+            .fetch_one(&mut *connection)
+            .await?;
         if checksum != self.checksum || largest > MAX_TABLE_BYTES {
             return Ok(false);
         }
 
         for statement in &self.restore {
-            sqlx::query(AssertSqlSafe(statement.as_str())).execute(&mut *connection).await?;
+            sqlx::query(AssertSqlSafe(statement.as_str()))
+                .execute(&mut *connection)
+                .await?;
         }
         Ok(true)
     }

@@ -57,6 +57,9 @@ pub(super) fn write(to: &mut Vec<u8>, kind: u8, body: &[u8]) {
 
 /// Splits `bytes` after the zero that ends its first string.
 pub(super) fn split_string(bytes: &[u8]) -> (&[u8], &[u8]) {
-    let end = bytes.iter().position(|byte| *byte == 0).map_or(bytes.len(), |zero| zero + 1);
+    let end = bytes
+        .iter()
+        .position(|byte| *byte == 0)
+        .map_or(bytes.len(), |zero| zero + 1);
     bytes.split_at(end)
 }

@@ -11,7 +11,11 @@ use super::session_pool::{Listener, SessionPool};
 use super::{TestDatabase, cluster, copy_template, drop_later};
 
 /// The settings of the session that cleans a database. A replica runs no triggers, and checks no foreign keys.
-const CLEANING: [(&str, &str); 3] = [("session_replication_role", "replica"), ("lock_timeout", "1s"), ("jit", "off")];
+const CLEANING: [(&str, &str); 3] = [
+    ("session_replication_role", "replica"),
+    ("lock_timeout", "1s"),
+    ("jit", "off"),
+];
 
 /// Some tests use many databases at once. Those above this number are dropped afterwards, because their idle sessions
 /// take memory and count against `max_connections`.
@@ -32,7 +36,10 @@ struct Held(Vec<Lease>);
 
 impl Drop for Held {
     fn drop(&mut self) {
-        RETURNED.lock().expect("no thread panicked").append(&mut self.0);
+        RETURNED
+            .lock()
+            .expect("no thread panicked")
+            .append(&mut self.0);
     }
 }
 
@@ -50,9 +57,17 @@ pub async fn database() -> TestDatabase {
     let lease = loop {
         let returned = RETURNED.lock().expect("no thread panicked").pop();
         let Some(returned) = returned else {
-            let server_folder = cluster().server.connect_options().get_socket().expect("a socket").clone();
+            let server_folder = cluster()
+                .server
+                .connect_options()
+                .get_socket()
+                .expect("a socket")
+                .clone();
             DATABASES.fetch_add(1, Ordering::Relaxed);
-            break Lease::new(&copy_template().await, SessionPool::new(server_folder.join(socket_name())));
+            break Lease::new(
+                &copy_template().await,
+                SessionPool::new(server_folder.join(socket_name())),
+            );
         };
 
         if let Some(lease) = returned.renew().await {
@@ -65,7 +80,9 @@ pub async fn database() -> TestDatabase {
 
 /// Treats the current test's last database as if the test had ended. Returns what the next test would get of it.
 pub async fn renew_last() -> Option<TestDatabase> {
-    let lease = HELD.with_borrow_mut(|held| held.0.pop()).expect("the test has a database");
+    let lease = HELD
+        .with_borrow_mut(|held| held.0.pop())
+        .expect("the test has a database");
     lease.renew().await.map(hold)
 }
 
@@ -92,12 +109,21 @@ fn hold(lease: Lease) -> TestDatabase {
 impl Lease {
     fn new(name: &str, sessions: Arc<SessionPool>) -> Self {
         static LEASES: AtomicUsize = AtomicUsize::new(0);
-        let folder = cluster().sockets.join(LEASES.fetch_add(1, Ordering::Relaxed).to_string());
+        let folder = cluster()
+            .sockets
+            .join(LEASES.fetch_add(1, Ordering::Relaxed).to_string());
         std::fs::create_dir(&folder).expect("create a folder for the socket");
 
         let listener = sessions.listen(&folder.join(socket_name()));
-        let database = TestDatabase::at(name, cluster().options.clone().socket(folder).database(name));
-        Self { database, sessions, listener }
+        let database = TestDatabase::at(
+            name,
+            cluster().options.clone().socket(folder).database(name),
+        );
+        Self {
+            database,
+            sessions,
+            listener,
+        }
     }
 
     /// Prepares the database for another test. If that is not possible, the database is dropped.
@@ -118,7 +144,9 @@ impl Lease {
     async fn has_other_clients(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
         let query = "select count(*) - 1 from pg_stat_activity where datname = current_database()";
         for _ in 0..40 {
-            let sessions: i64 = sqlx::query_scalar(query).fetch_one(&mut *connection).await?;
+            let sessions: i64 = sqlx::query_scalar(query)
+                .fetch_one(&mut *connection)
+                .await?;
             if usize::try_from(sessions) == Ok(self.sessions.idle_sessions()) {
                 return Ok(false);
             }

@@ -16,7 +16,8 @@ use super::message::{self, split_string};
 
 /// Does the same as `discard all`, except that it keeps prepared statements and their plans.
 /// <https://www.postgresql.org/docs/current/sql-discard.html>
-const RESET: &[u8] = b"rollback; close all; reset session authorization; reset all; unlisten *; discard temp; \
+const RESET: &[u8] =
+    b"rollback; close all; reset session authorization; reset all; unlisten *; discard temp; \
                        discard sequences; select pg_advisory_unlock_all()\0";
 
 /// The body of a `Parse` message without name, SQL and parameters.
@@ -69,7 +70,13 @@ impl Session {
             let (kind, body) = message::read(&mut responses)?;
             message::write(&mut welcome, kind, &body);
             match kind {
-                message::READY => return Ok(Self { server, welcome, state: Mutex::default() }),
+                message::READY => {
+                    return Ok(Self {
+                        server,
+                        welcome,
+                        state: Mutex::default(),
+                    });
+                }
                 message::ERROR => {
                     client.write_all(&welcome)?;
                     return Err(io::ErrorKind::ConnectionRefused.into());
@@ -86,15 +93,22 @@ impl Session {
     /// Forgets the statements that mention one of these dropped tables. Another test may create it with other columns.
     pub(super) fn forget_statements_on(&self, tables: &[String]) {
         self.state().prepared.retain(|definition, _| {
-            let sql = CStr::from_bytes_until_nul(definition).unwrap_or_default().to_str().unwrap_or_default();
+            let sql = CStr::from_bytes_until_nul(definition)
+                .unwrap_or_default()
+                .to_str()
+                .unwrap_or_default();
             sql.len() > MAX_TEST_STATEMENT || !tables.iter().any(|table| sql.contains(table))
         });
     }
 
     /// Whether this idle session is still open. The server writes to an idle session only to terminate it.
     pub(super) fn is_open(&self) -> bool {
-        let read = self.server.set_nonblocking(true).and_then(|()| (&self.server).read(&mut [0]));
-        read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) && self.server.set_nonblocking(false).is_ok()
+        let read = self
+            .server
+            .set_nonblocking(true)
+            .and_then(|()| (&self.server).read(&mut [0]));
+        read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+            && self.server.set_nonblocking(false).is_ok()
     }
 
     /// Serves a client until it disconnects, and resets the session. After an error, the session can't be used again.
@@ -135,7 +149,9 @@ impl Session {
         }
 
         if !matches!(last_kind, message::SYNC | message::QUERY) {
-            return Err(io::Error::other("the client disconnected in the middle of a request"));
+            return Err(io::Error::other(
+                "the client disconnected in the middle of a request",
+            ));
         }
         self.state().expected.push_back(Expected::ReadyAfterReset);
         message::write(&mut output, message::QUERY, RESET);
@@ -152,7 +168,9 @@ impl Session {
             let mut state = self.state();
             if state.expected.front() == Some(&Expected::ReadyAfterReset) {
                 match kind {
-                    message::ERROR => return Err(io::Error::other("the session could not be reset")),
+                    message::ERROR => {
+                        return Err(io::Error::other("the session could not be reset"));
+                    }
                     message::READY => {
                         state.expected.clear();
                         return Ok(());
@@ -218,12 +236,17 @@ impl State {
         self.last_number += 1;
         let name = format!("shared_{}\0", self.last_number).into_bytes();
         self.names.insert(client_name.to_vec(), name.clone());
-        self.expected.push_back(Expected::ParseComplete(Some((definition.to_vec(), name.clone()))));
+        self.expected.push_back(Expected::ParseComplete(Some((
+            definition.to_vec(),
+            name.clone(),
+        ))));
         [name.as_slice(), definition].concat()
     }
 
     fn session_name<'a>(&'a self, client_name: &'a [u8]) -> &'a [u8] {
-        self.names.get(client_name).map_or(client_name, Vec::as_slice)
+        self.names
+            .get(client_name)
+            .map_or(client_name, Vec::as_slice)
     }
 
     /// Learns from a response which statements the server has.
@@ -235,8 +258,12 @@ impl State {
                 }
             }
             // After an error, the server has skipped the rest of the request.
-            message::READY => while let Some(Expected::ParseComplete(_)) = self.expected.pop_front() {},
-            message::COMMAND_COMPLETE if body == b"DEALLOCATE ALL\0" || body == b"DISCARD ALL\0" => {
+            message::READY => {
+                while let Some(Expected::ParseComplete(_)) = self.expected.pop_front() {}
+            }
+            message::COMMAND_COMPLETE
+                if body == b"DEALLOCATE ALL\0" || body == b"DISCARD ALL\0" =>
+            {
                 self.prepared.clear();
             }
             _ => {}

@@ -33,7 +33,10 @@ pub(super) struct SessionPool {
 
 impl SessionPool {
     pub(super) fn new(server_socket: PathBuf) -> Arc<Self> {
-        Arc::new(Self { server_socket, idle: Mutex::default() })
+        Arc::new(Self {
+            server_socket,
+            idle: Mutex::default(),
+        })
     }
 
     /// Accepts clients until [`Listener::close`] is called.
@@ -44,7 +47,10 @@ impl SessionPool {
         let (pool, while_open) = (Arc::clone(self), Arc::downgrade(&is_open));
         let accepting = std::thread::spawn(move || {
             let mut clients = Vec::new();
-            for client in listener.incoming().take_while(|_| while_open.strong_count() > 0) {
+            for client in listener
+                .incoming()
+                .take_while(|_| while_open.strong_count() > 0)
+            {
                 let client = Arc::new(client.expect("accept a client"));
                 clients.push(Arc::downgrade(&client));
 
@@ -55,11 +61,19 @@ impl SessionPool {
             clients
         });
 
-        Listener { socket: socket.to_owned(), is_open, accepting }
+        Listener {
+            socket: socket.to_owned(),
+            is_open,
+            accepting,
+        }
     }
 
     pub(super) fn idle_sessions(&self) -> usize {
-        self.idle().values().flatten().filter(|session| session.is_open()).count()
+        self.idle()
+            .values()
+            .flatten()
+            .filter(|session| session.is_open())
+            .count()
     }
 
     /// Closes the least used sessions, if a test has opened many.

@@ -53,20 +53,42 @@ impl Seaweed {
             let credentials = serde_json::json!([{ "accessKey": id, "secretKey": SECRET_KEY }]);
             serde_json::json!({ "name": id, "credentials": credentials, "actions": actions })
         };
-        let identities = [identity(KEY_ID, &["Admin"]), identity(Self::READER, &["Read", "List"])];
+        let identities = [
+            identity(KEY_ID, &["Admin"]),
+            identity(Self::READER, &["Read", "List"]),
+        ];
         let identities = serde_json::json!({ "identities": identities }).to_string();
         std::fs::write(folder.path().join("s3.json"), identities).unwrap();
         let flags = PARTS.map(|part| [format!("{part}.port"), format!("{part}.port.grpc")]);
-        let free = flags.as_flattened().iter().map(|flag| (flag, TcpListener::bind("127.0.0.1:0").unwrap()));
+        let free = flags
+            .as_flattened()
+            .iter()
+            .map(|flag| (flag, TcpListener::bind("127.0.0.1:0").unwrap()));
         let free: Vec<_> = free.collect();
-        let ports: Vec<_> = free.into_iter().map(|(flag, held)| (flag, held.local_addr().unwrap().port())).collect();
+        let ports: Vec<_> = free
+            .into_iter()
+            .map(|(flag, held)| (flag, held.local_addr().unwrap().port()))
+            .collect();
         // The shell ends SeaweedFS when its standard input closes, which happens when this process ends for any reason.
         let script = r#"exec 3<&0; weed "$@" >log 2>&1 & server=$!
             { cat <&3 >/dev/null; kill -KILL $server; } & wait $server"#;
         let shell = Command::new("sh")
-            .args(["-c", script, "sh", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"])
+            .args([
+                "-c",
+                script,
+                "sh",
+                "-logtostderr",
+                "server",
+                "-dir=.",
+                "-ip=127.0.0.1",
+                "-ip.bind=127.0.0.1",
+            ])
             .args(["-master.telemetry=false"])
-            .args(["-master.volumeSizeLimitMB=64", "-volume.max=64", "-volume.minFreeSpace=0"])
+            .args([
+                "-master.volumeSizeLimitMB=64",
+                "-volume.max=64",
+                "-volume.minFreeSpace=0",
+            ])
             .args(["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"])
             .args(["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"])
             .args(ports.iter().map(|(flag, port)| format!("-{flag}={port}")))
@@ -77,7 +99,11 @@ impl Seaweed {
             .stdin(Stdio::piped())
             .stderr(Stdio::null())
             .spawn();
-        Self { shell: shell.expect("start SeaweedFS"), ports: ports.iter().map(|(_, port)| *port).collect(), folder }
+        Self {
+            shell: shell.expect("start SeaweedFS"),
+            ports: ports.iter().map(|(_, port)| *port).collect(),
+            folder,
+        }
     }
 
     /// Waits until an object can be written. Returns false if the server has ended.
@@ -107,19 +133,43 @@ impl Seaweed {
 
     /// The first 1,000 names that begin with `prefix`.
     pub async fn names(&self, prefix: &str) -> Vec<String> {
-        let page = self.send(Method::GET, &format!("/{BUCKET}?list-type=2&prefix={prefix}"), "").await.expect("list");
-        page.split("<Key>").skip(1).filter_map(|rest| Some(rest.split_once('<')?.0.to_owned())).collect()
+        let page = self
+            .send(
+                Method::GET,
+                &format!("/{BUCKET}?list-type=2&prefix={prefix}"),
+                "",
+            )
+            .await
+            .expect("list");
+        page.split("<Key>")
+            .skip(1)
+            .filter_map(|rest| Some(rest.split_once('<')?.0.to_owned()))
+            .collect()
     }
 
     /// Sends a signed request, such as `PUT /other` for a new bucket. Returns the answer's text if it is a success.
     pub async fn send(&self, method: Method, path: &str, body: &str) -> Option<String> {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(Duration::from_secs(20));
-        let request = http::Request::builder().method(method).uri(self.endpoint() + path);
+        let client = reqwest::Client::builder()
+            .no_proxy()
+            .tls_certs_only([])
+            .timeout(Duration::from_secs(20));
+        let request = http::Request::builder()
+            .method(method)
+            .uri(self.endpoint() + path);
         let mut request = request.body(body.to_owned().into()).unwrap();
-        let key = AwsCredential { key_id: KEY_ID.to_owned(), secret_key: SECRET_KEY.to_owned(), token: None };
-        AwsAuthorizer::new(&key, "s3", REGION).try_authorize(&mut request, None).unwrap();
-        let response = HttpClient::new(client.build().unwrap()).execute(request).await.ok()?;
+        let key = AwsCredential {
+            key_id: KEY_ID.to_owned(),
+            secret_key: SECRET_KEY.to_owned(),
+            token: None,
+        };
+        AwsAuthorizer::new(&key, "s3", REGION)
+            .try_authorize(&mut request, None)
+            .unwrap();
+        let response = HttpClient::new(client.build().unwrap())
+            .execute(request)
+            .await
+            .ok()?;
         let is_success = response.status().is_success();
         let body = response.into_body().bytes().await.ok()?;
         is_success.then(|| String::from_utf8_lossy(&body).into_owned())

@@ -116,17 +116,31 @@ pub struct S3 {
 
 impl S3 {
     pub async fn start() -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("listen");
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("listen");
         let (address, listener) = (listener.local_addr().unwrap(), listener.into_std().unwrap());
-        let (state, line) = (Arc::<Mutex<State>>::default(), watch::Sender::new(Line::Open));
+        let (state, line) = (
+            Arc::<Mutex<State>>::default(),
+            watch::Sender::new(Line::Open),
+        );
         let (running, dropped) = oneshot::channel();
         let serving = serve(listener, Arc::clone(&state), line.subscribe());
         std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap();
             runtime.spawn(serving);
             let _ = runtime.block_on(dropped);
         });
-        Self { address, state, line, folder: tempfile::tempdir().unwrap(), _running: running }
+        Self {
+            address,
+            state,
+            line,
+            folder: tempfile::tempdir().unwrap(),
+            _running: running,
+        }
     }
 
     pub fn endpoint(&self) -> String {
@@ -141,12 +155,21 @@ impl S3 {
     /// The names that begin with `prefix`, in order. Like the next three, it works while the server is stopped.
     /// Leaves out the objects that say whose the others are.
     pub fn names(&self, prefix: &str) -> Vec<String> {
-        let is_meant = |name: &&String| name.starts_with(prefix) && !name.contains("/_hookgate-owner");
-        self.state().objects.keys().filter(is_meant).cloned().collect()
+        let is_meant =
+            |name: &&String| name.starts_with(prefix) && !name.contains("/_hookgate-owner");
+        self.state()
+            .objects
+            .keys()
+            .filter(is_meant)
+            .cloned()
+            .collect()
     }
 
     pub fn get(&self, name: &str) -> Option<Bytes> {
-        self.state().objects.get(name).map(|(bytes, _)| bytes.clone())
+        self.state()
+            .objects
+            .get(name)
+            .map(|(bytes, _)| bytes.clone())
     }
 
     pub fn put(&self, name: &str, bytes: impl Into<Bytes>) {
@@ -154,7 +177,9 @@ impl S3 {
     }
 
     pub fn put_at(&self, name: &str, bytes: impl Into<Bytes>, modified: DateTime<Utc>) {
-        self.state().objects.insert(name.to_owned(), (bytes.into(), modified));
+        self.state()
+            .objects
+            .insert(name.to_owned(), (bytes.into(), modified));
     }
 
     pub fn remove(&self, name: &str) {
@@ -200,12 +225,18 @@ impl S3 {
     }
 }
 
-async fn serve(listener: std::net::TcpListener, state: Arc<Mutex<State>>, line: watch::Receiver<Line>) {
+async fn serve(
+    listener: std::net::TcpListener,
+    state: Arc<Mutex<State>>,
+    line: watch::Receiver<Line>,
+) {
     let listener = tokio::net::TcpListener::from_std(listener).unwrap();
     while let Ok((stream, _)) = listener.accept().await {
         let _ = stream.set_nodelay(true);
         let (state, line, mut stopped) = (Arc::clone(&state), line.clone(), line.clone());
-        let service = hyper::service::service_fn(move |request| answer(request, Arc::clone(&state), line.clone()));
+        let service = hyper::service::service_fn(move |request| {
+            answer(request, Arc::clone(&state), line.clone())
+        });
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -225,18 +256,30 @@ async fn answer(
 ) -> io::Result<Answer> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-    line.wait_for(|line| *line == Line::Open).await.map(drop).map_err(io::Error::other)?;
+    line.wait_for(|line| *line == Line::Open)
+        .await
+        .map(drop)
+        .map_err(io::Error::other)?;
     let url = reqwest::Url::parse(&format!("http://s3{}", head.uri)).map_err(io::Error::other)?;
     let query: BTreeMap<String, String> = url.query_pairs().into_owned().collect();
     let path = percent_decode_str(&head.uri.path()[1..]).decode_utf8_lossy();
     let (bucket, name) = path.split_once('/').unwrap_or((&path, ""));
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-    let scope = header("authorization").and_then(|text| text.split_once("Credential=")).unwrap_or_default().1;
+    let scope = header("authorization")
+        .and_then(|text| text.split_once("Credential="))
+        .unwrap_or_default()
+        .1;
     let scope: Vec<&str> = scope.split('/').collect();
     let (action, name) = match (&head.method, name) {
-        _ if !scope[0].replace('_', "-").starts_with(KEY_ID) => return Ok(refusal(403, "InvalidAccessKeyId", "")),
+        _ if !scope[0].replace('_', "-").starts_with(KEY_ID) => {
+            return Ok(refusal(403, "InvalidAccessKeyId", ""));
+        }
         _ if scope.get(2) != Some(&REGION) => {
-            return Ok(refusal(400, "AuthorizationHeaderMalformed", &format!("<Region>{REGION}</Region>")));
+            return Ok(refusal(
+                400,
+                "AuthorizationHeaderMalformed",
+                &format!("<Region>{REGION}</Region>"),
+            ));
         }
         _ if bucket != BUCKET => return Ok(refusal(404, "NoSuchBucket", "")),
         (&Method::GET, "") => (Action::List, query.get("prefix").map_or("", String::as_str)),
@@ -246,9 +289,15 @@ async fn answer(
         _ => return Ok(refusal(501, "NotImplemented", "")),
     };
     let session_token = header("x-amz-security-token").map(str::to_owned);
-    let encryption =
-        ["", "-aws-kms-key-id"].map(|end| header(&format!("x-amz-server-side-encryption{end}")).map(str::to_owned));
-    let request = Request { action, name: name.to_owned(), key_id: scope[0].to_owned(), session_token, encryption };
+    let encryption = ["", "-aws-kms-key-id"]
+        .map(|end| header(&format!("x-amz-server-side-encryption{end}")).map(str::to_owned));
+    let request = Request {
+        action,
+        name: name.to_owned(),
+        key_id: scope[0].to_owned(),
+        session_token,
+        encryption,
+    };
     state.lock().unwrap().requests.push(request.clone());
     // The closure may call the server's methods, so the state is not locked while it runs.
     let faults = state.lock().unwrap().faults.clone();
@@ -270,7 +319,12 @@ async fn answer(
 }
 
 impl State {
-    fn carry_out(&mut self, request: &Request, query: &BTreeMap<String, String>, body: Bytes) -> Answer {
+    fn carry_out(
+        &mut self,
+        request: &Request,
+        query: &BTreeMap<String, String>,
+        body: Bytes,
+    ) -> Answer {
         let (name, mut answer) = (&request.name, Response::builder().header("etag", "\"0\""));
         let body = match request.action {
             Action::Put => {
@@ -282,8 +336,11 @@ impl State {
                 Bytes::new()
             }
             Action::Get => {
-                let Some((bytes, modified)) = self.objects.get(name) else { return refusal(404, "NoSuchKey", "") };
-                answer = answer.header("last-modified", httpdate::fmt_http_date((*modified).into()));
+                let Some((bytes, modified)) = self.objects.get(name) else {
+                    return refusal(404, "NoSuchKey", "");
+                };
+                answer =
+                    answer.header("last-modified", httpdate::fmt_http_date((*modified).into()));
                 answer = answer.header("content-length", bytes.len());
                 if self.has(Quirk::Versioning) {
                     answer = answer.header("x-amz-version-id", "1");
@@ -295,7 +352,12 @@ impl State {
                 answer = answer.status(204);
                 Bytes::new()
             }
-            Action::List => self.page(name, query.get("continuation-token").or(query.get("start-after"))).into(),
+            Action::List => self
+                .page(
+                    name,
+                    query.get("continuation-token").or(query.get("start-after")),
+                )
+                .into(),
         };
         answer.body(body.into()).unwrap()
     }
@@ -309,14 +371,20 @@ impl State {
         let escaped = |name: &str| name.replace('&', "&amp;").replace('<', "&lt;");
         let mut xml = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<ListBucketResult>".to_owned();
         if let Some((last, _)) = matching.next().and(page.last()) {
-            xml += &format!("<NextContinuationToken>{}</NextContinuationToken>", escaped(last));
+            xml += &format!(
+                "<NextContinuationToken>{}</NextContinuationToken>",
+                escaped(last)
+            );
         }
         if self.has(Quirk::ListsBackwards) {
             page.reverse();
         }
         for (name, (bytes, modified)) in page {
-            let (name, size, time) =
-                (escaped(name), bytes.len(), modified.to_rfc3339_opts(SecondsFormat::Millis, true));
+            let (name, size, time) = (
+                escaped(name),
+                bytes.len(),
+                modified.to_rfc3339_opts(SecondsFormat::Millis, true),
+            );
             xml += &format!(
                 "<Contents><Key>{name}</Key><LastModified>{time}</LastModified><Size>{size}</Size></Contents>"
             );
@@ -330,5 +398,8 @@ impl State {
 }
 
 fn refusal(status: u16, code: &str, more: &str) -> Answer {
-    Response::builder().status(status).body(format!("<Error><Code>{code}</Code>{more}</Error>").into()).unwrap()
+    Response::builder()
+        .status(status)
+        .body(format!("<Error><Code>{code}</Code>{more}</Error>").into())
+        .unwrap()
 }

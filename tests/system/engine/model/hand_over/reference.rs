@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use hookgate_config::{Mode, Order, Settings};
-use hookgate_deliver::handler::{Batch, BatchContext, BatchEvent, Handler, HandlerError, Raw, on, pull};
+use hookgate_deliver::handler::{
+    Batch, BatchContext, BatchEvent, Handler, HandlerError, Raw, on, pull,
+};
 use hookgate_deliver::internal::*;
 use uuid::Uuid;
 
@@ -20,9 +22,9 @@ pub(super) const HANDLERS: [(&str, bool); 7] = [
     ("pull", false),
 ];
 
-const PULL: &str =
-    "source.s = { provider = 'stripe', secrets = ['whsec_x'] }\npull = [{ name = 'ordered', from = 's' }]";
-const OPEN: &str = "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() + '1 day')";
+const PULL: &str = "source.s = { provider = 'stripe', secrets = ['whsec_x'] }\npull = [{ name = 'ordered', from = 's' }]";
+const OPEN: &str =
+    "insert into hookgate.breakers (name, state, open_until) values ('b', 'open', now() + '1 day')";
 const CLOSE: &str = "delete from hookgate.breakers";
 
 /// What can be special about one recording, with the SQL that brings it about and that ends it.
@@ -61,7 +63,11 @@ pub(super) struct Job {
 
 impl Job {
     pub(super) fn new(delivery: Uuid, key: u8) -> Self {
-        Self { delivery, key, is_running: false }
+        Self {
+            delivery,
+            key,
+            is_running: false,
+        }
     }
 }
 
@@ -83,12 +89,24 @@ async fn many(_: &[BatchEvent<Raw>], _: &mut BatchContext) -> Result<(), Handler
 
 impl Reference {
     pub(super) fn new(option: &'static str, has_lanes: bool) -> Self {
-        Self { option, has_lanes, ..Self::default() }
+        Self {
+            option,
+            has_lanes,
+            ..Self::default()
+        }
     }
 
     pub(super) fn handler(&self) -> Handler {
-        let order = if self.has_lanes { Order::Lane } else { Order::None };
-        let named = on("s", &["*"]).name("ordered").order(order).concurrency(PLACES).timeout(LEASE);
+        let order = if self.has_lanes {
+            Order::Lane
+        } else {
+            Order::None
+        };
+        let named = on("s", &["*"])
+            .name("ordered")
+            .order(order)
+            .concurrency(PLACES)
+            .timeout(LEASE);
         let named = match self.option {
             "delay" => named.delay(LEASE),
             "window" => named.reorder_window(LEASE),
@@ -96,10 +114,18 @@ impl Reference {
             "rate" => named.rate(1, LEASE),
             "turns" => named.concurrency_per_tenant(2),
             "batch" => return named.run_batch(Batch::new(), many),
-            "pull" => return pull::configured(&Settings::from_toml(PULL, &[].into(), Mode::Dev).unwrap().pulls[0]),
+            "pull" => {
+                return pull::configured(
+                    &Settings::from_toml(PULL, &[].into(), Mode::Dev)
+                        .unwrap()
+                        .pulls[0],
+                );
+            }
             _ => named,
         };
-        named.run(process::ordered).forwarding(Some("b".into()), false, None, None)
+        named
+            .run(process::ordered)
+            .forwarding(Some("b".into()), false, None, None)
     }
 
     fn is_full(&self) -> bool {
@@ -117,15 +143,24 @@ impl Reference {
             (twist, matters),
             ("full", self.is_full()),
             ("behind", self.is_behind),
-            ("busy lane", self.has_lanes && self.jobs.iter().any(|job| job.key == key)),
+            (
+                "busy lane",
+                self.has_lanes && self.jobs.iter().any(|job| job.key == key),
+            ),
         ];
-        all.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect()
+        all.into_iter()
+            .filter_map(|(name, applies)| applies.then_some(name))
+            .collect()
     }
 
     pub(super) fn note(&mut self, new: impl Iterator<Item = Job>, twist: &str) {
-        let wants_slot = !(matches!(twist, "large" | "events") || twist == "twin" && self.has_lanes);
-        self.is_behind |=
-            wants_slot && self.is_full() || matches!(twist, "registry" | "search" | "blind search" | "probe elsewhere");
+        let wants_slot =
+            !(matches!(twist, "large" | "events") || twist == "twin" && self.has_lanes);
+        self.is_behind |= wants_slot && self.is_full()
+            || matches!(
+                twist,
+                "registry" | "search" | "blind search" | "probe elsewhere"
+            );
         self.jobs.extend(new);
         self.lanes.extend(self.jobs.iter().map(|job| job.key));
     }
@@ -136,8 +171,13 @@ impl Reference {
 
     /// Returns whether the job waited, and was the first of its lane.
     pub(super) fn start(&mut self, delivery: Uuid) -> bool {
-        let Some(at) = self.jobs.iter().position(|job| job.delivery == delivery) else { return false };
-        let is_first = !self.has_lanes || self.jobs[..at].iter().all(|job| job.key != self.jobs[at].key);
+        let Some(at) = self.jobs.iter().position(|job| job.delivery == delivery) else {
+            return false;
+        };
+        let is_first = !self.has_lanes
+            || self.jobs[..at]
+                .iter()
+                .all(|job| job.key != self.jobs[at].key);
         is_first && !std::mem::replace(&mut self.jobs[at].is_running, true)
     }
 }

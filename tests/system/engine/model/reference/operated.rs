@@ -14,7 +14,11 @@ impl Reference {
                 if self.dead[&id].reason == "transaction_escaped" {
                     return Err(LaneError::Escaped(self.events[id.event].delivery));
                 }
-                self.redrive(id.event, |handler, _| handler == id.handler, "dead → ready, its lane was resumed");
+                self.redrive(
+                    id.event,
+                    |handler, _| handler == id.handler,
+                    "dead → ready, its lane was resumed",
+                );
             }
             self.resume(key);
             return Ok(0);
@@ -35,7 +39,9 @@ impl Reference {
                 self.hit("lane → paused");
             }
             (LaneAction::Resume, LaneState::Halted | LaneState::Paused) => self.resume(key),
-            (LaneAction::Resume, LaneState::Idle | LaneState::Ready) => self.hit("lane resumed, and was not held up"),
+            (LaneAction::Resume, LaneState::Idle | LaneState::Ready) => {
+                self.hit("lane resumed, and was not held up")
+            }
             (LaneAction::Skip, LaneState::Claimed) => return Err(LaneError::Running),
             (LaneAction::Skip, state) => {
                 let head = self.head(key).ok_or(LaneError::Empty)?;
@@ -50,7 +56,9 @@ impl Reference {
                 return Ok(1);
             }
             (LaneAction::Cancel, _) => {
-                let queued = self.in_lane(key).filter(|(_, job)| job.state != State::Running);
+                let queued = self
+                    .in_lane(key)
+                    .filter(|(_, job)| job.state != State::Running);
                 let queued: Vec<JobId> = queued.map(|(id, _)| *id).collect();
                 let left = queued.len();
                 self.cancel(key, queued);
@@ -62,12 +70,18 @@ impl Reference {
 
     /// The jobs that are waiting for manual approval.
     pub(crate) fn held(&self) -> Vec<JobId> {
-        self.jobs.iter().filter(|(_, job)| job.state == State::Held).map(|(id, _)| *id).collect()
+        self.jobs
+            .iter()
+            .filter(|(_, job)| job.state == State::Held)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Approves a held job and resets its failure count.
     pub(crate) fn approve(&mut self, id: JobId) {
-        let Some(job) = self.jobs.get_mut(&id) else { return };
+        let Some(job) = self.jobs.get_mut(&id) else {
+            return;
+        };
         (job.state, job.due, job.failures) = (State::Ready, When::Now, 0);
         if let Some(lane) = job.lane.and_then(|key| self.lanes.get_mut(&key)) {
             lane.due = When::Now;
@@ -77,9 +91,15 @@ impl Reference {
 
     /// Rejects a job that is waiting for approval, and marks it dead.
     pub(crate) fn reject(&mut self, id: JobId) {
-        let Some(job) = self.jobs.get_mut(&id) else { return };
+        let Some(job) = self.jobs.get_mut(&id) else {
+            return;
+        };
         job.attempt += 1;
-        let attempt = Attempt { outcome: CANCELLED, out_of_order: job.out_of_order, seq: job.seq };
+        let attempt = Attempt {
+            outcome: CANCELLED,
+            out_of_order: job.out_of_order,
+            seq: job.seq,
+        };
         let (number, lane) = (job.attempt, job.lane);
         self.attempts.insert((id, number), attempt);
         self.mark_dead(id, CANCELLED);
@@ -92,22 +112,34 @@ impl Reference {
     /// Lanes in which nothing starts until an operator resumes them.
     pub(crate) fn held_up(&self) -> Vec<Key> {
         let is_held_up = |state| matches!(state, LaneState::Halted | LaneState::Paused);
-        self.lanes.iter().filter(|(_, lane)| is_held_up(lane.state)).map(|(key, _)| *key).collect()
+        self.lanes
+            .iter()
+            .filter(|(_, lane)| is_held_up(lane.state))
+            .map(|(key, _)| *key)
+            .collect()
     }
 
     /// The job that halted the lane, if the lane is still halted and the job is dead of that failure.
     fn dead_head(&self, key: Key) -> Option<JobId> {
-        let id = self
-            .halted_by
-            .get(&key)
-            .filter(|_| self.lanes.get(&key).is_some_and(|lane| lane.state == LaneState::Halted))?;
-        self.dead.get(id).filter(|dead| dead.reason != CANCELLED).map(|_| *id)
+        let id = self.halted_by.get(&key).filter(|_| {
+            self.lanes
+                .get(&key)
+                .is_some_and(|lane| lane.state == LaneState::Halted)
+        })?;
+        self.dead
+            .get(id)
+            .filter(|dead| dead.reason != CANCELLED)
+            .map(|_| *id)
     }
 
     /// The lane's first job whose last attempt has failed. Jobs that snoozed or came back may stand before it.
     fn failed_head(&self, key: Key) -> Option<JobId> {
-        let failed = self.in_lane(key).filter(|(_, job)| job.failures > 0 && job.snoozed_until.is_none());
-        failed.min_by_key(|(id, job)| (job.seq, id.run)).map(|(id, _)| *id)
+        let failed = self
+            .in_lane(key)
+            .filter(|(_, job)| job.failures > 0 && job.snoozed_until.is_none());
+        failed
+            .min_by_key(|(id, job)| (job.seq, id.run))
+            .map(|(id, _)| *id)
     }
 
     fn resume(&mut self, key: Key) {
@@ -115,13 +147,19 @@ impl Reference {
         if let Some(lane) = self.lanes.get_mut(&key) {
             let was = std::mem::replace(&mut lane.state, state);
             lane.due = When::Now;
-            self.hit(if was == LaneState::Halted { "lane halted → resumed" } else { "lane paused → resumed" });
+            self.hit(if was == LaneState::Halted {
+                "lane halted → resumed"
+            } else {
+                "lane paused → resumed"
+            });
         }
     }
 
     /// The first job of the lane. A snoozed job is returned only if all of the lane's jobs are snoozed.
     fn head(&self, key: Key) -> Option<JobId> {
-        let first = self.in_lane(key).min_by_key(|(id, job)| (job.snoozed_until == Some(When::Later), job.seq, id.run));
+        let first = self
+            .in_lane(key)
+            .min_by_key(|(id, job)| (job.snoozed_until == Some(When::Later), job.seq, id.run));
         first.map(|(id, _)| *id)
     }
 

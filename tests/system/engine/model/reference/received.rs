@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use super::operated::CANCELLED;
-use super::{Act, Dead, EventState, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation, When};
+use super::{
+    Act, Dead, EventState, Handler, Job, JobId, Key, Lane, LaneState, Reference, State, Violation,
+    When,
+};
 
 impl Reference {
     /// Adds these events and their jobs to the model, in order. `seq` looks up the sequence number that the database
@@ -20,13 +23,21 @@ impl Reference {
             self.events[*event].state = EventState::Recorded;
             self.events[*event].delivery = *delivery;
             for handler in self.events[*event].handlers() {
-                let id = JobId { event: *event, handler, run: 0 };
-                let given = seq(id).ok_or_else(|| format!("nothing lost: {id:?} was acknowledged and is not there"))?;
+                let id = JobId {
+                    event: *event,
+                    handler,
+                    run: 0,
+                };
+                let given = seq(id).ok_or_else(|| {
+                    format!("nothing lost: {id:?} was acknowledged and is not there")
+                })?;
                 let lane = handler.has_lanes().then_some(self.events[*event].key);
                 if let Some(key) = lane {
                     let before = self.highest.get(&key).copied();
                     if given <= before {
-                        return Err(format!("seq = commit order: {id:?} has {given:?} after {before:?}"));
+                        return Err(format!(
+                            "seq = commit order: {id:?} has {given:?} after {before:?}"
+                        ));
                     }
                     self.highest.extend(given.map(|given| (key, given)));
                     touched.insert(key);
@@ -59,7 +70,8 @@ impl Reference {
     /// Returns whether any dead job was requeued, and whether any waiting job was made due.
     pub(crate) fn copy(&mut self, event: usize) -> (bool, bool) {
         self.lock(event, &[]);
-        let may_run = |_, dead: &Dead| ![CANCELLED, "poison", "transaction_escaped"].contains(&dead.reason);
+        let may_run =
+            |_, dead: &Dead| ![CANCELLED, "poison", "transaction_escaped"].contains(&dead.reason);
         let redriven = self.redrive(event, may_run, "dead → ready, by a redelivery");
         let made_due = self.run_now(event, &Handler::ALL, false);
         if !redriven && !made_due {
@@ -71,7 +83,11 @@ impl Reference {
     /// Models how the gateway locks the lanes of this event's dead jobs and the lanes in `more`. If such a lane's row
     /// has been deleted, locking creates it again in the idle state.
     fn lock(&mut self, event: usize, more: &[Key]) {
-        let lost = self.dead.iter().filter(|(id, _)| id.event == event).filter_map(|(_, dead)| dead.lane);
+        let lost = self
+            .dead
+            .iter()
+            .filter(|(id, _)| id.event == event)
+            .filter_map(|(_, dead)| dead.lane);
         for key in lost.chain(more.iter().copied()).collect::<Vec<_>>() {
             self.lanes.entry(key).or_insert_with(Lane::idle);
         }
@@ -83,13 +99,24 @@ impl Reference {
         is_meant: impl Fn(Handler, &Dead) -> bool,
         how: &'static str,
     ) -> bool {
-        let wanted = self.dead.iter().filter(|(id, dead)| id.event == event && is_meant(id.handler, dead));
+        let wanted = self
+            .dead
+            .iter()
+            .filter(|(id, dead)| id.event == event && is_meant(id.handler, dead));
         let tickets: Vec<JobId> = wanted.map(|(id, _)| *id).collect();
         for id in &tickets {
-            let Some(dead) = self.dead.remove(id) else { continue };
-            let mut job = Job { attempt: dead.attempt, ..Job::new(1, dead.lane, dead.seq) };
+            let Some(dead) = self.dead.remove(id) else {
+                continue;
+            };
+            let mut job = Job {
+                attempt: dead.attempt,
+                ..Job::new(1, dead.lane, dead.seq)
+            };
             if let Some(key) = dead.lane {
-                let was_marked = self.attempts.iter().any(|((of, _), attempt)| of == id && attempt.out_of_order);
+                let was_marked = self
+                    .attempts
+                    .iter()
+                    .any(|((of, _), attempt)| of == id && attempt.out_of_order);
                 job.out_of_order = self.queue_in(key, dead.seq) || was_marked;
             }
             self.jobs.insert(*id, job);
@@ -111,7 +138,11 @@ impl Reference {
     fn run_now(&mut self, event: usize, handlers: &[Handler], by_hand: bool) -> bool {
         let mut any = false;
         let wanted = |id: &JobId| id.event == event && handlers.contains(&id.handler);
-        for (_, job) in self.jobs.iter_mut().filter(|(id, job)| wanted(id) && job.state == State::Waiting) {
+        for (_, job) in self
+            .jobs
+            .iter_mut()
+            .filter(|(id, job)| wanted(id) && job.state == State::Waiting)
+        {
             // A manual retry does not count towards the job's retry limit. So subtract one failure now, to offset the
             // one that is added if this retry fails.
             if by_hand && job.due == When::Later {
@@ -140,23 +171,46 @@ impl Reference {
                 Act::Redrive
             } else if force {
                 let attempts = self.attempts.iter().filter(|((id, _), _)| of(handler)(id));
-                Act::Repeat { seq: attempts.map(|(_, attempt)| attempt.seq).max().flatten() }
+                Act::Repeat {
+                    seq: attempts.map(|(_, attempt)| attempt.seq).max().flatten(),
+                }
             } else {
                 Act::Leave
             }
         };
-        self.events[event].handlers().map(|handler| (handler, act(handler))).collect()
+        self.events[event]
+            .handlers()
+            .map(|handler| (handler, act(handler)))
+            .collect()
     }
 
     /// Carries out a replay's plan. Returns how many jobs it queued, and how many it made due.
-    pub(crate) fn replay(&mut self, event: usize, plan: &[(Handler, Act)], run: Option<i32>) -> (usize, usize) {
+    pub(crate) fn replay(
+        &mut self,
+        event: usize,
+        plan: &[(Handler, Act)],
+        run: Option<i32>,
+    ) -> (usize, usize) {
         let key = self.events[event].key;
-        let repeats = |(handler, act): &&(Handler, Act)| matches!(act, Act::Repeat { .. }) && handler.has_lanes();
-        let more = if plan.iter().any(|part| repeats(&part)) { vec![key] } else { vec![] };
+        let repeats = |(handler, act): &&(Handler, Act)| {
+            matches!(act, Act::Repeat { .. }) && handler.has_lanes()
+        };
+        let more = if plan.iter().any(|part| repeats(&part)) {
+            vec![key]
+        } else {
+            vec![]
+        };
         self.lock(event, &more);
-        let dead: Vec<Handler> =
-            plan.iter().filter(|(_, act)| *act == Act::Redrive).map(|(handler, _)| *handler).collect();
-        self.redrive(event, |handler, _| dead.contains(&handler), "dead → ready, by an operator");
+        let dead: Vec<Handler> = plan
+            .iter()
+            .filter(|(_, act)| *act == Act::Redrive)
+            .map(|(handler, _)| *handler)
+            .collect();
+        self.redrive(
+            event,
+            |handler, _| dead.contains(&handler),
+            "dead → ready, by an operator",
+        );
         let (mut queued, mut made_due) = (0, 0);
         for (handler, act) in plan {
             match act {
@@ -164,7 +218,11 @@ impl Reference {
                 Act::RunNow => made_due += usize::from(self.run_now(event, &[*handler], true)),
                 Act::Repeat { seq } => {
                     queued += 1;
-                    let id = JobId { event, handler: *handler, run: run.unwrap_or_default() };
+                    let id = JobId {
+                        event,
+                        handler: *handler,
+                        run: run.unwrap_or_default(),
+                    };
                     let lane = handler.has_lanes().then_some(key);
                     let mut job = Job::new(2, lane, *seq);
                     if let Some(key) = lane {

@@ -11,7 +11,10 @@ use hookgate_store::sql::Token;
 impl Reference {
     fn running_in(&self, held: Held) -> Option<JobId> {
         match held {
-            Held::Lane(key) => self.in_lane(key).find(|(_, job)| job.state == State::Running).map(|(id, _)| *id),
+            Held::Lane(key) => self
+                .in_lane(key)
+                .find(|(_, job)| job.state == State::Running)
+                .map(|(id, _)| *id),
             Held::Job(id) => Some(id),
         }
     }
@@ -39,7 +42,15 @@ impl Reference {
             }
         }
         if let Held::Lane(key) = held {
-            self.end_claim(key, if back == Reason::NotStarted(When::Later) { When::Later } else { When::Now }, false);
+            self.end_claim(
+                key,
+                if back == Reason::NotStarted(When::Later) {
+                    When::Later
+                } else {
+                    When::Now
+                },
+                false,
+            );
         }
     }
 
@@ -50,14 +61,26 @@ impl Reference {
 
     /// Releases the claim of a worker that stops. Its job is dead if it was cut off too often before that worker began.
     pub(crate) fn stop(&mut self, held: Held, token: Token) {
-        let born = self.registered.iter().rposition(|worker| *worker == token.worker).map_or(0, |place| place + 1);
+        let born = self
+            .registered
+            .iter()
+            .rposition(|worker| *worker == token.worker)
+            .map_or(0, |place| place + 1);
         let is_endless = |id: &JobId| {
             let earlier = (1..self.jobs[id].attempt).rev().map(|number| (*id, number));
-            let lost = earlier.take_while(|key| self.attempts.get(key).is_some_and(|one| one.outcome == "lost"));
+            let lost = earlier.take_while(|key| {
+                self.attempts
+                    .get(key)
+                    .is_some_and(|one| one.outcome == "lost")
+            });
             lost.filter(|key| self.began[key] < born).count() + 1 >= Handler::CUT_OFF
         };
-        let running = self.running_in(held).filter(|_| self.holder(held) == Some(token));
-        let Some(id) = running.filter(is_endless) else { return self.unclaim(held, token, Reason::Interrupted) };
+        let running = self
+            .running_in(held)
+            .filter(|_| self.holder(held) == Some(token));
+        let Some(id) = running.filter(is_endless) else {
+            return self.unclaim(held, token, Reason::Interrupted);
+        };
         self.lose(running);
         let halts = self.poison(held, id);
         if let Held::Lane(key) = held {
@@ -81,16 +104,29 @@ impl Reference {
         if let Some(id) = id
             && let Some(job) = self.jobs.get(&id)
         {
-            let lost = Attempt { outcome: "lost", out_of_order: false, seq: job.seq };
+            let lost = Attempt {
+                outcome: "lost",
+                out_of_order: false,
+                seq: job.seq,
+            };
             self.attempts.insert((id, job.attempt), lost);
         }
     }
 
     /// Returns the claimed lanes and jobs whose claim token satisfies `is_meant`.
     pub(crate) fn held_by(&self, is_meant: impl Fn(Token) -> bool) -> Vec<(Held, Token)> {
-        let lanes = self.lanes.iter().filter_map(|(key, lane)| Some((Held::Lane(*key), lane.holder?)));
-        let jobs = self.jobs.iter().filter_map(|(id, job)| Some((Held::Job(*id), job.holder?)));
-        lanes.chain(jobs).filter(|(_, token)| is_meant(*token)).collect()
+        let lanes = self
+            .lanes
+            .iter()
+            .filter_map(|(key, lane)| Some((Held::Lane(*key), lane.holder?)));
+        let jobs = self
+            .jobs
+            .iter()
+            .filter_map(|(id, job)| Some((Held::Job(*id), job.holder?)));
+        lanes
+            .chain(jobs)
+            .filter(|(_, token)| is_meant(*token))
+            .collect()
     }
 
     /// Models crash recovery: revokes the claims of workers whose heartbeats have stopped. Skips lanes and jobs that
@@ -137,7 +173,8 @@ impl Reference {
         let before = self.lanes.len();
         // Keep an idle lane if a dead job still refers to it.
         let kept: BTreeSet<_> = self.dead.values().filter_map(|dead| dead.lane).collect();
-        self.lanes.retain(|key, lane| lane.state != LaneState::Idle || kept.contains(key));
+        self.lanes
+            .retain(|key, lane| lane.state != LaneState::Idle || kept.contains(key));
         if self.lanes.len() < before {
             self.hit("lane idle → purged");
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Attempt, Dead, End, Handler, Held, JobId, Key, Lane, LaneState, Policy, Reference, State, Transition, Violation,
-    Went, When, Work,
+    Attempt, Dead, End, Handler, Held, JobId, Key, Lane, LaneState, Policy, Reference, State,
+    Transition, Violation, Went, When, Work,
 };
 use hookgate_store::sql::Token;
 
@@ -29,14 +29,22 @@ impl Reference {
     }
 
     /// Applies a claim whose first job is `work.job`, and adds the claim's remaining jobs to `work`.
-    pub(crate) fn claim(&mut self, work: &mut Work, locked: &BTreeSet<Held>) -> Result<i32, Violation> {
+    pub(crate) fn claim(
+        &mut self,
+        work: &mut Work,
+        locked: &BTreeSet<Held>,
+    ) -> Result<i32, Violation> {
         let (held, first) = (work.held, work.job);
         work.suspect = self.is_suspect(first);
         if locked.contains(&held) {
-            return Err(format!("one at a time: {held:?} was claimed while another transaction had it"));
+            return Err(format!(
+                "one at a time: {held:?} was claimed while another transaction had it"
+            ));
         }
         if let Some(other) = self.holder(held) {
-            return Err(format!("one at a time: {held:?} was claimed while {other:?} holds it"));
+            return Err(format!(
+                "one at a time: {held:?} was claimed while {other:?} holds it"
+            ));
         }
         if !self.claimable(first.handler).contains(&held) {
             return Err(format!("{held:?} was claimed and had nothing that may run"));
@@ -46,7 +54,9 @@ impl Reference {
                 let mut runnable = self.runnable(key);
                 let head = runnable.pop_front();
                 if head != Some(first) {
-                    return Err(format!("order: lane {key} began with {first:?} and not with {head:?}"));
+                    return Err(format!(
+                        "order: lane {key} began with {first:?} and not with {head:?}"
+                    ));
                 }
                 work.rest = runnable;
                 if let Some(lane) = self.lanes.get_mut(&key) {
@@ -64,10 +74,15 @@ impl Reference {
     }
 
     fn start(&mut self, id: JobId) -> Result<i32, Violation> {
-        let job = self.jobs.get_mut(&id).ok_or_else(|| format!("{id:?} started and is not there"))?;
+        let job = self
+            .jobs
+            .get_mut(&id)
+            .ok_or_else(|| format!("{id:?} started and is not there"))?;
         let hit = match (job.state, job.lane) {
             (State::Running, _) => return Err(format!("one at a time: {id:?} started twice")),
-            (State::Held, _) => return Err(format!("held: {id:?} started, and nobody approved it")),
+            (State::Held, _) => {
+                return Err(format!("held: {id:?} started, and nobody approved it"));
+            }
             (State::Ready, Some(_)) => "ready → running, in a lane",
             (State::Ready, None) => "ready → running, alone",
             (State::Waiting, Some(_)) => "waiting → running, in a lane",
@@ -76,7 +91,10 @@ impl Reference {
         (job.state, job.snoozed_until) = (State::Running, None);
         job.attempt += 1;
         self.began.insert((id, job.attempt), self.registered.len());
-        let done = job.lane.and_then(|key| self.lanes.get(&key)).map_or(0, |lane| lane.done_seq);
+        let done = job
+            .lane
+            .and_then(|key| self.lanes.get(&key))
+            .map_or(0, |lane| lane.done_seq);
         job.out_of_order |= job.seq.is_some_and(|seq| job.lane.is_some() && done > seq);
         let attempt = job.attempt;
         self.hit(hit);
@@ -103,7 +121,11 @@ impl Reference {
     fn transition(&self, id: JobId, end: End) -> Transition {
         let job = &self.jobs[&id];
         let failed = |end| {
-            let when = if matches!(end, End::Short | End::Long) { When::Later } else { When::Now };
+            let when = if matches!(end, End::Short | End::Long) {
+                When::Later
+            } else {
+                When::Now
+            };
             match self.policy {
                 _ if job.failures + 1 >= Handler::ATTEMPTS => Transition::Dead("exhausted"),
                 _ if job.lane.is_none() => Transition::Retry(when),
@@ -119,7 +141,9 @@ impl Reference {
             End::Permanent => Transition::Dead("permanent"),
             End::Undecodable => Transition::Dead("undecodable"),
             End::Escape => Transition::Dead("transaction_escaped"),
-            End::Snooze if self.snoozes.get(&id).copied().unwrap_or(0) < Handler::SNOOZES => Transition::Snooze,
+            End::Snooze if self.snoozes.get(&id).copied().unwrap_or(0) < Handler::SNOOZES => {
+                Transition::Snooze
+            }
             End::Snooze => failed(End::Panic),
             End::Hold => Transition::Hold,
         }
@@ -129,18 +153,36 @@ impl Reference {
     pub(crate) fn store(&mut self, work: &mut Work, end: End) -> Result<Went, Violation> {
         let id = work.job;
         if !self.holds(work) {
-            self.hit(if work.wrote { "fenced, and its effect rolled back" } else { "fenced" });
+            self.hit(if work.wrote {
+                "fenced, and its effect rolled back"
+            } else {
+                "fenced"
+            });
             return Ok(Went::Ended);
         }
-        let transition = self.jobs.contains_key(&id).then(|| self.transition(id, end));
+        let transition = self
+            .jobs
+            .contains_key(&id)
+            .then(|| self.transition(id, end));
         let (Some(transition), Some(job)) = (transition, self.jobs.get_mut(&id)) else {
             return Err(format!("{id:?} is held, runs, and is not there"));
         };
         let before = job.clone();
         job.holder = None;
-        let attempt = Attempt { outcome: end.outcome(), out_of_order: job.out_of_order, seq: job.seq };
-        if self.attempts.insert((id, before.attempt), attempt).is_some() {
-            return Err(format!("attempt numbers are unique: {id:?} had {} twice", before.attempt));
+        let attempt = Attempt {
+            outcome: end.outcome(),
+            out_of_order: job.out_of_order,
+            seq: job.seq,
+        };
+        if self
+            .attempts
+            .insert((id, before.attempt), attempt)
+            .is_some()
+        {
+            return Err(format!(
+                "attempt numbers are unique: {id:?} had {} twice",
+                before.attempt
+            ));
         }
         let in_lane = before.lane.is_some();
         self.ledger.hit(transition.ledger_label(in_lane, end));
@@ -156,7 +198,11 @@ impl Reference {
             }
             Transition::Dead(reason) => self.mark_dead(id, reason),
             Transition::Retry(_) | Transition::Halt => {
-                let when = if let Transition::Retry(when) = transition { when } else { When::Now };
+                let when = if let Transition::Retry(when) = transition {
+                    when
+                } else {
+                    When::Now
+                };
                 job.state = State::Waiting;
                 (job.due, job.failures, job.class) = (when, job.failures + 1, job.class.max(1));
             }
@@ -178,10 +224,15 @@ impl Reference {
         match transition {
             Transition::Done | Transition::Dead(_) => self.ended_in(key, before.seq),
             Transition::Snooze => self.lanes.entry(key).or_insert_with(Lane::idle).snoozed += 1,
-            Transition::Retry(_) | Transition::Outside(_) | Transition::Halt | Transition::Hold => {}
+            Transition::Retry(_) | Transition::Outside(_) | Transition::Halt | Transition::Hold => {
+            }
         }
         let pausing = self.paused || self.lanes.get(&key).is_some_and(|lane| lane.pausing);
-        let next = if transition == Transition::Done && !pausing { work.rest.pop_front() } else { None };
+        let next = if transition == Transition::Done && !pausing {
+            work.rest.pop_front()
+        } else {
+            None
+        };
         if let Some(next) = next {
             if self.may_start(next) {
                 work.job = next;
@@ -190,7 +241,8 @@ impl Reference {
             }
             self.hit("next in its lane, but one before it came back");
         }
-        let halts = self.policy == Policy::Halt && matches!(transition, Transition::Halt | Transition::Dead(_));
+        let halts = self.policy == Policy::Halt
+            && matches!(transition, Transition::Halt | Transition::Dead(_));
         let due = match transition {
             Transition::Retry(when) => when,
             Transition::Hold => When::Later,
@@ -205,15 +257,23 @@ impl Reference {
 
     /// Whether the job may start without overtaking an earlier job in its lane.
     fn may_start(&self, id: JobId) -> bool {
-        let Some(job) = self.jobs.get(&id) else { return false };
+        let Some(job) = self.jobs.get(&id) else {
+            return false;
+        };
         let first = job.lane.and_then(|key| self.line(key).first().copied());
-        let overtakes = first.is_some_and(|first| (self.jobs[&first].seq, first.run) < (job.seq, id.run));
+        let overtakes =
+            first.is_some_and(|first| (self.jobs[&first].seq, first.run) < (job.seq, id.run));
         job.state != State::Running && !overtakes
     }
 
     pub(super) fn mark_dead(&mut self, id: JobId, reason: &'static str) {
         if let Some(job) = self.jobs.remove(&id) {
-            let dead = Dead { lane: job.lane.or(job.home), seq: job.seq, attempt: job.attempt, reason };
+            let dead = Dead {
+                lane: job.lane.or(job.home),
+                seq: job.seq,
+                attempt: job.attempt,
+                reason,
+            };
             self.dead.insert(id, dead);
         }
     }
@@ -221,34 +281,53 @@ impl Reference {
     /// Updates a lane after one of its jobs finished. The lane's snoozed jobs wake up, and their interrupted snoozes do
     /// not count toward `Handler::SNOOZES`.
     pub(super) fn ended_in(&mut self, key: Key, seq: Option<i64>) {
-        let Some(lane) = self.lanes.get_mut(&key) else { return };
+        let Some(lane) = self.lanes.get_mut(&key) else {
+            return;
+        };
         lane.done_seq = lane.done_seq.max(seq.unwrap_or(0));
         if std::mem::take(&mut lane.snoozed) == 0 {
             return;
         }
-        for (id, job) in self.jobs.iter_mut().filter(|(_, job)| job.lane == Some(key)) {
+        for (id, job) in self
+            .jobs
+            .iter_mut()
+            .filter(|(_, job)| job.lane == Some(key))
+        {
             if job.snoozed_until.take() == Some(When::Later) {
                 *self.snoozes.entry(*id).or_default() -= 1;
-                self.ledger.hit("snoozed, and another job of its lane ended");
+                self.ledger
+                    .hit("snoozed, and another job of its lane ended");
             }
         }
     }
 
     pub(super) fn end_claim(&mut self, key: Key, due: When, halts: bool) {
         let rests = self.at_rest(key);
-        let Some(lane) = self.lanes.get_mut(&key) else { return };
+        let Some(lane) = self.lanes.get_mut(&key) else {
+            return;
+        };
         let (state, hit) = match rests {
             _ if halts => (LaneState::Halted, "lane claimed → halted"),
             _ if lane.pausing => (LaneState::Paused, "lane claimed → paused"),
             LaneState::Ready => (rests, "lane claimed → ready"),
             _ => (rests, "lane claimed → idle"),
         };
-        *lane = Lane { state, pausing: false, due, holder: None, ..lane.clone() };
+        *lane = Lane {
+            state,
+            pausing: false,
+            due,
+            holder: None,
+            ..lane.clone()
+        };
         self.hit(hit);
     }
 
     /// The state of a lane that is neither claimed, paused nor halted.
     pub(super) fn at_rest(&self, key: Key) -> LaneState {
-        if self.pending(key) > 0 { LaneState::Ready } else { LaneState::Idle }
+        if self.pending(key) > 0 {
+            LaneState::Ready
+        } else {
+            LaneState::Idle
+        }
     }
 }

@@ -3,8 +3,8 @@
 use uuid::Uuid;
 
 use super::{
-    Act, Beside, End, Event, EventState, Handler, Held, Key, Kind, Message, Observed, Sending, Slot, Started, State,
-    Subscribers, Violation, Went, World, reference,
+    Act, Beside, End, Event, EventState, Handler, Held, Key, Kind, Message, Observed, Sending,
+    Slot, Started, State, Subscribers, Violation, Went, World, reference,
 };
 use hookgate_operations::features::replay::api::Replayed;
 use hookgate_receive::arrival::Arrival;
@@ -14,50 +14,84 @@ use hookgate_receive::reply::Status;
 impl World<'_> {
     /// Builds a request for each of `sendings`. An event that was never acknowledged counts as new when it is sent
     /// again.
-    pub(crate) fn prepare(&mut self, sendings: &[Sending]) -> Result<Vec<(Message, Arrival)>, Violation> {
+    pub(crate) fn prepare(
+        &mut self,
+        sendings: &[Sending],
+    ) -> Result<Vec<(Message, Arrival)>, Violation> {
         let mut prepared = Vec::new();
         for sending in sendings {
             let known = self.reference.events.len();
             let (event, body) = match *sending {
                 Sending::New { key, subscribers } => {
                     let state = EventState::Sent;
-                    self.reference.events.push(Event { key, subscribers, state, delivery: Uuid::nil() });
+                    self.reference.events.push(Event {
+                        key,
+                        subscribers,
+                        state,
+                        delivery: Uuid::nil(),
+                    });
                     (known, 0)
                 }
                 Sending::Again(_) | Sending::Other(_) if known == 0 => continue,
                 Sending::Again(n) => (n % known, 0),
                 Sending::Other(n) => (n % known, 1),
             };
-            let Event { key, subscribers, state, .. } = self.reference.events[event];
+            let Event {
+                key,
+                subscribers,
+                state,
+                ..
+            } = self.reference.events[event];
             let kind = match (state, body) {
                 (EventState::Sent, _) => Kind::Fresh,
                 (_, 0) => Kind::Copy,
                 _ => Kind::Conflict,
             };
             let body = if kind == Kind::Fresh { 0 } else { body };
-            let arrival = self.stage.arrival(&format!("evt_{event}"), key, subscribers, body)?;
+            let arrival = self
+                .stage
+                .arrival(&format!("evt_{event}"), key, subscribers, body)?;
             if kind == Kind::Fresh {
                 self.reference.events[event].state = EventState::InFlight;
                 self.stage.names.events.insert(arrival.id, event);
             }
-            prepared.push((Message { event, delivery: arrival.id, kind }, arrival));
+            prepared.push((
+                Message {
+                    event,
+                    delivery: arrival.id,
+                    kind,
+                },
+                arrival,
+            ));
         }
         Ok(prepared)
     }
 
     /// Adds newly stored events to the reference model. Returns whether they created any jobs.
     pub(crate) async fn judge_new(&mut self, messages: &[Message]) -> Result<bool, Violation> {
-        let new: Vec<_> = messages.iter().filter(|message| message.kind == Kind::Fresh).collect();
+        let new: Vec<_> = messages
+            .iter()
+            .filter(|message| message.kind == Kind::Fresh)
+            .collect();
         if new.is_empty() {
             return Ok(false);
         }
         let rows = self.rows().await?;
-        let events: Vec<_> = new.iter().map(|message| (message.event, message.delivery)).collect();
-        self.reference.record(&events, |id| rows.jobs.get(&id).map(|job| job.seq))?;
-        Ok(events.iter().any(|(event, _)| self.reference.events[*event].subscribers != Subscribers::Nobody))
+        let events: Vec<_> = new
+            .iter()
+            .map(|message| (message.event, message.delivery))
+            .collect();
+        self.reference
+            .record(&events, |id| rows.jobs.get(&id).map(|job| job.seq))?;
+        Ok(events
+            .iter()
+            .any(|(event, _)| self.reference.events[*event].subscribers != Subscribers::Nobody))
     }
 
-    async fn judge_received(&mut self, answers: Vec<(Message, Result<Recorded, NotDurable>)>) -> Result<(), Violation> {
+    async fn judge_received(
+        &mut self,
+        answers: Vec<(Message, Result<Recorded, NotDurable>)>,
+    ) -> Result<(), Violation> {
         let messages: Vec<_> = answers.iter().map(|(message, _)| *message).collect();
         let mut work = self.judge_new(&messages).await?;
         let (mut meant, mut found) = (Vec::new(), Vec::new());
@@ -67,14 +101,23 @@ impl World<'_> {
             };
             let event = &self.reference.events[message.event];
             let (status, delivery) = match message.kind {
-                Kind::Fresh if event.subscribers == Subscribers::Nobody => (Status::Unhandled, message.delivery),
+                Kind::Fresh if event.subscribers == Subscribers::Nobody => {
+                    (Status::Unhandled, message.delivery)
+                }
                 Kind::Fresh => (Status::Accepted, message.delivery),
                 Kind::Conflict => (Status::Conflict, recorded.delivery),
                 Kind::Copy => {
                     let delivery = event.delivery;
                     let (redriven, made_due) = self.reference.copy(message.event);
                     work |= redriven || made_due;
-                    (if redriven { Status::Requeued } else { Status::Duplicate }, delivery)
+                    (
+                        if redriven {
+                            Status::Requeued
+                        } else {
+                            Status::Duplicate
+                        },
+                        delivery,
+                    )
                 }
             };
             meant.push((status.as_str(), delivery));
@@ -84,14 +127,18 @@ impl World<'_> {
         meant.sort_unstable();
         found.sort_unstable();
         if meant != found {
-            return Err(format!("the sender was told {found:?}, and should be told {meant:?}"));
+            return Err(format!(
+                "the sender was told {found:?}, and should be told {meant:?}"
+            ));
         }
         self.owed[0] |= work;
         Ok(())
     }
 
     pub(super) async fn receive_read_only(&mut self, sending: Sending) -> Result<bool, Violation> {
-        let Some((message, arrival)) = self.prepare(&[sending])?.pop() else { return Ok(false) };
+        let Some((message, arrival)) = self.prepare(&[sending])?.pop() else {
+            return Ok(false);
+        };
         let answer = self.stage.send(&self.stage.read_only, arrival).await;
         if message.kind == Kind::Fresh {
             self.reference.events[message.event].state = EventState::Sent;
@@ -100,24 +147,45 @@ impl World<'_> {
         self.reference.ledger.hit("refused, and not acknowledged");
         match answer {
             Err(_) => Ok(true),
-            Ok(recorded) => Err(format!("acknowledged as {recorded:?}, and nothing was written")),
+            Ok(recorded) => Err(format!(
+                "acknowledged as {recorded:?}, and nothing was written"
+            )),
         }
     }
 
-    pub(crate) async fn judge(&mut self, observed: Observed, beside: &Beside) -> Result<(), Violation> {
+    pub(crate) async fn judge(
+        &mut self,
+        observed: Observed,
+        beside: &Beside,
+    ) -> Result<(), Violation> {
         match observed {
             Observed::Received(answers) => self.judge_received(answers).await,
-            Observed::Polled { process, places, found, rests } => {
+            Observed::Polled {
+                process,
+                places,
+                found,
+                rests,
+            } => {
                 // A worker that does not go to sleep searches again immediately, so treat it as notified.
                 self.heard[process] |= !rests;
                 self.judge_claims(process, found, beside).await?;
                 let unknown = !beside.locked.is_empty() || beside.others;
-                if rests && !unknown { self.judge_rest(process, places) } else { Ok(()) }
+                if rests && !unknown {
+                    self.judge_rest(process, places)
+                } else {
+                    Ok(())
+                }
             }
-            Observed::Stored { process, slot, end, next } => self.judge_store(process, slot, end, next),
+            Observed::Stored {
+                process,
+                slot,
+                end,
+                next,
+            } => self.judge_store(process, slot, end, next),
             Observed::Rescued => {
                 let lapsed = self.lapsed.clone();
-                self.reference.rescue(|worker| lapsed.contains(&worker), &beside.locked);
+                self.reference
+                    .rescue(|worker| lapsed.contains(&worker), &beside.locked);
                 // Crash recovery wakes no worker, so simulate the poll that finds the requeued jobs.
                 self.heard = [true; 2];
                 Ok(())
@@ -137,7 +205,10 @@ impl World<'_> {
         for (mut slot, started) in found {
             let attempt = self.reference.claim(&mut slot.work, &beside.locked)?;
             if attempt != started.attempt {
-                return Err(format!("{:?} began as attempt {} and not {attempt}", slot.work.job, started.attempt));
+                return Err(format!(
+                    "{:?} began as attempt {} and not {attempt}",
+                    slot.work.job, started.attempt
+                ));
             }
             self.processes[process].slots.push(slot);
         }
@@ -147,9 +218,17 @@ impl World<'_> {
 
     /// Checks that an idle worker with free slots left no claimable work behind.
     fn judge_rest(&mut self, process: usize, places: [usize; 2]) -> Result<(), Violation> {
-        let suspects = if self.suspected(process)? { self.reference.suspects() } else { Vec::new() };
+        let suspects = if self.suspected(process)? {
+            self.reference.suspects()
+        } else {
+            Vec::new()
+        };
         for (handler, places) in Handler::ALL.into_iter().zip(places) {
-            let left = self.reference.claimable(handler).into_iter().find(|held| !suspects.contains(held));
+            let left = self
+                .reference
+                .claimable(handler)
+                .into_iter()
+                .find(|held| !suspects.contains(held));
             if let Some(left) = left.filter(|_| places > 0) {
                 return Err(format!("a poll passed by {left:?}"));
             }
@@ -161,38 +240,66 @@ impl World<'_> {
     /// Whether the process is running a job that is suspected of crashing workers. Fails if it runs more than one such
     /// job.
     pub(super) fn suspected(&self, process: usize) -> Result<bool, Violation> {
-        let running = self.processes[process].slots.iter().filter(|slot| slot.work.suspect);
+        let running = self.processes[process]
+            .slots
+            .iter()
+            .filter(|slot| slot.work.suspect);
         let running: Vec<_> = running.map(|slot| slot.work.job).collect();
         match running.len() {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(format!("suspects: {running:?} run at a time in process {process}")),
+            _ => Err(format!(
+                "suspects: {running:?} run at a time in process {process}"
+            )),
         }
     }
 
     /// Checks the work that a worker claimed but then postponed. This happens if a lane has no runnable job, or if two
     /// jobs that are suspected of crashing workers would run together.
-    pub(super) async fn judge_put_off(&mut self, vain: Vec<Key>, suspected: bool) -> Result<(), Violation> {
-        let suspects = if suspected { self.reference.suspects() } else { Vec::new() };
-        let put_off = if suspects.is_empty() { Vec::new() } else { self.stage.settle_half_seconds().await? };
+    pub(super) async fn judge_put_off(
+        &mut self,
+        vain: Vec<Key>,
+        suspected: bool,
+    ) -> Result<(), Violation> {
+        let suspects = if suspected {
+            self.reference.suspects()
+        } else {
+            Vec::new()
+        };
+        let put_off = if suspects.is_empty() {
+            Vec::new()
+        } else {
+            self.stage.settle_half_seconds().await?
+        };
         for key in &put_off {
             if !suspects.contains(&Held::Lane(*key)) {
-                return Err(format!("suspects: lane {key} was put off, and its head is none"));
+                return Err(format!(
+                    "suspects: lane {key} was put off, and its head is none"
+                ));
             }
-            self.reference.put_off(*key, "lane claimed → ready, its suspect beside another one");
+            self.reference
+                .put_off(*key, "lane claimed → ready, its suspect beside another one");
         }
         if vain.is_empty() && suspects.is_empty() {
             return Ok(());
         }
         let rows = self.rows().await?;
-        let later = |key: &Key| rows.lanes.get(key).is_some_and(|lane| lane.due == reference::When::Later);
+        let later = |key: &Key| {
+            rows.lanes
+                .get(key)
+                .is_some_and(|lane| lane.due == reference::When::Later)
+        };
         for key in vain.into_iter().filter(later) {
-            self.reference.put_off(key, "lane claimed → ready, nothing may run");
+            self.reference
+                .put_off(key, "lane claimed → ready, nothing may run");
         }
         for held in suspects {
             if let Held::Job(id) = held
                 && self.reference.jobs[&id].state == State::Waiting
-                && rows.jobs.get(&id).is_some_and(|job| job.state == State::Ready)
+                && rows
+                    .jobs
+                    .get(&id)
+                    .is_some_and(|job| job.state == State::Ready)
             {
                 self.reference.passed_over(id);
             }
@@ -211,9 +318,15 @@ impl World<'_> {
         let went = self.reference.store(&mut at.work, end)?;
         match (went, next) {
             (Went::Next(job, attempt), Some(started)) => {
-                let found = (self.stage.names.events.get(&started.delivery), started.handler, started.attempt);
+                let found = (
+                    self.stage.names.events.get(&started.delivery),
+                    started.handler,
+                    started.attempt,
+                );
                 if found != (Some(&job.event), job.handler, attempt) {
-                    return Err(format!("order: {found:?} began, and {job:?} should, as attempt {attempt}"));
+                    return Err(format!(
+                        "order: {found:?} began, and {job:?} should, as attempt {attempt}"
+                    ));
                 }
                 at.commands = started.commands;
             }
@@ -221,7 +334,9 @@ impl World<'_> {
                 self.processes[process].slots.remove(slot);
                 self.owed[process] = true;
             }
-            (Went::Next(job, _), None) => return Err(format!("{job:?} should begin, and nothing did")),
+            (Went::Next(job, _), None) => {
+                return Err(format!("{job:?} should begin, and nothing did"));
+            }
             (Went::Ended, Some(started)) => {
                 let next = self.stage.names.events.get(&started.delivery);
                 let (handler, attempt) = (started.handler, started.attempt);
@@ -233,12 +348,20 @@ impl World<'_> {
         Ok(())
     }
 
-    fn judge_replay(&mut self, event: usize, plan: &[(Handler, Act)], done: &Replayed) -> Result<(), Violation> {
+    fn judge_replay(
+        &mut self,
+        event: usize,
+        plan: &[(Handler, Act)],
+        done: &Replayed,
+    ) -> Result<(), Violation> {
         let redriven = plan.iter().filter(|(_, act)| *act == Act::Redrive).count();
         let (queued, made_due) = self.reference.replay(event, plan, done.run);
         let found = (done.redriven.len(), done.queued.len(), done.hastened.len());
         if found != (redriven, queued, made_due) {
-            return Err(format!("a replay came to {done:?}, and should to {:?}", (redriven, queued, made_due)));
+            return Err(format!(
+                "a replay came to {done:?}, and should to {:?}",
+                (redriven, queued, made_due)
+            ));
         }
         Ok(())
     }

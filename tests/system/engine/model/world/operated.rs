@@ -25,7 +25,11 @@ impl World<'_> {
             process.read_registry().await?;
         }
         self.reference.paused = pauses;
-        self.reference.ledger.hit(if pauses { "handler paused" } else { "handler resumed" });
+        self.reference.ledger.hit(if pauses {
+            "handler paused"
+        } else {
+            "handler resumed"
+        });
         Ok(true)
     }
 
@@ -45,12 +49,18 @@ impl World<'_> {
         }
         match found == meant {
             true => Ok(()),
-            false => Err(format!("{act:?} of lane {key} came to {found:?}, and should to {meant:?}")),
+            false => Err(format!(
+                "{act:?} of lane {key} came to {found:?}, and should to {meant:?}"
+            )),
         }
     }
 
     /// Approves or rejects a job that is waiting for approval. Returns `false` if there is no such job.
-    pub(super) async fn decide(&mut self, number: usize, approves: bool) -> Result<bool, Violation> {
+    pub(super) async fn decide(
+        &mut self,
+        number: usize,
+        approves: bool,
+    ) -> Result<bool, Violation> {
         let held = self.reference.held();
         if held.is_empty() {
             return Ok(false);
@@ -66,8 +76,20 @@ impl World<'_> {
         .fetch_one(&mut self.stage.observer)
         .await
         .map_err(text)?;
-        let decision = if approves { Decision::Approve } else { Decision::Reject };
-        approval::decide(&self.stage.pool, id, decision, "model", Some("as the history says")).await.map_err(text)?;
+        let decision = if approves {
+            Decision::Approve
+        } else {
+            Decision::Reject
+        };
+        approval::decide(
+            &self.stage.pool,
+            id,
+            decision,
+            "model",
+            Some("as the history says"),
+        )
+        .await
+        .map_err(text)?;
         self.stage.wakes[0].notify();
         if approves {
             self.reference.approve(job)
@@ -79,13 +101,21 @@ impl World<'_> {
 
     /// Approves all jobs that are waiting for approval, and resumes the handler and all paused or halted lanes.
     pub(super) async fn resume_all(&mut self) -> Result<(), Violation> {
-        while self.step(&Operation::Decide { job: 0, approves: true }).await? {}
+        while self
+            .step(&Operation::Decide {
+                job: 0,
+                approves: true,
+            })
+            .await?
+        {}
         self.step(&Operation::PauseHandler(false)).await?;
         for key in self.reference.held_up() {
-            self.step(&Operation::Lane(key, lanes::LaneAction::Resume)).await?;
+            self.step(&Operation::Lane(key, lanes::LaneAction::Resume))
+                .await?;
             // A resume is refused if the job that halted the lane has escaped from its transaction.
             if self.reference.held_up().contains(&key) {
-                self.step(&Operation::Lane(key, lanes::LaneAction::Skip)).await?;
+                self.step(&Operation::Lane(key, lanes::LaneAction::Skip))
+                    .await?;
             }
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! Starts operations, and waits for their results.
 
 use super::{
-    Command, Doing, End, EventState, Handler, Held, JobId, LEASE, Observed, Operation, PLACES, Polled, Process, Slot,
-    Started, Violation, Work, World, text,
+    Command, Doing, End, EventState, Handler, Held, JobId, LEASE, Observed, Operation, PLACES,
+    Polled, Process, Slot, Started, Violation, Work, World, text,
 };
 use hookgate_base::sealing::DataKeys;
 use hookgate_deliver::rescue;
@@ -12,11 +12,19 @@ use hookgate_store::sql as store;
 
 impl World<'_> {
     /// Starts an operation without waiting for its end. Returns `None` if the operation is impossible in this state.
-    pub(crate) async fn start(&mut self, operation: &Operation) -> Result<Option<Doing>, Violation> {
+    pub(crate) async fn start(
+        &mut self,
+        operation: &Operation,
+    ) -> Result<Option<Doing>, Violation> {
         Ok(match operation {
             Operation::Receive(sendings) => {
                 let prepared = self.prepare(sendings)?;
-                let send = |(message, arrival)| (message, tokio::spawn(self.stage.send(&self.stage.gateway, arrival)));
+                let send = |(message, arrival)| {
+                    (
+                        message,
+                        tokio::spawn(self.stage.send(&self.stage.gateway, arrival)),
+                    )
+                };
                 let sent: Vec<_> = prepared.into_iter().map(send).collect();
                 (!sent.is_empty()).then_some(Doing::Receive(sent))
             }
@@ -25,13 +33,20 @@ impl World<'_> {
                     return Ok(None);
                 }
                 self.heard[*process] = false;
-                self.processes[*process].poll().await?.map(|task| Doing::Poll(*process, task))
+                self.processes[*process]
+                    .poll()
+                    .await?
+                    .map(|task| Doing::Poll(*process, task))
             }
             Operation::Store(slot, end) => self.find(*slot).map(|(process, slot)| {
                 let slot_of = &self.processes[process].slots[slot];
                 // With `End::Escape`, the handler commits its transaction itself, including any earlier write. The
                 // reference does not model such a write, so use a permanent failure instead.
-                let end = if *end == End::Escape && slot_of.work.wrote { End::Permanent } else { *end };
+                let end = if *end == End::Escape && slot_of.work.wrote {
+                    End::Permanent
+                } else {
+                    *end
+                };
                 let _ = slot_of.commands.send(Command::End(end));
                 Doing::Store { process, slot, end }
             }),
@@ -44,16 +59,35 @@ impl World<'_> {
             }
             Operation::Replay { event, force } => self.recorded(*event).map(|event| {
                 let plan = self.reference.plan(event, *force);
-                let (pool, delivery) = (self.stage.pool.clone(), self.reference.events[event].delivery);
-                let request = ReplayRequest { force: *force, ..ReplayRequest::default() };
+                let (pool, delivery) = (
+                    self.stage.pool.clone(),
+                    self.reference.events[event].delivery,
+                );
+                let request = ReplayRequest {
+                    force: *force,
+                    ..ReplayRequest::default()
+                };
                 let task = tokio::spawn(async move {
-                    replay::replay_delivery(&pool, &DataKeys::default(), delivery, &request, "model").await
+                    replay::replay_delivery(
+                        &pool,
+                        &DataKeys::default(),
+                        delivery,
+                        &request,
+                        "model",
+                    )
+                    .await
                 });
                 Doing::Replay { event, plan, task }
             }),
             Operation::Lane(key, act) => self.reference.lanes.contains_key(key).then(|| {
-                let (pool, lane, key, act) = (self.stage.pool.clone(), self.stage.names.lane(*key), *key, *act);
-                let task = tokio::spawn(async move { lanes::act(&pool, &lane, act, "model").await });
+                let (pool, lane, key, act) = (
+                    self.stage.pool.clone(),
+                    self.stage.names.lane(*key),
+                    *key,
+                    *act,
+                );
+                let task =
+                    tokio::spawn(async move { lanes::act(&pool, &lane, act, "model").await });
                 Doing::Lane { key, act, task }
             }),
             _ => None,
@@ -91,11 +125,30 @@ impl World<'_> {
                     let (token, held) = (claim.token, self.held(claim.target)?);
                     let (task, started) = self.processes[process].start(claim).await?;
                     let job = self.job(&started, held)?;
-                    let work = Work { token, held, job, rest: Default::default(), suspect: false, wrote: false };
-                    found.push((Slot { work, task, commands: started.commands.clone() }, started));
+                    let work = Work {
+                        token,
+                        held,
+                        job,
+                        rest: Default::default(),
+                        suspect: false,
+                        wrote: false,
+                    };
+                    found.push((
+                        Slot {
+                            work,
+                            task,
+                            commands: started.commands.clone(),
+                        },
+                        started,
+                    ));
                 }
                 let rests = rests && found.is_empty();
-                Observed::Polled { process, places, found, rests }
+                Observed::Polled {
+                    process,
+                    places,
+                    found,
+                    rests,
+                }
             }
             Doing::Store { process, slot, end } => {
                 let Process { started, slots, .. } = &mut self.processes[process];
@@ -104,7 +157,12 @@ impl World<'_> {
                     next = started.recv() => next,
                     _ = &mut slots[slot].task => None,
                 };
-                Observed::Stored { process, slot, end, next }
+                Observed::Stored {
+                    process,
+                    slot,
+                    end,
+                    next,
+                }
             }
             Doing::Rescue(task) => {
                 task.await.map_err(text)?.map_err(text)?;
@@ -136,18 +194,26 @@ impl World<'_> {
     fn job(&self, started: &Started, held: Held) -> Result<JobId, Violation> {
         let subscription = self.stage.names.subscription(started.handler);
         let job = self.stage.names.job(started.delivery, subscription, 0)?;
-        let meant = self.reference.first(held).filter(|meant| (meant.event, meant.handler) == (job.event, job.handler));
+        let meant = self
+            .reference
+            .first(held)
+            .filter(|meant| (meant.event, meant.handler) == (job.event, job.handler));
         Ok(meant.unwrap_or(job))
     }
 
     fn places(&self, process: usize, handler: Handler) -> usize {
-        let taken = self.processes[process].slots.iter().filter(|slot| slot.work.job.handler == handler);
+        let taken = self.processes[process]
+            .slots
+            .iter()
+            .filter(|slot| slot.work.job.handler == handler);
         PLACES - taken.count()
     }
 
     /// Selects a running task by `number`, modulo the number of running tasks.
     pub(crate) fn find(&self, number: usize) -> Option<(usize, usize)> {
-        let slots = |process: usize| (0..self.processes[process].slots.len()).map(move |slot| (process, slot));
+        let slots = |process: usize| {
+            (0..self.processes[process].slots.len()).map(move |slot| (process, slot))
+        };
         let all: Vec<_> = slots(0).chain(slots(1)).collect();
         (!all.is_empty()).then(|| all[number % all.len()])
     }
@@ -155,7 +221,10 @@ impl World<'_> {
     /// Selects a recorded event by `number`, modulo the number of recorded events.
     pub(crate) fn recorded(&self, number: usize) -> Option<usize> {
         let events = self.reference.events.iter().zip(0..);
-        let recorded: Vec<usize> = events.filter(|(e, _)| e.state == EventState::Recorded).map(|(_, n)| n).collect();
+        let recorded: Vec<usize> = events
+            .filter(|(e, _)| e.state == EventState::Recorded)
+            .map(|(_, n)| n)
+            .collect();
         (!recorded.is_empty()).then(|| recorded[number % recorded.len()])
     }
 }

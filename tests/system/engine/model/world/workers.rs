@@ -12,8 +12,14 @@ use hookgate_deliver::unclaim::{UnclaimReason, sweep, unclaim};
 use hookgate_store::sql::workers;
 
 impl World<'_> {
-    pub(super) async fn poll_in_vain(&mut self, process: usize, later: bool) -> Result<bool, Violation> {
-        let Some(Doing::Poll(_, task)) = self.start(&Operation::Poll(process)).await? else { return Ok(false) };
+    pub(super) async fn poll_in_vain(
+        &mut self,
+        process: usize,
+        later: bool,
+    ) -> Result<bool, Violation> {
+        let Some(Doing::Poll(_, task)) = self.start(&Operation::Poll(process)).await? else {
+            return Ok(false);
+        };
         let Polled { claims, .. } = task.await.map_err(text)?.map_err(text)?;
         let vain = self.reference.ready_in_vain();
         let (wait, when) = match later {
@@ -23,14 +29,31 @@ impl World<'_> {
         let mut suspected = self.suspected(process)?;
         for claim in &claims {
             let (token, held) = (claim.token, self.held(claim.target)?);
-            let job = self.reference.first(held).ok_or_else(|| format!("{held:?} was claimed and is empty"))?;
-            let mut work = Work { token, held, job, rest: Default::default(), suspect: false, wrote: false };
+            let job = self
+                .reference
+                .first(held)
+                .ok_or_else(|| format!("{held:?} was claimed and is empty"))?;
+            let mut work = Work {
+                token,
+                held,
+                job,
+                rest: Default::default(),
+                suspect: false,
+                wrote: false,
+            };
             self.reference.claim(&mut work, &BTreeSet::new())?;
             if work.suspect && std::mem::replace(&mut suspected, true) {
                 return Err(format!("suspects: {job:?} was claimed beside another one"));
             }
-            unclaim(&self.processes[process].worker, claim.target, token, UnclaimReason::NotStarted(wait)).await;
-            self.reference.unclaim(held, token, reference::Reason::NotStarted(when));
+            unclaim(
+                &self.processes[process].worker,
+                claim.target,
+                token,
+                UnclaimReason::NotStarted(wait),
+            )
+            .await;
+            self.reference
+                .unclaim(held, token, reference::Reason::NotStarted(when));
         }
         drop(claims);
         self.heard[process] = true;
@@ -39,14 +62,17 @@ impl World<'_> {
     }
 
     pub(super) async fn write(&mut self, slot: usize) -> Result<bool, Violation> {
-        let Some((process, slot)) = self.find(slot) else { return Ok(false) };
+        let Some((process, slot)) = self.find(slot) else {
+            return Ok(false);
+        };
         let at = &mut self.processes[process].slots[slot];
         if at.work.wrote {
             return Ok(false);
         }
         let (done, written) = tokio::sync::oneshot::channel();
         let _ = at.commands.send(Command::Write(done));
-        let wrote = tokio::select! { biased; wrote = written => wrote.is_ok(), _ = &mut at.task => false };
+        let wrote =
+            tokio::select! { biased; wrote = written => wrote.is_ok(), _ = &mut at.task => false };
         if !wrote {
             return Err("a handler was refused its transaction".to_owned());
         }
@@ -57,28 +83,41 @@ impl World<'_> {
 
     pub(crate) async fn silence(&mut self, worker: Uuid) -> Result<(), Violation> {
         self.lapsed.insert(worker);
-        sqlx::query("update hookgate.workers set heartbeat_at = now() - interval '2 hours' where id = $1")
-            .bind(worker)
-            .execute(&mut self.stage.observer)
-            .await
-            .map_err(text)?;
+        sqlx::query(
+            "update hookgate.workers set heartbeat_at = now() - interval '2 hours' where id = $1",
+        )
+        .bind(worker)
+        .execute(&mut self.stage.observer)
+        .await
+        .map_err(text)?;
         Ok(())
     }
 
     pub(super) async fn beat(&mut self, process: usize) -> Result<(), Violation> {
-        let (worker, pool) = (Arc::clone(&self.processes[process].worker), self.stage.pool.clone());
-        if !workers::beat(&mut self.stage.observer, worker.id, &worker.handler_names()).await.map_err(text)? {
+        let (worker, pool) = (
+            Arc::clone(&self.processes[process].worker),
+            self.stage.pool.clone(),
+        );
+        if !workers::beat(&mut self.stage.observer, worker.id, &worker.handler_names())
+            .await
+            .map_err(text)?
+        {
             introduce(&worker, &pool).await.map_err(text)?;
             self.reference.register(worker.id);
         }
         self.lapsed.remove(&worker.id);
-        let live: Vec<_> = self.processes[process].slots.iter().map(|slot| (slot.work.held, slot.work.token)).collect();
+        let live: Vec<_> = self.processes[process]
+            .slots
+            .iter()
+            .map(|slot| (slot.work.held, slot.work.token))
+            .collect();
         let mut orphaned = self.reference.held_by(|token| token.worker == worker.id);
         orphaned.retain(|claim| !live.contains(claim));
         sweep(&worker, &pool).await.map_err(text)?;
         for (held, token) in orphaned {
             self.reference.ledger.hit("orphaned claim ended");
-            self.reference.unclaim(held, token, reference::Reason::Interrupted);
+            self.reference
+                .unclaim(held, token, reference::Reason::Interrupted);
             self.owed[process] = true;
             self.heard = [true; 2];
         }
@@ -98,14 +137,18 @@ impl World<'_> {
 
     async fn replace(&mut self, process: usize) -> Result<(), Violation> {
         self.processes[process] = self.stage.process(process);
-        introduce(&self.processes[process].worker, &self.stage.pool).await.map_err(text)?;
+        introduce(&self.processes[process].worker, &self.stage.pool)
+            .await
+            .map_err(text)?;
         self.reference.register(self.processes[process].id());
         self.heard = [true; 2];
         Ok(())
     }
 
     pub(super) async fn lose_task(&mut self, slot: usize) -> Result<bool, Violation> {
-        let Some((process, slot)) = self.find(slot) else { return Ok(false) };
+        let Some((process, slot)) = self.find(slot) else {
+            return Ok(false);
+        };
         let slot = self.processes[process].slots.remove(slot);
         slot.task.abort();
         let _ = slot.task.await;
@@ -118,7 +161,12 @@ impl World<'_> {
         let worker = Arc::clone(&self.processes[process].worker);
         // A worker whose row crash recovery has deleted counts as new, as it would after its next heartbeat.
         let row = sqlx::query("select from hookgate.workers where id = $1").bind(worker.id);
-        if row.fetch_optional(&mut self.stage.observer).await.map_err(text)?.is_none() {
+        if row
+            .fetch_optional(&mut self.stage.observer)
+            .await
+            .map_err(text)?
+            .is_none()
+        {
             self.reference.register(worker.id);
         }
         worker.stop.cancel();
@@ -127,7 +175,9 @@ impl World<'_> {
             let Work { held, token, .. } = slot.work;
             self.reference.stop(held, token);
         }
-        workers::leave(&mut self.stage.observer, worker.id).await.map_err(text)?;
+        workers::leave(&mut self.stage.observer, worker.id)
+            .await
+            .map_err(text)?;
         // The stopped worker sends no more heartbeats, so crash recovery will revoke any claims left behind.
         self.silence(worker.id).await?;
         self.replace(process).await

@@ -17,7 +17,11 @@ pub(super) struct Expected<'a> {
 }
 
 /// Returns the token's claims, which have a `sub`. `keys` is the provider's key set (RFC 7517 section 5).
-pub(super) fn verify(token: &str, keys: &Value, expected: &Expected<'_>) -> Result<Value, &'static str> {
+pub(super) fn verify(
+    token: &str,
+    keys: &Value,
+    expected: &Expected<'_>,
+) -> Result<Value, &'static str> {
     let token = Token::parse_padded(token)
         .ok_or("is not a signed JWT: turn off the encryption of ID tokens at the provider")?;
     token.verify(keys).map_err(|why| match why {
@@ -33,21 +37,51 @@ pub(super) fn verify(token: &str, keys: &Value, expected: &Expected<'_>) -> Resu
 }
 
 fn check(claims: &Value, expected: &Expected<'_>) -> Result<(), &'static str> {
-    let Expected { issuer, client, nonce, now } = *expected;
-    let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+    let Expected {
+        issuer,
+        client,
+        nonce,
+        now,
+    } = *expected;
+    let audiences = claims["aud"]
+        .as_array()
+        .map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
     let is_ours = audiences.iter().any(|audience| audience == client)
         && (claims["azp"] == client || claims["azp"].is_null() && audiences.len() == 1);
-    let is_future = |name: &str| claims[name].as_f64().is_some_and(|time| time > now as f64 + SKEW);
+    let is_future = |name: &str| {
+        claims[name]
+            .as_f64()
+            .is_some_and(|time| time > now as f64 + SKEW)
+    };
     let faults = [
         (claims["iss"] != issuer, "comes from another issuer"),
         (!is_ours, "is meant for another client"),
-        (claims["exp"].as_f64().is_none_or(|end| end + SKEW <= now as f64), "has expired: check the gateway's clock"),
-        (!claims["iat"].is_number(), "does not say when it was issued"),
-        (is_future("iat") || is_future("nbf"), "is not valid yet: check the gateway's clock"),
+        (
+            claims["exp"]
+                .as_f64()
+                .is_none_or(|end| end + SKEW <= now as f64),
+            "has expired: check the gateway's clock",
+        ),
+        (
+            !claims["iat"].is_number(),
+            "does not say when it was issued",
+        ),
+        (
+            is_future("iat") || is_future("nbf"),
+            "is not valid yet: check the gateway's clock",
+        ),
         (claims["nonce"] != nonce, "belongs to another sign-in"),
-        (claims["sub"].as_str().is_none_or(|subject| !is_subject(subject)), "names no subject"),
+        (
+            claims["sub"]
+                .as_str()
+                .is_none_or(|subject| !is_subject(subject)),
+            "names no subject",
+        ),
     ];
-    faults.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, why)| Err(why))
+    faults
+        .into_iter()
+        .find(|(applies, _)| *applies)
+        .map_or(Ok(()), |(_, why)| Err(why))
 }
 
 fn is_subject(text: &str) -> bool {

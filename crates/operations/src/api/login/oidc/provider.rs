@@ -73,7 +73,9 @@ pub(super) struct Provider {
 
 impl std::fmt::Debug for Provider {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Provider").field("issuer", &self.settings.issuer).finish_non_exhaustive()
+        f.debug_struct("Provider")
+            .field("issuer", &self.settings.issuer)
+            .finish_non_exhaustive()
     }
 }
 
@@ -96,15 +98,23 @@ impl Provider {
             return described.clone();
         }
         let described = self.discover().await.map(Arc::new);
-        let time = if described.is_ok() { DESCRIPTION_KEPT } else { FAILURE_KEPT };
+        let time = if described.is_ok() {
+            DESCRIPTION_KEPT
+        } else {
+            FAILURE_KEPT
+        };
         *kept = Some((described.clone(), Instant::now() + time));
         described
     }
 
     async fn discover(&self) -> Result<Endpoints, Fault> {
         let issuer = self.settings.issuer.as_str();
-        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let url = Url::parse(&url).map_err(|_| Fault("`operator.oidc.issuer` is not a URL".to_owned()))?;
+        let url = format!(
+            "{}/.well-known/openid-configuration",
+            issuer.trim_end_matches('/')
+        );
+        let url = Url::parse(&url)
+            .map_err(|_| Fault("`operator.oidc.issuer` is not a URL".to_owned()))?;
         let found = self.ask("description", &url, None, None).await?;
         if found["issuer"] != issuer {
             let named = Echoes::default().quote(found["issuer"].to_string().as_bytes());
@@ -113,10 +123,16 @@ impl Provider {
             )));
         }
         // A provider elsewhere must not direct requests to this machine's unencrypted ports.
-        let is_usable = |to: &Url| OidcSettings::is_protected(to) && (to.scheme() == "https" || url.scheme() == "http");
+        let is_usable = |to: &Url| {
+            OidcSettings::is_protected(to) && (to.scheme() == "https" || url.scheme() == "http")
+        };
         let optional = |name: &str| Url::parse(found[name].as_str()?).ok().filter(is_usable);
         let required = |name: &str| {
-            optional(name).ok_or_else(|| Fault(format!("the provider's description has no https URL as `{name}`")))
+            optional(name).ok_or_else(|| {
+                Fault(format!(
+                    "the provider's description has no https URL as `{name}`"
+                ))
+            })
         };
         Ok(Endpoints {
             authorization: required("authorization_endpoint")?,
@@ -129,8 +145,19 @@ impl Provider {
     }
 
     /// Exchanges a code for tokens: <https://openid.net/specs/openid-connect-core-1_0.html#TokenRequest>.
-    pub(super) async fn tokens(&self, at: &Endpoints, code: &str, verifier: &str) -> Result<Value, Fault> {
-        let OidcSettings { client_id, client_secret, client_auth, url, .. } = &self.settings;
+    pub(super) async fn tokens(
+        &self,
+        at: &Endpoints,
+        code: &str,
+        verifier: &str,
+    ) -> Result<Value, Fault> {
+        let OidcSettings {
+            client_id,
+            client_secret,
+            client_auth,
+            url,
+            ..
+        } = &self.settings;
         let id = client_id.expose();
         let mut form = vec![
             ("grant_type", "authorization_code"),
@@ -139,17 +166,29 @@ impl Provider {
             ("code_verifier", verifier),
         ];
         let mut basic = None;
-        match (client_secret.as_ref().map(|secret| secret.expose()), client_auth) {
+        match (
+            client_secret.as_ref().map(|secret| secret.expose()),
+            client_auth,
+        ) {
             // Both parts are encoded first: RFC 6749 section 2.3.1.
             (Some(secret), ClientAuth::Basic) => {
-                basic =
-                    Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", encoded(id), encoded(secret)))));
+                basic = Some(format!(
+                    "Basic {}",
+                    BASE64_STANDARD.encode(format!("{}:{}", encoded(id), encoded(secret)))
+                ));
             }
-            (Some(secret), ClientAuth::Body) => form.extend([("client_id", id), ("client_secret", secret)]),
+            (Some(secret), ClientAuth::Body) => {
+                form.extend([("client_id", id), ("client_secret", secret)])
+            }
             (None, _) => form.push(("client_id", id)),
         }
-        let form = form.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect::<Vec<_>>().join("&");
-        self.ask("token endpoint", &at.token, basic, Some(form)).await
+        let form = form
+            .iter()
+            .map(|(name, value)| format!("{name}={}", encoded(value)))
+            .collect::<Vec<_>>()
+            .join("&");
+        self.ask("token endpoint", &at.token, basic, Some(form))
+            .await
     }
 
     /// The signing keys. Each sign-in fetches them anew, so a new key works at once, and a withdrawn one no longer.
@@ -158,13 +197,27 @@ impl Provider {
     }
 
     /// <https://openid.net/specs/openid-connect-core-1_0.html#UserInfo>. `None` if there is no way to ask.
-    pub(super) async fn userinfo(&self, at: &Endpoints, tokens: &Value) -> Result<Option<Value>, Fault> {
-        let Some((url, token)) = at.userinfo.as_ref().zip(tokens["access_token"].as_str()) else { return Ok(None) };
-        self.ask("userinfo", url, Some(format!("Bearer {token}")), None).await.map(Some)
+    pub(super) async fn userinfo(
+        &self,
+        at: &Endpoints,
+        tokens: &Value,
+    ) -> Result<Option<Value>, Fault> {
+        let Some((url, token)) = at.userinfo.as_ref().zip(tokens["access_token"].as_str()) else {
+            return Ok(None);
+        };
+        self.ask("userinfo", url, Some(format!("Bearer {token}")), None)
+            .await
+            .map(Some)
     }
 
     /// Gets a JSON object, or posts `form` for one. `what` names the endpoint in errors.
-    async fn ask(&self, what: &str, url: &Url, login: Option<String>, form: Option<String>) -> Result<Value, Fault> {
+    async fn ask(
+        &self,
+        what: &str,
+        url: &Url,
+        login: Option<String>,
+        form: Option<String>,
+    ) -> Result<Value, Fault> {
         let mut headers = HeaderMap::from_iter([
             (header::ACCEPT, HeaderValue::from_static("application/json")),
             (header::USER_AGENT, USER_AGENT),
@@ -174,35 +227,66 @@ impl Provider {
             headers.insert(header::AUTHORIZATION, login);
         }
         if form.is_some() {
-            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+            headers.insert(
+                header::CONTENT_TYPE,
+                HeaderValue::from_static("application/x-www-form-urlencoded"),
+            );
         }
         let mut echoes = Echoes::default();
         echoes.add_sensitive(&headers);
         if let Some(secret) = &self.settings.client_secret {
             echoes.add(secret.expose());
         }
-        let method = if form.is_some() { Method::POST } else { Method::GET };
+        let method = if form.is_some() {
+            Method::POST
+        } else {
+            Method::GET
+        };
         let exchange = async {
             let _place = self.requests.acquire().await;
             // Names are judged when they are resolved.
-            if let Ok(address) = url.host_str().unwrap_or_default().trim_matches(['[', ']']).parse() {
-                judge(Controller::Operator, address, &self.allow).map_err(|unexpected| format!("it {unexpected}"))?;
+            if let Ok(address) = url
+                .host_str()
+                .unwrap_or_default()
+                .trim_matches(['[', ']'])
+                .parse()
+            {
+                judge(Controller::Operator, address, &self.allow)
+                    .map_err(|unexpected| format!("it {unexpected}"))?;
             }
-            let service = Service::new(url.clone(), self.settings.connection(), &WORDING, &self.dialer)
-                .map_err(|error| error.to_string())?;
+            let service = Service::new(
+                url.clone(),
+                self.settings.connection(),
+                &WORDING,
+                &self.dialer,
+            )
+            .map_err(|error| error.to_string())?;
             let body = form.unwrap_or_default().into();
             // A broken answer, which is quoted after these words, may hold a token.
-            let answer = service.exchange((method, url), headers, body, &echoes, LONGEST_ANSWER).await;
-            answer.map_err(|failure| failure.why.split(". It sent: ").next().unwrap_or_default().to_owned())
+            let answer = service
+                .exchange((method, url), headers, body, &echoes, LONGEST_ANSWER)
+                .await;
+            answer.map_err(|failure| {
+                failure
+                    .why
+                    .split(". It sent: ")
+                    .next()
+                    .unwrap_or_default()
+                    .to_owned()
+            })
         };
-        let answer = timeout(TIMEOUT, exchange).await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        let answer = timeout(TIMEOUT, exchange)
+            .await
+            .unwrap_or_else(|_| Err("no answer in time".to_owned()));
         let answer = answer.map_err(|error| {
             tracing::warn!(endpoint = what, error, "sign_in.provider_unreachable");
             Fault(format!(
                 "the provider's {what} can't be reached: the log line 'sign_in.provider_unreachable' has the cause"
             ))
         })?;
-        let json = serde_json::from_slice(answer.body()).ok().filter(Value::is_object);
+        let json = serde_json::from_slice(answer.body())
+            .ok()
+            .filter(Value::is_object);
         let status = answer.status();
         let why = match json {
             Some(json) if status.is_success() && json["error"].is_null() => return Ok(json),
@@ -213,19 +297,31 @@ impl Provider {
             }
             None => " without JSON".to_owned(),
         };
-        Err(Fault(format!("the provider's {what} answered {status}{why}")))
+        Err(Fault(format!(
+            "the provider's {what} answered {status}{why}"
+        )))
     }
 }
 
 /// Words an error of RFC 6749 section 5.2.
 fn refusal(json: &Value, echoes: &Echoes) -> String {
-    let Some(error) = json["error"].as_str() else { return String::new() };
-    let description = json["error_description"].as_str().map(|text| format!(" ({text})")).unwrap_or_default();
+    let Some(error) = json["error"].as_str() else {
+        return String::new();
+    };
+    let description = json["error_description"]
+        .as_str()
+        .map(|text| format!(" ({text})"))
+        .unwrap_or_default();
     let advice = match error {
-        "invalid_client" => "; check `client_id`, `client_secret` and `client_auth` in `operator.oidc`",
+        "invalid_client" => {
+            "; check `client_id`, `client_secret` and `client_auth` in `operator.oidc`"
+        }
         _ => "",
     };
-    format!(": {}{advice}", echoes.quote(format!("{error}{description}").as_bytes()))
+    format!(
+        ": {}{advice}",
+        echoes.quote(format!("{error}{description}").as_bytes())
+    )
 }
 
 fn encoded(text: &str) -> String {

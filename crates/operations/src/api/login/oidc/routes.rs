@@ -46,7 +46,10 @@ impl RequestBody for SignInReturn {
 
 /// Requires JSON, which another site's form can't send.
 fn oidc<'s>(sign_in: &'s SignIn, headers: &HeaderMap) -> Result<&'s Oidc, ApiError> {
-    let oidc = sign_in.oidc.as_ref().ok_or(ApiError::NotFound("this gateway has no [operator.oidc]"))?;
+    let oidc = sign_in
+        .oidc
+        .as_ref()
+        .ok_or(ApiError::NotFound("this gateway has no [operator.oidc]"))?;
     auth::is_json(headers)
         .then_some(oidc)
         .ok_or_else(|| ApiError::invalid("a sign-in must be sent as application/json"))
@@ -61,8 +64,17 @@ fn pending<'h>(oidc: &Oidc, headers: &'h HeaderMap) -> Vec<(&'h str, Begun)> {
 }
 
 fn pending_cookie(sealed: &[&str], headers: &HeaderMap) -> Result<HeaderValue, ApiError> {
-    let age = if sealed.is_empty() { Duration::ZERO } else { TO_SIGN_IN };
-    cookie::set(BEGUN, &sealed[..sealed.len().min(TABS)].join("."), age, headers)
+    let age = if sealed.is_empty() {
+        Duration::ZERO
+    } else {
+        TO_SIGN_IN
+    };
+    cookie::set(
+        BEGUN,
+        &sealed[..sealed.len().min(TABS)].join("."),
+        age,
+        headers,
+    )
 }
 
 pub(crate) async fn start(
@@ -74,7 +86,10 @@ pub(crate) async fn start(
     let (url, begun) = oidc.begin().await?;
     let mut sealed = vec![begun.as_str()];
     sealed.extend(pending(oidc, &headers).into_iter().map(|(text, _)| text));
-    Ok(([(header::SET_COOKIE, pending_cookie(&sealed, &headers)?)], Json(SignInPage { url: url.into() })))
+    Ok((
+        [(header::SET_COOKIE, pending_cookie(&sealed, &headers)?)],
+        Json(SignInPage { url: url.into() }),
+    ))
 }
 
 /// No session begins without its line in the audit trail, which ties the name to the provider's lasting `sub`.
@@ -88,15 +103,19 @@ pub(crate) async fn finish(
     let sign_in = &settings.configured.sign_in;
     let oidc = oidc(sign_in, &headers)?;
     let mut open = pending(oidc, &headers);
-    let meant = open.iter().position(|(_, begun)| bool::from(begun.state.as_bytes().ct_eq(back.state.as_bytes())));
+    let meant = open
+        .iter()
+        .position(|(_, begun)| bool::from(begun.state.as_bytes().ct_eq(back.state.as_bytes())));
     let (_, begun) = meant.map(|position| open.remove(position)).ok_or_else(|| {
         refused(
             "this browser did not begin this sign-in in the last 15 minutes, or the gateways differ in \
              `secrets.sealing_key` or `operator.oidc`",
         )
     })?;
-    let (session, logout_url) =
-        oidc.finish(sign_in, &begun, &back.code, back.iss.as_deref()).await.inspect_err(|error| {
+    let (session, logout_url) = oidc
+        .finish(sign_in, &begun, &back.code, back.iss.as_deref())
+        .await
+        .inspect_err(|error| {
             tracing::warn!(%error, "sign_in.refused");
         })?;
     let value = oidc.seal("session", &session)?;
@@ -106,11 +125,16 @@ pub(crate) async fn finish(
 
     let detail = json!({ "issuer": oidc.settings().issuer, "role": signed.caller.role.as_str() });
     let (name, subject) = (session.name.as_str(), session.subject.as_str());
-    let noted = query(&operator.pool, async |conn| audit(conn, name, "session.start", subject, &detail).await);
+    let noted = query(&operator.pool, async |conn| {
+        audit(conn, name, "session.start", subject, &detail).await
+    });
     with_timeout(WAIT, noted).await?;
     logouts.opened(&signed.login);
     let others: Vec<&str> = open.into_iter().map(|(text, _)| text).collect();
-    let cookies = [cookie::set(COOKIE, &value, oidc.settings().session, &headers)?, pending_cookie(&others, &headers)?];
+    let cookies = [
+        cookie::set(COOKIE, &value, oidc.settings().session, &headers)?,
+        pending_cookie(&others, &headers)?,
+    ];
     let cookies = AppendHeaders(cookies.map(|cookie| (header::SET_COOKIE, cookie)));
     Ok((cookies, Json(Session::of(signed.caller, logout_url))))
 }

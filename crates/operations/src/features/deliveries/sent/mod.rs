@@ -13,7 +13,9 @@ use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::{DeliveryId, NO_DELIVERY};
-use crate::api::{ApiError, HANDLER, Json, JsonResult, Operator, OperatorState, Parameter, Parameters, Path};
+use crate::api::{
+    ApiError, HANDLER, Json, JsonResult, Operator, OperatorState, Parameter, Parameters, Path,
+};
 use crate::features::archive::or_archived;
 use api::{Sent, SentList, SentMessage, SentState};
 use sql::{Alike, Selection};
@@ -37,11 +39,21 @@ pub(super) async fn route(
     parameters: Parameters,
 ) -> JsonResult<SentList> {
     let (event, run) = (parameters.index("event")?, parameters.index("run")?);
-    let selection = Selection { handler: parameters.get("handler"), event, run };
-    or_archived(&operator, id, list(&operator, id, &selection).await).await.map(Json)
+    let selection = Selection {
+        handler: parameters.get("handler"),
+        event,
+        run,
+    };
+    or_archived(&operator, id, list(&operator, id, &selection).await)
+        .await
+        .map(Json)
 }
 
-async fn list(operator: &Operator, id: Uuid, selection: &Selection<'_>) -> Result<SentList, ApiError> {
+async fn list(
+    operator: &Operator,
+    id: Uuid,
+    selection: &Selection<'_>,
+) -> Result<SentList, ApiError> {
     let mut reading = operator.read().await?;
     let began = Instant::now();
     super::must_exist(&mut reading, id).await?;
@@ -55,30 +67,69 @@ async fn list(operator: &Operator, id: Uuid, selection: &Selection<'_>) -> Resul
             break;
         }
         let (state, note, message) = explain(operator, id, &alike, is_erased).await?;
-        let Alike { handler, event, run, attempts, script, .. } = alike;
-        items.push(Sent { handler, event, run, attempts, state, note, script, message });
+        let Alike {
+            handler,
+            event,
+            run,
+            attempts,
+            script,
+            ..
+        } = alike;
+        items.push(Sent {
+            handler,
+            event,
+            run,
+            attempts,
+            state,
+            note,
+            script,
+            message,
+        });
     }
-    Ok(SentList { more: items.len() < count, items })
+    Ok(SentList {
+        more: items.len() < count,
+        items,
+    })
 }
 
 const UNSENT: &str = "Nothing was sent: the attempt ended before that.";
 
 type Explained = (SentState, String, Option<SentMessage>);
 
-async fn explain(operator: &Operator, id: Uuid, alike: &Alike, is_erased: bool) -> Result<Explained, ApiError> {
+async fn explain(
+    operator: &Operator,
+    id: Uuid,
+    alike: &Alike,
+    is_erased: bool,
+) -> Result<Explained, ApiError> {
     let (state, note) = match (alike.script, alike.sent) {
-        _ if alike.is_lost => (SentState::Unavailable, "The worker stopped before it recorded what it sent."),
-        _ if alike.is_skipped => (SentState::Skipped, "The script skipped this event, so nothing was sent."),
+        _ if alike.is_lost => (
+            SentState::Unavailable,
+            "The worker stopped before it recorded what it sent.",
+        ),
+        _ if alike.is_skipped => (
+            SentState::Skipped,
+            "The script skipped this event, so nothing was sent.",
+        ),
         (None, _) if alike.is_unsent => (SentState::Nothing, UNSENT),
         (None, _) => (
             SentState::Original,
             "There was no script: the forward passed the original on unchanged, alone or in a batch.",
         ),
-        _ if is_erased => (SentState::Erased, "The payload was erased, so what the script made of it can't be shown."),
-        (_, None) => (SentState::Nothing, "Nothing was sent: the script failed, or the attempt ended before it ran."),
+        _ if is_erased => (
+            SentState::Erased,
+            "The payload was erased, so what the script made of it can't be shown.",
+        ),
+        (_, None) => (
+            SentState::Nothing,
+            "Nothing was sent: the script failed, or the attempt ended before it ran.",
+        ),
         (Some(script), Some(sent)) => {
             let _turn = RERUNS.acquire().await;
-            match rerun::explain(operator, id, alike, (script, sent)).await?.ok_or(NO_DELIVERY)? {
+            match rerun::explain(operator, id, alike, (script, sent))
+                .await?
+                .ok_or(NO_DELIVERY)?
+            {
                 (SentState::Transformed, _, message) if alike.is_unsent => {
                     let note = "Nothing was sent, and the attempt's error says why. The script had made this.";
                     return Ok((SentState::Nothing, note.to_owned(), message));

@@ -39,7 +39,11 @@ pub(super) struct Alike {
 pub(super) async fn alike(
     conn: &mut PgConnection,
     delivery: Uuid,
-    Selection { handler, event, run }: &Selection<'_>,
+    Selection {
+        handler,
+        event,
+        run,
+    }: &Selection<'_>,
     limit: i64,
 ) -> sqlx::Result<Vec<Alike>> {
     let query = "\
@@ -56,5 +60,7 @@ pub(super) async fn alike(
           group by 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14
           order by max(a.started_at) desc, h.name, a.event
           limit $5";
-    sql!(query, delivery, handler, event, run, limit).all(conn).await
+    sql!(query, delivery, handler, event, run, limit)
+        .all(conn)
+        .await
 }

@@ -26,7 +26,12 @@ impl ReportedText {
         }
         let head = text.floor_char_boundary(END);
         let tail = text.ceil_char_boundary(text.len() - END);
-        Some(format!("{}\n[{} bytes left out]\n{}", &text[..head], tail - head, &text[tail..]))
+        Some(format!(
+            "{}\n[{} bytes left out]\n{}",
+            &text[..head],
+            tail - head,
+            &text[tail..]
+        ))
     }
 }
 
