@@ -314,17 +314,16 @@ async fn copies_are_told_from_deliveries_and_forgeries_are_refused() {
         .run("send github push --times 3 --same-id --json")
         .await;
     assert_eq!(code(&copies), 0, "{}{}", out(&copies), err(&copies));
-    let words: Vec<String> =
-        json(&copies)["sent"]
-            .as_array()
-            .expect("three")
-            .iter()
-            .map(|one| {
-                serde_json::from_str::<Value>(one["body"].as_str().expect("a body")).expect("JSON")
+    let words: Vec<String> = json(&copies)["sent"]
+        .as_array()
+        .expect("three")
+        .iter()
+        .map(|one| {
+            serde_json::from_str::<Value>(one["body"].as_str().expect("a body")).expect("JSON")
                     ["status"]
                     .to_string()
-            })
-            .collect();
+        })
+        .collect();
     assert_eq!(words, ["\"accepted\"", "\"duplicate\"", "\"duplicate\""]);
 
     let forged = served

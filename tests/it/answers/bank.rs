@@ -153,7 +153,8 @@ impl Bank {
                     .into_response();
             }
             "expired" => {
-                return (StatusCode::UNAUTHORIZED, [("www-authenticate", "Bearer")]).into_response();
+                return (StatusCode::UNAUTHORIZED, [("www-authenticate", "Bearer")])
+                    .into_response();
             }
             "locked" => {
                 return (StatusCode::CONFLICT, Json(json!({"error": "locked"}))).into_response();

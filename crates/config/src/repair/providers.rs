@@ -137,7 +137,9 @@ fn gitlab(repair: &RepairSettings) -> Result<String, String> {
             );
         }
         (Some(_), Some(_)) => {
-            return Err("`project` and `group` are both set: keep the one that has the hook".into());
+            return Err(
+                "`project` and `group` are both set: keep the one that has the hook".into(),
+            );
         }
     };
     let is_name = |name: &str| {
