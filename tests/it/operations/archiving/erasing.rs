@@ -322,9 +322,7 @@ async fn a_restore_that_has_read_an_object_loses_against_an_erasure_and_an_erasu
     let (_database, pool, s3, gateway) = archived(1).await;
     let (since, release) = (s3.requests().len(), CancellationToken::new());
     let mut once = Some(Fault::HoldAnswer(release.clone()));
-    s3.fault(move |it| {
-        once.take_if(|_| it.action == Action::Get && !it.name.contains("_hookgate-probe"))
-    });
+    s3.fault(move |it| once.take_if(|_| it.action == Action::Get && it.name.ends_with(".zst")));
     let restoring = begin_restore(&gateway, json!({"source": "github", "from": day(1)})).await;
     is_asked(&s3, since, Action::Get, ".zst").await;
     erase(&gateway, json!({"filter": {"ordering_key": "1"}})).await;
