@@ -4,8 +4,9 @@
 //! Promise: an event stays missing until it has a receipt, was erased, or is reported in a gap. Its state is in rows,
 //! so any gateway can go on after a crash, and more gateways or restarts do not multiply the requests to the provider.
 //!
-//! Each step calls the next: `scheduler` → `turn` → `compare` → `sift`, and `recover` → `attempt`. They learn the
-//! webhooks from `survey`, which keeps their `history`. Their decisions are in `meant`, `owners`, `window`, `ties` and `ways`.
+//! The main path: the `scheduler` gives each due source a `turn`, which first finds the missing events (`compare`) and
+//! then gets them back (`recover`). Both ask `webhooks` whether an event was addressed to the source. They reach the
+//! provider through `api`, which each file in `providers` implements. `state` and `report` serve operators.
 
 #![allow(
     missing_docs,
@@ -16,29 +17,15 @@
 extern crate hookgate_base;
 
 pub mod api;
-mod attempt;
-pub mod client;
 mod compare;
-pub mod endpoint;
-pub mod history;
-mod meant;
-mod open;
-mod owners;
 pub mod providers;
 mod recover;
-mod relist;
 pub mod report;
 pub mod scheduler;
-mod sift;
 mod sql;
 pub mod state;
-mod survey;
 mod target;
-mod ties;
-mod timestamp;
 mod turn;
-mod unlisted;
-mod ways;
-mod window;
+pub mod webhooks;
 
-pub use open::{PacedApi, check, open};
+pub use api::open::{PacedApi, check, open};

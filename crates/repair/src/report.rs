@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
-use super::history::History;
-use super::history::shown::WebhookState;
-use super::state::{COMPLETE_UP_TO, EndpointProblem};
+use crate::state::{COMPLETE_UP_TO, EndpointProblem};
+use crate::webhooks::history::History;
+use crate::webhooks::history::view::WebhookState;
 
 /// The most sources that are read for each cause of a finding.
 const REMARKABLE: usize = 5_000;

@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 pub use super::sql::sources::enrol_endpoints;
-use super::sql::sources::{self, Claim};
-use super::target::Target;
-use super::turn;
+use crate::sql::sources::{self, Claim};
+use crate::target::Target;
+use crate::turn;
 use hookgate_base::locked;
 use hookgate_base::outbound::Resolver;
 use hookgate_config::{ProcessRole, RepairSettings, Settings, SourceSettings, declared_name};
@@ -37,10 +37,10 @@ const ORPHANS_EVERY: Duration = Duration::from_secs(30);
 const ORPHANS: i64 = 1000;
 
 /// What every turn uses.
-pub(super) struct Tools {
-    pub(super) pool: PgPool,
-    pub(super) receiving: Receiving,
-    pub(super) lease: Duration,
+pub(crate) struct Tools {
+    pub(crate) pool: PgPool,
+    pub(crate) receiving: Receiving,
+    pub(crate) lease: Duration,
 }
 
 /// This process's part in repair.

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sqlx::PgConnection;
 
-use crate::meant::Doubt;
-use crate::sql::{gaps, kin, missing};
+use crate::sql::{gaps, missing, siblings};
+use crate::webhooks::attribution::Doubt;
 
 /// SQL for the time up to which the source of `repair_sources r` lacks no event, apart from those that are lost or
 /// dismissed. It is null before the first comparison.
@@ -100,7 +100,7 @@ pub async fn ask(conn: &mut PgConnection, request: Request<'_>) -> sqlx::Result<
 /// gap, or if the gap's events are not known. Events that another source has move to a gap that says so.
 pub async fn take_gap(conn: &mut PgConnection, pass: i64, gap: i64) -> sqlx::Result<bool> {
     const SHARED: &str = "another source of this gateway has received them; run them only if they were meant for both";
-    let shared = kin::received_elsewhere(conn, gap, SHARED).await?;
+    let shared = siblings::received_elsewhere(conn, gap, SHARED).await?;
     let query = "\
          with pass as (
              update hookgate.repair_passes p

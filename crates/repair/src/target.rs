@@ -12,23 +12,23 @@ use hookgate_store::sql::endpoints;
 use sqlx::PgPool;
 use tokio_util::sync::CancellationToken;
 
-use super::endpoint::SourceUrl;
-use super::{PacedApi, open};
+use crate::webhooks::endpoint::SourceUrl;
+use crate::{PacedApi, open};
 
 /// A source with `repair`, as this process has it.
-pub(super) struct Target {
-    pub(super) source: SourceSettings,
-    pub(super) repair: RepairSettings,
-    pub(super) url: SourceUrl,
+pub(crate) struct Target {
+    pub(crate) source: SourceSettings,
+    pub(crate) repair: RepairSettings,
+    pub(crate) url: SourceUrl,
     /// Cancelled when a reload changes or removes the source.
-    pub(super) replaced: CancellationToken,
+    pub(crate) replaced: CancellationToken,
     settings: Arc<Settings>,
     resolver: Resolver,
     api: OnceLock<Result<PacedApi, String>>,
 }
 
 impl Target {
-    pub(super) fn new(
+    pub(crate) fn new(
         source: SourceSettings,
         repair: RepairSettings,
         settings: Arc<Settings>,
@@ -47,7 +47,7 @@ impl Target {
     }
 
     /// Whether the options outside the source that repair depends on are still the same.
-    pub(super) fn agrees_with(&self, settings: &Settings) -> bool {
+    pub(crate) fn agrees_with(&self, settings: &Settings) -> bool {
         let keys = |of: &Settings| of.secrets.secret_values();
         self.settings.outbound.allow == settings.outbound.allow
             && (!self.source.template || keys(&self.settings) == keys(settings))
@@ -55,7 +55,7 @@ impl Target {
 
     /// Reads an endpoint of this template, for one turn: keeping a client for each would take too much memory. Returns
     /// `None` if it has lost its repair meanwhile. If its options can't be used, [`Self::api`] says why.
-    pub(super) async fn of_endpoint(
+    pub(crate) async fn of_endpoint(
         &self,
         pool: &PgPool,
         name: &str,
@@ -124,7 +124,7 @@ impl Target {
     }
 
     /// It outlives the turns, because it holds connections and temporary tokens.
-    pub(super) fn api(&self) -> Result<&PacedApi, String> {
+    pub(crate) fn api(&self) -> Result<&PacedApi, String> {
         let opened = || {
             open(&self.source, &self.settings, self.resolver.clone())
                 .map_err(|error| error.to_string())

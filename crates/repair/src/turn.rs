@@ -1,4 +1,4 @@
-//! Does a source's due work under a lease: comparisons (`compare.rs`) and the recovery of events (`recover.rs`).
+//! Does a source's due work under a lease: comparisons (`compare`) and the recovery of events (`recover`).
 //!
 //! Promise: a turn may end at any moment, and the next one goes on from its rows. Each transaction checks the lease, so a
 //! frozen turn changes nothing when it wakes.
@@ -13,15 +13,15 @@ use hookgate_store::outage;
 use hookgate_store::sql::storable;
 use sqlx::{PgConnection, Postgres, Transaction};
 
-use super::PacedApi;
-use super::client::{ApiError, ErrorKind};
-use super::recover::Recovery;
-use super::scheduler::Tools;
-use super::sql::passes;
-use super::sql::sources::{self, Claim, Standing};
-use super::survey::Survey;
-use super::target::Target;
-use super::ways::{PATIENCE, backoff};
+use crate::PacedApi;
+use crate::api::client::{ApiError, ErrorKind};
+use crate::recover::Recovery;
+use crate::recover::strategy::{PATIENCE, backoff};
+use crate::scheduler::Tools;
+use crate::sql::passes;
+use crate::sql::sources::{self, Claim, Standing};
+use crate::target::Target;
+use crate::webhooks::snapshot::Survey;
 
 /// How often a turn looks whether resent webhooks have arrived.
 const TICK: Duration = Duration::from_millis(200);
@@ -38,11 +38,11 @@ const FIRST_WAIT_UNREACHED: Duration = Duration::from_secs(60);
 const WATCHED_INTERVALS: u32 = 16;
 const LOOKS_PER_INTERVAL: u32 = 30;
 /// The most bytes of a provider's text that are stored.
-pub(super) const TEXT: usize = 2000;
+pub(crate) const TEXT: usize = 2000;
 
 /// Why a turn can't go on.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Trouble {
+pub(crate) enum Trouble {
     #[error(transparent)]
     Api(#[from] ApiError),
     /// The provider tried to send an event again, and failed.
@@ -61,12 +61,12 @@ pub(super) enum Trouble {
 }
 
 impl Trouble {
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         storable(&self.to_string(), TEXT)
     }
 
     /// Whether a comparison gives up after this many earlier failures. A command does so sooner, because somebody waits.
-    pub(super) fn is_final(&self, failures: i32, is_command: bool) -> bool {
+    pub(crate) fn is_final(&self, failures: i32, is_command: bool) -> bool {
         match self {
             Self::Fenced => false,
             Self::Api(error) if error.kind() == ErrorKind::Limited => false,
@@ -78,21 +78,21 @@ impl Trouble {
 }
 
 /// One gateway's work on one source.
-pub(super) struct Turn<'a> {
-    pub(super) tools: &'a Tools,
-    pub(super) target: &'a Target,
-    pub(super) claim: &'a Claim,
+pub(crate) struct Turn<'a> {
+    pub(crate) tools: &'a Tools,
+    pub(crate) target: &'a Target,
+    pub(crate) claim: &'a Claim,
     /// How many turns before have failed without getting on.
-    pub(super) failures: i32,
+    pub(crate) failures: i32,
     /// Whether the comparison has got further in a list, so that it is worth going on after a failure.
-    pub(super) has_turned_page: bool,
-    pub(super) survey: Option<Arc<Survey>>,
-    pub(super) recovery: Recovery,
+    pub(crate) has_turned_page: bool,
+    pub(crate) survey: Option<Arc<Survey>>,
+    pub(crate) recovery: Recovery,
     lease: &'a Lease,
 }
 
 /// Works on the source, and then frees it.
-pub(super) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
+pub(crate) async fn run(tools: &Tools, target: &Target, claim: &Claim) {
     let lease = claim.lease(tools.lease);
     let mut turn = Turn {
         tools,
@@ -125,12 +125,12 @@ fn goes_on(error: &sqlx::Error, has_run_out: bool) -> bool {
 }
 
 impl<'a> Turn<'a> {
-    pub(super) fn api(&self) -> Result<&'a PacedApi, Trouble> {
+    pub(crate) fn api(&self) -> Result<&'a PacedApi, Trouble> {
         self.target.api().map_err(Trouble::SetUp)
     }
 
     /// Begins a transaction that has locked the source's row, and in which the turn is still this one.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         &self,
     ) -> Result<(Transaction<'static, Postgres>, Standing), Trouble> {
         let mut tx = begin(&self.tools.pool).await?;
@@ -165,7 +165,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Lets the next turn keep to the provider's rates, at whichever gateway it is.
-    pub(super) async fn store_paces(
+    pub(crate) async fn store_paces(
         &self,
         tx: &mut PgConnection,
         now: DateTime<Utc>,

@@ -15,12 +15,12 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response};
+use crate::api::relist::Relisting;
+use crate::api::unlisted;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response};
-use crate::relist::Relisting;
-use crate::unlisted;
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::CHARGEBEE,

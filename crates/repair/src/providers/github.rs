@@ -24,12 +24,12 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use tokio::sync::Mutex;
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
+use crate::api::timestamp::Timestamp;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered,
     Remark, Trace, Wanted, Webhook,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
-use crate::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::GITHUB,

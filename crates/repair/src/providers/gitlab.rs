@@ -20,10 +20,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, Pause, ProviderApi, Trace,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::GITLAB,

@@ -15,12 +15,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
+use crate::api::timestamp::Timestamp;
+use crate::api::unlisted;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
-use crate::timestamp::Timestamp;
-use crate::unlisted;
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::PADDLE,

@@ -19,11 +19,11 @@ use serde_json::value::RawValue;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
+use crate::api::timestamp::Timestamp;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Trace, Webhook,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded};
-use crate::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::PAYPAL,

@@ -20,12 +20,12 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response};
+use crate::api::relist::Relisting;
+use crate::api::timestamp::Timestamp;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Remark, Webhook,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response};
-use crate::relist::Relisting;
-use crate::timestamp::Timestamp;
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::SQUARE,

@@ -25,12 +25,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::api::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
+use crate::api::timestamp::Timestamp;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Registered,
     Remark, Wanted, Webhook,
 };
-use crate::client::{ApiError, Client, ErrorKind, Request, Response, encoded, query_of};
-use crate::timestamp::Timestamp;
 use events::{handle, outcome, webhook};
 
 pub(super) const KIND: Kind = Kind {

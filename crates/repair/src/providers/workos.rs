@@ -13,13 +13,13 @@ use hookgate_config::{Rate, RepairSettings, Secret};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::api::client::{Client, Request};
+use crate::api::relist::Relisting;
+use crate::api::timestamp::Timestamp;
+use crate::api::unlisted;
 use crate::api::{
     Abilities, Answer, Asked, Endpoint, Kind, Listed, Listing, Page, ProviderApi, Webhook,
 };
-use crate::client::{Client, Request};
-use crate::relist::Relisting;
-use crate::timestamp::Timestamp;
-use crate::unlisted;
 
 pub(super) const KIND: Kind = Kind {
     rules: hookgate_config::repair::providers::WORKOS,

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 use hookgate_store::sql::sql;
 use sqlx::PgConnection;
 
-use crate::meant::Doubt;
+use crate::webhooks::attribution::Doubt;
 
 /// Reports a time whose events nobody knows. It joins a gap that it touches and that has the same reason, also a dismissed
 /// one, which so does not return while its cause lasts. Returns whether there is a new gap.

@@ -9,7 +9,7 @@ use chrono::{DateTime, Utc};
 use hookgate_store::sql::sql;
 use sqlx::{FromRow, PgConnection};
 
-use crate::window::LAG;
+use crate::compare::window::LAG;
 
 /// An event that a page has shown to be missing.
 #[derive(Debug, Clone, FromRow)]

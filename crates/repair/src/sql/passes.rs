@@ -6,9 +6,9 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 
 use super::missing::Found;
+use crate::compare::ties::Ties;
+use crate::compare::window::Window;
 use crate::state::PassState;
-use crate::ties::Ties;
-use crate::window::Window;
 
 const PASS: &str = "id, cause = 'command' as is_command, cause = 'schedule' as is_regular, is_plan, asked_since, \
                     asked_until, before_source, state = 'comparing' as has_lists";

@@ -11,11 +11,11 @@ use sqlx::types::Json;
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;
 
-use crate::client::Paces;
-use crate::history::History;
-use crate::history::earlier::Remembered;
+use crate::api::client::Paces;
+use crate::compare::window::before;
 use crate::state::EndpointProblem;
-use crate::window::before;
+use crate::webhooks::history::History;
+use crate::webhooks::history::legacy::Remembered;
 
 /// The wait of a row that needs no turn.
 const NEVER: TimeDelta = TimeDelta::days(36_500);

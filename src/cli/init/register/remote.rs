@@ -5,9 +5,9 @@ use hookgate_config::{OneSource, Reference, Severity, Source, has_credentials};
 use hookgate_operations::terminal::Failure;
 use hookgate_operations::terminal::format::text;
 use hookgate_repair::PacedApi;
+use hookgate_repair::api::client::{ApiError, ErrorKind};
 use hookgate_repair::api::{Endpoint, Registered, Wanted};
-use hookgate_repair::client::{ApiError, ErrorKind};
-use hookgate_repair::endpoint::{SourceUrl, lacking};
+use hookgate_repair::webhooks::endpoint::{SourceUrl, lacking};
 use reqwest::Url;
 
 pub(super) struct Remote<'a> {

@@ -9,8 +9,8 @@ use secrecy::ExposeSecret;
 use serde_json::{Map, Value, json};
 
 use super::{GitHub, Hook, OF_EVERY_APP};
+use crate::api::client::{ApiError, Response};
 use crate::api::{Endpoint, ProviderApi, Registered, Wanted};
-use crate::client::{ApiError, Response};
 
 /// Further events that neither a repository's nor an organization's hook can subscribe to.
 const OF_OTHER_HOOKS: &str = "cache_sync deployment_protection_rule deployment_review enterprise merge_group ping \

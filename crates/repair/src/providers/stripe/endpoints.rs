@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Created, DESTINATIONS, Details, ENDPOINTS, Stripe};
+use crate::api::client::{ApiError, ErrorKind};
 use crate::api::{Answer, Endpoint};
-use crate::client::{ApiError, ErrorKind};
 
 impl Stripe {
     pub(super) async fn of_both_versions(&self) -> Answer<Vec<Endpoint>> {

@@ -10,9 +10,9 @@ use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use super::{Created, Details, List, OPT_IN, Object, Stripe};
+use crate::api::client::{ApiError, ErrorKind};
+use crate::api::timestamp::Timestamp;
 use crate::api::{Asked, Listed, Listing, Outcome, Page, Trace, Webhook};
-use crate::client::{ApiError, ErrorKind};
-use crate::timestamp::Timestamp;
 
 #[derive(Deserialize)]
 struct Event {

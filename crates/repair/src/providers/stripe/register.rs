@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::endpoints::endpoint;
 use super::{DESTINATIONS, Details, ENDPOINTS, OPT_IN, Stripe, is_thin, send};
+use crate::api::client::{ApiError, encoded};
 use crate::api::{Endpoint, Registered, Wanted};
-use crate::client::{ApiError, encoded};
 
 impl Stripe {
     pub(super) async fn bring_in_line(

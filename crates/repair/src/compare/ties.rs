@@ -11,7 +11,7 @@ const FINE_TIES: i64 = 999;
 /// Orders the events of one second, or of one millisecond, by their places in a list, across its pages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Ties {
+pub(crate) struct Ties {
     millisecond: i64,
     listed: i64,
     /// Whether a page has shown the list to run the other way than was expected.
@@ -20,7 +20,7 @@ pub(super) struct Ties {
 
 impl Ties {
     /// The times of a page's events, made distinct. A list is taken to run as expected until a page shows otherwise.
-    pub(super) fn resolve(
+    pub(crate) fn resolve(
         &mut self,
         page: &[DateTime<Utc>],
         expects_oldest_first: bool,

@@ -3,6 +3,9 @@
 //! Promise: an event stays missing until it has a receipt, was erased, or is reported in a gap. What a provider says of a
 //! resend counts for nothing.
 
+mod attempt;
+pub(crate) mod strategy;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
@@ -11,16 +14,16 @@ use hookgate_store::sql::missing::stop_awaiting;
 use hookgate_store::sql::{listed_order, storable};
 use sqlx::PgConnection;
 
-use super::api::Webhook;
-use super::attempt::Tried;
-use super::client::ErrorKind;
-use super::meant::Doubt;
-use super::sift::unknown_to;
-use super::sql::missing::{self, Due, Postponed};
-use super::sql::{gaps, passes, sources};
-use super::turn::{TEXT, Trouble, Turn};
-use super::ways::{PATIENCE, Way, backoff};
-use super::window::Bound;
+use crate::api::Webhook;
+use crate::api::client::ErrorKind;
+use crate::compare::classify::unknown_to;
+use crate::compare::window::Bound;
+use crate::recover::attempt::Tried;
+use crate::recover::strategy::{PATIENCE, Way, backoff};
+use crate::sql::missing::{self, Due, Postponed};
+use crate::sql::{gaps, passes, sources};
+use crate::turn::{TEXT, Trouble, Turn};
+use crate::webhooks::attribution::Doubt;
 
 /// The most events, and the longest time, between two commits of the progress.
 const BATCH: (i64, Duration) = (250, Duration::from_secs(1));
@@ -37,26 +40,26 @@ const NOT_ARRIVED: &str = "the provider sent it again, but it did not arrive: ch
 
 /// What a turn knows beyond the rows.
 #[derive(Default)]
-pub(super) struct Recovery {
+pub(crate) struct Recovery {
     kept: HashMap<[u8; 16], Webhook>,
     kept_bytes: usize,
     /// When the present batch began.
-    pub(super) batch_at: Option<Instant>,
-    pub(super) has_resend_arrived: bool,
-    pub(super) has_resend_failed: bool,
+    pub(crate) batch_at: Option<Instant>,
+    pub(crate) has_resend_arrived: bool,
+    pub(crate) has_resend_failed: bool,
     /// Whether a comparison was given up, whose failure must stay reported.
-    pub(super) follows_failure: bool,
+    pub(crate) follows_failure: bool,
 }
 
 impl Recovery {
-    pub(super) fn keep(&mut self, key: [u8; 16], webhook: Webhook) {
+    pub(crate) fn keep(&mut self, key: [u8; 16], webhook: Webhook) {
         if self.kept_bytes + webhook.body.len() <= KEPT_BYTES && !self.kept.contains_key(&key) {
             self.kept_bytes += webhook.body.len();
             self.kept.insert(key, webhook);
         }
     }
 
-    pub(super) fn take(&mut self, key: &[u8; 16]) -> Option<Webhook> {
+    pub(crate) fn take(&mut self, key: &[u8; 16]) -> Option<Webhook> {
         self.kept
             .remove(key)
             .inspect(|webhook| self.kept_bytes -= webhook.body.len())
@@ -123,7 +126,7 @@ impl Progress {
 
 impl Turn<'_> {
     /// Drops the events that have arrived since the last turn, and gives up those that have become too old.
-    pub(super) async fn review(&mut self) -> Result<(), Trouble> {
+    pub(crate) async fn review(&mut self) -> Result<(), Trouble> {
         let source = self.claim.source;
         let (mut tx, standing) = self.begin().await?;
         self.settle(&mut tx, true, &[]).await?;
@@ -147,7 +150,7 @@ impl Turn<'_> {
     }
 
     /// Tries the next batch of events. Returns how long it takes until more are due, or `None` if none is missing.
-    pub(super) async fn recover(&mut self) -> Result<Option<Duration>, Trouble> {
+    pub(crate) async fn recover(&mut self) -> Result<Option<Duration>, Trouble> {
         let source = self.claim.source;
         let (mut tx, _) = self.begin().await?;
         self.settle(&mut tx, false, &[]).await?;

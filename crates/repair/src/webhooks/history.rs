@@ -3,27 +3,27 @@
 //! A webhook's history is a row of spans in which its state is known. Between two spans it was edited, once or more.
 //! Times are by the provider's clock. All of this is stored as JSON, in `repair_sources.history`.
 
-pub(super) mod earlier;
-pub mod shown;
+pub(crate) mod legacy;
+pub mod view;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::condition::Pattern;
 use serde::{Deserialize, Serialize};
 
-use super::api::Endpoint;
-use super::window::end_of;
+use crate::api::Endpoint;
+use crate::compare::window::end_of;
 
 /// No provider lists events for longer.
 const REMEMBERED: TimeDelta = TimeDelta::days(100);
 /// Beyond so many spans of a webhook, the oldest are forgotten, which puts their time in doubt.
 const MOST_SPANS: usize = 200;
 
-pub(super) const DISABLED: &str = "was disabled at the provider";
+pub(crate) const DISABLED: &str = "was disabled at the provider";
 
 /// Whose a webhook's URL is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Owner {
+pub(crate) enum Owner {
     Here,
     /// The URL does not show that it leads here, but `repair.endpoint` or its path says so.
     Unclear,
@@ -38,94 +38,94 @@ pub(super) enum Owner {
 
 impl Owner {
     /// Whether repair takes the webhook for the source's.
-    pub(super) fn is_own(&self) -> bool {
+    pub(crate) fn is_own(&self) -> bool {
         matches!(self, Self::Here | Self::Unclear)
     }
 
-    pub(super) fn is_own_by_any_name(&self) -> bool {
+    pub(crate) fn is_own_by_any_name(&self) -> bool {
         self.is_own() || *self == Self::Renamed
     }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct State {
-    pub(super) owner: Owner,
+pub(crate) struct State {
+    pub(crate) owner: Owner,
     /// The URL's origin, and a short hash of its path, which may hold a key. Empty if they are not known.
-    pub(super) origin: String,
-    pub(super) path: String,
-    pub(super) is_enabled: bool,
+    pub(crate) origin: String,
+    pub(crate) path: String,
+    pub(crate) is_enabled: bool,
     /// Sorted.
-    pub(super) types: Vec<Pattern>,
+    pub(crate) types: Vec<Pattern>,
 }
 
 impl State {
-    pub(super) fn takes(&self, event_type: &str) -> bool {
+    pub(crate) fn takes(&self, event_type: &str) -> bool {
         self.types.iter().any(|pattern| pattern.matches(event_type))
     }
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Span {
-    pub(super) since: DateTime<Utc>,
-    pub(super) until: DateTime<Utc>,
-    pub(super) state: State,
+pub(crate) struct Span {
+    pub(crate) since: DateTime<Utc>,
+    pub(crate) until: DateTime<Utc>,
+    pub(crate) state: State,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Hook {
-    pub(super) id: String,
-    pub(super) has_own_list: bool,
+pub(crate) struct Hook {
+    pub(crate) id: String,
+    pub(crate) has_own_list: bool,
     /// [`Endpoint::scope`].
-    pub(super) scope: u8,
+    pub(crate) scope: u8,
     /// It did not exist before this time.
-    pub(super) created_at: Option<DateTime<Utc>>,
+    pub(crate) created_at: Option<DateTime<Utc>>,
     /// The provider's own time of the last change.
-    pub(super) changed_at: Option<DateTime<Utc>>,
-    pub(super) first_seen_at: DateTime<Utc>,
+    pub(crate) changed_at: Option<DateTime<Utc>>,
+    pub(crate) first_seen_at: DateTime<Utc>,
     /// [`Endpoint::details`], to read its events once it is deleted.
     details: serde_json::Value,
     /// Oldest first.
-    pub(super) spans: Vec<Span>,
+    pub(crate) spans: Vec<Span>,
 }
 
 /// When the provider was asked for its webhooks, and when it had answered.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Look {
-    pub(super) asked_at: DateTime<Utc>,
-    pub(super) answered_at: DateTime<Utc>,
-    pub(super) has_own_lists: bool,
+pub(crate) struct Look {
+    pub(crate) asked_at: DateTime<Utc>,
+    pub(crate) answered_at: DateTime<Utc>,
+    pub(crate) has_own_lists: bool,
     /// A webhook has arrived since the last look, which showed all of the source's as disabled.
-    pub(super) was_woken: bool,
+    pub(crate) was_woken: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct History {
-    pub(super) hooks: Vec<Hook>,
-    pub(super) looked_at: Option<DateTime<Utc>>,
+pub(crate) struct History {
+    pub(crate) hooks: Vec<Hook>,
+    pub(crate) looked_at: Option<DateTime<Utc>>,
     /// When a change was last noticed, by the database's clock.
-    pub(super) noticed_at: Option<DateTime<Utc>>,
+    pub(crate) noticed_at: Option<DateTime<Utc>>,
     /// Up to when the source was complete under its former name.
-    pub(super) inherited: Option<DateTime<Utc>>,
+    pub(crate) inherited: Option<DateTime<Utc>>,
     /// The sources whose receipts of recovered events were copied since the last change.
-    pub(super) adopted: Vec<i32>,
+    pub(crate) adopted: Vec<i32>,
     /// When the first webhook reached the source, at the latest.
-    pub(super) reached_at: Option<DateTime<Utc>>,
+    pub(crate) reached_at: Option<DateTime<Utc>>,
     /// The time whose receipts the last restore may have lost.
-    pub(super) restored: Option<(DateTime<Utc>, DateTime<Utc>)>,
+    pub(crate) restored: Option<(DateTime<Utc>, DateTime<Utc>)>,
     /// When that restore was noticed, by the database's clock.
-    pub(super) restored_at: Option<DateTime<Utc>>,
+    pub(crate) restored_at: Option<DateTime<Utc>>,
     /// Two bytes of a hash of the credentials of the last look.
-    pub(super) credentials: Option<String>,
+    pub(crate) credentials: Option<String>,
 }
 
 impl History {
-    pub(super) fn hook(&self, id: &str) -> Option<&Hook> {
+    pub(crate) fn hook(&self, id: &str) -> Option<&Hook> {
         self.hooks.iter().find(|hook| hook.id == id)
     }
 
     /// Adds all the webhooks that a look has shown. Returns whether anything is new.
-    pub(super) fn note(
+    pub(crate) fn note(
         &mut self,
         seen: &[(&Endpoint, State)],
         look: Look,
@@ -188,7 +188,7 @@ impl History {
     }
 
     /// Whether the source has webhooks, and all of them are disabled.
-    pub(super) fn is_asleep(&self) -> bool {
+    pub(crate) fn is_asleep(&self) -> bool {
         let own = || {
             self.hooks
                 .iter()
@@ -199,7 +199,7 @@ impl History {
     }
 
     /// The history of the source's former name, which was complete up to `inherited`.
-    pub(super) fn renamed(mut self, inherited: Option<DateTime<Utc>>) -> Self {
+    pub(crate) fn renamed(mut self, inherited: Option<DateTime<Utc>>) -> Self {
         for span in self
             .hooks
             .iter_mut()
@@ -216,7 +216,7 @@ impl History {
     }
 
     /// When another webhook of the source took all that this one had, if this one has left.
-    pub(super) fn replaced_at(&self, hook: &Hook) -> Option<DateTime<Utc>> {
+    pub(crate) fn replaced_at(&self, hook: &Hook) -> Option<DateTime<Utc>> {
         let (time, had) = (hook.left_at()?, &hook.own_spans().next_back()?.state.types);
         let spans = self
             .hooks
@@ -236,7 +236,7 @@ impl History {
     }
 
     /// The times in which a webhook's own list has nothing, because nothing was sent or the list is gone, and why.
-    pub(super) fn unlisted(
+    pub(crate) fn unlisted(
         &self,
         compared_to: DateTime<Utc>,
     ) -> Vec<(DateTime<Utc>, DateTime<Utc>, String)> {
@@ -342,28 +342,28 @@ impl Hook {
         true
     }
 
-    pub(super) fn state(&self) -> Option<&State> {
+    pub(crate) fn state(&self) -> Option<&State> {
         self.spans.last().map(|span| &span.state)
     }
 
-    pub(super) fn is_own(&self) -> bool {
+    pub(crate) fn is_own(&self) -> bool {
         self.state().is_some_and(|state| state.owner.is_own())
     }
 
-    pub(super) fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         self.state()
             .is_some_and(|state| state.owner == Owner::Nobody)
     }
 
     /// The spans in which it was the source's, under any name.
-    pub(super) fn own_spans(&self) -> impl DoubleEndedIterator<Item = &Span> {
+    pub(crate) fn own_spans(&self) -> impl DoubleEndedIterator<Item = &Span> {
         self.spans
             .iter()
             .filter(|span| span.state.owner.is_own_by_any_name())
     }
 
     /// By when it had stopped being the source's, if it was and is no more.
-    pub(super) fn left_at(&self) -> Option<DateTime<Utc>> {
+    pub(crate) fn left_at(&self) -> Option<DateTime<Utc>> {
         let last = self
             .spans
             .iter()
@@ -373,7 +373,7 @@ impl Hook {
     }
 
     /// The times in which it was edited, and so may have had any URL. Oldest first.
-    pub(super) fn edits(&self) -> impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)> {
+    pub(crate) fn edits(&self) -> impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)> {
         let first = self
             .created_at
             .filter(|_| self.changed_at.is_some())
@@ -389,15 +389,15 @@ impl Hook {
     }
 
     /// Whether the provider dates its edits, and tells each delivery's URL.
-    pub(super) fn is_traceable(&self) -> bool {
+    pub(crate) fn is_traceable(&self) -> bool {
         self.has_own_list && self.changed_at.is_some()
     }
 
-    pub(super) fn has_lost_its_list(&self) -> bool {
+    pub(crate) fn has_lost_its_list(&self) -> bool {
         self.has_own_list && self.is_deleted()
     }
 
-    pub(super) fn out_of_sight(&self) -> String {
+    pub(crate) fn out_of_sight(&self) -> String {
         format!(
             "the endpoint {} was deleted or is out of the credentials' sight, and so are its events",
             self.id
@@ -405,7 +405,7 @@ impl Hook {
     }
 
     /// Says `what` the webhook did in the span `at`. The text stays the same until the next edit.
-    pub(super) fn told(&self, at: usize, what: &str) -> String {
+    pub(crate) fn told(&self, at: usize, what: &str) -> String {
         format!(
             "the endpoint {} {what} by {}",
             self.id,
@@ -415,7 +415,7 @@ impl Hook {
 
     /// The endpoint whose lists have all that the webhook may have taken. `present` is what the provider shows now.
     /// Unless it is the source's only one, they have every type, because one list must order the events of all webhooks.
-    pub(super) fn for_listing(&self, present: Option<&Endpoint>, history: &History) -> Endpoint {
+    pub(crate) fn for_listing(&self, present: Option<&Endpoint>, history: &History) -> Endpoint {
         let is_alone = history.hooks.iter().filter(|hook| hook.is_own()).count() <= 1;
         let edited = history
             .hooks

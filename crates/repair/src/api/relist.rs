@@ -9,8 +9,8 @@ use std::sync::Mutex;
 use chrono::{DateTime, TimeDelta, Utc};
 use hookgate_base::locked;
 
-use super::api::{Asked, Endpoint, Listed, Listing, ProviderApi, Webhook};
-use super::client::ApiError;
+use crate::api::client::ApiError;
+use crate::api::{Asked, Endpoint, Listed, Listing, ProviderApi, Webhook};
 
 const WINDOW: TimeDelta = TimeDelta::minutes(1);
 /// Beyond this many bytes of payloads, earlier pages are dropped.
@@ -18,7 +18,7 @@ const MOST_BYTES: usize = 32_000_000;
 
 /// For a provider with one list.
 #[derive(Default)]
-pub(super) struct Relisting(Mutex<Option<Reading>>);
+pub(crate) struct Relisting(Mutex<Option<Reading>>);
 
 /// A window that is partly or wholly read.
 struct Reading {
@@ -30,7 +30,7 @@ struct Reading {
 }
 
 impl Relisting {
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         api: &dyn ProviderApi,
         endpoint: &Endpoint,
@@ -63,7 +63,7 @@ impl Relisting {
     }
 
     /// Drops the payloads that nobody asked for.
-    pub(super) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         *locked(&self.0) = None;
     }
 }

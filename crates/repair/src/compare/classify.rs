@@ -9,13 +9,13 @@ use hookgate_store::sql::{listed_order, notices, storable};
 use sqlx::PgConnection;
 use tracing::field::display;
 
-use super::api::Listed;
-use super::compare::{Reading, Shown};
-use super::meant::{Case, Doubt, Meant};
-use super::sql::missing::{self, Found};
-use super::sql::passes::{self, List};
-use super::sql::{gaps, sources};
-use super::turn::{TEXT, Trouble, Turn};
+use crate::api::Listed;
+use crate::compare::{Reading, Shown};
+use crate::sql::missing::{self, Found};
+use crate::sql::passes::{self, List};
+use crate::sql::{gaps, sources};
+use crate::turn::{TEXT, Trouble, Turn};
+use crate::webhooks::attribution::{Case, Doubt, Meant};
 
 type Key = [u8; 16];
 
@@ -35,7 +35,7 @@ struct Sifted {
 }
 
 /// Those of these events that none of the `sources` has received.
-pub(super) async fn unknown_to(
+pub(crate) async fn unknown_to(
     tx: &mut PgConnection,
     sources: &[i32],
     mut events: Vec<(Key, DateTime<Utc>)>,
@@ -55,7 +55,7 @@ fn places(events: &Events) -> Vec<(Key, DateTime<Utc>)> {
 
 impl Turn<'_> {
     /// Transaction: a page's missing events commit together with the token of the next page.
-    pub(super) async fn store_page(
+    pub(crate) async fn store_page(
         &mut self,
         reading: Reading<'_>,
         list: &mut List,
@@ -287,7 +287,7 @@ impl Turn<'_> {
         }
     }
 
-    pub(super) async fn put_in_doubt(
+    pub(crate) async fn put_in_doubt(
         &self,
         tx: &mut PgConnection,
         keys: &[Key],

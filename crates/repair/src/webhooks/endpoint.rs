@@ -5,9 +5,9 @@ use hookgate_config::events::{doubt, widened};
 use hookgate_config::{Server, Source};
 use reqwest::Url;
 
-use super::api::Endpoint;
-use super::history::{History, Owner};
-use super::state::{EndpointProblem, ProblemKind};
+use crate::api::Endpoint;
+use crate::state::{EndpointProblem, ProblemKind};
+use crate::webhooks::history::{History, Owner};
 
 /// Where a source's webhooks must be sent. It has no `Debug`, because it holds the source's `url_key`.
 pub struct SourceUrl {
@@ -31,7 +31,7 @@ impl SourceUrl {
     }
 
     /// Lets these keys of the source `name` match too.
-    pub(super) fn with_former_keys<'a>(
+    pub(crate) fn with_former_keys<'a>(
         self,
         name: &str,
         keys: impl Iterator<Item = &'a str>,
@@ -50,7 +50,7 @@ impl SourceUrl {
     }
 
     /// A URL that [`Self::matches`], for an endpoint whose own can't be read.
-    pub(super) fn assumed(&self) -> String {
+    pub(crate) fn assumed(&self) -> String {
         self.whole()
             .unwrap_or_else(|| format!("https://unknown.invalid{}", self.path))
     }
@@ -65,7 +65,7 @@ impl SourceUrl {
     }
 
     /// Whether `url` names the source, whatever its key.
-    pub(super) fn lacks_only_key(&self, url: &str) -> bool {
+    pub(crate) fn lacks_only_key(&self, url: &str) -> bool {
         name_in(url) == name_in(&self.assumed())
             && self
                 .base
@@ -107,7 +107,7 @@ impl SourceUrl {
 }
 
 /// The name of the source that a URL would lead to at a gateway.
-pub(super) fn name_in(url: &str) -> Option<String> {
+pub(crate) fn name_in(url: &str) -> Option<String> {
     Url::parse(url.trim())
         .ok()?
         .path()
@@ -118,7 +118,7 @@ pub(super) fn name_in(url: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-pub(super) fn origin(url: &str) -> Option<String> {
+pub(crate) fn origin(url: &str) -> Option<String> {
     Url::parse(url)
         .ok()
         .map(|url| url.origin().ascii_serialization())
@@ -139,7 +139,7 @@ fn masked(url: &str) -> Option<Pattern> {
 }
 
 /// Parses patterns as a handler's are read, so that `issues` also stands for `issues.opened`.
-pub(super) fn patterns(texts: &[String], source: &Source) -> Vec<Pattern> {
+pub(crate) fn patterns(texts: &[String], source: &Source) -> Vec<Pattern> {
     widened(texts, &[&source.provider])
         .iter()
         .filter_map(|text| text.parse().ok())
@@ -170,7 +170,7 @@ pub fn lacking(handled: &[String], taken: &[String], source: &Source) -> Vec<Str
 }
 
 /// Says why no webhook is the source's.
-pub(super) fn absence(
+pub(crate) fn absence(
     named: Option<&str>,
     url: &SourceUrl,
     history: &History,
@@ -239,7 +239,7 @@ pub(super) fn absence(
 }
 
 /// What is wrong with a source's endpoints. `handled` are the patterns of its handlers.
-pub(super) fn problems(
+pub(crate) fn problems(
     own: &[Endpoint],
     url: &SourceUrl,
     handled: &[String],

@@ -12,7 +12,7 @@ use chrono::{DateTime, SubsecRound, TimeDelta, Utc};
 /// is left to an operator.
 const FIRST_LOOK: Duration = Duration::from_secs(24 * 3600);
 /// A regular comparison leaves out the newest events, whose webhooks may be under way.
-pub(super) const LAG: Duration = Duration::from_secs(30);
+pub(crate) const LAG: Duration = Duration::from_secs(30);
 /// An event that seems this much younger than the oldest receipt may still have lost its own, because clocks differ.
 const MARGIN: TimeDelta = TimeDelta::minutes(5);
 /// A provider whose clock seems to differ by more is taken to send a wrong `Date`.
@@ -20,7 +20,7 @@ const MOST_SKEW: TimeDelta = TimeDelta::hours(1);
 const NO_SOURCE: &str = "the source did not exist before (if its database was lost, `hookgate repair` has `--before-source`)";
 
 /// `span` before `time`, and no earlier than 1970, which every database and provider accepts.
-pub(super) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
+pub(crate) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
     let earlier = TimeDelta::from_std(span)
         .ok()
         .and_then(|span| time.checked_sub_signed(span));
@@ -29,12 +29,12 @@ pub(super) fn before(time: DateTime<Utc>, span: Duration) -> DateTime<Utc> {
 
 /// Whether an event is from `since` or later. Many providers give whole seconds, and such a time stands for all of its
 /// second.
-pub(super) fn is_from(at: DateTime<Utc>, since: DateTime<Utc>) -> bool {
+pub(crate) fn is_from(at: DateTime<Utc>, since: DateTime<Utc>) -> bool {
     at >= since || at == since.trunc_subsecs(0)
 }
 
 /// The last moment that a provider's time may stand for.
-pub(super) fn end_of(at: DateTime<Utc>) -> DateTime<Utc> {
+pub(crate) fn end_of(at: DateTime<Utc>) -> DateTime<Utc> {
     if at.timestamp_subsec_nanos() == 0 {
         at + TimeDelta::microseconds(999_999)
     } else {
@@ -45,11 +45,11 @@ pub(super) fn end_of(at: DateTime<Utc>) -> DateTime<Utc> {
 /// How far a provider's clock is ahead of the database's, at least and at most. Both are zero unless the clocks surely
 /// differ.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Skew(TimeDelta, TimeDelta);
+pub(crate) struct Skew(TimeDelta, TimeDelta);
 
 impl Skew {
     /// `theirs` is what the provider's clock may have shown when the database's showed `now`.
-    pub(super) fn of(theirs: Range<DateTime<Utc>>, now: DateTime<Utc>) -> Self {
+    pub(crate) fn of(theirs: Range<DateTime<Utc>>, now: DateTime<Utc>) -> Self {
         let is_plain = !theirs.contains(&now) && (theirs.start - now).abs() <= MOST_SKEW;
         if is_plain {
             Self(theirs.start - now, theirs.end - now)
@@ -59,31 +59,31 @@ impl Skew {
     }
 
     /// Where a range must begin to have what happened after the database's `time`.
-    pub(super) fn earliest(self, time: DateTime<Utc>) -> DateTime<Utc> {
+    pub(crate) fn earliest(self, time: DateTime<Utc>) -> DateTime<Utc> {
         time + self.0.min(TimeDelta::zero())
     }
 
     /// Where a range must end to have what happened before the database's `time`.
-    pub(super) fn latest(self, time: DateTime<Utc>) -> DateTime<Utc> {
+    pub(crate) fn latest(self, time: DateTime<Utc>) -> DateTime<Utc> {
         time + self.1.max(TimeDelta::zero())
     }
 
     /// An event's time by the database's clock. In doubt it is too early, so that the event overrides no newer one.
-    pub(super) fn corrected(self, at: DateTime<Utc>) -> DateTime<Utc> {
+    pub(crate) fn corrected(self, at: DateTime<Utc>) -> DateTime<Utc> {
         at - self.1
     }
 }
 
 /// A time before which nothing can be repaired, and why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Bound {
-    pub(super) at: DateTime<Utc>,
-    pub(super) why: &'static str,
+pub(crate) struct Bound {
+    pub(crate) at: DateTime<Utc>,
+    pub(crate) why: &'static str,
 }
 
 impl Bound {
     /// Since when events were meant for the source.
-    pub(super) fn of_creation(source: DateTime<Utc>, endpoint: Option<DateTime<Utc>>) -> Self {
+    pub(crate) fn of_creation(source: DateTime<Utc>, endpoint: Option<DateTime<Utc>>) -> Self {
         let endpoint = Self {
             at: endpoint.unwrap_or_default(),
             why: "the endpoint did not exist before",
@@ -95,7 +95,7 @@ impl Bound {
     }
 
     /// Since when both the provider and the receipts remember events.
-    pub(super) fn of_memory(
+    pub(crate) fn of_memory(
         now: DateTime<Utc>,
         keeps: Duration,
         receipts_from: DateTime<Utc>,
@@ -113,20 +113,20 @@ impl Bound {
 
 /// Up to when a list has been compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cursor {
+pub(crate) enum Cursor {
     At(DateTime<Utc>),
     /// Never. The source has had repair since this time.
     Enrolled(DateTime<Utc>),
 }
 
 impl Cursor {
-    pub(super) fn time(self) -> DateTime<Utc> {
+    pub(crate) fn time(self) -> DateTime<Utc> {
         let (Self::At(time) | Self::Enrolled(time)) = self;
         time
     }
 
     /// The time after the cursor that can no longer be compared, if there is any.
-    pub(super) fn lost(
+    pub(crate) fn lost(
         self,
         creation: Bound,
         memory: Bound,
@@ -137,36 +137,36 @@ impl Cursor {
 
 /// What a comparison is to cover.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asked {
-    pub(super) since: Option<DateTime<Utc>>,
-    pub(super) until: DateTime<Utc>,
-    pub(super) overlap: Duration,
-    pub(super) skew: Skew,
+pub(crate) struct Asked {
+    pub(crate) since: Option<DateTime<Utc>>,
+    pub(crate) until: DateTime<Utc>,
+    pub(crate) overlap: Duration,
+    pub(crate) skew: Skew,
     /// Where a list that has never been compared begins, apart from the overlap.
-    pub(super) first: DateTime<Utc>,
+    pub(crate) first: DateTime<Utc>,
 }
 
 /// The latest time at which a source's first comparison begins.
-pub(super) fn first_look(enrolled_at: DateTime<Utc>) -> DateTime<Utc> {
+pub(crate) fn first_look(enrolled_at: DateTime<Utc>) -> DateTime<Utc> {
     before(enrolled_at, FIRST_LOOK)
 }
 
 /// Where a regular comparison ends.
-pub(super) fn lagging(now: DateTime<Utc>, every: Duration) -> DateTime<Utc> {
+pub(crate) fn lagging(now: DateTime<Utc>, every: Duration) -> DateTime<Utc> {
     before(now, LAG.min(every))
 }
 
 /// The range that is read of one list. Both ends are included.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, sqlx::FromRow)]
-pub(super) struct Window {
-    pub(super) since: DateTime<Utc>,
-    pub(super) until: DateTime<Utc>,
+pub(crate) struct Window {
+    pub(crate) since: DateTime<Utc>,
+    pub(crate) until: DateTime<Utc>,
     /// Whether it leaves no hole after the cursor.
-    pub(super) moves_cursor: bool,
+    pub(crate) moves_cursor: bool,
 }
 
 impl Window {
-    pub(super) fn of(asked: Asked, cursor: Cursor, floor: Bound) -> Self {
+    pub(crate) fn of(asked: Asked, cursor: Cursor, floor: Bound) -> Self {
         let needed = if let Cursor::At(time) = cursor {
             time
         } else {
@@ -183,7 +183,7 @@ impl Window {
     }
 
     /// The part from the first to the last of these times that it touches.
-    pub(super) fn around(
+    pub(crate) fn around(
         self,
         times: impl Iterator<Item = (DateTime<Utc>, DateTime<Utc>)>,
     ) -> Option<Self> {
@@ -196,11 +196,11 @@ impl Window {
         })
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.since > self.until
     }
 
-    pub(super) fn holds(&self, at: DateTime<Utc>) -> bool {
+    pub(crate) fn holds(&self, at: DateTime<Utc>) -> bool {
         is_from(at, self.since) && at <= self.until
     }
 }

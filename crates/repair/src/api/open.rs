@@ -7,9 +7,9 @@ use hookgate_config::{Settings, SourceSettings};
 use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 
-use super::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, ProviderApi};
-use super::client::Client;
-use super::providers::KINDS;
+use crate::api::client::Client;
+use crate::api::{Abilities, Answer, Asked, Endpoint, Kind, Listed, ProviderApi};
+use crate::providers::KINDS;
 
 /// Why a source's settings give no client for its provider.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use hookgate_store::sql::sql;
 use sqlx::types::Json;
 use sqlx::{FromRow, PgConnection};
 
-use crate::history::History;
+use crate::webhooks::history::History;
 
 #[derive(Debug, Clone, FromRow)]
 pub(crate) struct Kin {

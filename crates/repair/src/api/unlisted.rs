@@ -2,11 +2,11 @@
 
 use hookgate_config::RepairSettings;
 
-use super::api::Endpoint;
-use super::client::{ApiError, ErrorKind};
+use crate::api::Endpoint;
+use crate::api::client::{ApiError, ErrorKind};
 
 /// The endpoint that the options describe. A list of what was sent to the endpoint needs no `events`.
-pub(super) fn described(repair: &RepairSettings, has_own_list: bool) -> Option<Endpoint> {
+pub(crate) fn described(repair: &RepairSettings, has_own_list: bool) -> Option<Endpoint> {
     let events = (!repair.events.is_empty())
         .then(|| repair.events.iter().map(ToString::to_string).collect());
     let id = repair
@@ -21,7 +21,7 @@ pub(super) fn described(repair: &RepairSettings, has_own_list: bool) -> Option<E
 }
 
 /// Adds the way out to the refusal of a list of endpoints.
-pub(super) fn or_set(error: ApiError, options: &str) -> ApiError {
+pub(crate) fn or_set(error: ApiError, options: &str) -> ApiError {
     match error.kind() {
         kind @ (ErrorKind::Forbidden | ErrorKind::NotFound) => {
             ApiError::new(kind, format!("{error}, or set {options}"))

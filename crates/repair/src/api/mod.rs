@@ -1,5 +1,11 @@
 //! What the comparison needs from a provider's API. Each file in `providers/` implements it.
 
+pub mod client;
+pub(crate) mod open;
+pub(crate) mod relist;
+pub(crate) mod timestamp;
+pub(crate) mod unlisted;
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -7,7 +13,7 @@ use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use hookgate_config::{Rate, RepairSettings};
 
-use super::client::{ApiError, Client};
+use crate::api::client::{ApiError, Client};
 
 pub type Answer<T> = Result<T, ApiError>;
 

@@ -11,42 +11,42 @@ use hookgate_store::hashes::receipt_key;
 use hookgate_store::sql::{notices, storable};
 use sqlx::PgConnection;
 
-use super::api::{Endpoint, Listed, Remark};
-use super::client::ErrorKind;
-use super::endpoint;
-use super::history::{History, Hook, Look, Owner};
-use super::meant::{Case, Circumstances};
-use super::owners::Owners;
-use super::sql::sources::Standing;
-use super::sql::{gaps, kin, missing, sources};
-use super::state::{EndpointProblem, ProblemKind};
-use super::turn::{TEXT, Trouble, Turn};
-use super::window::{Skew, before, first_look};
+use crate::api::client::ErrorKind;
+use crate::api::{Endpoint, Listed, Remark};
+use crate::compare::window::{Skew, before, first_look};
+use crate::sql::sources::Standing;
+use crate::sql::{gaps, missing, siblings, sources};
+use crate::state::{EndpointProblem, ProblemKind};
+use crate::turn::{TEXT, Trouble, Turn};
+use crate::webhooks::attribution::{Case, Circumstances};
+use crate::webhooks::endpoint;
+use crate::webhooks::history::{History, Hook, Look, Owner};
+use crate::webhooks::owners::Owners;
 
 /// How many receipts tell since when a source has been reached.
 const SAMPLE: i64 = 20;
 
 /// The webhooks that are or were the source's, and what is needed to judge their events.
-pub(super) struct Survey {
-    pub(super) endpoints: Vec<Endpoint>,
+pub(crate) struct Survey {
+    pub(crate) endpoints: Vec<Endpoint>,
     /// The others whose lists would show a visit between two looks.
     strangers: Vec<Endpoint>,
-    pub(super) history: History,
-    pub(super) circumstances: Circumstances,
-    pub(super) skew: Skew,
-    pub(super) made_at: Instant,
-    pub(super) compared_to: Option<DateTime<Utc>>,
+    pub(crate) history: History,
+    pub(crate) circumstances: Circumstances,
+    pub(crate) skew: Skew,
+    pub(crate) made_at: Instant,
+    pub(crate) compared_to: Option<DateTime<Utc>>,
     /// Set if no webhook is the source's now.
-    pub(super) absence: Option<String>,
+    pub(crate) absence: Option<String>,
     /// For each webhook, the other sources that have had it.
-    kin: HashMap<String, Vec<kin::Kin>>,
+    kin: HashMap<String, Vec<siblings::Kin>>,
     /// `repair.events`.
     only: Vec<Pattern>,
     handled: Vec<Pattern>,
 }
 
 impl Survey {
-    pub(super) fn endpoint(&self, id: &str) -> Option<&Endpoint> {
+    pub(crate) fn endpoint(&self, id: &str) -> Option<&Endpoint> {
         self.endpoints
             .iter()
             .chain(&self.strangers)
@@ -54,7 +54,7 @@ impl Survey {
     }
 
     /// When the webhook got the source's URL, if that was in the day before the source existed.
-    pub(super) fn early_start(&self, id: &str) -> Option<DateTime<Utc>> {
+    pub(crate) fn early_start(&self, id: &str) -> Option<DateTime<Utc>> {
         let created_at = self.circumstances.created_at;
         let since = self.history.hook(id)?.own_spans().next()?.since;
         (self.history.inherited.is_none() && (first_look(created_at)..created_at).contains(&since))
@@ -62,7 +62,7 @@ impl Survey {
     }
 
     /// The sources whose receipt shows that an event of this webhook went to them.
-    pub(super) fn receivers(&self, id: &str) -> Vec<i32> {
+    pub(crate) fn receivers(&self, id: &str) -> Vec<i32> {
         let kin = self.kin.get(id).into_iter().flatten();
         kin.filter(|kin| has_no_other(kin, id, &self.history))
             .map(|kin| kin.id)
@@ -70,7 +70,7 @@ impl Survey {
     }
 
     /// `None` if the options leave the event out.
-    pub(super) fn case<'a>(&'a self, id: &str, event: &'a Listed) -> Option<Case<'a>> {
+    pub(crate) fn case<'a>(&'a self, id: &str, event: &'a Listed) -> Option<Case<'a>> {
         Some(Case {
             history: &self.history,
             hook: self
@@ -91,7 +91,7 @@ impl Survey {
         })
     }
 
-    pub(super) fn is_handled(&self, event: &Listed) -> bool {
+    pub(crate) fn is_handled(&self, event: &Listed) -> bool {
         has_type(event, &self.handled)
     }
 }
@@ -103,7 +103,7 @@ fn has_type(event: &Listed, patterns: &[Pattern]) -> bool {
 }
 
 /// Whether `id` is the only webhook that has led to a source. Another may have brought it its own copy of an event.
-fn has_no_other(kin: &kin::Kin, id: &str, history: &History) -> bool {
+fn has_no_other(kin: &siblings::Kin, id: &str, history: &History) -> bool {
     history
         .hooks
         .iter()
@@ -125,7 +125,7 @@ fn owners(hook: &Hook) -> impl Iterator<Item = &str> {
 
 impl<'a> Turn<'a> {
     /// Transaction: the history commits together with the problems and the gaps that it shows.
-    pub(super) async fn survey(&mut self) -> Result<Arc<Survey>, Trouble> {
+    pub(crate) async fn survey(&mut self) -> Result<Arc<Survey>, Trouble> {
         let began = Instant::now();
         let all = self.webhooks().await?;
         let id = self.claim.source;
@@ -296,7 +296,7 @@ impl<'a> Turn<'a> {
         } else {
             Owner::Here
         };
-        let (inherited, former) = kin::inherit(tx, self.claim.source).await?;
+        let (inherited, former) = siblings::inherit(tx, self.claim.source).await?;
         Ok(match former.filter(|_| known.is_empty()) {
             Some(former) => former.renamed(inherited),
             None => History {
@@ -312,7 +312,7 @@ impl<'a> Turn<'a> {
     }
 
     /// What tells whose these URLs are.
-    pub(super) async fn owners(
+    pub(crate) async fn owners(
         &self,
         tx: &mut PgConnection,
         urls: Vec<&str>,
@@ -322,7 +322,7 @@ impl<'a> Turn<'a> {
         let sources = if names.is_empty() {
             Vec::new()
         } else {
-            kin::of(tx, self.claim.source, &names, None).await?
+            siblings::of(tx, self.claim.source, &names, None).await?
         };
         Ok(Owners {
             url: &self.target.url,
@@ -336,7 +336,7 @@ impl<'a> Turn<'a> {
         &self,
         tx: &mut PgConnection,
         history: &mut History,
-    ) -> sqlx::Result<HashMap<String, Vec<kin::Kin>>> {
+    ) -> sqlx::Result<HashMap<String, Vec<siblings::Kin>>> {
         let mut all = HashMap::new();
         let own: Vec<&Hook> = history
             .hooks
@@ -345,7 +345,7 @@ impl<'a> Turn<'a> {
             .collect();
         for hook in &own {
             let names: Vec<String> = owners(hook).map(str::to_owned).collect();
-            let kin = kin::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
+            let kin = siblings::of(tx, self.claim.source, &names, Some(&hook.id)).await?;
             for former in &kin {
                 // Any other webhook may bring either source a copy of its own.
                 let was_formers =
@@ -359,7 +359,7 @@ impl<'a> Turn<'a> {
                 if (former.is_alias || is_sole_heir)
                     && (former.has_recovered || !history.adopted.contains(&former.id))
                 {
-                    kin::copy_recovered(tx, former.id, self.claim.source).await?;
+                    siblings::copy_recovered(tx, former.id, self.claim.source).await?;
                     history.adopted.retain(|id| *id != former.id);
                     history.adopted.push(former.id);
                 }
@@ -458,7 +458,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Stores what the provider's file has noticed while it read the lists.
-    pub(super) async fn note_remarks(
+    pub(crate) async fn note_remarks(
         &self,
         tx: &mut PgConnection,
         standing: &Standing,
@@ -542,7 +542,7 @@ impl<'a> Turn<'a> {
     }
 
     /// A template's endpoints share one notice of each kind.
-    pub(super) async fn notice(
+    pub(crate) async fn notice(
         &self,
         tx: &mut PgConnection,
         kind: &str,
@@ -558,7 +558,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Reports a time whose events can't be known.
-    pub(super) async fn report_gap(
+    pub(crate) async fn report_gap(
         &self,
         tx: &mut PgConnection,
         (since, until): (DateTime<Utc>, DateTime<Utc>),

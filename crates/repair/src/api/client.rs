@@ -73,7 +73,7 @@ struct Shared {
 }
 
 impl Client {
-    pub(super) fn new(
+    pub(crate) fn new(
         base: Url,
         connection: Connection,
         dialer: &Dialer,
@@ -91,14 +91,14 @@ impl Client {
     }
 
     /// Every request counts towards `reads`.
-    pub(super) fn keep_to(&self, reads: Rate, resends: Option<Rate>, budget: Option<Rate>) {
+    pub(crate) fn keep_to(&self, reads: Rate, resends: Option<Rate>, budget: Option<Rate>) {
         locked(&self.0.reads).rate = Some(reads);
         locked(&self.0.resends).rate = resends;
         locked(&self.0.budget).rate = budget;
     }
 
     /// The latest requests, for whichever client has the source's next turn. `now` is the database's time.
-    pub(super) fn paces(&self, now: DateTime<Utc>) -> Paces {
+    pub(crate) fn paces(&self, now: DateTime<Utc>) -> Paces {
         let Shared {
             reads,
             resends,
@@ -111,7 +111,7 @@ impl Client {
         }
     }
 
-    pub(super) fn resume(&self, paces: &Paces, now: DateTime<Utc>) {
+    pub(crate) fn resume(&self, paces: &Paces, now: DateTime<Utc>) {
         let Shared {
             reads,
             resends,
@@ -128,19 +128,19 @@ impl Client {
     }
 
     /// Waits until the rate of resends allows another.
-    pub(super) async fn turn_to_resend(&self) -> Result<(), ApiError> {
+    pub(crate) async fn turn_to_resend(&self) -> Result<(), ApiError> {
         locked(&self.0.budget).count(Instant::now());
         turn(&self.0.resends).await
     }
 
-    pub(super) fn resend_wait(&self) -> Duration {
+    pub(crate) fn resend_wait(&self) -> Duration {
         locked(&self.0.resends)
             .wait(Instant::now())
             .max(locked(&self.0.budget).wait(Instant::now()))
     }
 
     /// What the provider's clock may show now. A `Date` has whole seconds, and servers renew it only once a second.
-    pub(super) fn clock(&self) -> Option<Range<DateTime<Utc>>> {
+    pub(crate) fn clock(&self) -> Option<Range<DateTime<Utc>>> {
         let (date, under_way) = locked(&self.0.dated).clone()?;
         let after = |span| date.checked_add_signed(chrono::TimeDelta::from_std(span).ok()?);
         Some(

@@ -11,9 +11,9 @@ mod tests;
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use super::api::Outcome;
-use super::history::{DISABLED, History, Hook, Owner, Span, State};
-use super::window::{end_of, is_from};
+use crate::api::Outcome;
+use crate::compare::window::{end_of, is_from};
+use crate::webhooks::history::{DISABLED, History, Hook, Owner, Span, State};
 
 /// An edit may reach the provider's senders late. For this long, a delivery without a receipt may have used the former URL.
 const SETTLED: TimeDelta = TimeDelta::minutes(1);
@@ -23,17 +23,17 @@ const UNDER_WAY: TimeDelta = TimeDelta::milliseconds(500);
 const BY_HAND: TimeDelta = TimeDelta::days(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Meant {
+pub(crate) enum Meant {
     Surely,
     Perhaps(Doubt),
     Not,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Doubt {
-    pub(super) why: String,
+pub(crate) struct Doubt {
+    pub(crate) why: String,
     /// Whether its cause is a state of the webhook. A dismissal then also covers later events, until the next edit.
-    pub(super) lasts: bool,
+    pub(crate) lasts: bool,
 }
 
 fn perhaps(why: String) -> Meant {
@@ -42,36 +42,36 @@ fn perhaps(why: String) -> Meant {
 
 /// What is known of a source besides its webhooks.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Circumstances {
-    pub(super) created_at: DateTime<Utc>,
+pub(crate) struct Circumstances {
+    pub(crate) created_at: DateTime<Utc>,
     /// When the source was disabled and enabled, in turn.
-    pub(super) closed: Vec<DateTime<Utc>>,
+    pub(crate) closed: Vec<DateTime<Utc>>,
     /// For how long the provider tries again by itself, at whatever URL the webhook has by then.
-    pub(super) retries: TimeDelta,
+    pub(crate) retries: TimeDelta,
     /// Whether it is one customer's endpoint.
-    pub(super) is_endpoint: bool,
+    pub(crate) is_endpoint: bool,
 }
 
 /// An event in a webhook's list.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Case<'a> {
-    pub(super) history: &'a History,
-    pub(super) hook: &'a Hook,
-    pub(super) source: &'a Circumstances,
+pub(crate) struct Case<'a> {
+    pub(crate) history: &'a History,
+    pub(crate) hook: &'a Hook,
+    pub(crate) source: &'a Circumstances,
     /// Whether the webhook has also been another source's.
-    pub(super) is_shared: bool,
-    pub(super) at: DateTime<Utc>,
-    pub(super) event_type: &'a str,
+    pub(crate) is_shared: bool,
+    pub(crate) at: DateTime<Utc>,
+    pub(crate) event_type: &'a str,
     /// Whether a handler takes the type.
-    pub(super) is_handled: bool,
-    pub(super) outcome: Outcome,
-    pub(super) is_pending: bool,
+    pub(crate) is_handled: bool,
+    pub(crate) outcome: Outcome,
+    pub(crate) is_pending: bool,
     /// Whose URL it was sent to, if the provider says.
-    pub(super) sent_to: Option<&'a Owner>,
+    pub(crate) sent_to: Option<&'a Owner>,
 }
 
 impl Case<'_> {
-    pub(super) fn judge(mut self) -> Meant {
+    pub(crate) fn judge(mut self) -> Meant {
         // A restore explains why a delivered event has no receipt.
         if self.outcome == Outcome::NoFailure && self.is_restored() {
             self.outcome = Outcome::Unknown;
@@ -106,7 +106,7 @@ impl Case<'_> {
     }
 
     /// What [`Meant::Surely`] rests on, if the provider can't confirm it.
-    pub(super) fn assumption(&self) -> Option<&'static str> {
+    pub(crate) fn assumption(&self) -> Option<&'static str> {
         let has_failed =
             self.is_pending || matches!(self.outcome, Outcome::Failed | Outcome::FailedSomewhere);
         let is_dated = self.hook.changed_at.is_some() || self.sent_to.is_some();
@@ -157,7 +157,7 @@ impl Case<'_> {
     }
 
     /// Whether the provider's record of its delivery could change the verdict.
-    pub(super) fn needs_trace(self) -> bool {
+    pub(crate) fn needs_trace(self) -> bool {
         let verdict = self.judge();
         let differs = |outcome| Self { outcome, ..self }.judge() != verdict;
         self.hook.has_own_list && matches!(verdict, Meant::Perhaps(_))
@@ -175,7 +175,7 @@ impl Case<'_> {
     }
 
     /// Whether it is from before the source had a webhook, and of a type that this one then took.
-    pub(super) fn is_before_source(self) -> bool {
+    pub(crate) fn is_before_source(self) -> bool {
         let spans = self
             .history
             .hooks

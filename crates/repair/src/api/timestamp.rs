@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A time in RFC 3339. One without a zone, as some providers' examples have it, is read as UTC.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Timestamp(pub(super) DateTime<Utc>);
+pub(crate) struct Timestamp(pub(crate) DateTime<Utc>);
 
 impl std::fmt::Display for Timestamp {
     /// Ends in `Z`, because not every API takes `+00:00`.

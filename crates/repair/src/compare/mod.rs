@@ -2,6 +2,10 @@
 //!
 //! Promise: a list's cursor moves only after every page of its window has been read, and its missing events are rows.
 
+pub(crate) mod classify;
+pub(crate) mod ties;
+pub(crate) mod window;
+
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
@@ -11,24 +15,24 @@ use sqlx::PgConnection;
 use sqlx::types::Json;
 use tracing::field::display;
 
-use super::api::{Endpoint, Listing, Pause};
-use super::client::{ApiError, ErrorKind};
-use super::history::Hook;
-use super::sql::passes::{self, List, Pass, Summary};
-use super::sql::sources::Standing;
-use super::sql::{gaps, missing, sources};
-use super::state::PassState;
-use super::survey::Survey;
-use super::ties::Ties;
-use super::turn::{Trouble, Turn};
-use super::window::{Asked, Bound, Cursor, LAG, Window, before, first_look, lagging};
+use crate::api::client::{ApiError, ErrorKind};
+use crate::api::{Endpoint, Listing, Pause};
+use crate::compare::ties::Ties;
+use crate::compare::window::{Asked, Bound, Cursor, LAG, Window, before, first_look, lagging};
+use crate::sql::passes::{self, List, Pass, Summary};
+use crate::sql::sources::Standing;
+use crate::sql::{gaps, missing, sources};
+use crate::state::PassState;
+use crate::turn::{Trouble, Turn};
+use crate::webhooks::history::Hook;
+use crate::webhooks::snapshot::Survey;
 
 /// A list that may be turned off is believed for a time this short.
 const MOMENT: Duration = Duration::from_secs(60);
 
 /// What a page has shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shown {
+pub(crate) enum Shown {
     AllThere,
     SomeMissing,
     /// An operator has cancelled the comparison.
@@ -37,14 +41,14 @@ pub(super) enum Shown {
 
 /// The list that is being read.
 #[derive(Clone, Copy)]
-pub(super) struct Reading<'a> {
-    pub(super) pass: Pass,
-    pub(super) survey: &'a Survey,
-    pub(super) endpoint: &'a Endpoint,
+pub(crate) struct Reading<'a> {
+    pub(crate) pass: Pass,
+    pub(crate) survey: &'a Survey,
+    pub(crate) endpoint: &'a Endpoint,
 }
 
 impl<'a> Reading<'a> {
-    pub(super) fn listing(self, list: &'a List) -> Listing<'a> {
+    pub(crate) fn listing(self, list: &'a List) -> Listing<'a> {
         let Window { since, until, .. } = list.window;
         Listing {
             endpoint: self.endpoint,
@@ -69,7 +73,7 @@ impl Turn<'_> {
     ///
     /// After a failure, the next turn goes on at the same page. If that keeps failing, the comparison is given up, so that
     /// one bad page holds up neither the other lists nor the events that were found.
-    pub(super) async fn compare(&mut self) -> Result<bool, Trouble> {
+    pub(crate) async fn compare(&mut self) -> Result<bool, Trouble> {
         let Some(pass) = self.next_pass().await? else {
             return Ok(false);
         };

@@ -6,17 +6,17 @@ use hookgate_config::Source;
 use hookgate_store::hashes::receipt_key;
 use reqwest::Url;
 
-use super::api::Endpoint;
-use super::endpoint::{SourceUrl, name_in, origin, patterns};
-use super::history::{History, Hook, Owner, State};
-use super::sql::kin::Kin;
+use crate::api::Endpoint;
+use crate::sql::siblings::Kin;
+use crate::webhooks::endpoint::{SourceUrl, name_in, origin, patterns};
+use crate::webhooks::history::{History, Hook, Owner, State};
 
-pub(super) struct Owners<'a> {
-    pub(super) url: &'a SourceUrl,
+pub(crate) struct Owners<'a> {
+    pub(crate) url: &'a SourceUrl,
     /// `repair.endpoint`.
-    pub(super) named: Option<&'a str>,
+    pub(crate) named: Option<&'a str>,
     /// The gateway's other sources that the URLs name.
-    pub(super) sources: Vec<Kin>,
+    pub(crate) sources: Vec<Kin>,
 }
 
 /// The origin of a URL, and enough of a hash of its path to notice a change.
@@ -31,7 +31,7 @@ fn place(url: &str) -> (String, String) {
 
 impl Owners<'_> {
     /// The owner of a URL that the webhook `id` has or had.
-    pub(super) fn of(&self, url: &str, id: &str, history: &History) -> Owner {
+    pub(crate) fn of(&self, url: &str, id: &str, history: &History) -> Owner {
         let (origin, path) = place(url);
         let states = || {
             history
@@ -71,7 +71,7 @@ impl Owners<'_> {
     }
 
     /// The owner of a delivery's URL. A look has seen all webhooks, and so knows another deployment with the same path.
-    pub(super) fn of_delivery(&self, url: &str, id: &str, history: &History) -> Owner {
+    pub(crate) fn of_delivery(&self, url: &str, id: &str, history: &History) -> Owner {
         let (origin, path) = place(url);
         let mut states = history
             .hook(id)
@@ -86,7 +86,7 @@ impl Owners<'_> {
         }
     }
 
-    pub(super) fn states<'e>(
+    pub(crate) fn states<'e>(
         &self,
         all: &'e [Endpoint],
         history: &History,

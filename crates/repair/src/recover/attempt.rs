@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::api::{Asked, Endpoint, Listed, Trace, Webhook};
-use super::client::ErrorKind;
-use super::history::Span;
-use super::meant::{Case, Doubt, Meant};
-use super::sql::missing::{Due, Found};
-use super::survey::Survey;
-use super::turn::{Trouble, Turn};
-use super::ways::{Situation, Way};
-use super::window::end_of;
+use crate::api::client::ErrorKind;
+use crate::api::{Asked, Endpoint, Listed, Trace, Webhook};
+use crate::compare::window::end_of;
+use crate::recover::strategy::{Situation, Way};
+use crate::sql::missing::{Due, Found};
+use crate::turn::{Trouble, Turn};
+use crate::webhooks::attribution::{Case, Doubt, Meant};
+use crate::webhooks::history::Span;
+use crate::webhooks::snapshot::Survey;
 
 /// A longer wait for the rate of resends is not sat out.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ const FRESH: Duration = Duration::from_secs(1);
 const RECENT: Duration = Duration::from_secs(30);
 
 /// What came of trying one event.
-pub(super) enum Tried {
+pub(crate) enum Tried {
     /// With the reason why it can't be fetched, if that is known.
     Resent(Option<String>),
     /// It has yet to be recorded.
@@ -35,7 +35,7 @@ pub(super) enum Tried {
 
 impl Turn<'_> {
     /// A survey that is at most this old.
-    pub(super) async fn surveyed(&mut self, age: Duration) -> Result<Arc<Survey>, Trouble> {
+    pub(crate) async fn surveyed(&mut self, age: Duration) -> Result<Arc<Survey>, Trouble> {
         match self.survey.clone() {
             Some(survey) if survey.made_at.elapsed() < age => Ok(survey),
             _ => self.survey().await,
@@ -43,7 +43,7 @@ impl Turn<'_> {
     }
 
     /// The situation of an event that has been sent again so many times, if its endpoint can be reached.
-    pub(super) fn situation(&self, resends: i32) -> Result<Situation, Trouble> {
+    pub(crate) fn situation(&self, resends: i32) -> Result<Situation, Trouble> {
         let api = self.api()?;
         let are_resends_poor =
             resends > 0 || api.resend_wait() > LONGEST_PAUSE || self.recovery.has_resend_failed;
@@ -56,7 +56,7 @@ impl Turn<'_> {
     }
 
     /// `refusal` says why the event could not be recorded when it was fetched.
-    pub(super) async fn try_event(
+    pub(crate) async fn try_event(
         &mut self,
         due: &Due,
         refusal: Option<&str>,

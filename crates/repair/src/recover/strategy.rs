@@ -8,26 +8,26 @@ use std::time::Duration;
 use hookgate_base::Backoff;
 use hookgate_config::RepairMethod;
 
-use super::api::Abilities;
+use crate::api::Abilities;
 
 /// How long a resent webhook may take to arrive.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(crate) enum Way {
     Resend,
     Fetch,
 }
 
 /// What is known when an event's turn has come.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Situation {
-    pub(super) method: RepairMethod,
-    pub(super) abilities: Abilities,
+pub(crate) struct Situation {
+    pub(crate) method: RepairMethod,
+    pub(crate) abilities: Abilities,
     /// Whether the endpoint is enabled and has the source's URL.
-    pub(super) is_reachable: bool,
+    pub(crate) is_reachable: bool,
     /// Whether resends have not arrived, were refused, or have used up their rate.
-    pub(super) are_resends_poor: bool,
+    pub(crate) are_resends_poor: bool,
 }
 
 impl Situation {
@@ -35,12 +35,12 @@ impl Situation {
         self.abilities.resends.is_some() && self.method != RepairMethod::Fetch
     }
 
-    pub(super) fn fetches(&self) -> bool {
+    pub(crate) fn fetches(&self) -> bool {
         self.abilities.fetches && self.method != RepairMethod::Resend
     }
 
     /// The ways to try, in this order. A resend is the better one, because it has the provider's own bytes and signature.
-    pub(super) fn ways(&self) -> &'static [Way] {
+    pub(crate) fn ways(&self) -> &'static [Way] {
         match (self.resends() && self.is_reachable, self.fetches()) {
             (true, true) if self.are_resends_poor => &[Way::Fetch, Way::Resend],
             (true, true) => &[Way::Resend, Way::Fetch],
@@ -51,14 +51,14 @@ impl Situation {
     }
 
     /// What keeps a way closed that an operator can open. While there is one, the event is not given up.
-    pub(super) fn obstacle(&self) -> Option<&'static str> {
+    pub(crate) fn obstacle(&self) -> Option<&'static str> {
         (self.resends() && !self.is_reachable)
             .then_some("it can't be sent again while the endpoint is disabled or points elsewhere: mend the endpoint")
     }
 }
 
 /// The wait after this many earlier failures. It doubles, up to the time between two comparisons.
-pub(super) fn backoff(first: Duration, failures: i32, every: Duration) -> Duration {
+pub(crate) fn backoff(first: Duration, failures: i32, every: Duration) -> Duration {
     Backoff::doubling(first, every.max(first)).delay(failures.clamp(0, 20).unsigned_abs())
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::api::Endpoint;
-use crate::history::Look;
+use crate::webhooks::history::Look;
 use Outcome::{Failed, FailedSomewhere, NoFailure, Unknown};
 use Owner::{Here, Stranger};
 
