@@ -224,7 +224,7 @@ impl Listener<'_> {
                 Err(error) if error.is_connect() => {
                     if !is_told {
                         print_stderr(format!(
-                            "nothing listens at {to}; retrying until it accepts connections"
+                            "nothing is listening at {to}; retrying until it accepts connections"
                         ));
                     }
                     is_told = true;

@@ -77,7 +77,7 @@ impl Plan {
                 ""
             };
             return Err(Trouble::new(format!(
-                "the first request must succeed, but was answered {}{hint}",
+                "the first request must succeed, but got {}{hint}",
                 self.summary(&answer)
             )));
         }
@@ -85,7 +85,7 @@ impl Plan {
             && id(&answer, pointer).is_none()
         {
             return Err(Trouble::new(format!(
-                "the answer has no id at `expect.id`, {pointer}: the service answered {}",
+                "the response has no id at `expect.id`, {pointer}: the service answered {}",
                 self.summary(&answer)
             )));
         }
@@ -134,11 +134,11 @@ impl Plan {
             .send(self.open().await?, self.request(&first.intent, true)?)
             .await?;
         let changes = self.changes(&first.intent, before).await?;
-        expect_no_change("another body under the same key", &changes)?;
+        expect_no_change("a different body with the same key", &changes)?;
         let wanted = self.expect.other_body;
-        self.expect_status(wanted, "another body under the same key", &answer)?;
+        self.expect_status(wanted, "a different body with the same key", &answer)?;
         Ok(format!(
-            "another body under the same key was answered {wanted} and changed nothing: {}",
+            "a different body with the same key got {wanted} and changed nothing: {}",
             list(&changes)
         ))
     }
@@ -161,14 +161,14 @@ impl Plan {
                 }
             }
             let changes = self.changes(&intent, before).await?;
-            expect_one_record("two identical requests at once", &changes)?;
+            expect_one_record("two concurrent identical requests", &changes)?;
             for answer in &answers {
-                self.expect_success("one of two identical requests at once", answer)?;
+                self.expect_success("one of two concurrent identical requests", answer)?;
             }
             self.same_id(&answers[0], &answers[1])?;
         }
         Ok(format!(
-            "two identical requests at once made one record, {RACES} times out of {RACES}"
+            "two concurrent identical requests made one record, {RACES} times out of {RACES}"
         ))
     }
 
@@ -182,16 +182,10 @@ impl Plan {
             // Wait before counting records, because the service may still be processing the disconnected request.
             sleep(usual * 2).await;
             let changes = self.changes(&intent, before).await?;
-            expect_one_record(
-                "a request that was sent again after its answer was lost",
-                &changes,
-            )?;
-            self.expect_success(
-                "a request that was sent again after its answer was lost",
-                &answer,
-            )?;
+            expect_one_record("a retry after a lost response", &changes)?;
+            self.expect_success("a retry after a lost response", &answer)?;
         }
-        Ok("a request that was sent again after its answer was lost made one record".to_owned())
+        Ok("a retry after a lost response made one record".to_owned())
     }
 
     fn expect_status(&self, wanted: u16, who: &str, answer: &Answer) -> Result<(), Trouble> {
@@ -199,7 +193,7 @@ impl Plan {
             return Ok(());
         }
         Err(Trouble::new(format!(
-            "{who} must be answered {wanted}, but was answered {}",
+            "{who} must get {wanted}, but got {}",
             self.summary(answer)
         )))
     }
@@ -210,7 +204,7 @@ impl Plan {
             return Ok(());
         }
         Err(Trouble::new(format!(
-            "{who} must succeed, but was answered {}",
+            "{who} must succeed, but got {}",
             self.summary(answer)
         )))
     }

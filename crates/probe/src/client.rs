@@ -97,7 +97,7 @@ impl Client {
         let (outcome, detail) = match held {
             Ok(_) if !status.success() => (
                 Outcome::Failed,
-                format!("the client tried again under the same key, but ended with {status}"),
+                format!("the client retried with the same key, but exited with {status}"),
             ),
             Ok(detail) => (Outcome::Passed, detail),
             Err(detail) => (Outcome::Failed, detail),
@@ -134,7 +134,7 @@ fn check_retries(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
         return Err(Trouble::new(match calls.first() {
             None => "the client sent no request to {url}: correct its command".to_owned(),
             Some(call) => format!(
-                "no answer was lost, so nothing was checked: the first request, {} {}, was answered {}",
+                "no response was dropped, so nothing was checked: the first request, {} {}, was answered {}",
                 call.method, call.path, call.status
             ),
         }));
@@ -146,7 +146,7 @@ fn check_retries(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
             .filter(|other| same_route(call, other));
         let Some(next) = later.clone().next() else {
             return Ok(Err(format!(
-                "the client did not send {} {} again after its answer was lost",
+                "the client did not send {} {} again after its response was lost",
                 call.method, call.path
             )));
         };
@@ -157,7 +157,7 @@ fn check_retries(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
                 .count();
             let key = |call: &Call| call.key.clone().unwrap_or_else(|| "no key".to_owned());
             return Ok(Err(format!(
-                "the client made a new key for its next try: {} {} came under {}, then under {}, and had {made} effects",
+                "the client generated a new key for its retry: {} {} came under {}, then under {}, and had {made} effects",
                 call.method,
                 call.path,
                 key(call),
@@ -166,7 +166,7 @@ fn check_retries(calls: &[Call]) -> Result<Result<String, String>, Trouble> {
         }
     }
     Ok(Ok(match lost.len() {
-        1 => "the client lost an answer and tried again under the same key".to_owned(),
-        number => format!("the client lost {number} answers and tried again under the same keys"),
+        1 => "the client lost a response and retried with the same key".to_owned(),
+        number => format!("the client lost {number} responses and retried with the same keys"),
     }))
 }

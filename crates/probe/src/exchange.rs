@@ -202,9 +202,9 @@ impl Plan {
         let answer = self.send(self.open().await?, request).await?;
         let reading = match answer.status {
             StatusCode::NOT_FOUND => Reading::Missing,
-            status if status.is_success() => state
-                .find(&answer.body)
-                .map_err(|trouble| Trouble::new(format!("the answer to GET {place} {trouble}")))?,
+            status if status.is_success() => state.find(&answer.body).map_err(|trouble| {
+                Trouble::new(format!("the response to GET {place} {trouble}"))
+            })?,
             _ => {
                 let told = self.summary(&answer);
                 return Err(Trouble::new(format!(

@@ -463,7 +463,7 @@ fn choose(
     if ![source.provider.name, name.as_str(), declared_name(name)].contains(&args.provider.as_str())
     {
         return Err(Failure::usage(format!(
-            "source {name} has the provider {}, not {}: a sample with another provider's signature would be refused",
+            "source {name} has the provider {}, not {}: a sample with another provider's signature would be rejected",
             source.provider.name, args.provider
         )));
     }

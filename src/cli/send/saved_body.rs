@@ -11,7 +11,7 @@ pub(super) fn prepare(
 ) -> Option<&'static str> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = body.as_slice() {
         return Some(
-            "the file is UTF-16, as PowerShell's `>` writes it, and is sent so: save it as UTF-8",
+            "the file is UTF-16, as PowerShell's `>` writes it, and is sent unchanged: save it as UTF-8",
         );
     }
     let (headers, _) = unsigned(&Wish {

@@ -18,7 +18,7 @@ options! {
         /// `{json:/order/id}`, `{form:NAME}`, `{query:NAME}` or `{header:NAME}`. Only for HTTP.
         #[option(default = "POST", only = ["http"])]
         pub method: Method,
-        /// A URL that hookgate queries before each retry, to find out whether an earlier attempt took effect. It must
+        /// A URL that hookgate queries after an attempt with an unknown outcome, to see if it took effect. It must
         /// contain `{key}` or a field of the request, and have the same scheme, host and port as `to`. If it returns
         /// the object, the job is done. If it returns 404, the request is sent again. Only for HTTP.
         #[option(example = "https://billing.internal/charges/{key}", only = ["http"])]

@@ -179,7 +179,7 @@ fn advice(
         )
     } else if is_io(io::ErrorKind::ConnectionRefused) {
         format!(
-            "nothing listens at {host}: is the destination running, and is the port in `{url}` right?"
+            "nothing is listening at {host}: is the destination running, and is the port in `{url}` right?"
         )
     } else {
         format!("{host} could not be reached")

@@ -96,8 +96,7 @@ impl Handler {
         if first != clean {
             let (first, clean) = (first.join("; "), clean.join("; "));
             return Err(Trouble::new(format!(
-                "two clean runs differ: first {first}, then {clean}. Unless the handler takes two events for one, put {{key}} \
-                 and {{random}} into the event, and read no times or serial numbers"
+                "two clean runs differ: first {first}, then {clean}. The handler may be treating different events as duplicates. Otherwise, put {{key}} and {{random}} into the event, and keep timestamps and serial numbers out of [[state]]"
             )));
         }
         if calls == 0 && stage.mock.is_some() {
@@ -118,7 +117,7 @@ impl Handler {
         let caveat = if is_direct {
             ""
         } else {
-            " (the gateway absorbs repeats, but makes its own: also probe without it)"
+            " (the gateway drops duplicates, but its retries can still repeat an event: also probe the handler directly)"
         };
         Ok(Report {
             subject: format!(
@@ -215,7 +214,9 @@ impl Stage<'_> {
         if check == Check::Repeat && matches!(self.handler.signer, Signer::Forward(_)) {
             self.check_rollbacks(&right[0]).await?;
         }
-        Ok(format!("{fault} ended as a clean run does{or_waits}"))
+        Ok(format!(
+            "{fault} had the same result as a clean run{or_waits}"
+        ))
     }
 
     /// Rolls back each transaction in turn, and retries. A write that bypasses the transaction then happens twice.
@@ -407,7 +408,7 @@ impl Stage<'_> {
                     || matches!(answer.status.as_u16(), 401 | 404);
                 if is_final || Instant::now() > until {
                     return Err(Trouble::new(format!(
-                        "an event was not accepted, but answered {}",
+                        "an event was rejected with {}",
                         sender.summary(&answer)
                     )));
                 }

@@ -33,8 +33,9 @@ async fn a_key_made_anew_at_each_try_is_caught() {
     let (outcome, detail) = found(&report, "lost_answer");
     assert_eq!(outcome, Outcome::Failed);
     assert!(
-        detail
-            .starts_with("the client made a new key for its next try: POST /payments came under "),
+        detail.starts_with(
+            "the client generated a new key for its retry: POST /payments came under "
+        ),
         "{detail}"
     );
     assert!(detail.ends_with(" and had 3 effects"), "{detail}");
@@ -47,7 +48,7 @@ async fn a_client_with_one_key_for_all_tries_passes() {
         found(&report, "lost_answer"),
         (
             Outcome::Passed,
-            "the client lost an answer and tried again under the same key"
+            "the client lost a response and retried with the same key"
         )
     );
 }
@@ -61,7 +62,7 @@ async fn a_client_that_shows_nothing_is_no_success() {
         .expect_err("nothing was checked")
         .to_string();
     assert!(
-        trouble.contains("no answer was lost") && trouble.contains("POST /other/payments"),
+        trouble.contains("no response was dropped") && trouble.contains("POST /other/payments"),
         "{trouble}"
     );
 

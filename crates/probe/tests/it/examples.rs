@@ -24,7 +24,7 @@ async fn a_race_between_check_and_act_is_caught() {
     let (outcome, detail) = found(&report, "race");
     assert_eq!(outcome, Outcome::Failed, "{report:?}");
     assert!(
-        detail.starts_with("two identical requests at once made 2 records: /orders went from "),
+        detail.starts_with("two concurrent identical requests made 2 records: /orders went from "),
         "{detail}"
     );
     // The bug needs concurrent requests, so the checks that send one request at a time pass.

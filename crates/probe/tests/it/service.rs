@@ -56,15 +56,15 @@ async fn a_service_that_ignores_keys_fails_every_check() {
         ),
         (
             "other_body",
-            "another body under the same key made a second record: /orders went from 2 to 3",
+            "a different body with the same key made a second record: /orders went from 2 to 3",
         ),
         (
             "race",
-            "two identical requests at once made 2 records: /orders went from 3 to 5",
+            "two concurrent identical requests made 2 records: /orders went from 3 to 5",
         ),
         (
             "lost_answer",
-            "a request that was sent again after its answer was lost made 2 records: /orders went from 5 to 7",
+            "a retry after a lost response made 2 records: /orders went from 5 to 7",
         ),
     ] {
         assert_eq!(found(&report, check).1, detail);
@@ -113,12 +113,12 @@ async fn the_answers_count_too() {
         found(&report, "repeat"),
         (
             Outcome::Failed,
-            r#"the second identical request must succeed, but was answered 500: {"id":1}"#
+            r#"the second identical request must succeed, but got 500: {"id":1}"#
         )
     );
     assert_eq!(
         found(&report, "other_body").1,
-        r#"another body under the same key must be answered 422, but was answered 500: {"id":1}"#
+        r#"a different body with the same key must get 422, but got 500: {"id":1}"#
     );
     // A service that rejects repeats with 409 passes if the scenario declares that status under `[expect]`.
     let url = orders(|request| if request == 0 { (201, 1) } else { (409, 0) }).await;
@@ -283,7 +283,7 @@ async fn secrets_reach_the_service_and_no_report() {
     let trouble = scenario.run().await.expect_err("refused").to_string();
     assert_eq!(
         trouble,
-        "the first request must succeed, but was answered 401: Bearer ${TOKEN} is not allowed"
+        "the first request must succeed, but got 401: Bearer ${TOKEN} is not allowed"
     );
 }
 

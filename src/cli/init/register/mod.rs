@@ -120,7 +120,7 @@ impl Task<'_> {
             Err(failure) => {
                 let is_at_stake = slot.is_some() && remote.may_have_secret(&wanted, &own).await;
                 return Err(failure.advise(match !is_at_stake && rewrites.undo() {
-                    true => "the files are as they were",
+                    true => "no files were changed",
                     false => {
                         self.keep_from_git(slot.as_ref()).iter().for_each(|note| print_stderr(format!("note: {note}")));
                         "the provider may have made the change, so the files are kept: run this again"

@@ -51,7 +51,7 @@ impl<'a> Remote<'a> {
         let url = SourceUrl::of(source, &settings.server);
         let Some(whole) = url.whole().and_then(|whole| Url::parse(&whole).ok()) else {
             return Err(Failure::usage(format!(
-                "it is not known at which URL {title} reaches the gateway"
+                "{title} needs the gateway's public URL, which is not configured"
             ))
             .advise(format!(
                 "add --public-url URL, or set `server.public_url`. {tunnels}"
@@ -128,7 +128,7 @@ impl<'a> Remote<'a> {
                 .advise(format!("to move it here, set `repair.endpoint = {id}`")));
             }
             if format!("{}/", url.path()).contains(&format!("/in/{}/", source.name)) {
-                notes.push(format!("the endpoint {id} has this source's path at {origin}: delete it if that is gone"));
+                notes.push(format!("the endpoint {id} has this source's path at {origin}: delete it if that host is no longer in use"));
             }
         }
         Ok(own)
@@ -144,7 +144,10 @@ impl<'a> Remote<'a> {
     ) -> Result<Wanted, Failure> {
         let events = match own {
             [] if events.is_empty() => {
-                notes.push("no handler names its events yet, so the endpoint takes all".to_owned());
+                notes.push(
+                    "no handler names its events yet, so the endpoint subscribes to all events"
+                        .to_owned(),
+                );
                 vec!["*".to_owned()]
             }
             [] | [_] => events.to_vec(),

@@ -117,7 +117,7 @@ impl Report<'_> {
     fn notes_on_files(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if self.slot.is_none() && !self.is_new && !self.task.flags.replace_secret {
-            let advice = "if its webhooks are refused, run this with --replace-secret";
+            let advice = "if its webhooks are rejected, run this with --replace-secret";
             notes.push(format!(
                 "the endpoint's secret can't be read back: {advice}"
             ));

@@ -48,10 +48,10 @@ impl Slot {
     ) -> Result<Self, Failure> {
         let setting = format!("source.{}.secrets", loaded.source.name);
         if loaded.secrets.len() >= MAX_SECRETS {
-            return Err(
-                Failure::no(format!("`{setting}` has no room for another secret"))
-                    .advise("remove the oldest"),
-            );
+            return Err(Failure::no(format!(
+                "`{setting}` already has the maximum number of secrets"
+            ))
+            .advise("remove the oldest"));
         }
         let usual = variable_for(loaded.source.name.as_str());
         let is_free = |name: &String| {

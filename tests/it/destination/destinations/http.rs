@@ -32,7 +32,7 @@ async fn take(State(taken): State<Taken>, headers: HeaderMap, body: Bytes) -> St
 }
 
 impl Server for Endpoint {
-    const UNREACHABLE: &str = "nothing listens at 127.0.0.1:";
+    const UNREACHABLE: &str = "nothing is listening at 127.0.0.1:";
     const DEDUPLICATES: bool = false;
     const HAS_CASE: bool = false;
     const KEY_TTL: Duration = Duration::from_secs(24 * 3600);

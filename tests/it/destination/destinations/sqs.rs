@@ -159,7 +159,7 @@ fn decoded(message: &Value) -> Received {
 }
 
 impl Server for Queue {
-    const UNREACHABLE: &str = "nothing listens at 127.0.0.1:";
+    const UNREACHABLE: &str = "nothing is listening at 127.0.0.1:";
     const DEDUPLICATES: bool = true;
     const KEY_TTL: Duration = Duration::from_secs(300);
     // The body alone would fit.

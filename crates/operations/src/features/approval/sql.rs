@@ -32,13 +32,13 @@ const RESTORED: &str = "the database has been restored, restarted or upgraded, o
                         it may have forgotten that this job was approved and has run: check at the destination first";
 
 const RESTARTED: &str = "Postgres has restarted or hookgate was upgraded since this was held. If a snapshot or a backup was \
-                         restored then, it may have been carried out already: if so, confirm it";
+                         restored then, the request may already have been sent. Check the destination, and confirm the request if it took effect";
 /// SQL for the caution of a hold that was opened within a day after a restore.
 const AFTER_RESTORE: &str = "\
      (select 'The database was restored shortly before this was held, and may have forgotten that it was carried out'
         from hookgate.files_seen where held_at between restored_at and restored_at + interval '1 day')";
 const BESIDE: &str = "The same request was approved with other credentials. At most one of the two is sent, and a rejection ends \
-                      both. A caller with a new token for each try must keep one until it is approved";
+                      both. A caller that gets a new token for each retry must reuse one token until the request is approved";
 
 /// Lists the holds of jobs, newest first.
 pub(super) async fn list(

@@ -34,8 +34,8 @@ impl GitHub {
         };
         let mut hooks = self.endpoints().await?.into_iter();
         let endpoint = hooks.find(|hook| existing.is_none_or(|existing| existing.id == hook.id));
-        let endpoint = endpoint
-            .ok_or_else(|| ApiError::unreadable("GitHub does not list the hook any more"))?;
+        let endpoint =
+            endpoint.ok_or_else(|| ApiError::unreadable("GitHub no longer lists the webhook"))?;
         Ok(Registered {
             endpoint,
             secret: None,
@@ -110,9 +110,9 @@ impl GitHub {
             events.insert("*".to_owned());
         } else if events.is_empty() {
             return Err(ApiError::refused(
-                "this hook can't get any of the events that handlers take",
+                "this webhook can't receive any of the events that your handlers subscribe to",
             )
-            .advise("they need the hook of an App or an organization"));
+            .advise("those events need the webhook of a GitHub App or an organization"));
         }
         let mut config = json!({ "url": wanted.url, "content_type": "json", "insecure_ssl": "0" });
         if let Some(secret) = &wanted.secret {

@@ -13,7 +13,7 @@ const NEWEST: usize = 10;
 /// between two such periods.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct WebhookState {
-    /// The provider's id for the event.
+    /// The provider's id for the webhook endpoint.
     pub endpoint: String,
     pub since: Stamp,
     pub until: Stamp,
