@@ -55,7 +55,7 @@ pub(super) fn start(
         pools.operator.clone(),
     ));
     running.background(deliver::scout(Arc::clone(&worker)));
-    running.background(deliver::dead_calls::follow(
+    running.background(deliver::recovery::dead_calls::follow(
         Arc::clone(&worker),
         pools.operator.clone(),
     ));

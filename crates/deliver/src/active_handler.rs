@@ -14,15 +14,15 @@ use hookgate_store::registry::RoutingTable;
 use hookgate_store::sql::unserved::TOLERATED;
 use hookgate_store::sql::workers::Introduction;
 
-use super::Worker;
-use super::attempt::OpenBatches;
-use super::claim_request::Schedule;
-use super::failing_types::FailingTypes;
-use super::payload::AT_FULL_SIZE;
-use super::slots::Slots;
-use super::stall::Stages;
+use crate::Worker;
+use crate::attempt::OpenBatches;
+use crate::attempt::payload::AT_FULL_SIZE;
 use crate::handler::{Delivery, Handler, HandlerKind};
 use crate::internal::*;
+use crate::limits::failing_types::FailingTypes;
+use crate::limits::slots::Slots;
+use crate::recovery::stall::Stages;
+use crate::schedule::claim_request::Schedule;
 
 /// How many jobs of a handler are prepared for batches at once. It bounds the scripts and queries that this may take.
 const PREPARING: usize = 16;
@@ -30,31 +30,31 @@ const PREPARING: usize = 16;
 /// A handler that this worker runs.
 #[derive(Debug)]
 pub struct ActiveHandler {
-    pub(super) handler: Handler,
+    pub(crate) handler: Handler,
     pub slots: Slots,
     /// If the handler takes batches, those get its slots. A job then needs one of these until it joins a batch.
-    pub(super) preparing: Option<Slots>,
-    pub(super) batches: OpenBatches,
-    pub(super) stages: Stages,
-    pub(super) schedule: Mutex<Schedule>,
-    pub(super) failing_types: Mutex<FailingTypes>,
+    pub(crate) preparing: Option<Slots>,
+    pub(crate) batches: OpenBatches,
+    pub(crate) stages: Stages,
+    pub(crate) schedule: Mutex<Schedule>,
+    pub(crate) failing_types: Mutex<FailingTypes>,
     /// The registry's generation, if the last search left no due job of this handler behind, and it has not been full since. Only
     /// then are new jobs handed over. Slots are counted under this lock, so that none is freed unnoticed.
-    pub(super) caught_up: Mutex<Option<i64>>,
+    pub(crate) caught_up: Mutex<Option<i64>>,
     /// Several requests from pull workers may be waiting for jobs. Only the request that holds this lock keeps
     /// searching the database.
-    pub(super) pull_turn: tokio::sync::Mutex<()>,
+    pub(crate) pull_turn: tokio::sync::Mutex<()>,
     /// When a pull worker last asked for this handler's jobs.
-    pub(super) pulled_at: Mutex<Option<Instant>>,
+    pub(crate) pulled_at: Mutex<Option<Instant>>,
     /// Set when a reload removes or replaces this handler. Its claimed jobs are then requeued instead of started.
-    pub(super) is_replaced: AtomicBool,
+    pub(crate) is_replaced: AtomicBool,
     /// The `hold_when` that was in force at the last search, if this process's file says something else.
     hold_in_force: Mutex<Option<Arc<HoldWhen>>>,
 }
 
 impl ActiveHandler {
     /// Creates a handler's state. If a reload changed the handler's settings, `before` is its previous state.
-    pub(super) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
+    pub(crate) fn new(handler: Handler, shares: [u32; 3], before: Option<&Self>) -> Self {
         let events = handler
             .batching
             .as_ref()
@@ -81,25 +81,25 @@ impl ActiveHandler {
     }
 
     /// Notes the `hold_when` that is in force. Every search does this before it claims.
-    pub(super) fn note_in_force(&self, table: &RoutingTable) {
+    pub(crate) fn note_in_force(&self, table: &RoutingTable) {
         let in_force = table.hold_when(&self.handler.name);
         *locked(&self.hold_in_force) =
             in_force.filter(|when| self.handler.hold_when.as_ref() != Some(&**when));
     }
 
     /// Applies the `hold_when` that is in force, so that a process with an outdated file runs nothing unapproved.
-    pub(super) fn under_hold_in_force(&self, delivery: Delivery) -> Delivery {
+    pub(crate) fn under_hold_in_force(&self, delivery: Delivery) -> Delivery {
         let when = locked(&self.hold_in_force).clone();
         delivery.held_under(when.as_deref())
     }
 
     /// Whether workers outside of the gateway run the handler's jobs.
-    pub(super) fn is_pulled(&self) -> bool {
+    pub(crate) fn is_pulled(&self) -> bool {
         self.handler.kind == HandlerKind::Pull
     }
 
     /// Whether the handler has a worker: either this process, or a pull worker that requested jobs recently.
-    pub(super) fn has_worker(&self) -> bool {
+    pub(crate) fn has_worker(&self) -> bool {
         !self.is_pulled() || locked(&self.pulled_at).is_some_and(|at| at.elapsed() < TOLERATED)
     }
 
@@ -120,7 +120,7 @@ impl ActiveHandler {
 
     /// Like [`Self::free_slots`], and keeps the slots for a search. Only jobs that are short enough to be prefetched are still
     /// handed over meanwhile: a busy worker is always searching until that has begun.
-    pub(super) fn slots_for_search(&self, handlers: usize) -> usize {
+    pub(crate) fn slots_for_search(&self, handlers: usize) -> usize {
         let mut caught_up = locked(&self.caught_up);
         let free = self.free_slots(handlers);
         if free == 0 || self.ahead(handlers) == 0 {
@@ -131,7 +131,7 @@ impl ActiveHandler {
 
     /// How many claims to prefetch. A handler with a rate limit prefetches nothing: its jobs use up the rate when they
     /// are claimed, so they must start at once.
-    pub(super) fn ahead(&self, handlers: usize) -> usize {
+    pub(crate) fn ahead(&self, handlers: usize) -> usize {
         if self.handler.limit().is_some() || self.handler.per_tenant.rate.is_some() {
             0
         } else {
@@ -150,14 +150,14 @@ pub struct HandlerList {
 }
 
 impl HandlerList {
-    pub(super) fn named(&self, name: &str) -> Option<&Arc<ActiveHandler>> {
+    pub(crate) fn named(&self, name: &str) -> Option<&Arc<ActiveHandler>> {
         self.by_name.get(name)
     }
 }
 
 impl Worker {
     /// Builds the row that registers this worker in the database.
-    pub(super) fn introduction(&self) -> Introduction {
+    pub(crate) fn introduction(&self) -> Introduction {
         let list = self.handlers.load();
         self.introduction_of(self.handler_names(), list.release, list.config_hash.clone())
     }

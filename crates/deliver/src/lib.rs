@@ -6,6 +6,10 @@
 //! A worker sends heartbeats at the interval `heartbeat`. If none arrives for the duration `lease`, any process may
 //! revoke the worker's claims. A worker whose heartbeats fail stops starting jobs before its lease expires. So a worker
 //! that is cut off from the database does not start a job that another worker has taken over.
+//!
+//! The main path is `main_loop.rs` → `schedule/` → `claim/` → `attempt/`. `limits/` restricts how many jobs may start,
+//! `recovery/` deals with crashed workers, and `handler/` is the API for Rust handlers. `pull_workers.rs` and
+//! `remote.rs` serve handlers that run in other processes.
 
 #![allow(
     async_fn_in_trait,
@@ -21,41 +25,16 @@
 extern crate hookgate_base;
 
 mod active_handler;
-mod allowance;
 pub mod attempt;
-mod bucket;
 pub mod claim;
-mod claim_request;
-pub mod claiming;
-mod cut_off;
-pub mod dead_calls;
-mod event;
-pub mod failing_types;
-mod hand_over;
 pub mod handler;
-mod heartbeat;
 pub mod internal;
-mod low_water;
+pub mod limits;
 mod main_loop;
-mod own_claims;
-mod payload;
-mod permit;
-mod probe_choice;
 mod pull_workers;
+pub mod recovery;
 pub mod remote;
-pub mod rescue;
-mod rotation;
-mod savepoints;
-mod scout;
-mod share;
-mod slots;
-pub mod stall;
-mod streaks;
-mod survey;
-mod suspects;
-mod ties;
-pub mod unclaim;
-mod update_queues;
+mod schedule;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -77,18 +56,22 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use crate::handler::{Handler, SharedState};
-use update_queues::UpdateQueues;
+use attempt::update_queues::UpdateQueues;
+use attempt::{payload, streaks};
+use claim::own_claims;
+use recovery::{heartbeat, suspects};
+use schedule::discovery;
 
 pub use attempt::AttemptResult;
-pub use event::delivery;
-pub use event::placed_delivery;
+pub use attempt::event::delivery;
+pub use attempt::event::placed_delivery;
+pub use attempt::streaks::store_streaks;
 pub use handler::approval::meets as meets_hold;
-pub use heartbeat::{beat, introduce};
 pub use pull_workers::Pulls;
 pub use pull_workers::{PullError, Ticket};
-pub use scout::scout;
-pub use stall::watch;
-pub use streaks::store_streaks;
+pub use recovery::heartbeat::{beat, introduce};
+pub use recovery::stall::watch;
+pub use schedule::head_scan::scout;
 
 /// A worker's settings.
 #[derive(Debug, Clone)]
@@ -163,7 +146,7 @@ pub struct Worker {
     answers: Arc<Answers>,
     data_keys: Arc<DataKeys>,
     pub handlers: ArcSwap<active_handler::HandlerList>,
-    pub survey: survey::Survey,
+    pub survey: discovery::Survey,
     streaks: streaks::Streaks,
     /// Wakes the scout when a search has skipped the front of a queue.
     front_skipped: Notify,
@@ -229,7 +212,7 @@ impl Worker {
             answers,
             data_keys,
             handlers: ArcSwap::default(),
-            survey: survey::Survey::default(),
+            survey: discovery::Survey::default(),
             streaks: streaks::Streaks::default(),
             front_skipped: Notify::new(),
             own_claims: Arc::default(),

@@ -12,10 +12,11 @@ use hookgate_store::sql::jobs::Job;
 use hookgate_telemetry as telemetry;
 use tokio::task::JoinHandle;
 
-use super::claim::Claim;
-use super::claim_request::ClaimRequest;
-use super::unclaim::{sweep, unclaim_stopped, unclaim_stretch};
-use super::{Worker, attempt, claiming, sooner};
+use crate::claim::Claim;
+use crate::claim::claim_jobs;
+use crate::claim::unclaim::{sweep, unclaim_stopped, unclaim_stretch};
+use crate::schedule::claim_request::ClaimRequest;
+use crate::{Worker, attempt, sooner};
 
 /// The minimum sleep between two searches for work, even if a job is due sooner.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(5);
@@ -208,7 +209,7 @@ impl Worker {
         let first = round % requests.len();
         requests.rotate_left(first);
         let (claims, again_in) =
-            with_timeout(self.timeout(), claiming::claim(self, &mut requests, None)).await?;
+            with_timeout(self.timeout(), claim_jobs(self, &mut requests, None)).await?;
         known.is_confirmed = requests.iter().all(|request| request.is_confirmed);
         if requests
             .iter()

@@ -23,14 +23,16 @@ use hookgate_store::sql::workers::{self, Lease};
 use hookgate_store::sql::{JobKey, Token, deliveries, holds};
 use sqlx::PgConnection;
 
-use super::active_handler::ActiveHandler;
-use super::attempt::{Attempt, AttemptResult};
-use super::claim::Claim;
-use super::claim_request::ClaimRequest;
-use super::permit::ELSEWHERE;
-use super::unclaim::{UnclaimReason, unclaim};
-use super::{Worker, claiming, event, payload, remote, sooner};
+use crate::active_handler::ActiveHandler;
+use crate::attempt::{Attempt, AttemptResult};
+use crate::attempt::{event, payload};
+use crate::claim::Claim;
+use crate::claim::claim_jobs;
+use crate::claim::unclaim::{UnclaimReason, unclaim};
 use crate::handler::{Draft, HandlerError, Pulled, pull};
+use crate::limits::permit::ELSEWHERE;
+use crate::schedule::claim_request::ClaimRequest;
+use crate::{Worker, remote, sooner};
 
 /// The limit on a claim's total payload size. Jobs beyond it are requeued, but the first job is always included.
 const MOST_BYTES: usize = 8 << 20;
@@ -203,7 +205,7 @@ impl Worker {
                 ));
             }
         };
-        let (claims, again_in) = claiming::claim(self, &mut [request], Some(lease)).await?;
+        let (claims, again_in) = claim_jobs(self, &mut [request], Some(lease)).await?;
         Ok(if claims.is_empty() {
             sooner(step_in, again_in)
         } else {

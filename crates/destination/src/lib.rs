@@ -40,6 +40,7 @@ mod batch;
 #[cfg(feature = "command")]
 mod command;
 pub mod compose;
+mod failover;
 pub mod forward;
 mod headers;
 mod http;
@@ -47,7 +48,6 @@ mod indexes;
 mod interaction;
 #[cfg(feature = "kafka")]
 mod kafka;
-mod kept;
 mod kinds;
 mod message;
 mod nats;
@@ -57,7 +57,7 @@ mod rabbitmq;
 #[cfg(feature = "redis")]
 mod redis;
 mod retry_safety;
-mod rotation;
+mod shared_connection;
 mod sign;
 #[cfg(feature = "sqs")]
 mod sqs;
@@ -75,9 +75,9 @@ use hookgate_base::handler_protocol::UnhandledJobs;
 use hookgate_config::{ForwardSettings, Rules};
 pub(crate) use hookgate_net::Dialer;
 use hookgate_net::{BoxError, Failure};
-use kept::Kept;
 use kinds::KINDS;
 use message::{Message, Route};
+use shared_connection::Kept;
 use tokio::time::Instant;
 
 /// A kind of destination, such as HTTP.

@@ -1,5 +1,5 @@
 //! Lets the statement that records a job also claim it, for the worker of the same process. Receiving and the engine
-//! don't know each other, so they meet here. `deliver/hand_over.rs` has the promise.
+//! don't know each other, so they meet here. `deliver/claim/eager.rs` has the promise.
 
 use std::sync::Arc;
 use std::time::Duration;

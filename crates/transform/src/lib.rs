@@ -22,9 +22,9 @@ mod body;
 mod engine;
 #[cfg(all(feature = "transform", any(test, fuzzing)))]
 pub mod fuzzed;
+pub mod input;
 #[cfg(not(feature = "transform"))]
 mod no_engine;
-pub mod of_delivery;
 pub mod recorded;
 #[cfg(test)]
 #[cfg(feature = "transform")]

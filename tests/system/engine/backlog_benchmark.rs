@@ -14,7 +14,7 @@ use hookgate_config::Order;
 use hookgate_config::{self as config, Mode};
 use hookgate_deliver::handler::{Context, Handler, HandlerError, Raw, on};
 use hookgate_deliver::internal::*;
-use hookgate_deliver::{Settings, Shared, Worker, claiming, introduce};
+use hookgate_deliver::{Settings, Shared, Worker, claim::claim_jobs, introduce};
 use hookgate_embedded::Embedded;
 use hookgate_store::breaker;
 use hookgate_store::database::Pools;
@@ -202,10 +202,9 @@ async fn claims(pool: &PgPool, times: usize) -> Vec<Duration> {
     let mut took = Vec::new();
     for _ in 0..times {
         let began = Instant::now();
-        let (claims, _) =
-            claiming::claim(&worker, &mut worker.claim_requests(table, began).0, None)
-                .await
-                .expect("a claim");
+        let (claims, _) = claim_jobs(&worker, &mut worker.claim_requests(table, began).0, None)
+            .await
+            .expect("a claim");
         took.push(began.elapsed());
         assert_eq!(claims.len(), PLACES);
     }

@@ -9,11 +9,11 @@ use hookgate_store::sql::jobs::Job;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::Worker;
+use crate::attempt::payload::{self, Payload};
 use crate::claim::Claim;
-use crate::payload::{self, Payload};
-use crate::slots::Slot;
-use crate::stall::Stage;
-use crate::unclaim::{UnclaimReason, unclaim};
+use crate::claim::unclaim::{UnclaimReason, unclaim};
+use crate::limits::slots::Slot;
+use crate::recovery::stall::Stage;
 
 /// How long a claimed job waits for a concurrency slot before being requeued, so that another process can run the job.
 pub(super) const SLOT_WAIT: Duration = Duration::from_secs(1);

@@ -11,8 +11,8 @@ use hookgate_store::outage;
 use hookgate_store::sql::{cancel, workers};
 
 use super::{Attempt, AttemptResult};
+use crate::claim::unclaim::unclaim_stopped;
 use crate::handler::Interruption;
-use crate::unclaim::unclaim_stopped;
 
 /// How often a running program's claim is looked up.
 const LOOK: Duration = Duration::from_secs(1);

@@ -6,14 +6,19 @@
 //! Rarely needed futures are boxed to keep each claim's future small, because spawning a task copies that future.
 
 mod admit;
-mod at_once;
 mod batch;
+pub(crate) mod event;
+mod fast_commit;
 mod interrupt;
 mod observe;
+pub(crate) mod payload;
 mod run;
+pub(crate) mod savepoints;
 mod span;
 mod split;
 mod store_result;
+pub(crate) mod streaks;
+pub(crate) mod update_queues;
 
 use std::time::{Duration, Instant};
 

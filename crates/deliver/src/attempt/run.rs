@@ -25,17 +25,18 @@ use super::Attempt;
 use super::admit::Admitted;
 use super::span::AttemptSpan;
 use super::store_result::NotStored;
-use crate::failing_types::TypeKey;
+use crate::Worker;
+use crate::attempt::event;
+use crate::attempt::payload::Payload;
 use crate::handler::{
     Call, Context, ContextParts, Delivery, Handler, HandlerError, HandlerKind, Interruption,
     Journal,
 };
 use crate::internal::*;
-use crate::payload::Payload;
+use crate::limits::failing_types::TypeKey;
+use crate::limits::slots::Slot;
+use crate::recovery::stall::{InStage, Stage};
 use crate::remote;
-use crate::slots::Slot;
-use crate::stall::{InStage, Stage};
-use crate::{Worker, event};
 
 /// The cap on a handler's timeout, so that adding it to the current time can't overflow.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -17,10 +17,10 @@ use hookgate_store::sql::replays::{self, Queued};
 use hookgate_store::sql::{attempts, lanes, registry, request_events};
 
 use super::Attempt;
-use crate::event;
+use crate::attempt::event;
+use crate::attempt::payload::Payload;
 use crate::handler::{CHOICES, Delivery, Handler, HandlerError};
 use crate::internal::*;
-use crate::payload::Payload;
 
 /// The retry delay if the jobs could not be written.
 const UNWRITTEN: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Stores a job's result, records the attempt and starts the lane's next job, all in one transaction. Nothing is stored
 //! unless the claim's token still matches. Log events and metrics call this *settle*.
 //!
-//! Most results are stored in batches (`update_queues.rs`). A job commits separately if its handler opened a
+//! Most results are stored in batches (`attempt/update_queues.rs`). A job commits separately if its handler opened a
 //! transaction, or if there is an answer, an approval request or a compensation to store.
 
 use std::sync::Arc;
@@ -26,9 +26,10 @@ use hookgate_telemetry as telemetry;
 use sqlx::{Postgres, Transaction};
 
 use super::{Attempt, AttemptResult};
+use crate::IDLE_AT_MOST;
+use crate::attempt::{payload, savepoints};
+use crate::claim::unclaim::{UnclaimReason, unclaim};
 use crate::handler::Approval;
-use crate::unclaim::{UnclaimReason, unclaim};
-use crate::{IDLE_AT_MOST, payload, savepoints};
 
 /// How many times to try storing a result that the database refuses. The cause may be temporary, such as a locked table
 /// or a missing privilege.

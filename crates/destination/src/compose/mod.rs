@@ -202,7 +202,7 @@ impl Composer {
         let Some(script) = &self.script else {
             return (Ok(Some(Output::default())), Vec::new());
         };
-        match hookgate_transform::of_delivery::of(
+        match hookgate_transform::input::of(
             delivery,
             key,
             self.settings.transform_env.clone(),

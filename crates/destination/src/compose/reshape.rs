@@ -11,7 +11,7 @@ use hookgate_deliver::handler::Delivery;
 use hookgate_deliver::internal::*;
 use hookgate_providers::Provider;
 use hookgate_transform::Output;
-use hookgate_transform::of_delivery::{self as input, JSON, is_visible, names_event};
+use hookgate_transform::input::{self, JSON, is_visible, names_event};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 

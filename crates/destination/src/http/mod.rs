@@ -8,7 +8,7 @@
 
 mod credentials;
 mod oauth2;
-mod reading;
+mod response_body;
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use tokio::time::Instant;
 use super::compose::target;
 use super::{Accepted, Destination, Looked, Message, headers};
 pub(super) use credentials::Credentials;
-use reading::Read;
+use response_body::Read;
 
 struct Http {
     forward: Arc<ForwardSettings>,

@@ -23,7 +23,7 @@ use super::connection::{Connection, Lost};
 use super::login::log_in;
 use super::protocol::{Address, Code, Produce, Request, Verdict};
 use crate::http::Credentials;
-use crate::kept::until_moved;
+use crate::shared_connection::until_moved;
 
 /// The size of a request without `max_request`. Azure Event Hubs hangs up above 1,046,528 bytes:
 /// <https://learn.microsoft.com/en-us/azure/event-hubs/apache-kafka-configurations>.

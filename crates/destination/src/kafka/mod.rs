@@ -13,12 +13,12 @@
 mod broker;
 mod cluster;
 mod connection;
+mod errors;
 mod login;
-mod numbering;
 mod partition;
 mod protocol;
 mod record;
-mod refusal;
+mod sequence;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -32,7 +32,7 @@ use hookgate_net::{BoxError, Dialer, Failure, left};
 use tokio::time::{Instant, timeout_at};
 
 use crate::http::Credentials;
-use crate::kept::shortly_before;
+use crate::shared_connection::shortly_before;
 use crate::{Accepted, Destination, Message};
 use cluster::Cluster;
 use connection::Lost;
@@ -157,7 +157,7 @@ impl Producer {
         } = writer.append(entry(false)).await;
         let is_of_a_record = match &fate {
             Fate::Answered(verdict) => {
-                !verdict.is_appended && verdict.error.is_some_and(refusal::is_of_a_record)
+                !verdict.is_appended && verdict.error.is_some_and(errors::is_of_a_record)
             }
             other => matches!(other, Fate::TooLarge(..)),
         };
@@ -240,8 +240,8 @@ impl Producer {
     }
 
     fn refused(&self, sending: &Sending<'_>, verdict: &Verdict) -> Setback {
-        let failure = refusal::failure(&sending.topic, verdict, &self.forward.permanent);
-        if verdict.error.is_some_and(refusal::is_passing) && !verdict.is_appended {
+        let failure = errors::failure(&sending.topic, verdict, &self.forward.permanent);
+        if verdict.error.is_some_and(errors::is_passing) && !verdict.is_appended {
             Setback::Passing(failure)
         } else {
             Setback::Final(failure)

@@ -15,10 +15,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::broker::{Parcel, any_given_up, room};
 use super::cluster::Cluster;
 use super::connection::Lost;
-use super::numbering::{Number, Numbering};
+use super::errors;
 use super::protocol::{Address, Code, DescribeLimit, InitProducer, Verdict};
 use super::record::{self, Record};
-use super::refusal;
+use super::sequence::{Number, Numbering};
 
 /// The default of `max.message.bytes`. <https://kafka.apache.org/documentation/#topicconfigs_max.message.bytes>
 const USUAL_LIMIT: usize = 1_048_588;
@@ -65,7 +65,7 @@ impl Fate {
 
     fn is_unknown(&self) -> bool {
         match self {
-            Self::Answered(verdict) => refusal::may_be_stored(verdict),
+            Self::Answered(verdict) => errors::may_be_stored(verdict),
             other => matches!(other, Self::Lost(Lost::Unanswered(_))),
         }
     }
@@ -242,7 +242,7 @@ impl Writer {
                     error: Some(error), ..
                 }),
                 Some(_),
-            ) if refusal::forbids_numbers(*error) => {
+            ) if errors::forbids_numbers(*error) => {
                 self.cluster.warn_of_repeats(&error.to_string());
                 self.producer
                     .iter_mut()
@@ -253,7 +253,7 @@ impl Writer {
                     error: Some(error), ..
                 }),
                 _,
-            ) if refusal::is_of_the_producer(*error) => self.producer = None,
+            ) if errors::is_of_the_producer(*error) => self.producer = None,
             // What mends this failure may also permit an id.
             (_, None) => self.producer = None,
             _ => {}
@@ -360,7 +360,7 @@ impl Writer {
         match so_far {
             Fate::Answered(Verdict {
                 error: Some(error), ..
-            }) if refusal::is_too_large(*error) => {
+            }) if errors::is_too_large(*error) => {
                 Fate::TooLarge(size, self.limit_below(size, leader, parcel.deadline).await)
             }
             _ if so_far.is_unknown() && parcel.for_replicas.is_some() => Fate::Answered(

@@ -16,7 +16,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{self as wire, ApiKey, RequestHeader, ResponseHeader, TopicName};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion};
 
-use super::numbering::Number;
+use super::sequence::Number;
 
 pub(super) trait Request: Sync {
     const KEY: ApiKey;

@@ -9,7 +9,7 @@ use hookgate_config::Compression;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{self, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
-use super::numbering::Number;
+use super::sequence::Number;
 use crate::message::{Message, joined};
 
 /// More than the encoding adds to a record in a batch of its own, and to each of its headers.

@@ -13,8 +13,8 @@ use rustls::ClientConfig;
 use tokio::sync::broadcast;
 
 use super::relay;
-use crate::kept::Shared;
-use crate::rotation::Rotation;
+use crate::failover::Rotation;
+use crate::shared_connection::Shared;
 
 /// The size of the client's read buffer. Acknowledgements are short, and with small reads the client soon yields to
 /// other tasks if a server sends without end.

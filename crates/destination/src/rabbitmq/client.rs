@@ -14,8 +14,8 @@ use super::connection::{Confirmation, Connection};
 use super::handshake::{Socket, Wishes};
 use super::properties;
 use super::wire::{Publication, Reason, Short};
-use crate::kept::Kept;
-use crate::rotation::Rotation;
+use crate::failover::Rotation;
+use crate::shared_connection::Kept;
 use crate::{Accepted, Destination, Message};
 
 const ACCESS_REFUSED: u16 = 403;

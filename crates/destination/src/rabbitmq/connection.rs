@@ -18,7 +18,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::handshake::Socket;
 use super::wire::{self, Incoming, Outgoing, Publication, Reason, Tuning};
-use crate::kept::Shared;
+use crate::shared_connection::Shared;
 
 /// How long the broker may take to close its end.
 const FAREWELL: Duration = Duration::from_secs(1);

@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use super::cluster::Homes;
 use super::entry::StreamEntry;
 use super::link::{Complaint, Link, TOO_LONG, refuses_size};
-use crate::kept::Kept;
+use crate::failover::Rotation;
 use crate::kinds::REDIS;
-use crate::rotation::Rotation;
+use crate::shared_connection::Kept;
 use crate::{Accepted, Destination, Message};
 
 /// The limit on one argument of a command, such as the body.

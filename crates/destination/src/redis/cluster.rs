@@ -11,7 +11,7 @@ use hookgate_net::{BoxError, Dialer};
 use reqwest::Url;
 
 use super::link::Link;
-use crate::kept::Kept;
+use crate::shared_connection::Kept;
 
 /// A script can name any number of streams. One that is forgotten costs a redirection.
 const MOST_STREAMS: usize = 16_384;

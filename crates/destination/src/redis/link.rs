@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::moved_to;
-use crate::kept::Shared;
+use crate::shared_connection::Shared;
 
 /// How long one `WAIT` may hold up the commands behind it.
 const WAIT_MILLIS: u32 = 100;

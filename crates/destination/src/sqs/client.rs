@@ -14,8 +14,8 @@ use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use reqwest::Url;
 
-use super::answer;
 use super::request::SendMessage;
+use super::response;
 use crate::http::Credentials;
 use crate::{Accepted, Destination, Message};
 
@@ -87,10 +87,10 @@ impl Destination for Sqs {
         let status = response.status();
         let answered = short_body(response.into_body()).await;
         if status.is_success() {
-            answer::confirmation(&answered, &request.message_body)?;
+            response::confirmation(&answered, &request.message_body)?;
             return Ok(Accepted::PLAIN);
         }
-        let error = answer::Error::read(status, &answered);
+        let error = response::Error::read(status, &answered);
         let said = error.said();
         let why = format!(
             "SQS answered {status}: {}",

@@ -6,6 +6,6 @@
 //! - Every attempt sends a FIFO queue the same deduplication id, so it discards repeats for five minutes.
 //! - A body that SQS would refuse is encoded, and an attribute says how.
 
-mod answer;
 pub(super) mod client;
 mod request;
+mod response;

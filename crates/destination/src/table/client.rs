@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::failure::Fault;
 use super::row::Row;
 use super::writer::{TargetTable, Writer};
-use crate::kept::shortly_before;
+use crate::shared_connection::shortly_before;
 use crate::{Accepted, Destination, Message};
 
 /// The most connections of one forward in one process.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hookgate_base::counted;
 use hookgate_config::findings::kinds;
-use hookgate_deliver::stall;
+use hookgate_deliver::recovery::stall;
 use hookgate_store::sql::{gaps, processes, workers};
 use serde_json::json;
 use sqlx::PgConnection;

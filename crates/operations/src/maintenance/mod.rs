@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use hookgate_base::Startup;
 use hookgate_base::sealing::DataKeys;
-use hookgate_deliver::rescue::{self, Contact};
+use hookgate_deliver::recovery::rescue::{self, Contact};
 use hookgate_store::database::{Pools, single, sparing, with_timeout};
 use hookgate_store::lookout::{Lookout, Sign};
 use hookgate_store::outage;

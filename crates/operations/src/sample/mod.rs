@@ -7,7 +7,7 @@ use hookgate_providers::scheme::{Scheme, Token};
 use hookgate_providers::{
     Event, Headers, Locate, Provider, Request, Secret, Unsigned, sign, signature_headers,
 };
-use hookgate_transform::of_delivery::tokens;
+use hookgate_transform::input::tokens;
 use serde_json::{Value, json};
 
 use crate::terminal::Failure;

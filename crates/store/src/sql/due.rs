@@ -1,4 +1,4 @@
-//! Finds out which queues have work, without reading a row for each subscription. `deliver/survey.rs` says when.
+//! Finds out which queues have work, without reading a row for each subscription. `deliver/schedule/discovery.rs` says when.
 //!
 //! An index by due time alone would find new work directly. But every job of every deployment would pay for writing it,
 //! and a paused customer's backlog would lie in front of all other jobs.

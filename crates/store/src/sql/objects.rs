@@ -1,7 +1,7 @@
 //! Stores the objects of jobs and marks that have none yet, and expires the table `object_marks`.
 //!
 //! Only a request's arrival gives its jobs their objects. Replays, restores and earlier releases leave that to the worker
-//! that claims the lane (`deliver/claiming/objects.rs`), and so do jobs with several objects. That worker has locked the lanes.
+//! that claims the lane (`deliver/claim/objects.rs`), and so do jobs with several objects. That worker has locked the lanes.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Finds the events of an object that have one version, and stores their order (`deliver/ties.rs`). The caller has locked the lanes.
+//! Finds the events of an object that have one version, and stores their order (`deliver/claim/ties.rs`). The caller has locked the lanes.
 
 use sqlx::{AssertSqlSafe, FromRow, PgConnection};
 use uuid::Uuid;

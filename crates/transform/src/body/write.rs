@@ -10,7 +10,7 @@ use super::merge::merged;
 use super::text::{Escape, Text, damaged, declared_in_xml, named};
 use super::{Damage, FORM, MULTIPART, Unfit, Wrapping, charset, json, media_type};
 use crate::Input;
-use crate::of_delivery::JSON;
+use crate::input::JSON;
 
 /// A new body, and its type in case the script names none.
 pub(crate) type Written<'i> = (Vec<u8>, Option<&'i str>);

@@ -1,7 +1,7 @@
 //! Single cases of a script that changes only what it changes. `samples.rs` has the property.
 
 use super::*;
-use crate::of_delivery::{JSON, is_visible, without_token};
+use crate::input::{JSON, is_visible, without_token};
 
 const PARTS: &str = "multipart/form-data; boundary=b";
 const LATIN: &str = "application/x-www-form-urlencoded; charset=ISO-8859-1";

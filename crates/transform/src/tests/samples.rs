@@ -11,7 +11,7 @@ use proptest::test_runner::TestRunner;
 
 use super::*;
 use crate::body::json::compact;
-use crate::of_delivery::{JSON, is_visible};
+use crate::input::{JSON, is_visible};
 
 /// A character set, whether it is declared, a byte order mark, and a text that it can hold.
 const CHARSETS: [(&str, bool, &str, &str); 8] = [

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use chrono::{TimeDelta, Utc};
 use futures_util::FutureExt;
+use hookgate_deliver::claim::unclaim::sweep;
 use hookgate_deliver::internal::*;
 use hookgate_deliver::introduce;
-use hookgate_deliver::unclaim::sweep;
 use hookgate_store::offer::STALE;
 use hookgate_store::registry;
 use hookgate_store::sql::place::Place;

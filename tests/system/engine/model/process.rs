@@ -18,7 +18,7 @@ use hookgate_config::{OnFailure, Order};
 use hookgate_deliver::claim::Claim;
 use hookgate_deliver::handler::{Context, Fail, Handler, HandlerError, Raw, SharedState, on};
 use hookgate_deliver::internal::*;
-use hookgate_deliver::{Settings, Shared, Worker, claiming};
+use hookgate_deliver::{Settings, Shared, Worker, claim::claim_jobs};
 use hookgate_store::breaker;
 use hookgate_store::database::Pools;
 use hookgate_store::registry::RoutingTable;
@@ -185,7 +185,7 @@ impl Process {
             }));
         }
         Ok(Some(tokio::spawn(async move {
-            let (claims, again_in) = claiming::claim(&worker, &mut requests, None).await?;
+            let (claims, again_in) = claim_jobs(&worker, &mut requests, None).await?;
             Ok(Polled {
                 claims,
                 rests: again_in.is_none(),

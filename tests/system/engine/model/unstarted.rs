@@ -1,6 +1,6 @@
 //! A job that its worker has claimed and never started is not in doubt, whatever became of the claim.
 
-use hookgate_deliver::unclaim::sweep;
+use hookgate_deliver::claim::unclaim::sweep;
 use hookgate_test_support::eventually::eventually;
 use hookgate_test_support::rows::count;
 use hookgate_test_support::work::execute;

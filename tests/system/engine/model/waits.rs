@@ -10,7 +10,7 @@ use std::time::Duration;
 use hookgate_config::Order;
 use hookgate_deliver::handler::{Handler, on};
 use hookgate_deliver::internal::*;
-use hookgate_deliver::{introduce, rescue};
+use hookgate_deliver::{introduce, recovery::rescue};
 use hookgate_store::registry;
 use hookgate_store::sql::pauses::{self, Scope};
 use hookgate_store::sql::registry::SourceRow;

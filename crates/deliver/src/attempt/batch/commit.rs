@@ -7,10 +7,11 @@ use hookgate_store::sql::{ClaimTarget, LaneKey, handler_tx, lanes};
 use sqlx::{Postgres, Transaction};
 
 use super::{Member, Ran};
+use crate::IDLE_AT_MOST;
 use crate::attempt::Attempt;
 use crate::attempt::store_result::NotStored;
-use crate::stall::Stage;
-use crate::{IDLE_AT_MOST, payload, savepoints};
+use crate::attempt::{payload, savepoints};
+use crate::recovery::stall::Stage;
 
 impl Attempt<'_> {
     /// Returns what became of each member. If a claim was lost, nothing commits, and the other members get `None`.

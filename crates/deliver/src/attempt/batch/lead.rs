@@ -21,7 +21,7 @@ use crate::attempt::admit::{SLOT_WAIT, may_start};
 use crate::attempt::store_result::NotStored;
 use crate::attempt::{Attempt, AttemptResult};
 use crate::handler::{Batching, Call, Delivery, HandlerKind};
-use crate::stall::Stage;
+use crate::recovery::stall::Stage;
 
 /// A batch that took longer than this to fill asks the database whether its jobs may still run.
 const UNCHECKED: Duration = Duration::from_millis(50);

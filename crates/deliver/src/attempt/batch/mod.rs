@@ -2,15 +2,15 @@
 //!
 //! Claims, attempts and results are those of any job. Only the call of the handler is shared, and with it the handler's
 //! transaction. A batch has either the running jobs of many claims (`lead.rs`), or consecutive jobs of one lane
-//! (`stretch.rs`).
+//! (`lane_batch.rs`).
 
 mod commit;
 mod gathering;
+mod lane_batch;
+mod lane_batch_result;
 mod lead;
 mod ready;
 mod regroup;
-mod stretch;
-mod stretch_end;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,16 +31,16 @@ use super::admit::{Admitted, admit, next_in_turn, requeue};
 use super::store_result::NotStored;
 use super::{Attempt, AttemptResult};
 use crate::Worker;
+use crate::attempt::payload::Reserved;
 use crate::claim::Claim;
+use crate::claim::unclaim::unclaim_stopped;
 use crate::handler::{Batching, Delivery, HandlerKind, Part};
 use crate::internal::*;
-use crate::payload::Reserved;
-use crate::stall::Stage;
-use crate::unclaim::unclaim_stopped;
+use crate::recovery::stall::Stage;
 use gathering::Admission;
+use lane_batch::Stretch;
 use ready::{Ready, prepare};
 use regroup::limits_after;
-use stretch::Stretch;
 
 /// The open batches of one handler.
 pub(crate) type OpenBatches = gathering::Gathering<Member>;

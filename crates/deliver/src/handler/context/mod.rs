@@ -82,7 +82,10 @@ pub struct Notes {
     /// Whether the application says that it is up, and that only this event's handler failed.
     pub is_handler_failure: bool,
     /// The worker's heartbeats, and when the attempt began.
-    pub(crate) lease: Option<(Arc<crate::heartbeat::Heartbeats>, std::time::Instant)>,
+    pub(crate) lease: Option<(
+        Arc<crate::recovery::heartbeat::Heartbeats>,
+        std::time::Instant,
+    )>,
 }
 
 impl Notes {

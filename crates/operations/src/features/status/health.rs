@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::response::{IntoResponse, Response};
 use hookgate_base::sqlstate::is_login_refused;
 use hookgate_base::{Stage, Startup};
-use hookgate_deliver::stall;
+use hookgate_deliver::recovery::stall;
 use hookgate_receive::intake::{LogStatus, Occupancy};
 use hookgate_receive::readiness::Recording;
 use hookgate_receive::release::Receiving;

@@ -10,7 +10,7 @@ use hookgate_providers::{Headers, Provider, Request};
 use hookgate_store::registry::Placement;
 use hookgate_store::sql::deliveries::Stored;
 use hookgate_store::sql::jobs::Job;
-use hookgate_transform::of_delivery::without_token;
+use hookgate_transform::input::without_token;
 
 use super::api::{TrialMessage, TrialOutcome, TrialResult};
 use crate::api::masking;

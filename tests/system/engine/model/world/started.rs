@@ -5,7 +5,7 @@ use super::{
     Polled, Process, Slot, Started, Violation, Work, World, text,
 };
 use hookgate_base::sealing::DataKeys;
-use hookgate_deliver::rescue;
+use hookgate_deliver::recovery::rescue;
 use hookgate_operations::features::replay::api::ReplayRequest;
 use hookgate_operations::features::{lanes, replay};
 use hookgate_store::sql as store;

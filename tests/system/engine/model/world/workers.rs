@@ -7,8 +7,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{Command, Doing, Operation, Polled, Violation, Work, World, reference, text};
+use hookgate_deliver::claim::unclaim::{UnclaimReason, sweep, unclaim};
 use hookgate_deliver::introduce;
-use hookgate_deliver::unclaim::{UnclaimReason, sweep, unclaim};
 use hookgate_store::sql::workers;
 
 impl World<'_> {

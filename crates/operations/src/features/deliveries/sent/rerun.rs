@@ -8,7 +8,7 @@ use hookgate_store::sql::jobs::Job;
 use hookgate_store::sql::receipts::origins;
 use hookgate_store::sql::{deliveries, scripts};
 use hookgate_transform::recorded::{Definition, digest};
-use hookgate_transform::{Output, of_delivery as input};
+use hookgate_transform::{Output, input};
 use uuid::Uuid;
 
 use super::Explained;

@@ -1,0 +1,200 @@
+//! Stores the ends of several jobs of one lane together.
+
+use hookgate_base::sqlstate::ErrorClass;
+use hookgate_store::database::{begin, with_timeout};
+use hookgate_store::job::{Outcome, Transition};
+use hookgate_store::outage;
+use hookgate_store::sql::job_updates::{Applied, JobUpdate};
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::{ClaimTarget, JobKey, LaneKey, handler_tx, lanes, stretches};
+use sqlx::{Postgres, Transaction};
+
+use super::lane_batch::Stretch;
+use super::ready::Ready;
+use crate::IDLE_AT_MOST;
+use crate::attempt::Attempt;
+use crate::attempt::savepoints;
+use crate::attempt::store_result::{FIRST_PAUSE, LONGEST_PAUSE, NotStored, REFUSALS};
+use crate::recovery::stall::Stage;
+
+type Lent = Transaction<'static, Postgres>;
+
+impl<'w> Attempt<'w> {
+    /// Completes the first `size` jobs, and takes them out of the stretch if that is stored. The stretch's very last job
+    /// also moves the lane on, to `next` if it can. Without a transaction of the handler, that job is left to the caller.
+    pub(super) async fn complete(
+        &self,
+        stretch: &mut Stretch<'w>,
+        size: usize,
+        transaction: Option<Lent>,
+        next: Option<&Job>,
+    ) -> Result<Applied, NotStored> {
+        let _storing = self.claim.active.stages.enter(Stage::Storing);
+        let ahead = size.min(stretch.jobs.len() - 1);
+        let mut updates: Vec<JobUpdate> = stretch.jobs[..ahead]
+            .iter()
+            .map(|one| self.by_own_claim(one, Transition::Done))
+            .collect();
+        let applied = match transaction {
+            Some(tx) => {
+                if let Some(last) = stretch.jobs[..size].get(ahead) {
+                    updates.push(
+                        Attempt {
+                            job: &last.job,
+                            ..*self
+                        }
+                        .update(&last.result, Transition::Done, next),
+                    );
+                }
+                with_timeout(
+                    self.worker.timeout(),
+                    self.commit_lent(&stretch.lane, &updates, tx),
+                )
+                .await?
+            }
+            None => self.insist(&stretch.lane, &updates).await,
+        };
+        if applied.is_stored() {
+            stretch.parts.drain(..updates.len());
+            for mut one in stretch.jobs.drain(..updates.len()) {
+                self.observe(&mut one, Transition::Done);
+                self.tell_streak(&one.result.outcome, Transition::Done);
+                Attempt {
+                    job: &one.job,
+                    ..*self
+                }
+                .tell_waiting(None);
+            }
+        }
+        Ok(applied)
+    }
+
+    /// The update that ends a job of a stretch, and leaves its lane claimed.
+    pub(super) fn by_own_claim(&self, one: &Ready<'_>, transition: Transition) -> JobUpdate {
+        let update = Attempt {
+            job: &one.job,
+            ..*self
+        }
+        .update(&one.result, transition, None);
+        JobUpdate {
+            target: ClaimTarget::Job(one.job.key()),
+            ..update
+        }
+    }
+
+    /// Tells the trace, the metrics and the log how a job's attempt ended.
+    pub(super) fn observe(&self, one: &mut Ready<'_>, transition: Transition) {
+        self.end_span(one);
+        Attempt {
+            job: &one.job,
+            ..*self
+        }
+        .measure(&one.result, transition);
+    }
+
+    /// Transaction: the handler's writes commit together with all updates.
+    async fn commit_lent(
+        &self,
+        lane: &LaneKey,
+        updates: &[JobUpdate],
+        mut tx: Lent,
+    ) -> Result<Applied, NotStored> {
+        if !handler_tx::take_back(&mut tx, self.claim.token, IDLE_AT_MOST).await? {
+            return Err(NotStored::Escaped);
+        }
+        let (applied, _) = self.apply_all(&mut tx, lane, updates).await?;
+        if applied.is_stored() {
+            self.worker.handlers_pool.commit(tx).await?;
+        } else {
+            tx.rollback().await?;
+        }
+        outage::went_well("settle");
+        Ok(applied)
+    }
+
+    /// Stores the updates in one transaction, retrying for as long as the database is unavailable.
+    pub(super) async fn insist(&self, lane: &LaneKey, updates: &[JobUpdate]) -> Applied {
+        let mut pause = FIRST_PAUSE;
+        let mut refusals = 0;
+        let mut is_retry = false;
+        while !updates.is_empty() {
+            let storing = async {
+                let mut tx = begin(&self.worker.pool).await?;
+                match self.apply_all(&mut tx, lane, updates).await? {
+                    (applied, _) if applied.is_stored() => tx.commit().await.map(|()| applied),
+                    // The last try has committed, and its confirmation was lost.
+                    (Applied::Unchanged, 0) if is_retry => {
+                        tx.rollback().await.map(|()| Applied::Unclaimed)
+                    }
+                    (applied, _) => tx.rollback().await.map(|()| applied),
+                }
+            };
+            let stored: sqlx::Result<Applied> = with_timeout(self.worker.timeout(), storing).await;
+            outage::noted("settle", &stored);
+            match stored {
+                Ok(applied) => return applied,
+                Err(error) => {
+                    refusals += u32::from(ErrorClass::of(&error).is_some_and(ErrorClass::is_final))
+                }
+            }
+            if refusals == REFUSALS {
+                return Applied::Unchanged;
+            }
+            tokio::time::sleep(pause).await;
+            (pause, is_retry) = ((2 * pause).min(LONGEST_PAUSE), true);
+        }
+        Applied::Unclaimed
+    }
+
+    /// Returns the state of the claim, and how many updates were applied. The caller must roll back unless that state
+    /// is stored. A job leaves the queue only under its lane's claim and with all others, but may always return to it.
+    async fn apply_all(
+        &self,
+        tx: &mut Lent,
+        lane: &LaneKey,
+        updates: &[JobUpdate],
+    ) -> sqlx::Result<(Applied, usize)> {
+        let leaves = |update: &&JobUpdate| {
+            matches!(
+                update.job,
+                Some((_, Transition::Done | Transition::Dead(_)))
+            )
+        };
+        let is_held = lanes::lock_held(tx, lane, self.claim.token).await?;
+        let has_leavers = updates.iter().any(|update| leaves(&update));
+        if has_leavers && !is_held {
+            return Ok((Applied::Fenced, 0));
+        }
+        let own = |update: &JobUpdate| {
+            if let ClaimTarget::Job(key) = update.target {
+                Some(key)
+            } else {
+                None
+            }
+        };
+        let (unhandled, others): (Vec<&JobUpdate>, Vec<&JobUpdate>) =
+            updates.iter().filter(leaves).partition(|update| {
+                update
+                    .attempt
+                    .as_ref()
+                    .is_some_and(|attempt| attempt.outcome == Outcome::Unhandled.as_str())
+            });
+        let unhandled = unhandled.into_iter().filter_map(own).count();
+        if unhandled > 0 {
+            stretches::leave_unhandled(tx, lane, unhandled as i64).await?;
+        }
+        let leaving: Vec<JobKey> = others.into_iter().filter_map(own).collect();
+        if !leaving.is_empty() {
+            let die = updates
+                .iter()
+                .any(|update| matches!(update.job, Some((_, Transition::Dead(_)))));
+            stretches::leave(tx, lane, &leaving, die).await?;
+        }
+        let mut applied = savepoints::apply(tx, &updates.iter().collect::<Vec<_>>()).await?;
+        let count = applied.iter().flatten().count();
+        if has_leavers && count < updates.len() {
+            return Ok((Applied::Unchanged, count));
+        }
+        Ok((applied.pop().flatten().unwrap_or(Applied::Unclaimed), count))
+    }
+}

@@ -1,0 +1,90 @@
+//! Records each handler's last success and the first failure after it, so that `attention` can tell a handler that fails
+//! on everything from one with bad events. Also counts the successes that looked like failures.
+//!
+//! An attempt only changes memory. After a quiet time a change is written at once, and otherwise every few seconds.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use hookgate_base::locked;
+use hookgate_store::database::{query, with_timeout};
+use hookgate_store::outage;
+use hookgate_store::sql::streaks::{self, Streak};
+use sqlx::PgPool;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use crate::Worker;
+
+/// The shortest time between two writes.
+const EVERY: Duration = Duration::from_secs(5);
+
+/// What is not written yet.
+#[derive(Debug, Default)]
+pub(crate) struct Streaks {
+    noted: Mutex<HashMap<Arc<str>, Streak>>,
+    news: Notify,
+}
+
+impl Streaks {
+    pub(crate) fn succeeded(&self, handler: &Arc<str>) {
+        self.change(handler, |streak| {
+            *streak = Streak {
+                succeeded: Some(Instant::now()),
+                failed: None,
+                ..*streak
+            }
+        });
+    }
+
+    pub(crate) fn doubted(&self, handler: &Arc<str>, delivery: Uuid) {
+        self.change(handler, |streak| {
+            streak.doubted += 1;
+            streak.doubted_delivery = Some(delivery);
+        });
+    }
+
+    pub(crate) fn began_to_fail(&self, handler: &Arc<str>, delivery: Uuid) {
+        self.change(handler, |streak| {
+            streak.failed = streak.failed.or(Some((Instant::now(), delivery)))
+        });
+    }
+
+    fn change(&self, handler: &Arc<str>, change: impl FnOnce(&mut Streak)) {
+        let mut noted = locked(&self.noted);
+        if noted.is_empty() {
+            self.news.notify_one();
+        }
+        change(noted.entry(Arc::clone(handler)).or_default());
+    }
+}
+
+/// Writes the streaks until the future is dropped.
+pub async fn store_streaks(worker: Arc<Worker>, pool: PgPool) {
+    loop {
+        worker.streaks.news.notified().await;
+        let taken = std::mem::take(&mut *locked(&worker.streaks.noted));
+        let rows: Vec<_> = taken
+            .iter()
+            .map(|(handler, streak)| (handler.to_string(), *streak))
+            .collect();
+        let stored = with_timeout(
+            worker.timeout(),
+            query(&pool, async |conn| streaks::note(conn, &rows).await),
+        )
+        .await;
+        outage::noted("streaks", &stored);
+        for (handler, older) in taken.into_iter().filter(|_| stored.is_err()) {
+            worker.streaks.change(&handler, |newer| {
+                if newer.succeeded.is_none() {
+                    newer.succeeded = older.succeeded;
+                    newer.failed = older.failed.or(newer.failed);
+                }
+                newer.doubted += older.doubted;
+                newer.doubted_delivery = newer.doubted_delivery.or(older.doubted_delivery);
+            });
+        }
+        tokio::time::sleep(EVERY).await;
+    }
+}

@@ -1,0 +1,91 @@
+//! Stores the updates of many jobs with one commit. All updates that arrive during one commit share the next
+//! commit.
+//!
+//! A batch skips a lane that another transaction has locked, because waiting would delay all of its results. Handlers'
+//! own transactions are never shared here: an error in one would roll back the writes of all.
+
+use std::time::Duration;
+
+use hookgate_base::batcher::{self, Awaited, Batcher, Batches};
+use hookgate_store::database::{KeptConnection, with_timeout};
+use hookgate_store::sql::ClaimTarget;
+use hookgate_store::sql::job_updates::{self, Applied, JobUpdate};
+use sqlx::PgPool;
+
+/// The maximum number of updates in one commit. Larger batches do not improve throughput.
+const MOST_UPDATES: usize = 250;
+
+/// An update, and the channel for its result.
+type QueuedUpdate = Awaited<JobUpdate, sqlx::Result<Option<Applied>>>;
+
+/// A handle to the tasks that write the batches. There are two tasks, so that Postgres can work on one batch while the
+/// worker runs the next jobs of the other batch's lanes.
+#[derive(Debug)]
+pub(crate) struct UpdateQueues([Batcher<QueuedUpdate>; 2]);
+
+impl UpdateQueues {
+    /// Starts the tasks. They end when the `UpdateBatches` is dropped.
+    pub(crate) fn start(pool: &PgPool, timeout: Duration) -> Self {
+        Self(std::array::from_fn(|_| {
+            let (batcher, batches) = batcher::queue(batcher::UNLIMITED, MOST_UPDATES);
+            tokio::spawn(write_batches(KeptConnection::new(pool), timeout, batches));
+            batcher
+        }))
+    }
+
+    /// Commits an update with the next batch. Returns `None` if the batch left the update out, for example because its
+    /// lane was locked. The caller must then apply the update in a transaction of its own.
+    pub(crate) async fn store(&self, update: JobUpdate) -> sqlx::Result<Option<Applied>> {
+        // Lane keys are hashes, so their first byte splits the lanes evenly between the two writer tasks. One task is
+        // enough for unordered jobs, because they don't wait for an earlier job's result to be stored.
+        let writer = if let ClaimTarget::Lane(lane) = update.target {
+            usize::from(lane[0] % 2)
+        } else {
+            0
+        };
+        // Sending and receiving fail only if the task has exited, in which case no result can be stored.
+        let applied = self.0[writer]
+            .submit(update)
+            .map_err(|_| sqlx::Error::WorkerCrashed)?;
+        applied.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
+    }
+}
+
+async fn write_batches(
+    mut kept: KeptConnection,
+    timeout: Duration,
+    mut batches: Batches<QueuedUpdate>,
+) {
+    let mut batch = Vec::new();
+    loop {
+        // The last batch's lanes have just been woken. If their jobs are short, their next updates share this batch, and
+        // the connection need not return to the pool in between.
+        batches.top_up(&mut batch).await;
+        if batch.is_empty() {
+            kept.vouch();
+            let Some(first) = batches.next().await else {
+                return;
+            };
+            batch = first;
+            batches.top_up(&mut batch).await;
+        }
+        let updates: Vec<&JobUpdate> = batch.iter().map(|(update, _)| update).collect();
+        let mut written = with_timeout(timeout, async {
+            let mut single = kept.single().await?;
+            let applied = job_updates::apply(&mut single, &updates, true).await?;
+            single.done().await.map(|()| applied)
+        })
+        .await;
+        kept.note(&written);
+        kept.rest(written.is_err());
+        for (n, (_, reply)) in batch.drain(..).enumerate() {
+            let _ = reply.send(match &mut written {
+                Ok(applied) => Ok(applied[n].take()),
+                // Postgres rejected the batch. Each update is retried alone, so that one bad update does not fail the
+                // others.
+                Err(sqlx::Error::Database(_)) => Ok(None),
+                Err(error) => Err(std::io::Error::other(error.to_string()).into()),
+            });
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Takes a job from the statement that records it, and starts it from memory. The event then costs two statements:
+//! record and finish. Searches go on at a slow pace, for the jobs that fall due meanwhile.
+//!
+//! Promise: only a job is handed over that this worker's next search would have claimed, and its claim is an ordinary
+//! one. Whatever needs a turn, a token or a wait is left to that search. `store/sql/record/offer.rs` has the conditions
+//! that the database checks.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use hookgate_base::locked;
+use hookgate_store::offer::{Reservation, STALE, Taker};
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::Token;
+use hookgate_store::sql::deliveries::PayloadRow;
+use hookgate_store::sql::lanes::Sequence;
+use hookgate_store::sql::record::{NewDelivery, NewJob, NewRows, Offer, RecordedRows};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use crate::active_handler::ActiveHandler;
+use crate::attempt::payload;
+use crate::claim::Claim;
+use crate::internal::*;
+use crate::{Worker, attempt};
+
+/// The claims that a statement is about to make.
+struct Reserved {
+    worker: Arc<Worker>,
+    offer: Offer,
+    /// Each with the position of its delivery in the batch.
+    claims: Vec<(usize, Claim)>,
+    /// A shutdown waits for this.
+    _running: TaskTrackerToken,
+}
+
+impl Taker for Worker {
+    fn reserve(
+        self: Arc<Self>,
+        rows: &NewRows<'_>,
+        table: &RoutingTable,
+    ) -> Option<Box<dyn Reservation>> {
+        let _running = self.running.token();
+        if self.stop.is_cancelled() {
+            return None;
+        }
+        let list = self.handlers.load();
+        let token = Token {
+            worker: self.id,
+            n: self.own_claims.begin().0,
+        };
+        let largest = payload::largest(&self, rows.jobs.len()) as usize;
+        let positions: HashMap<_, _> = rows
+            .deliveries
+            .iter()
+            .enumerate()
+            .map(|(at, one)| (one.id, at))
+            .collect();
+        let mut in_lane = HashMap::<_, usize>::new();
+        for (lane, _) in rows.jobs.iter().filter_map(|job| job.lane.as_ref()) {
+            *in_lane.entry(lane).or_default() += 1;
+        }
+        let reserve = |job: &NewJob| {
+            let at = *positions.get(&job.delivery)?;
+            let delivery = &rows.deliveries[at];
+            let is_alone = job.lane.as_ref().is_none_or(|(lane, _)| in_lane[lane] == 1);
+            if !(is_alone && starts_at_once(job) && is_small(delivery, largest)) {
+                return None;
+            }
+            let subscription = table
+                .on(delivery.source)
+                .iter()
+                .find(|one| one.id == job.subscription)?;
+            let active = list
+                .named(&subscription.handler)
+                .filter(|active| takes_new_jobs(active))?;
+            Some((at, self.slot_for(active, job, token, table.generation)?))
+        };
+        let claims: Vec<_> = rows.jobs.iter().map(reserve).collect();
+        let jobs = claims.iter().map(Option::is_some).collect();
+        let claims: Vec<_> = claims.into_iter().flatten().collect();
+        let subscriptions: BTreeMap<_, _> = claims
+            .iter()
+            .map(|(_, claim)| {
+                (
+                    claim.jobs[0].subscription,
+                    claim.active.handler.breaker.clone(),
+                )
+            })
+            .collect();
+        if claims.is_empty() {
+            return None;
+        }
+        Some(Box::new(Reserved {
+            worker: self,
+            offer: Offer {
+                token,
+                jobs,
+                subscriptions,
+            },
+            claims,
+            _running,
+        }))
+    }
+}
+
+/// Whether the job neither waits on purpose, nor is compared with the versions of others. `wait_ms` includes a delay.
+fn starts_at_once(job: &NewJob) -> bool {
+    job.wait_ms == 0 && !job.eager
+}
+
+/// Whether the payload needs no memory of its own. Each job gets a copy.
+fn is_small(delivery: &NewDelivery<'_>, largest: usize) -> bool {
+    delivery.events == 1
+        && delivery.target.len() + delivery.headers.len() + delivery.body.len() <= largest
+}
+
+/// A pull handler runs elsewhere, a rate's tokens are in the database, and a batch is better filled by one claim of many jobs.
+fn takes_new_jobs(active: &ActiveHandler) -> bool {
+    !active.is_pulled() && active.handler.limit().is_none() && active.handler.batching.is_none()
+}
+
+impl Worker {
+    /// Takes one of the handler's slots for a new job, unless an older job may be waiting for it.
+    fn slot_for(
+        &self,
+        active: &Arc<ActiveHandler>,
+        job: &NewJob,
+        token: Token,
+        generation: i64,
+    ) -> Option<Claim> {
+        let mut caught_up = locked(&active.caught_up);
+        if !active
+            .slots
+            .has_room(active.ahead(self.handlers.load().all.len()), Instant::now())
+        {
+            *caught_up = None;
+        }
+        if *caught_up != Some(generation) {
+            return None;
+        }
+        let job = job.first_attempt();
+        let mut claim = Claim::new(
+            self,
+            active,
+            (job.target(), &job),
+            token,
+            Sequence::Received,
+        );
+        (claim.jobs, claim.is_handed_over) = ([job].into(), true);
+        attempt::may_start(self, &claim).then_some(claim)
+    }
+
+    /// Frees the slot of a claim that has left no work behind. That is a reason to search only if a job may be waiting.
+    pub(crate) fn free_slot(&self, claim: Claim) {
+        let active = Arc::clone(&claim.active);
+        drop(claim);
+        if locked(&active.caught_up).is_none() {
+            self.wake.notify_local();
+        }
+    }
+}
+
+impl Reservation for Reserved {
+    fn offer(&self) -> &Offer {
+        &self.offer
+    }
+
+    fn start(
+        mut self: Box<Self>,
+        rows: &NewRows<'_>,
+        table: &RoutingTable,
+        written: &RecordedRows,
+    ) {
+        for (at, mut claim) in std::mem::take(&mut self.claims) {
+            let job = &mut claim.jobs[0];
+            let Some(&seq) = written.taken.get(&(job.delivery, job.subscription)) else {
+                self.worker.free_slot(claim);
+                continue;
+            };
+            (job.seq, job.due) = (seq, written.at);
+            claim.is_stale = claim.made_at.elapsed() > STALE;
+            let delivery = &rows.deliveries[at];
+            claim.payload = table
+                .labels(delivery.source)
+                .map(|source| PayloadRow::of_new(delivery, source));
+            drop(self.worker.start(claim));
+        }
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        if !self.claims.is_empty() {
+            self.worker.own_claims.note_unconfirmed(self.offer.token.n);
+            self.claims
+                .drain(..)
+                .for_each(|(_, claim)| self.worker.free_slot(claim));
+        }
+    }
+}

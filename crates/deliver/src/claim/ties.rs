@@ -1,0 +1,162 @@
+//! Orders the events of an object that have one version, by what their provider says of them.
+//!
+//! Promise: once all events of a tie have come, the last that ran is the newest, or it was marked. Ties are rare, so their
+//! payloads are read here, and recording pays nothing.
+
+mod rules;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use hookgate_base::headers;
+use hookgate_base::sealing::DataKeys;
+use hookgate_providers::{Request, find};
+use hookgate_store::sql::ties::{self, Placed, Tie, Verdict};
+use hookgate_store::sql::{LaneKey, deliveries};
+use sqlx::PgConnection;
+use uuid::Uuid;
+
+use rules::Facts;
+
+/// A tie of more events stays unsettled.
+const MOST_EVENTS: usize = 32;
+/// Nothing is known of a larger event.
+const LARGEST: i32 = 256 * 1024;
+/// The payloads of so many ties are in memory at once.
+const AT_ONCE: usize = 8;
+
+pub(crate) async fn settle(
+    tx: &mut PgConnection,
+    keys: &DataKeys,
+    lanes: &[LaneKey],
+) -> sqlx::Result<()> {
+    let found = ties::find(tx, lanes, &rules::PROVIDERS).await?;
+    let mut placed = Vec::new();
+    for some in found.chunks(AT_ONCE) {
+        let ids: Vec<Uuid> = some.iter().flat_map(members).collect();
+        let rows =
+            deliveries::small_by_id(tx, &ids, &["short", "standard", "long"], LARGEST).await?;
+        for tie in some {
+            placed.extend(place(tie, |id| {
+                let stored = rows.get(&id)?.open(keys)?;
+                let headers = headers::decode(&stored.headers);
+                let request = Request {
+                    method: &stored.method,
+                    url: &stored.target,
+                    headers: &headers,
+                    body: &stored.body,
+                };
+                Facts::of(find(&stored.provider)?, &request)
+            }));
+        }
+    }
+    if placed.is_empty() {
+        Ok(())
+    } else {
+        ties::store(tx, &placed, MOST_EVENTS as i32 + 1).await
+    }
+}
+
+/// Empty if there are too many.
+fn members(tie: &Tie) -> Vec<Uuid> {
+    let all: BTreeSet<Uuid> = tie
+        .queued
+        .iter()
+        .chain(&tie.earlier)
+        .chain(&tie.mark)
+        .copied()
+        .collect();
+    if all.len() > MOST_EVENTS {
+        Vec::new()
+    } else {
+        all.into_iter().collect()
+    }
+}
+
+fn place(tie: &Tie, facts: impl Fn(Uuid) -> Option<Facts>) -> Vec<Placed<'_>> {
+    let ids = members(tie);
+    let events: Vec<Option<Facts>> = ids.iter().copied().map(facts).collect();
+    let chains = Chains::of(&events);
+    let index = |id: Uuid| ids.binary_search(&id).ok();
+    let mark = tie.mark.and_then(index);
+    let placed = |delivery: Uuid| {
+        let unknown = Placed {
+            tie,
+            delivery,
+            place: 0,
+            verdict: None,
+            passes_mark: false,
+        };
+        let Some(own) = index(delivery) else {
+            return unknown;
+        };
+        let Some(own_facts) = &events[own] else {
+            return unknown;
+        };
+        let older = (0..ids.len())
+            .filter(|other| chains.is_older(*other, own))
+            .count();
+        let newer: Vec<usize> = (0..ids.len())
+            .filter(|other| chains.is_older(own, *other))
+            .collect();
+        let is_overtaken = newer.iter().any(|other| !tie.queued.contains(&ids[*other]));
+        // The order of two events with the same state does not matter.
+        let is_settled = |other: usize| {
+            other == own
+                || chains.is_older(other, own)
+                || newer.contains(&other)
+                || events[other]
+                    .as_ref()
+                    .is_some_and(|other| own_facts.is_identical(other))
+        };
+        // Only an event that was handled makes another stale.
+        let verdict =
+            if is_overtaken && (!tie.is_latest || mark.is_some_and(|mark| newer.contains(&mark))) {
+                Some(Verdict::Older)
+            } else {
+                (!is_overtaken && (0..ids.len()).all(is_settled)).then_some(Verdict::Clear)
+            };
+        let passes_mark = tie.is_latest && mark.is_some_and(|mark| chains.is_older(mark, own));
+        Placed {
+            place: older as i16,
+            verdict,
+            passes_mark,
+            ..unknown
+        }
+    };
+    tie.queued.iter().copied().map(placed).collect()
+}
+
+/// For each event, a bit for each that may follow it, directly or not.
+struct Chains(Vec<u64>);
+
+impl Chains {
+    fn of(events: &[Option<Facts>]) -> Self {
+        let followers = |one: &Option<Facts>| {
+            let follows = |other: &Option<Facts>| {
+                one.as_ref()
+                    .zip(other.as_ref())
+                    .is_some_and(|(a, b)| b.may_follow(a))
+            };
+            events
+                .iter()
+                .enumerate()
+                .map(|(n, other)| u64::from(follows(other)) << n)
+                .sum()
+        };
+        let mut all: Vec<u64> = events.iter().map(followers).collect();
+        for via in 0..all.len() {
+            let further = all[via];
+            all.iter_mut()
+                .filter(|bits| (**bits >> via) & 1 == 1)
+                .for_each(|bits| *bits |= further);
+        }
+        Self(all)
+    }
+
+    /// A value that returns makes a circle, within which no event is older.
+    fn is_older(&self, one: usize, other: usize) -> bool {
+        (self.0[one] >> other) & 1 == 1 && (self.0[other] >> one) & 1 == 0
+    }
+}

@@ -1,0 +1,204 @@
+//! Applies `per_tenant` to a claim. The claim's transaction counts each tenant's claims and reads its token bucket, under a lock
+//! for the handler. So the limits hold across gateways, pull workers and reloads.
+
+mod sql;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hookgate_base::locked;
+use hookgate_store::sql::jobs::Job;
+use hookgate_store::sql::pick::Owner;
+use hookgate_store::tenant::TenantKey;
+use sqlx::PgConnection;
+
+use crate::active_handler::ActiveHandler;
+use crate::claim::Claim;
+use crate::handler::Handler;
+use crate::limits::bucket::{Bucket, Limit};
+use crate::limits::permit::ELSEWHERE;
+use crate::schedule::claim_request::ClaimRequest;
+
+/// After so long, a tenant's claims are counted again, because one may have ended in another process.
+const RECOUNT: Duration = Duration::from_millis(200);
+
+/// The queues that claims leave out for now, because their tenant is at a limit.
+#[derive(Debug, Default)]
+pub(crate) struct Waits(HashMap<Owner, Instant>);
+
+impl Waits {
+    pub(crate) fn expire(&mut self, now: Instant) {
+        self.0.retain(|_, until| *until > now);
+    }
+
+    pub(crate) fn has(&self, owner: Owner) -> bool {
+        self.0.contains_key(&owner)
+    }
+
+    pub(crate) fn next(&self) -> Option<Duration> {
+        self.0
+            .values()
+            .min()
+            .map(|until| until.saturating_duration_since(Instant::now()))
+    }
+}
+
+/// Ends a tenant's wait together with one of its claims.
+#[derive(Debug)]
+pub(crate) struct Counted(pub(crate) Arc<ActiveHandler>, pub(crate) Owner);
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        locked(&self.0.schedule).waits.0.remove(&self.1);
+    }
+}
+
+/// What a tenant may still start.
+#[derive(Clone, Copy)]
+struct Allowance {
+    tenant: TenantKey,
+    jobs: i64,
+    bucket: Option<Bucket>,
+}
+
+impl Allowance {
+    fn of(usage: &sql::Usage, handler: &Handler) -> Self {
+        let bucket = handler.per_tenant.rate.map(|rate| {
+            let passed =
+                Duration::try_from_secs_f64(usage.seconds.unwrap_or(0.0)).unwrap_or_default();
+            Bucket::filled(
+                usage.tokens.unwrap_or(f64::MAX),
+                passed,
+                Limit::new(rate, None),
+            )
+        });
+        let per_slot = handler
+            .batching
+            .as_ref()
+            .map_or(1, |batching| batching.limits.events as i64);
+        let free = handler
+            .per_tenant
+            .concurrency
+            .map_or(i64::MAX, |most| i64::from(most) * per_slot - usage.claims);
+        Self {
+            tenant: usage.tenant,
+            jobs: bucket
+                .map_or(free, |bucket| bucket.whole().min(free))
+                .max(0),
+            bucket,
+        }
+    }
+
+    /// How long there is nothing to ask for.
+    fn wait(self) -> Option<Duration> {
+        (self.jobs == 0).then(|| {
+            self.bucket
+                .map(|it| it.wait())
+                .filter(|wait| !wait.is_zero())
+                .unwrap_or(RECOUNT)
+        })
+    }
+}
+
+/// The allowances of one claim, by handler.
+pub(crate) struct Allowances(Vec<(Arc<str>, HashMap<Owner, Allowance>)>);
+
+impl Allowances {
+    /// Shortens the requests' scans to what their tenants may start.
+    pub(crate) async fn apply(
+        tx: &mut PgConnection,
+        requests: &mut [ClaimRequest],
+    ) -> sqlx::Result<Self> {
+        let mut all = Vec::new();
+        for ClaimRequest {
+            active,
+            group,
+            blocked_for,
+            is_trimmed,
+            ..
+        } in requests
+        {
+            let handler = &active.handler;
+            if !handler.per_tenant.are_set() || group.slots == 0 {
+                continue;
+            }
+            // Each scan costs a lookup here, whether the claim gets to it or not.
+            let reached = 4 * group.slots as usize + 8;
+            *is_trimmed = group.scans.len() > reached;
+            group.scans.truncate(reached);
+            let owners: Vec<Owner> = group.scans.iter().map(|scan| scan.queue.owner()).collect();
+            let claimed = active.slots.claimed();
+            let Some(usages) = sql::lock(tx, &handler.name, &owners).await? else {
+                (group.slots, *blocked_for) = (0, Some(ELSEWHERE));
+                continue;
+            };
+            let allowed: HashMap<Owner, Allowance> = usages
+                .iter()
+                .map(|it| ((it.subscription, it.tenant_key), Allowance::of(it, handler)))
+                .collect();
+            let mut left = HashMap::new();
+            group.scans.retain_mut(|scan| {
+                let Some(allowance) = allowed.get(&scan.queue.owner()) else {
+                    return true;
+                };
+                let left = left.entry(allowance.tenant).or_insert(allowance.jobs);
+                *is_trimmed |= scan.at_most > *left;
+                scan.at_most = scan.at_most.min(*left);
+                *left -= scan.at_most;
+                scan.at_most > 0
+            });
+            let mut schedule = locked(&active.schedule);
+            // A claim that has ended since the count would not end the wait.
+            let is_current = active.slots.claimed() == claimed;
+            for (owner, allowance) in &allowed {
+                let wait = allowance.wait().map(|wait| {
+                    if wait == RECOUNT && !is_current {
+                        ELSEWHERE
+                    } else {
+                        wait
+                    }
+                });
+                schedule.waits.0.extend(
+                    wait.and_then(|wait| Some((*owner, Instant::now().checked_add(wait)?))),
+                );
+            }
+            all.push((Arc::clone(&handler.name), allowed));
+        }
+        Ok(Self(all))
+    }
+
+    /// Lets a tenant's batches share their slots, whichever of its sources they come from.
+    pub(crate) fn join_batches(&self, claim: &mut Claim) {
+        let ActiveHandler { handler, slots, .. } = &*claim.active;
+        let owner = (claim.jobs[0].subscription, claim.jobs[0].tenant_key);
+        if handler.batching.is_some()
+            && handler.per_tenant.concurrency.is_some()
+            && let Some(allowance) = self.0.iter().find_map(|(_, allowed)| allowed.get(&owner))
+        {
+            claim.own_slots = Some(slots.of_endpoint(allowance.tenant));
+        }
+    }
+
+    /// Takes a token for each job that has started.
+    pub(crate) async fn consume(
+        self,
+        tx: &mut PgConnection,
+        started: Vec<&Job>,
+    ) -> sqlx::Result<()> {
+        for (handler, allowed) in self.0 {
+            let mut left: HashMap<TenantKey, Bucket> = HashMap::new();
+            for allowance in started
+                .iter()
+                .filter_map(|job| allowed.get(&(job.subscription, job.tenant_key)))
+            {
+                let bucket = left.get(&allowance.tenant).copied().or(allowance.bucket);
+                left.extend(bucket.map(|bucket| (allowance.tenant, bucket.without(1))));
+            }
+            if !left.is_empty() {
+                sql::leave(tx, &handler, &left.into_iter().collect::<Vec<_>>()).await?;
+            }
+        }
+        Ok(())
+    }
+}

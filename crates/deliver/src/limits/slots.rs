@@ -1,0 +1,739 @@
+//! Enforces a handler's concurrency limit, and decides how many more jobs the worker may claim for the handler.
+//!
+//! The worker may claim more jobs than it can run at once (prefetching), so that short jobs need not wait for the next
+//! claim query.
+//!
+//! Any endpoint may take one slot. For further ones, all endpoints share a pool that leaves a quarter of the slots to those
+//! with nothing running. Endpoints that are slow count as one, so they can't take that quarter between them. A tenant that is
+//! read from requests counts as an endpoint.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use hookgate_base::locked;
+use hookgate_store::breaker::EndpointKey;
+use hookgate_store::job::Outcome;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+/// The most claims that a worker prefetches. The limit is divided equally among the handlers.
+const MOST_AHEAD: usize = 1000;
+/// The worker prefetches only as many jobs as it expects to run within this time. The time is short, because prefetched
+/// jobs are unavailable to other processes.
+const AHEAD_FOR: Duration = Duration::from_millis(50);
+/// Prefetching begins only after this many of a handler's jobs have run, so that their duration can be estimated.
+const SHORT_RUNS: u64 = 50;
+/// A run that takes this long makes its endpoint troubled, as a timeout does. A quick failure keeps no slot from others.
+const SLOW: Duration = Duration::from_secs(5);
+/// For so long, or until a quick run.
+const TROUBLED_FOR: Duration = Duration::from_secs(3600);
+
+/// Until one of an endpoint's runs has ended, they may all hang. So its slots only double this often, and others that hang from
+/// the same moment on still leave one free.
+pub(crate) const DOUBLING: Duration = Duration::from_millis(500);
+
+/// How often a batch that is held back by the slow start checks whether it may run.
+const SLOW_START_POLL: Duration = Duration::from_millis(20);
+
+/// How an endpoint's last run has ended.
+#[derive(Debug, Clone, Copy)]
+struct Health {
+    at: Instant,
+    is_slow: bool,
+    has_failed: bool,
+}
+
+impl Health {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed()
+            < if self.is_slow || self.has_failed {
+                TROUBLED_FOR
+            } else {
+                SLOW
+            }
+    }
+}
+
+/// The first slot of one endpoint. Each of its claims holds a reference.
+#[derive(Debug)]
+pub(crate) struct EndpointSlots {
+    key: EndpointKey,
+    busy_since: Instant,
+    first: Arc<Semaphore>,
+    /// Has [`Slots::most_each`] permits.
+    all: Option<Arc<Semaphore>>,
+    /// Each of the endpoint's running batches holds a clone.
+    batches: Arc<()>,
+}
+
+impl EndpointSlots {
+    /// How many slots the endpoint may use while none of its runs has ended.
+    fn slow_start_limit(&self) -> usize {
+        let doublings = self.busy_since.elapsed().as_millis() / DOUBLING.as_millis();
+        1 << doublings.min(30)
+    }
+}
+
+/// Counts a batch as running, for its endpoint and for the handler, until it is dropped.
+type RunningBatch = [Arc<()>; 2];
+
+/// The claims that endpoints hold.
+pub(crate) struct Held {
+    /// By key. `None` stands for all that are troubled.
+    claims: HashMap<Option<EndpointKey>, usize>,
+    /// Those beyond the first slot of each.
+    further: usize,
+    total: usize,
+}
+
+/// The right to run one job.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    _permits: (OwnedSemaphorePermit, [Option<OwnedSemaphorePermit>; 2]),
+    _batch: Option<RunningBatch>,
+}
+
+/// A handler's concurrency slots.
+#[derive(Debug)]
+pub struct Slots {
+    concurrency: usize,
+    /// Each running job holds a permit.
+    permits: Arc<Semaphore>,
+    /// Each claim holds a clone, so the reference count tells how many claims exist.
+    pub claims: Arc<()>,
+    /// The endpoints that have claims, by key.
+    endpoints: Mutex<HashMap<EndpointKey, Weak<EndpointSlots>>>,
+    further: Arc<Semaphore>,
+    /// The most batches of one endpoint that run at once. A claim can limit only their jobs.
+    most_each: Option<u32>,
+    /// The first slot that troubled endpoints share.
+    troubled: Arc<Semaphore>,
+    health: Mutex<HashMap<EndpointKey, Health>>,
+    /// Whether an endpoint that was idle gets its slots gradually: see [`DOUBLING`].
+    has_slow_start: bool,
+    /// Each running batch of any endpoint holds a clone.
+    batches: Mutex<Arc<()>>,
+    runs: AtomicU64,
+    last_run_ended: Mutex<Option<Instant>>,
+    /// A moving average of the handler's run time, in nanoseconds.
+    run_time: AtomicU64,
+    /// The most jobs that share a slot, which is more than one for a handler that takes batches.
+    most_per_slot: usize,
+    /// A moving average of how many do.
+    per_slot: AtomicUsize,
+}
+
+impl Slots {
+    /// Creates the slots. After a reload, `before` has the handler's previous slots, so that jobs from before the
+    /// reload count towards the new limit while they run.
+    pub(crate) fn new(concurrency: usize, before: Option<&Self>) -> Self {
+        let permits = before.map_or_else(
+            || Arc::new(Semaphore::new(0)),
+            |before| Arc::clone(&before.permits),
+        );
+        let had = before.map_or(0, |before| before.concurrency);
+        permits.add_permits(concurrency.saturating_sub(had));
+        if let Ok(fewer @ 1..) = u32::try_from(had.saturating_sub(concurrency)) {
+            // The concurrency was lowered: remove the surplus slots as running jobs free them.
+            let surplus = Arc::clone(&permits).acquire_many_owned(fewer);
+            tokio::spawn(async { surplus.await.map(OwnedSemaphorePermit::forget) });
+        }
+        let (claims, endpoints) = (Arc::default(), Mutex::default());
+        let (runs, run_time) = (AtomicU64::new(0), AtomicU64::new(0));
+        Self {
+            concurrency,
+            permits,
+            claims,
+            endpoints,
+            further: Arc::new(Semaphore::new(most_for_one(concurrency) - 1)),
+            troubled: Arc::new(Semaphore::new(1)),
+            health: Mutex::default(),
+            has_slow_start: true,
+            batches: Mutex::default(),
+            runs,
+            last_run_ended: Mutex::default(),
+            run_time,
+            most_each: None,
+            most_per_slot: 1,
+            per_slot: AtomicUsize::new(1),
+        }
+    }
+
+    /// Lets each slot take a batch of up to `jobs` jobs.
+    pub(crate) fn shared_by(self, jobs: usize, most_each: Option<u32>) -> Self {
+        Self {
+            most_each,
+            most_per_slot: jobs,
+            per_slot: AtomicUsize::new(jobs),
+            ..self
+        }
+    }
+
+    /// Turns the slow start on or off. It takes seconds, which a sender that is waiting for a response does not have.
+    pub(crate) fn with_slow_start(self, has_slow_start: bool) -> Self {
+        Self {
+            has_slow_start,
+            ..self
+        }
+    }
+
+    fn is_in_slow_start(&self, key: EndpointKey) -> bool {
+        self.has_slow_start && self.health(key).is_none()
+    }
+
+    /// Notes how many jobs a batch had, or `None` if it could have taken more. If batches stay small, because jobs are
+    /// large or run alone, fewer jobs are claimed. They would only wait for a slot and be requeued.
+    pub(crate) fn note_batch(&self, jobs: Option<usize>) {
+        let before = self.per_slot.load(Ordering::Relaxed);
+        let jobs = jobs.unwrap_or(self.most_per_slot).max(1);
+        let step = before.abs_diff(jobs).div_ceil(4);
+        self.per_slot.store(
+            if jobs > before {
+                before + step
+            } else {
+                before - step
+            },
+            Ordering::Relaxed,
+        );
+    }
+
+    /// Notes a batch that got no slot, unless its endpoint is in the slow start. Slots may then be free, and claiming fewer
+    /// jobs would keep other endpoints from using them.
+    pub(crate) fn note_requeued_batch(&self, endpoint: Option<&EndpointSlots>, jobs: usize) {
+        if endpoint.is_none_or(|endpoint| !self.is_in_slow_start(endpoint.key)) {
+            self.note_batch(Some(jobs));
+        }
+    }
+
+    /// The number of claims that keep this many slots busy. One batch can always fill.
+    fn claims_for(&self, slots: usize) -> usize {
+        slots
+            .saturating_mul(self.per_slot.load(Ordering::Relaxed))
+            .max(self.most_per_slot)
+    }
+
+    /// How many claims exist.
+    pub(crate) fn claimed(&self) -> usize {
+        Arc::strong_count(&self.claims) - 1
+    }
+
+    /// Waits for a slot. Returns `None` if the timeout `within` expires or the worker stops first.
+    async fn acquire(
+        &self,
+        within: Duration,
+        stop: &CancellationToken,
+    ) -> Option<OwnedSemaphorePermit> {
+        acquire(&self.permits, within, stop).await
+    }
+
+    /// Like [`Slots::acquire`]. An endpoint's job first waits for one of that endpoint's own slots, so that its
+    /// prefetched claims do not stand in the way of others.
+    pub(crate) async fn acquire_for(
+        &self,
+        endpoint: Option<&EndpointSlots>,
+        within: Duration,
+        stop: &CancellationToken,
+    ) -> Option<Slot> {
+        let allowed = match endpoint.and_then(|endpoint| endpoint.all.as_ref()) {
+            Some(all) => Some(acquire(all, within, stop).await?),
+            None => None,
+        };
+        let _batch = match endpoint.filter(|_| self.most_per_slot > 1) {
+            Some(endpoint) => Some(Box::pin(self.start_batch(endpoint, within, stop)).await?),
+            None => None,
+        };
+        let own = match endpoint {
+            Some(EndpointSlots { key, first, .. }) => {
+                let first = if self.account(*key).is_some() {
+                    first
+                } else {
+                    &self.troubled
+                };
+                Some(tokio::select! {
+                    biased;
+                    own = acquire(first, within, stop) => own?,
+                    further = Arc::clone(&self.further).acquire_owned() => further.ok()?,
+                })
+            }
+            None => None,
+        };
+        Some(Slot {
+            _permits: (self.acquire(within, stop).await?, [own, allowed]),
+            _batch,
+        })
+    }
+
+    /// Waits until the slow start lets the endpoint run another batch. The limit on claims in [`Slots::room`] is not
+    /// enough, because a hundred claims may become one batch or a hundred.
+    async fn start_batch(
+        &self,
+        endpoint: &EndpointSlots,
+        within: Duration,
+        stop: &CancellationToken,
+    ) -> Option<RunningBatch> {
+        let deadline = Instant::now() + within;
+        loop {
+            let batch = self.try_start_batch(endpoint);
+            if batch.is_some() || Instant::now() >= deadline || stop.is_cancelled() {
+                return batch;
+            }
+            tokio::time::sleep(SLOW_START_POLL).await;
+        }
+    }
+
+    fn try_start_batch(&self, endpoint: &EndpointSlots) -> Option<RunningBatch> {
+        let is_in_slow_start = self.is_in_slow_start(endpoint.key);
+        let batches = locked(&self.batches);
+        let total = Arc::strong_count(&batches) - 1;
+        let own = Arc::strong_count(&endpoint.batches) - 1;
+
+        let has_room = own < endpoint.slow_start_limit() && total < most_for_one(self.concurrency);
+        let may_start = own == 0 || has_room || !is_in_slow_start;
+        may_start.then(|| [Arc::clone(&endpoint.batches), Arc::clone(&batches)])
+    }
+
+    /// Notes how an endpoint's run has ended.
+    pub(crate) fn note_health(&self, endpoint: &EndpointSlots, took: Duration, outcome: &Outcome) {
+        let mut health = locked(&self.health);
+        if health.len() == health.capacity() {
+            health.retain(|_, last| last.is_recent());
+            let kept = health.len();
+            health.reserve(kept);
+        }
+        let is_slow = *outcome == Outcome::Timeout || took >= SLOW;
+        let has_failed = matches!(outcome, Outcome::Failed { .. } | Outcome::Timeout);
+        health.insert(
+            endpoint.key,
+            Health {
+                at: Instant::now(),
+                is_slow,
+                has_failed,
+            },
+        );
+    }
+
+    fn health(&self, key: EndpointKey) -> Option<Health> {
+        locked(&self.health)
+            .get(&key)
+            .copied()
+            .filter(Health::is_recent)
+    }
+
+    pub(crate) fn has_failed(&self, key: EndpointKey) -> bool {
+        self.failed_at(key).is_some()
+    }
+
+    /// When the endpoint's last run ended, if it failed.
+    pub(crate) fn failed_at(&self, key: EndpointKey) -> Option<Instant> {
+        self.health(key)
+            .filter(|last| last.has_failed)
+            .map(|last| last.at)
+    }
+
+    /// The key of an endpoint in [`Held::claims`].
+    fn account(&self, key: EndpointKey) -> Option<EndpointKey> {
+        self.health(key)
+            .is_none_or(|last| !last.is_slow)
+            .then_some(key)
+    }
+
+    /// Counts one more claim of the endpoint with this key, until the result is dropped.
+    pub(crate) fn of_endpoint(&self, key: EndpointKey) -> Arc<EndpointSlots> {
+        let mut endpoints = locked(&self.endpoints);
+        endpoints
+            .get(&key)
+            .and_then(Weak::upgrade)
+            .unwrap_or_else(|| {
+                let all = self
+                    .most_each
+                    .map(|most| Arc::new(Semaphore::new(most as usize)));
+                let slots = Arc::new(EndpointSlots {
+                    key,
+                    all,
+                    busy_since: Instant::now(),
+                    first: Arc::new(Semaphore::new(1)),
+                    batches: Arc::default(),
+                });
+                endpoints.insert(key, Arc::downgrade(&slots));
+                slots
+            })
+    }
+
+    pub(crate) fn held(&self) -> Held {
+        let mut endpoints = locked(&self.endpoints);
+        endpoints.retain(|_, slots| slots.strong_count() > 0);
+        let mut claims = HashMap::<_, usize>::new();
+        for (key, slots) in &*endpoints {
+            *claims.entry(self.account(*key)).or_default() += slots.strong_count();
+        }
+        Held {
+            total: claims.values().sum(),
+            further: claims
+                .values()
+                .map(|held| held.saturating_sub(self.claims_for(1)))
+                .sum(),
+            claims,
+        }
+    }
+
+    /// How many more claims an endpoint may get, if others are about to get `planned` and the handler prefetches `ahead`.
+    /// It gets at most half of the prefetching, so that [`Slots::free`] has room for others.
+    pub(crate) fn room(&self, all: &Held, key: EndpointKey, planned: usize, ahead: usize) -> usize {
+        let account = self.account(key);
+        let held = all.claims.get(&account).copied().unwrap_or(0);
+        let (first, most) = (
+            self.claims_for(1),
+            self.claims_for(most_for_one(self.concurrency)),
+        );
+        if self.health(key).is_none() {
+            let (own_limit, total_limit) = if self.has_slow_start {
+                let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
+                (
+                    self.claims_for(own.map_or(1, |own| own.slow_start_limit())),
+                    most,
+                )
+            } else {
+                // These jobs may hang, so the last slot is left for an endpoint that has nothing running.
+                (most, self.claims_for(self.concurrency.saturating_sub(1)))
+            };
+            let room = own_limit
+                .saturating_sub(held)
+                .min(total_limit.saturating_sub(all.total + planned));
+            return room.max(first.saturating_sub(held));
+        }
+        if ahead == 0 {
+            let own = first.saturating_sub(if account.is_some() {
+                held
+            } else {
+                held + planned
+            });
+            return own
+                + most.saturating_sub(
+                    first + all.further.max(self.further_in_use(key, held)) + planned,
+                );
+        }
+        let room = (most + ahead / 2).saturating_sub(held);
+        if room <= ahead / 4 { 0 } else { room }
+    }
+
+    /// A job keeps its further slot when the job in its endpoint's first slot ends. Only that endpoint can make up for it.
+    fn further_in_use(&self, key: EndpointKey, held: usize) -> usize {
+        let own = locked(&self.endpoints).get(&key).and_then(Weak::upgrade);
+        let first = if self.account(key).is_some() {
+            own.as_ref().map(|own| &own.first)
+        } else {
+            Some(&self.troubled)
+        };
+        let free = self.further.available_permits()
+            + first
+                .filter(|_| held > 0)
+                .map_or(0, |first| first.available_permits());
+        (most_for_one(self.concurrency) - 1).saturating_sub(free)
+    }
+
+    /// Adds a job's duration to the estimate that controls prefetching.
+    pub(crate) fn note_run(&self, took: Duration) {
+        let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+        let before = self.run_time.load(Ordering::Relaxed);
+        // A concurrent update may be lost, which is acceptable for an estimate. A slower run raises the estimate by
+        // half of the difference. A faster run lowers the estimate by a sixteenth of the difference.
+        let after = if took > before {
+            took / 2 + before / 2
+        } else {
+            before - (before - took) / 16
+        };
+        self.run_time.store(after, Ordering::Relaxed);
+        self.runs.fetch_add(1, Ordering::Relaxed);
+        *locked(&self.last_run_ended) = Some(Instant::now());
+    }
+
+    /// Whether a slot is free, or can be expected to be in a moment. The estimate alone learns of slow runs only when they end.
+    pub(crate) fn has_room(&self, ahead: usize, now: Instant) -> bool {
+        let is_moving = locked(&self.last_run_ended).is_some_and(|at| now < at + AHEAD_FOR);
+        self.free(if is_moving { ahead } else { 0 }) > 0
+    }
+
+    /// How many claims to prefetch. `handlers` is the worker's total number of handlers, which share `MOST_AHEAD`.
+    pub(crate) fn ahead(&self, handlers: usize) -> usize {
+        if self.runs.load(Ordering::Relaxed) < SHORT_RUNS {
+            return 0;
+        }
+        let per_slot = AHEAD_FOR.as_nanos() as u64 / self.run_time.load(Ordering::Relaxed).max(1);
+        (per_slot as usize)
+            .saturating_mul(self.claims_for(self.concurrency))
+            .min(MOST_AHEAD / handlers.max(1))
+    }
+
+    /// How many more claims the handler can accept, if it prefetches `ahead` claims. Returns zero until more than a
+    /// quarter of the prefetch capacity is free. The worker thus claims in large batches, which costs less for each job.
+    /// Several batches fit, so one can be claimed while another runs and the results of a third are stored.
+    pub(crate) fn free(&self, ahead: usize) -> usize {
+        let free = self
+            .claims_for(self.concurrency)
+            .saturating_add(ahead)
+            .saturating_sub(self.claimed());
+        if free <= ahead / 4 { 0 } else { free }
+    }
+}
+
+/// The most jobs of one endpoint that run at once.
+fn most_for_one(concurrency: usize) -> usize {
+    (concurrency.saturating_mul(3) / 4).max(1)
+}
+
+async fn acquire(
+    permits: &Arc<Semaphore>,
+    within: Duration,
+    stop: &CancellationToken,
+) -> Option<OwnedSemaphorePermit> {
+    tokio::select! {
+        biased;
+        slot = Arc::clone(permits).acquire_owned() => slot.ok(),
+        () = stop.cancelled() => None,
+        () = tokio::time::sleep(within) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_slots_have_room_only_while_runs_keep_ending() {
+        let (slots, before) = (Slots::new(1, None), Instant::now());
+        slots.note_run(Duration::ZERO);
+        let later = Instant::now() + AHEAD_FOR;
+        assert!(slots.has_room(8, later));
+        let _claim = Arc::clone(&slots.claims);
+        assert!(slots.has_room(8, before) && !slots.has_room(8, later));
+    }
+
+    #[test]
+    fn only_short_runs_are_claimed_ahead_and_one_long_run_ends_it() {
+        let slots = Slots::new(4, None);
+        (0..SHORT_RUNS).for_each(|_| slots.note_run(Duration::from_millis(1)));
+        assert_eq!((slots.ahead(1), slots.ahead(10)), (200, 100));
+        slots.note_run(Duration::from_secs(1));
+        assert_eq!(slots.ahead(1), 0);
+    }
+
+    #[test]
+    fn the_next_batch_is_claimed_once_a_quarter_of_the_prefetched_claims_have_ended() {
+        let (slots, ahead) = (Slots::new(4, None), 100);
+        let mut claims = vec![Arc::clone(&slots.claims); 4 + 75];
+        assert_eq!(slots.free(ahead), 0);
+        claims.pop();
+        assert_eq!(slots.free(ahead), 26);
+    }
+
+    #[tokio::test]
+    async fn an_endpoints_prefetched_claims_leave_slots_and_claims_for_others() {
+        let (slots, stop, ahead) = (Slots::new(4, None), CancellationToken::new(), 100);
+        slots.note_health(&slots.of_endpoint(1), Duration::ZERO, &Outcome::Ok);
+        let most = slots.room(&slots.held(), 1, 0, ahead);
+        let claims: Vec<_> = (0..most)
+            .map(|_| (slots.of_endpoint(1), Arc::clone(&slots.claims)))
+            .collect();
+        assert_eq!(slots.room(&slots.held(), 1, 0, ahead), 0);
+        assert!(slots.free(ahead) > 0);
+        let mut running = Vec::new();
+        for (own, _) in &claims[..5] {
+            running.extend(slots.acquire_for(Some(own), Duration::ZERO, &stop).await);
+        }
+        assert_eq!(running.len(), 3);
+        assert!(
+            slots
+                .acquire_for(Some(&slots.of_endpoint(2)), Duration::ZERO, &stop)
+                .await
+                .is_some()
+        );
+        drop(claims);
+        assert!(slots.held().claims.is_empty());
+    }
+
+    #[tokio::test]
+    async fn neither_three_busy_endpoints_nor_any_number_of_troubled_ones_take_the_last_slot() {
+        for (endpoints, outcome, most) in [(3, Outcome::Ok, 9), (20, Outcome::Timeout, 7)] {
+            let (slots, stop) = (Slots::new(10, None), CancellationToken::new());
+            let mut running = Vec::new();
+            for id in 1..=endpoints {
+                slots.note_health(&slots.of_endpoint(id), Duration::ZERO, &outcome);
+                for _ in 0..slots.room(&slots.held(), id, 0, 0) {
+                    let own = slots.of_endpoint(id);
+                    running.push((
+                        slots
+                            .acquire_for(Some(&own), Duration::ZERO, &stop)
+                            .await
+                            .unwrap(),
+                        own,
+                    ));
+                }
+                assert!(
+                    slots
+                        .acquire_for(Some(&slots.of_endpoint(id)), Duration::ZERO, &stop)
+                        .await
+                        .is_none()
+                );
+            }
+            assert_eq!(
+                (running.len(), slots.room(&slots.held(), 99, 0, 0)),
+                (most, 1)
+            );
+            assert!(
+                slots
+                    .acquire_for(Some(&slots.of_endpoint(99)), Duration::ZERO, &stop)
+                    .await
+                    .is_some()
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn no_job_is_claimed_for_a_further_slot_that_an_endpoints_last_job_still_has() {
+        let (slots, stop) = (Slots::new(3, None), CancellationToken::new());
+        let own = slots.of_endpoint(1);
+        let first = slots
+            .acquire_for(Some(&own), Duration::ZERO, &stop)
+            .await
+            .unwrap();
+        let further = slots
+            .acquire_for(Some(&own), Duration::ZERO, &stop)
+            .await
+            .unwrap();
+        drop(first);
+        slots.note_health(&slots.of_endpoint(2), Duration::ZERO, &Outcome::Ok);
+        slots.note_health(&own, Duration::ZERO, &Outcome::Ok);
+        assert_eq!(
+            [1, 2].map(|key| slots.room(&slots.held(), key, 0, 0)),
+            [1, 1]
+        );
+        drop(further);
+        assert_eq!(slots.room(&slots.held(), 2, 0, 0), 2);
+    }
+
+    #[test]
+    fn endpoints_that_begin_to_hang_together_leave_a_slot() {
+        let slots = Slots::new(10, None);
+        let claim = |id| {
+            vec![id; slots.room(&slots.held(), id, 0, 0)]
+                .into_iter()
+                .map(|id| slots.of_endpoint(id))
+        };
+        let claims: Vec<_> = (1..=9).chain(1..=9).flat_map(claim).collect();
+        assert_eq!((claims.len(), slots.room(&slots.held(), 99, 0, 0)), (9, 1));
+    }
+
+    #[test]
+    fn without_a_slow_start_an_idle_endpoint_gets_its_whole_share_at_once() {
+        for (has_slow_start, expected) in [(true, 1), (false, 7)] {
+            let slots = Slots::new(10, None).with_slow_start(has_slow_start);
+            assert_eq!(slots.room(&slots.held(), 1, 0, 0), expected);
+        }
+    }
+
+    #[test]
+    fn without_a_slow_start_endpoints_that_hang_together_still_leave_a_slot() {
+        let slots = Slots::new(10, None).with_slow_start(false);
+        let mut claims = Vec::new();
+        for key in (1..=4).cycle().take(24) {
+            if slots.room(&slots.held(), key, 0, 0) > 0 {
+                claims.push(slots.of_endpoint(key));
+            }
+        }
+
+        assert_eq!((claims.len(), slots.room(&slots.held(), 5, 0, 0)), (9, 1));
+    }
+
+    #[test]
+    fn a_batch_that_the_slow_start_held_back_does_not_reduce_the_claims() {
+        let slots = Slots::new(10, None).shared_by(2, None);
+        let idle = slots.of_endpoint(1);
+
+        slots.note_requeued_batch(Some(idle.as_ref()), 1);
+        assert_eq!(slots.free(0), 20);
+
+        slots.note_requeued_batch(None, 1);
+        assert_eq!(slots.free(0), 10);
+    }
+
+    #[test]
+    fn idle_endpoints_with_many_batches_leave_claims_for_another() {
+        let slots = Slots::new(10, None).shared_by(5, None);
+        let mut claims = Vec::new();
+        for key in 1..=4 {
+            let room = slots.room(&slots.held(), key, 0, 0);
+            claims.extend((0..room).map(|_| slots.of_endpoint(key)));
+        }
+
+        assert_eq!(claims.len(), 20, "one batch each");
+        assert_eq!(slots.room(&slots.held(), 5, 0, 0), 5);
+    }
+
+    #[tokio::test]
+    async fn endpoints_whose_batches_begin_to_hang_together_leave_a_slot() {
+        let (slots, stop) = (
+            Slots::new(10, None).shared_by(100, None),
+            CancellationToken::new(),
+        );
+        let endpoint = |key| EndpointSlots {
+            key,
+            busy_since: Instant::now(),
+            first: Arc::new(Semaphore::new(1)),
+            all: None,
+            batches: Arc::default(),
+        };
+        let mut hanging = [1, 2, 3, 4].map(endpoint);
+        let mut running = Vec::new();
+
+        for (busy_for, expected) in [(Duration::ZERO, 4), (10 * DOUBLING, 7)] {
+            for own in &mut hanging {
+                own.busy_since = Instant::now() - busy_for;
+                while let Some(slot) = slots.acquire_for(Some(own), Duration::ZERO, &stop).await {
+                    running.push(slot);
+                }
+            }
+            assert_eq!(running.len(), expected);
+        }
+        assert!(
+            slots
+                .acquire_for(Some(&endpoint(5)), Duration::ZERO, &stop)
+                .await
+                .is_some()
+        );
+    }
+
+    #[tokio::test]
+    async fn runs_under_old_settings_count_for_the_new_concurrency() {
+        let stop = CancellationToken::new();
+        let three = Slots::new(3, None);
+        let mut running = Vec::new();
+        for _ in 0..3 {
+            running.extend(three.acquire(Duration::from_secs(10), &stop).await);
+        }
+        let one = Slots::new(1, Some(&three));
+        // Yield, so that the background task that lowers the concurrency limit can start.
+        tokio::task::yield_now().await;
+        running.truncate(1);
+        assert!(
+            one.acquire(Duration::from_millis(20), &stop)
+                .await
+                .is_none(),
+            "the last of three still runs"
+        );
+        running.clear();
+        let only = one
+            .acquire(Duration::from_secs(10), &stop)
+            .await
+            .expect("its one slot");
+        assert!(
+            one.acquire(Duration::from_millis(20), &stop)
+                .await
+                .is_none()
+        );
+        let two = Slots::new(2, Some(&one));
+        assert!(two.acquire(Duration::from_secs(10), &stop).await.is_some());
+        drop(only);
+    }
+}

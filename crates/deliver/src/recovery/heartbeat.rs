@@ -1,0 +1,177 @@
+//! Sends this worker's heartbeats, and notes when they fail.
+//!
+//! A worker must not appear dead just because its database connections are busy. So heartbeats use the operator pool,
+//! which handlers never use: along with a look, unless the lookout is blind. If API requests and maintenance occupy that
+//! whole pool, heartbeats use the engine's pool.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use futures_util::future::select_ok;
+use hookgate_base::locked;
+use hookgate_store::database::{Single, single, with_timeout};
+use hookgate_store::lookout::NEXT_LOOK;
+use hookgate_store::outage;
+use hookgate_store::sql::workers;
+use sqlx::{PgPool, Row as _};
+use tokio::sync::Notify;
+
+use crate::Worker;
+use crate::claim::unclaim::sweep;
+
+/// How long a heartbeat waits for the operator pool before it also tries the engine's pool.
+const FALL_BACK_AFTER: Duration = Duration::from_millis(250);
+
+/// How long a heartbeat may take before the database is taken to be away.
+const LATE: Duration = Duration::from_secs(2);
+
+/// A statement whose connection broke may still be running, so its claims are looked for again after this time.
+const COMMITS_LATER: Duration = Duration::from_millis(250);
+
+/// Tracks this worker's successful heartbeats, by its own monotonic clock.
+#[derive(Debug)]
+pub(crate) struct Heartbeats {
+    /// How long after a heartbeat this worker assumes that it still holds its claims: three quarters of a lease.
+    valid_for: Duration,
+    beats: Mutex<Beats>,
+}
+
+#[derive(Debug)]
+struct Beats {
+    last_sent: Instant,
+    /// When the last long gap between heartbeats ended. Earlier claims may have been revoked during that gap.
+    unbroken_since: Instant,
+}
+
+impl Heartbeats {
+    pub(crate) fn new(lease: Duration) -> Self {
+        let now = Instant::now();
+        Self {
+            valid_for: lease.mul_f64(0.75),
+            beats: Mutex::new(Beats {
+                last_sent: now,
+                unbroken_since: now,
+            }),
+        }
+    }
+
+    fn mark(&self, sent: Instant) {
+        let mut beats = locked(&self.beats);
+        if beats.last_sent.elapsed() >= self.valid_for {
+            beats.unbroken_since = Instant::now();
+        }
+        beats.last_sent = sent;
+    }
+
+    /// Whether a claim made at `claimed_at` is guaranteed to be valid still. After a long gap between heartbeats,
+    /// another process may have revoked it.
+    pub(crate) fn cover(&self, claimed_at: Instant) -> bool {
+        let beats = locked(&self.beats);
+        beats.unbroken_since <= claimed_at && beats.last_sent.elapsed() < self.valid_for
+    }
+}
+
+impl Worker {
+    /// Whether the last heartbeat that was due has not reached the database.
+    pub fn is_cut_off(&self) -> bool {
+        locked(&self.heartbeats.beats).last_sent.elapsed() > self.settings.heartbeat + LATE
+    }
+}
+
+/// Registers the worker. Registration counts as a heartbeat, so the worker has a valid lease before its first claim.
+pub async fn introduce(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
+    let sent = Instant::now();
+    let mut conn = connection(worker, pool).await?;
+    workers::introduce(&mut conn, &worker.introduction()).await?;
+    conn.done().await?;
+    worker.heartbeats.mark(sent);
+    Ok(())
+}
+
+/// Runs two loops until the future is dropped. One sends heartbeats, and the other ends claims that no task is
+/// running. They are separate, so that a slow sweep can't delay a heartbeat.
+pub async fn beat(worker: &Worker, pool: &PgPool) {
+    let sent = Notify::new();
+    let heartbeats = async {
+        let mut interval = tokio::time::interval(worker.settings.heartbeat);
+        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            if let Some(has_claims) = send_along(worker).await {
+                outage::went_well("heartbeat");
+                if has_claims {
+                    sent.notify_one();
+                }
+                continue;
+            }
+            let result = send(worker, pool).await;
+            outage::noted("heartbeat", &result);
+            if result.is_ok() {
+                sent.notify_one();
+            }
+        }
+    };
+    let sweeps = async {
+        loop {
+            sent.notified().await;
+            outage::noted(
+                "sweep",
+                &with_timeout(worker.timeout(), sweep(worker, pool)).await,
+            );
+        }
+    };
+    let unconfirmed = async {
+        loop {
+            worker.own_claims.unconfirmed.notified().await;
+            sent.notify_one();
+            tokio::time::sleep(COMMITS_LATER).await;
+            sent.notify_one();
+        }
+    };
+    tokio::join!(heartbeats, sweeps, unconfirmed);
+}
+
+async fn connection(worker: &Worker, operator: &PgPool) -> sqlx::Result<Single<'static>> {
+    let engine = tokio::time::sleep(FALL_BACK_AFTER).then(|()| single(&worker.pool));
+    select_ok([single(operator).boxed(), engine.boxed()])
+        .await
+        .map(|(conn, _)| conn)
+}
+
+/// Sends a heartbeat with the lookout's next look, and returns whether the worker has any claim. Returns `None` if
+/// [`send`] has to do it.
+async fn send_along(worker: &Worker) -> Option<bool> {
+    let sent = Instant::now();
+    let within = NEXT_LOOK.min(worker.settings.heartbeat / 4);
+    let beating = workers::beating(worker.id, &worker.handler_names());
+    let has_claims: bool = worker
+        .wake
+        .lookout
+        .along(beating, within)
+        .await?
+        .first()?
+        .try_get(0)
+        .ok()?;
+    worker.heartbeats.mark(sent);
+    Some(has_claims)
+}
+
+/// Sends one heartbeat. The heartbeat counts from the time of sending, so that a slow response can't make the worker
+/// overestimate its remaining lease. The timeout is short enough for another try before the lease expires.
+async fn send(worker: &Worker, pool: &PgPool) -> sqlx::Result<()> {
+    let sent = Instant::now();
+    let within = worker.timeout() / 2;
+    let beat = async {
+        let mut conn = connection(worker, pool).await?;
+        let known = workers::beat(&mut conn, worker.id, &worker.handler_names()).await?;
+        conn.done().await?;
+        Ok::<_, sqlx::Error>(known)
+    };
+    let known = with_timeout(within, beat).await?;
+    if known {
+        worker.heartbeats.mark(sent);
+        return Ok(());
+    }
+    with_timeout(within, introduce(worker, pool)).await
+}

@@ -1,0 +1,441 @@
+//! Decides what the next claim query asks for on behalf of one handler: how many jobs, and from which queues. After the
+//! query, its result is recorded here for the next decision.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use hookgate_base::locked;
+use hookgate_config::Order;
+use hookgate_store::breaker::{Availability, Breakers};
+use hookgate_store::job::Policy;
+use hookgate_store::registry::RoutingTable;
+use hookgate_store::sql::pick::{Group, Picked, Queue, Scan};
+use sqlx::PgConnection;
+
+use crate::active_handler::ActiveHandler;
+use crate::handler::Handler;
+use crate::internal::*;
+use crate::limits::per_tenant::Waits;
+use crate::limits::slots::DOUBLING;
+use crate::recovery::suspects;
+use crate::schedule::fair::{Rotation, Turn};
+use crate::schedule::low_water::{FRONT, LowWater};
+use crate::schedule::share::Shares;
+use crate::{Worker, sooner};
+
+/// The minimum interval between two early retries. An early retry cuts a job's retry delay short, to test a failing
+/// destination (see [`ClaimRequest::needs_early_retry`]). It may have to be repeated, if that job can't be claimed.
+const EARLY_RETRY_EVERY: Duration = Duration::from_secs(5);
+
+/// The delay before the next search, if a search reached a row limit and may therefore have missed runnable jobs.
+const SEARCH_AGAIN: Duration = Duration::from_millis(25);
+
+/// The delay before the next search, if a search left out queues that are known to have work.
+const AT_ONCE: Duration = Duration::from_millis(1);
+
+/// The facts that a worker remembers from its earlier claim queries for one handler.
+#[derive(Debug)]
+pub(crate) struct Schedule {
+    shares: Shares,
+    /// Takes the place of `shares` if the survey serves the handler.
+    pub(crate) rotation: Rotation,
+    pub(crate) low_water: LowWater,
+    pub(crate) waits: Waits,
+    /// Until this time, the handler's rate limit or breaker prevents jobs from starting.
+    blocked_until: Option<Instant>,
+    /// Whether the next query first fills up to half of the slots with fresh jobs: those that became due in the last
+    /// ten seconds. During a backlog, every second query does so, so that new events need not wait for the whole
+    /// backlog.
+    favours_fresh: bool,
+    /// The last time that a job's retry delay was cut short.
+    retried_early: Option<Instant>,
+    /// The last time that a job was claimed or an early retry became due. An early retry cuts a job's retry delay
+    /// short, to test a failing destination. The wait for the next early retry is measured from this time.
+    last_tried: Instant,
+    /// The subscription of the last early retry, if the survey chose it.
+    last_retried: i32,
+    /// Whether the last query found lanes. An unordered handler has some if it was ordered before.
+    met_lanes: bool,
+}
+
+impl Schedule {
+    pub(crate) fn new(shares: [u32; 3]) -> Self {
+        Self {
+            shares: Shares::new(shares),
+            rotation: Rotation::new(shares),
+            low_water: LowWater::default(),
+            waits: Waits::default(),
+            blocked_until: None,
+            favours_fresh: false,
+            retried_early: None,
+            last_tried: Instant::now(),
+            last_retried: 0,
+            met_lanes: false,
+        }
+    }
+
+    /// Whether it is time to test a destination whose last call failed, although its breaker is closed.
+    fn is_retest_due(
+        &self,
+        Handler {
+            policy, breaker, ..
+        }: &Handler,
+        breakers: &Breakers,
+    ) -> bool {
+        // While the breaker is closed, retry early only if the handler uses the defaults for the four retry settings
+        // below. A custom retry schedule is cut short only when an open breaker needs a probe.
+        let times = |of: &Policy| (of.attempts, of.backoff_base, of.backoff_cap, of.retry.len());
+        let interval = breaker
+            .as_ref()
+            .and_then(|name| breakers.retest_interval(name));
+        interval.is_some_and(|interval| self.last_tried.elapsed() >= interval)
+            && times(policy) == times(&Policy::default())
+    }
+
+    /// Asks the rotation which queues to read. Returns `Err` like [`ClaimRequest::new`].
+    fn turn(
+        &self,
+        worker: &Worker,
+        active: &ActiveHandler,
+        slots: i64,
+        probes: bool,
+    ) -> Result<Turn, Option<Duration>> {
+        let handler = &active.handler;
+        let breakers = &worker.breakers;
+        // Without due work, a claim is needed only to make a retry due.
+        let tests = probes || self.is_retest_due(handler, breakers);
+        if self.rotation.is_empty() && !tests {
+            return Err(None);
+        }
+        let held = active.slots.held();
+        let ahead = active.ahead(worker.handlers.load().all.len());
+        let paused = handler
+            .breaker
+            .as_ref()
+            .map(|name| breakers.paused_endpoints(name))
+            .unwrap_or_default();
+        let room = |owner, free| {
+            if self.waits.has(owner) {
+                return 0;
+            }
+            let Some(customer) = worker.survey.customer(&handler.name, owner) else {
+                return i64::MAX;
+            };
+            if paused.contains_key(&customer) {
+                0
+            } else if probes || active.is_pulled() {
+                // There is only one probe, and the slots of pull workers are not known here.
+                i64::MAX
+            } else {
+                active
+                    .slots
+                    .room(&held, customer, (slots - free) as usize, ahead) as i64
+            }
+        };
+        // A customer whose own events fail would keep the breaker open for all.
+        let has_failed = |owner| {
+            worker
+                .survey
+                .customer(&handler.name, owner)
+                .is_some_and(|it| active.slots.has_failed(it))
+        };
+        let mut turn = self.rotation.turn(slots, |owner, free| {
+            if probes && has_failed(owner) {
+                0
+            } else {
+                room(owner, free)
+            }
+        });
+        if probes && turn.queues.is_empty() {
+            turn = self.rotation.turn(slots, room);
+        }
+        if turn.queues.is_empty() && !tests {
+            let grows_in = (active.slots.claimed() > 0).then_some(DOUBLING);
+            return Err(paused
+                .into_values()
+                .chain(self.waits.next())
+                .chain(grows_in)
+                .min());
+        }
+        // Scans for fresh jobs may find nothing in a queue that has older ones.
+        turn.is_partial |= self.favours_fresh;
+        Ok(turn)
+    }
+
+    /// Turns queues and their limits into scans. During a backlog, scans for fresh jobs come first. `split` takes a
+    /// queue's limit, and returns the limits for its fresh jobs and for its oldest.
+    fn scans(
+        &self,
+        queues: &[(Queue, i64)],
+        split: impl Fn(i64) -> (i64, i64),
+        now: Instant,
+    ) -> Vec<Scan> {
+        let mut fresh = Vec::new();
+        let mut oldest = Vec::with_capacity(queues.len());
+        for &(queue, limit) in queues {
+            let (of_fresh, at_most) = if self.favours_fresh && queue.class == 0 {
+                split(limit)
+            } else {
+                (0, limit)
+            };
+            fresh.extend((of_fresh > 0).then_some(Scan {
+                queue,
+                at_most: of_fresh,
+                from: None,
+            }));
+            // A queue without a low-water mark is scanned from its front.
+            let from = self.low_water.of(queue, now).or(Some(FRONT));
+            oldest.extend((at_most > 0).then_some(Scan {
+                queue,
+                at_most,
+                from,
+            }));
+        }
+        fresh.append(&mut oldest);
+        fresh
+    }
+}
+
+/// The part of a claim query that belongs to one handler.
+#[derive(Debug)]
+pub struct ClaimRequest {
+    pub(crate) active: Arc<ActiveHandler>,
+    /// The subscriptions that the query reads. Each has its weight, unless the rotation has chosen them.
+    pub(crate) sources: HashMap<i32, f64>,
+    pub(crate) group: Group,
+    /// The name of the handler's circuit breaker, if the next job would be that breaker's probe.
+    pub(crate) probes: Option<Arc<str>>,
+    /// The number of jobs that the claim transaction has started.
+    pub(crate) started: usize,
+    /// How long the handler's rate limit or circuit breaker blocks further jobs. The claim transaction sets this.
+    pub(crate) blocked_for: Option<Duration>,
+    /// The generation of the registry that this request was made from.
+    pub(crate) generation: i64,
+    /// Whether the claim found that generation still current.
+    pub(crate) is_confirmed: bool,
+    /// Whether a tenant could not take the slots that were planned for it.
+    pub(crate) is_trimmed: bool,
+    made_at: Instant,
+    /// Set if the rotation has chosen the queues.
+    turn: Option<Turn>,
+}
+
+impl ClaimRequest {
+    /// Prepares a query for up to `slots` jobs. Returns `Err` if the handler can't take any job now. The error holds
+    /// the delay before trying again, if known.
+    pub(crate) fn new(
+        worker: &Worker,
+        active: &Arc<ActiveHandler>,
+        slots: usize,
+        table: &RoutingTable,
+        now: Instant,
+    ) -> Result<Self, Option<Duration>> {
+        active.note_in_force(table);
+        let handler = &active.handler;
+        let breakers = &worker.breakers;
+        let mut schedule = locked(&active.schedule);
+        schedule.waits.expire(now);
+        let probes = match handler
+            .breaker
+            .as_ref()
+            .map(|name| breakers.availability(name))
+        {
+            Some(Availability::Open(left)) => return Err(Some(left)),
+            Some(Availability::Due) => handler.breaker.clone(),
+            _ => None,
+        };
+        if let Some(until) = schedule.blocked_until.filter(|until| *until > now) {
+            return Err(Some(until - now));
+        }
+        // Claim a probe only if a slot is free, so that it starts at once. A breaker allows one probe at a time, so a
+        // probe that waited for a slot would keep other gateways from testing the destination.
+        let slots = if probes.is_some() {
+            active.slots.free(0).min(slots).min(1)
+        } else {
+            slots
+        } as i64;
+        if slots == 0 {
+            return Err(None);
+        }
+        let (sources, scans, turn): (HashMap<i32, f64>, _, _) =
+            if worker.survey.serves(&handler.name) {
+                let turn = schedule.turn(worker, active, slots, probes.is_some())?;
+                let sources = turn
+                    .queues
+                    .iter()
+                    .map(|(queue, _)| (queue.subscription, 0.0))
+                    .collect();
+                // The two scans of a queue share its limit, which may be all that its endpoint is allowed.
+                (
+                    sources,
+                    schedule.scans(&turn.queues, |limit| (limit - limit / 2, limit / 2), now),
+                    Some(turn),
+                )
+            } else {
+                let sources: HashMap<i32, f64> = table
+                    .of_handler(&handler.name)
+                    .map(|s| (s.id, s.weight.into()))
+                    .collect();
+                if sources.is_empty() {
+                    return Err(None);
+                }
+                let queues = schedule.shares.order(&sources, slots);
+                (
+                    sources,
+                    schedule.scans(&queues, |limit| ((slots + 1) / 2, limit), now),
+                    None,
+                )
+            };
+        let active = Arc::clone(active);
+        let group = Group {
+            slots,
+            rescues_below: suspects::threshold(handler),
+            scans,
+        };
+        let generation = table.generation;
+        let is_confirmed = false;
+        Ok(Self {
+            active,
+            sources,
+            group,
+            probes,
+            started: 0,
+            blocked_for: None,
+            generation,
+            is_confirmed,
+            is_trimmed: false,
+            made_at: now,
+            turn,
+        })
+    }
+
+    /// Whether the claim must keep rows locked from one statement to the next: lanes, a rate limit or a breaker.
+    pub(crate) fn needs_transaction(&self) -> bool {
+        let handler = &self.active.handler;
+        handler.order != Order::None
+            || handler.limit().is_some()
+            || handler.per_tenant.are_set()
+            || self.probes.is_some()
+            || locked(&self.active.schedule).met_lanes
+    }
+
+    /// The subscriptions in which to look for a job to retry early.
+    pub(crate) async fn waiting(
+        &self,
+        worker: &Worker,
+        tx: &mut PgConnection,
+    ) -> sqlx::Result<Vec<i32>> {
+        if self.turn.is_none() {
+            return Ok(self.sources.keys().copied().collect());
+        }
+        let after = locked(&self.active.schedule).last_retried;
+        let waiting = worker
+            .survey
+            .waiting(tx, &self.active.handler.name, after)
+            .await?;
+        locked(&self.active.schedule).last_retried = waiting.last().copied().unwrap_or(0);
+        Ok(waiting)
+    }
+
+    /// Whether to cut one job's retry delay short, so that the job tests a failing destination. The destination may
+    /// have recovered long before the next retry is due.
+    pub(crate) fn needs_early_retry(&self, breakers: &Breakers) -> bool {
+        let mut schedule = locked(&self.active.schedule);
+        let is_due = schedule.is_retest_due(&self.active.handler, breakers);
+        if is_due || self.started > 0 {
+            schedule.last_tried = Instant::now();
+        }
+        let is_allowed = self.group.slots > 0
+            && schedule
+                .retried_early
+                .is_none_or(|last| last.elapsed() >= EARLY_RETRY_EVERY);
+        let is_needed = self.started == 0 && is_allowed && (is_due || self.probes.is_some());
+        if is_needed {
+            schedule.retried_early = Some(Instant::now());
+        }
+        is_needed
+    }
+
+    /// Records the rows that the claim query returned, and how long it took.
+    pub(crate) fn record(&self, picked: &[Picked], took: Duration) -> NextSearch {
+        let mine: Vec<&Picked> = picked
+            .iter()
+            .filter(|row| self.sources.contains_key(&row.subscription))
+            .collect();
+        let mut schedule = locked(&self.active.schedule);
+        schedule.favours_fresh =
+            !schedule.favours_fresh && mine.iter().any(|row| row.is_old && row.queue().class == 0);
+        schedule.met_lanes = mine.iter().any(|row| row.lane.is_some());
+        schedule.blocked_until = self
+            .blocked_for
+            .and_then(|wait| Instant::now().checked_add(wait));
+        // Work out which queues the query reached, and how many jobs each supplied. The query read the queues in order,
+        // until it had filled all slots.
+        let mut left = self.group.slots - mine.iter().filter(|row| row.is_fresh).count() as i64;
+        let mut read = Vec::new();
+        let mut front_in = None;
+        let mut supplied: HashMap<Queue, (i64, DateTime<Utc>)> = HashMap::new();
+        for row in mine.iter().filter(|row| !row.is_fresh) {
+            let (jobs, first) = supplied.entry(row.queue()).or_insert((0, row.due));
+            (*jobs, *first) = (*jobs + 1, row.due.min(*first));
+        }
+        schedule.low_water.make_room(supplied.len(), self.made_at);
+        for (scan, from) in self
+            .group
+            .scans
+            .iter()
+            .filter_map(|scan| Some((scan, scan.from?)))
+        {
+            if left <= 0 {
+                break;
+            }
+            let (jobs, first) = supplied
+                .get(&scan.queue)
+                .map_or((0, None), |&(jobs, first)| (jobs, Some(first)));
+            left -= jobs;
+            read.push((scan.queue, jobs, jobs >= scan.at_most || left == 0));
+            front_in = front_in.max(schedule.low_water.learn(
+                scan.queue,
+                (from, first),
+                self.made_at,
+                took,
+            ));
+        }
+        let is_cut = (left <= 0 && !mine.is_empty())
+            || read.iter().any(|(_, _, may_have_more)| *may_have_more);
+        // Endpoints and tenants take turns, which only a search gives out.
+        let is_caught_up = !is_cut && self.turn.is_none() && self.blocked_for.is_none();
+        *locked(&self.active.caught_up) = is_caught_up.then_some(self.generation);
+        match &self.turn {
+            Some(turn) => {
+                read.extend(
+                    mine.iter()
+                        .filter(|row| row.is_fresh)
+                        .map(|row| (row.queue(), 1, true)),
+                );
+                schedule.rotation.charge(turn.planned_at, &read);
+            }
+            None => schedule.shares.charge(&self.sources, &read),
+        }
+        let is_partial = self.turn.as_ref().is_some_and(|turn| turn.is_partial) || self.is_trimmed;
+        let more_in = if is_partial && self.group.slots > 0 {
+            Some(AT_ONCE)
+        } else {
+            is_cut.then_some(SEARCH_AGAIN)
+        };
+        NextSearch {
+            again_in: sooner(sooner(self.blocked_for, more_in), schedule.waits.next()),
+            front_in,
+        }
+    }
+}
+
+/// When another search is worthwhile for one handler.
+pub(crate) struct NextSearch {
+    /// The delay until a search may find more work, if known.
+    pub(crate) again_in: Option<Duration>,
+    /// If this search skipped the front of some queues, the delay until a search will read all of them from the front.
+    pub(crate) front_in: Option<Duration>,
+}

@@ -1,0 +1,62 @@
+//! Reads the fronts of the queues that the claims skip (`schedule/low_water.rs`), so that no new event waits for that slow scan.
+//!
+//! The scout locks nothing. If it finds work before a mark, it lowers the mark and wakes the worker. It keeps a mark
+//! alive only by reporting on it. So if the scout fails or falls behind, the claims begin at the front again.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hookgate_base::locked;
+use hookgate_store::database::{single, with_timeout};
+use hookgate_store::outage;
+use hookgate_store::sql::pick;
+
+use crate::Worker;
+use crate::schedule::low_water;
+
+/// The pause after a scan that was quick or has failed. Claims also set marks when only the load makes them slow.
+const UNNEEDED: Duration = Duration::from_secs(1);
+
+/// Runs until the future is dropped.
+pub async fn scout(worker: Arc<Worker>) {
+    loop {
+        worker.front_skipped.notified().await;
+        let scouted = with_timeout(worker.timeout(), read_fronts(&worker)).await;
+        outage::noted("scout", &scouted);
+        tokio::time::sleep(scouted.unwrap_or(UNNEEDED)).await;
+    }
+}
+
+/// Reads all fronts that were skipped since the last call. Returns the pause until the next one.
+async fn read_fronts(worker: &Worker) -> sqlx::Result<Duration> {
+    let list = worker.handlers.load_full();
+    let (mut owners, mut marks) = (Vec::new(), Vec::new());
+    // A survey reads the fronts of its handlers' queues in the worker's loop anyway.
+    for active in list
+        .all
+        .iter()
+        .filter(|active| !worker.survey.serves(&active.handler.name))
+    {
+        marks.extend(
+            locked(&active.schedule)
+                .low_water
+                .take_skipped(Instant::now()),
+        );
+        owners.resize(marks.len(), active);
+    }
+    if marks.is_empty() {
+        return Ok(Duration::ZERO);
+    }
+    let (found, took) = pick::first_before(&mut *single(&worker.pool).await?, &marks).await?;
+    let pause = low_water::rest_of_scout(took);
+    let now = Instant::now();
+    for ((active, (queue, _)), first) in owners.iter().zip(&marks).zip(&found) {
+        locked(&active.schedule)
+            .low_water
+            .scouted(*queue, *first, now, pause);
+    }
+    if pause.is_zero() || found.iter().any(Option::is_some) {
+        worker.wake.notify_local();
+    }
+    Ok(if pause.is_zero() { UNNEEDED } else { pause })
+}

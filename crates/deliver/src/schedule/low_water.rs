@@ -1,0 +1,268 @@
+//! Keeps a low-water mark for each queue: the position of the earliest job that the previous search found. The next
+//! search can start at this mark instead of at the front of the queue.
+//!
+//! Starting at the front can be slow. Each claimed job leaves a dead entry at the front of the index of due work. While
+//! any transaction holds an older snapshot, Postgres can't remove these entries, and a scan from the front has to read
+//! all of them.
+//!
+//! But a search from the mark can miss work. A job may appear before the mark because crash recovery requeued it, its
+//! transaction committed late, or its lane was briefly locked. So the mark is used only while scans from the front are
+//! slow. Even then, the pause between two scans from the front is at most ten seconds. With half a million dead
+//! entries, the pause is a few seconds. While searches keep skipping the front, `schedule/head_scan.rs` makes these scans for them.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use chrono::{DateTime, Utc};
+use hookgate_store::sql::pick::Queue;
+
+/// The due time at which a scan from the front begins.
+pub(crate) const FRONT: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+/// If a scan from the front of a queue takes no longer than this, the next scan also starts at the front.
+const QUICK: Duration = Duration::from_millis(2);
+/// After a slow scan from the front of a queue, the next such scan is delayed by this multiple of the scan's duration.
+const REST: u32 = 20;
+/// The maximum time between two scans from the front of a queue. Jobs before the low-water mark are found only by these
+/// scans. Without this cap, the pause would always be `REST` times the last scan's duration. One very slow scan, for
+/// example on a busy server, would then delay those jobs for minutes.
+const LONGEST_REST: Duration = Duration::from_secs(10);
+
+/// How long to wait before repeating a scan from the front that took this long.
+pub(crate) fn rest(took: Duration) -> Duration {
+    if took <= QUICK {
+        Duration::ZERO
+    } else {
+        (took * REST).min(LONGEST_REST)
+    }
+}
+
+/// How late the scout may be before the searches begin at the front again.
+const SCOUT_LATE: Duration = Duration::from_secs(2);
+
+/// Like [`rest`], but leaves the searches time to take over within [`LONGEST_REST`].
+pub(crate) fn rest_of_scout(took: Duration) -> Duration {
+    rest(took).min(LONGEST_REST - SCOUT_LATE)
+}
+
+/// The low-water mark of each queue: the position at which this worker's next scan can start.
+#[derive(Debug, Default)]
+pub(crate) struct LowWater(HashMap<Queue, Mark>);
+
+#[derive(Debug, Clone, Copy)]
+struct Mark {
+    first: DateTime<Utc>,
+    front_at: Instant,
+    /// When a search last found something.
+    found_at: Instant,
+    /// The due time of work that the scout found before `first`, until a search has begun there.
+    behind: Option<DateTime<Utc>>,
+    /// Whether a search has skipped the front since the scout last began to read it.
+    is_skipped: bool,
+}
+
+impl LowWater {
+    /// The due time at which a scan of this queue may start. `None`: the scan must start at the front.
+    pub(crate) fn of(&self, queue: Queue, now: Instant) -> Option<DateTime<Utc>> {
+        self.0
+            .get(&queue)
+            .filter(|mark| now < mark.front_at)
+            .map(|mark| mark.behind.map_or(mark.first, |due| due.min(mark.first)))
+    }
+
+    /// Updates a queue's mark after a scan that was planned at `now`, and began at the due time `from`. `first` is the
+    /// due time of the earliest entry found. If the scan skipped the front of the queue, returns the time until the
+    /// next scan from the front.
+    pub(crate) fn learn(
+        &mut self,
+        queue: Queue,
+        (from, first): (DateTime<Utc>, Option<DateTime<Utc>>),
+        now: Instant,
+        took: Duration,
+    ) -> Option<Duration> {
+        let known = self.0.get(&queue).copied();
+        // The scout may have changed the mark during the scan.
+        let is_skipped = from > FRONT;
+        let planned = known
+            .map(|mark| mark.front_at.max(now))
+            .filter(|_| is_skipped);
+        let behind = known.and_then(|mark| mark.behind).filter(|due| *due < from);
+        let pause = if took <= QUICK {
+            Duration::ZERO
+        } else {
+            took + rest(took)
+        };
+        let found = first
+            .map(|first| (first, now))
+            .or(known.map(|mark| (mark.first, mark.found_at)));
+        if let Some((first, found_at)) = found {
+            self.0.insert(
+                queue,
+                Mark {
+                    first,
+                    front_at: planned.unwrap_or(now + pause),
+                    found_at,
+                    behind,
+                    is_skipped,
+                },
+            );
+        }
+        planned.map(|front_at| front_at - now)
+    }
+
+    /// The queues whose front the scout has to read, each with its mark. The mark of a queue that has run dry is left to
+    /// expire, because a worker keeps searching for as long as it skips a front.
+    pub(crate) fn take_skipped(&mut self, now: Instant) -> Vec<(Queue, DateTime<Utc>)> {
+        let skipped = |(queue, mark): (&Queue, &mut Mark)| {
+            (std::mem::take(&mut mark.is_skipped) && now < mark.found_at + LONGEST_REST)
+                .then_some((*queue, mark.first))
+        };
+        self.0.iter_mut().filter_map(skipped).collect()
+    }
+
+    /// Notes the earliest due time that the scout has `found` before a queue's mark. It looks again after `pause`. With
+    /// no pause, the front is quick to read, and the mark expires.
+    pub(crate) fn scouted(
+        &mut self,
+        queue: Queue,
+        found: Option<DateTime<Utc>>,
+        now: Instant,
+        pause: Duration,
+    ) {
+        if let Some(mark) = self.0.get_mut(&queue) {
+            mark.behind = mark.behind.into_iter().chain(found).min();
+            mark.front_at = if pause.is_zero() {
+                now
+            } else {
+                now + pause + SCOUT_LATE
+            };
+        }
+    }
+
+    /// Forgets the marks that have not been used for a while, if the map would otherwise have to grow.
+    pub(crate) fn make_room(&mut self, more: usize, now: Instant) {
+        if self.0.len() + more > self.0.capacity() {
+            self.0.retain(|_, mark| now < mark.front_at + LONGEST_REST);
+            self.0.reserve(self.0.len() + more);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUEUE: Queue = Queue {
+        subscription: 1,
+        tenant_key: None,
+        class: 0,
+        in_lanes: true,
+    };
+    const TOOK: Duration = Duration::from_millis(10);
+
+    fn at(second: i64) -> Option<DateTime<Utc>> {
+        DateTime::from_timestamp(second, 0)
+    }
+
+    fn search(
+        marks: &mut LowWater,
+        first: Option<DateTime<Utc>>,
+        now: Instant,
+        took: Duration,
+    ) -> Option<Duration> {
+        marks.learn(
+            QUEUE,
+            (marks.of(QUEUE, now).unwrap_or(FRONT), first),
+            now,
+            took,
+        )
+    }
+
+    #[test]
+    fn the_scout_keeps_searches_from_the_front_only_while_it_reports_a_slow_one() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        assert_eq!(marks.take_skipped(start), []);
+        search(&mut marks, at(105), start + TOOK, TOOK);
+        assert_eq!(marks.take_skipped(start), [(QUEUE, at(105).unwrap())]);
+        assert_eq!(marks.take_skipped(start), []);
+        marks.scouted(QUEUE, None, start, rest_of_scout(Duration::from_secs(9)));
+        assert_eq!(marks.of(QUEUE, start + LONGEST_REST - TOOK), at(105));
+        assert_eq!(marks.of(QUEUE, start + LONGEST_REST), None);
+        marks.scouted(QUEUE, None, start + TOOK, rest_of_scout(QUICK));
+        assert_eq!(marks.of(QUEUE, start + TOOK), None);
+    }
+
+    #[test]
+    fn the_scout_leaves_a_queue_that_has_run_dry() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        for (now, skipped) in [(start + LONGEST_REST / 2, 1), (start + LONGEST_REST, 0)] {
+            marks.scouted(QUEUE, None, now, TOOK);
+            search(&mut marks, None, now, TOOK);
+            assert_eq!(marks.take_skipped(now).len(), skipped);
+        }
+    }
+
+    #[test]
+    fn a_search_that_was_under_way_does_not_undo_what_the_scout_found() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        let from = marks.of(QUEUE, start).unwrap();
+        marks.scouted(QUEUE, at(40), start, TOOK);
+        marks.learn(QUEUE, (from, at(105)), start, TOOK);
+        assert_eq!(marks.of(QUEUE, start), at(40));
+        search(&mut marks, None, start, TOOK);
+        assert_eq!(marks.of(QUEUE, start), at(105));
+    }
+
+    #[test]
+    fn searches_begin_where_the_last_one_found_something_and_at_the_front_in_a_small_part_of_the_time()
+     {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        assert_eq!(marks.of(QUEUE, start), None);
+        assert_eq!(search(&mut marks, at(100), start, TOOK), None);
+        assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
+        search(&mut marks, at(105), start + TOOK * 2, TOOK);
+        assert_eq!(marks.of(QUEUE, start + TOOK * 20), at(105));
+        assert_eq!(marks.of(QUEUE, start + TOOK * 21), None);
+    }
+
+    #[test]
+    fn one_search_that_the_server_kept_waiting_keeps_none_from_the_front_for_long() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        let took = Duration::from_secs(9);
+        search(&mut marks, at(100), start, took);
+        assert_eq!(
+            marks.of(QUEUE, start + took + Duration::from_secs(10)),
+            None
+        );
+    }
+
+    #[test]
+    fn while_nothing_is_in_the_way_every_search_begins_at_the_front() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, QUICK);
+        assert_eq!(marks.of(QUEUE, start), None);
+    }
+
+    #[test]
+    fn a_search_that_began_at_a_mark_and_found_nothing_says_when_to_search_from_the_front() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        assert_eq!(
+            search(&mut marks, None, start + TOOK, TOOK),
+            Some(TOOK * 20)
+        );
+        assert_eq!(marks.of(QUEUE, start + TOOK * 2), at(100));
+    }
+
+    #[test]
+    fn a_search_from_the_front_that_found_nothing_keeps_the_mark_of_an_earlier_one() {
+        let (mut marks, start) = (LowWater::default(), Instant::now());
+        search(&mut marks, at(100), start, TOOK);
+        let later = start + TOOK * 30;
+        assert_eq!(search(&mut marks, None, later, TOOK), None);
+        assert_eq!(marks.of(QUEUE, later + TOOK), at(100));
+    }
+}
